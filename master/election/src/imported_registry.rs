@@ -14,10 +14,13 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use api::access::{EVERYONE, Grant, Level};
 use libproc::prelude::*;
 use replog::Log;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use state::{FileStorage, LogStorage, LogStorageOptions, State, Storage as _, StorageError};
+use state::{Encoded, FileStorage, LogStorage, LogStorageOptions, State, Variable};
+use state::{Storage as _, StorageError};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -35,43 +38,73 @@ const TELL: u32 = 50;
 const EPOCH: &str = "registry";
 const AGENTS: &str = "agents/";
 const FRAMEWORKS: &str = "frameworks/";
+const HISTORY: &str = "changes/";
+const ACCESS: &str = "access";
+/// Prefix of the states of schedulers, and within such a state, of the apps or jobs.
+const KEPT: &str = "kept/";
 
 /// What a registry contains.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Content {
-    /// Records that do not return by themselves: quotas, weights, maintenance, and the state of
-    /// schedulers.
+    /// Number of [settings](is_setting).
     settings: usize,
     agents: usize,
     frameworks: usize,
 }
 
 impl Content {
-    fn of(names: &[String]) -> Content {
-        let count = |prefix| names.iter().filter(|name| name.starts_with(prefix)).count();
-        let (agents, frameworks) = (count(AGENTS), count(FRAMEWORKS));
-        let epoch = usize::from(names.iter().any(|name| name == EPOCH));
+    fn of(variables: &[Variable<Encoded>]) -> Content {
+        let count = |prefix| {
+            let names = variables.iter().map(Variable::name);
+            names.filter(|name| name.starts_with(prefix)).count()
+        };
         Content {
-            settings: names.len() - agents - frameworks - epoch,
-            agents,
-            frameworks,
+            settings: variables.iter().filter(|it| is_setting(it)).count(),
+            agents: count(AGENTS),
+            frameworks: count(FRAMEWORKS),
         }
     }
+}
+
+/// Returns whether a variable is the result of a user's request, such as a quota, a grant or an app. Masters and
+/// schedulers store the others by themselves.
+fn is_setting(variable: &Variable<Encoded>) -> bool {
+    /// The part of the master's record that shows whether an operator has changed it.
+    #[derive(Deserialize)]
+    enum Record {
+        Access {
+            grants: Vec<Grant>,
+            #[serde(default)]
+            seed: Option<IgnoredAny>,
+        },
+    }
+    let name = variable.name();
+    if let Some(state) = name.strip_prefix(KEPT) {
+        let own = state.split_once('/');
+        return own.is_some_and(|(_, own)| own.contains(KEPT));
+    }
+    if name == ACCESS {
+        let record = variable.value().and_then(|value| value.decode(name).ok());
+        let Some(Record::Access { grants, seed }) = record else {
+            return true;
+        };
+        let is_default = |grant: &Grant| grant.who == EVERYONE && grant.level == Level::View;
+        return seed.is_some() || !grants.iter().all(is_default);
+    }
+    let by_itself = [AGENTS, FRAMEWORKS, HISTORY];
+    name != EPOCH && !by_itself.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// Returns the master whose registry is imported. `None`: an operator has to decide, because
 /// settings or most of the agents would be lost.
 fn preferred(candidates: &BTreeMap<SocketAddr, Content>) -> Option<SocketAddr> {
-    let (best, most) = candidates.iter().max_by_key(|(address, content)| {
-        let Content {
-            settings,
-            agents,
-            frameworks,
-        } = **content;
-        (settings, agents, frameworks, Reverse(**address))
+    // A new installation has one agent, and the agent of an existing one may have unregistered for its new address.
+    let agents = |content: &Content| content.agents.max(1);
+    let (best, most) = candidates.iter().max_by_key(|(address, it)| {
+        (it.settings, agents(it), it.frameworks, Reverse(**address))
     })?;
     let mut others = candidates.iter().filter(|(address, _)| *address != best);
-    let is_unclear = others.any(|(_, other)| other.settings > 0 || other.agents > most.agents);
+    let is_unclear = others.any(|(_, other)| other.settings > 0 || agents(other) > agents(most));
     (!is_unclear).then_some(*best)
 }
 
@@ -98,8 +131,8 @@ impl ImportedRegistry {
     }
 
     async fn content(&self) -> Content {
-        match self.state.names().await {
-            Ok(names) => Content::of(&names),
+        match self.state.fetch_all_encoded("").await {
+            Ok(variables) => Content::of(&variables),
             Err(error) => {
                 let file = self.file.display();
                 tracing::warn!(%file, %error, "cannot list the content of the registry to import");
@@ -347,6 +380,7 @@ mod tests {
         assert_eq!(choose(&[(0, 1), (2, 1), (0, 1)]), Some(1));
         assert_eq!(choose(&[(0, 1), (0, 1), (0, 3)]), Some(2));
         assert_eq!(choose(&[(0, 1), (0, 1)]), Some(0));
+        assert_eq!(choose(&[(0, 1), (1, 0), (0, 1)]), Some(1));
     }
 
     #[test]
@@ -355,15 +389,68 @@ mod tests {
         assert_eq!(choose(&[(1, 1), (0, 20)]), None);
     }
 
+    fn variable(name: &str, value: &impl Serialize) -> Variable<Encoded> {
+        Variable::absent(name).mutate(Encoded::of(name, value).unwrap())
+    }
+
     #[test]
-    fn epoch_is_not_a_setting() {
-        let names = ["agents/a", "frameworks/f", "quotas", "registry", "weights"];
-        let content = Content::of(&names.map(str::to_owned));
+    fn only_requests_of_users_are_settings() {
+        let of = |names: &[&str]| {
+            let variables: Vec<_> = names.iter().map(|name| variable(name, &1)).collect();
+            Content::of(&variables)
+        };
+        let fresh = [
+            "agents/a",
+            "changes/0001",
+            "frameworks/f",
+            "kept/services/framework-id",
+            "kept/services/leader",
+            "kept/services/life",
+            "registry",
+        ];
         let expected = Content {
-            settings: 2,
+            settings: 0,
             agents: 1,
             frameworks: 1,
         };
-        assert_eq!(content, expected);
+        assert_eq!(of(&fresh), expected);
+        let requested = [
+            "kept/services/kept/app/web",
+            "machines",
+            "quotas",
+            "secrets/key",
+            "services/1",
+            "weights",
+        ];
+        assert_eq!(of(&requested).settings, requested.len());
+    }
+
+    #[test]
+    fn access_rules_are_a_setting_after_a_grant_or_a_token() {
+        #[derive(Serialize)]
+        enum Record {
+            Access {
+                is_enforced: bool,
+                grants: Vec<Grant>,
+                seed: Option<&'static str>,
+            },
+        }
+        let access = |who: &str, seed| {
+            let grant = Grant {
+                who: who.to_owned(),
+                role: types::Role::any(),
+                level: Level::View,
+                users: std::collections::BTreeSet::new(),
+            };
+            let record = Record::Access {
+                is_enforced: true,
+                grants: vec![grant],
+                seed,
+            };
+            is_setting(&variable(ACCESS, &record))
+        };
+        assert!(!access(EVERYONE, None));
+        assert!(access("ops", None));
+        assert!(access(EVERYONE, Some("key")));
     }
 }

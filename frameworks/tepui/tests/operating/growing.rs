@@ -51,10 +51,8 @@ fn single_master_is_restored_and_grows_to_three() {
     second.eventually(both, restored);
     second.sh("sudo systemctl disable --now tepui-services");
 
-    for number in [2, 3] {
-        let empty = "sudo systemctl stop tepui-master; sudo rm -rf /var/lib/tepui/master";
-        cluster.on(number).sh(empty);
-    }
+    // n2 has settings as well, so the operator has to choose. n3 keeps the registry of its fresh installation.
+    second.sh("sudo systemctl stop tepui-master; sudo rm -rf /var/lib/tepui/master");
     // Tasks of n1 know their agent by its old address.
     first.sh("sudo systemctl kill --kill-who=main --signal=USR1 tepui-agent");
     first.eventually("! systemctl is-active tepui-agent", |_| true);
