@@ -99,6 +99,9 @@ pub enum Error {
     /// The state is empty, but an earlier one exists.
     #[error(transparent)]
     ForgottenState(#[from] crate::ForgottenState),
+    /// The state belongs to another scheduler.
+    #[error(transparent)]
+    ForeignState(#[from] crate::ForeignState),
     /// The stored state cannot be read.
     #[error("could not restore the state of the framework")]
     Restore(#[source] crate::RestoreError),

@@ -142,7 +142,8 @@ pub use error::{Error, ExitCode, Result};
 pub use framework::{ExecutorMessage, Exit, Failure, Framework, Interrupt, Subscribed, TaskUpdate};
 pub use http::HttpMaster;
 pub use keeping::{
-    BadPlace, ForgottenState, Kept, KeptIn, RestoreError, clear_state, fill_state, is_used,
+    BadPlace, ForeignState, ForgottenState, Kept, KeptIn, RestoreError, clear_state, fill_state,
+    is_used,
 };
 pub use libproc::{Node, Security};
 pub use master_connection::Master;

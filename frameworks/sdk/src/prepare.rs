@@ -18,7 +18,7 @@ use crate::desk::Standby;
 use crate::error::{Error, ExitCode, Result};
 use crate::framework::Interrupt;
 use crate::http::HttpMaster;
-use crate::keeping::{self, KeptIn};
+use crate::keeping::{self, KeptIn, Newcomer};
 use crate::leading;
 use crate::master_connection::Master;
 use crate::run::{Options, submitter};
@@ -151,7 +151,23 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
                 Some(_) => Standby::open(&node, &place).await,
                 None => None,
             };
-            Some(leading::lead(&*contest, &node, &info).await?)
+            let lead = leading::lead(&*contest, &node, &info);
+            // The masters of Mesos do not support the question for frameworks.
+            let is_checked = options.earlier_states.is_some() && !options.http;
+            match state.as_ref().filter(|_| is_checked) {
+                Some(state) => {
+                    let newcomer = Newcomer {
+                        node: &node,
+                        master: &options.master,
+                        info: &info,
+                        place: &place,
+                        is_default_place: options.is_default_place,
+                        state,
+                    };
+                    Some(lead_unless_foreign(lead, &newcomer).await?)
+                }
+                None => Some(lead.await?),
+            }
         }
         None => None,
     };
@@ -174,6 +190,24 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
         starting,
         candidacy,
     })
+}
+
+/// Waits until this scheduler leads. Fails as soon as the state turns out to be that of another scheduler.
+async fn lead_unless_foreign(
+    lead: impl Future<Output = Result<Candidacy>>,
+    newcomer: &Newcomer<'_>,
+) -> Result<Candidacy> {
+    newcomer.check().await?;
+    let candidacy = tokio::select! {
+        biased;
+        candidacy = lead => candidacy?,
+        foreign = newcomer.refused() => return Err(foreign.into()),
+    };
+    if let Err(foreign) = newcomer.check().await {
+        leading::resign(Some(candidacy)).await;
+        return Err(foreign.into());
+    }
+    Ok(candidacy)
 }
 
 /// Returns how long tasks continue without the framework.

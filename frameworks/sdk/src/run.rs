@@ -169,6 +169,8 @@ pub struct Options {
     pub(crate) port: Option<u16>,
     /// Default port of its API. `None`: it has none.
     pub(crate) served_on: Option<u16>,
+    /// True if the state is with the masters, and the user has not named it.
+    pub(crate) is_default_place: bool,
     pub(crate) failover: Option<Duration>,
     pub(crate) subscribe_timeout: Option<Duration>,
     pub(crate) security: Option<Security>,
@@ -190,6 +192,7 @@ impl Default for Options {
             ip: None,
             port: None,
             served_on: None,
+            is_default_place: false,
             failover: None,
             subscribe_timeout: Some(SUBSCRIBE_TIMEOUT),
             security: None,
@@ -267,6 +270,7 @@ impl Options {
     /// Sets the default port of the framework's API, and the default name of its state.
     pub(crate) fn served_as(mut self, id: &str, port: u16) -> Options {
         self.served_on = Some(port);
+        self.is_default_place = matches!(self.kept_in, KeptIn::Masters { name: None, .. });
         self.kept_in = self.kept_in.of(&self.master, id);
         for earlier in self.earlier_states.iter_mut().flatten() {
             *earlier = earlier.of(&self.master, id);

@@ -9,6 +9,7 @@
 
 mod keeper;
 mod moving;
+mod owner;
 mod place;
 mod restore;
 mod shell;
@@ -16,6 +17,8 @@ mod shell;
 pub(crate) use keeper::Keeper;
 pub(crate) use moving::forgotten;
 pub use moving::{ForgottenState, clear_state, fill_state, is_used};
+pub use owner::ForeignState;
+pub(crate) use owner::Newcomer;
 pub use place::{BadPlace, KeptIn};
 pub use restore::Kept;
 pub use restore::RestoreError;

@@ -9,6 +9,7 @@ use state::remote::RemoteStorage;
 use state::{Encoded, Entry, State, Transaction, Variable};
 use types::{FrameworkId, FrameworkInfo};
 
+use super::owner::is_same_scheduler;
 use super::{FRAMEWORK_ID, KeptIn, LIFE, OF_AUTHOR};
 use crate::desk::LABEL;
 
@@ -23,7 +24,7 @@ const CHANGES_MAX: usize = 4_096;
 const ANSWER: Duration = Duration::from_secs(3);
 
 /// Time after which the master has noticed that a scheduler has stopped.
-const RESTART: Duration = Duration::from_secs(2);
+pub(super) const RESTART: Duration = Duration::from_secs(2);
 
 /// Returns whether a framework has ever used this state.
 ///
@@ -230,7 +231,7 @@ async fn has_state(
 }
 
 /// Returns the frameworks that a master knows. Empty if it does not answer.
-async fn registered(node: &Node, master: &str) -> Vec<FrameworkSummary> {
+pub(super) async fn registered(node: &Node, master: &str) -> Vec<FrameworkSummary> {
     let asked = async {
         let masters: Masters = master.parse().ok()?;
         let mut detector = Detector::of(&masters, node).await.ok()?;
@@ -241,11 +242,13 @@ async fn registered(node: &Node, master: &str) -> Vec<FrameworkSummary> {
     frameworks.ok().flatten().unwrap_or_default()
 }
 
-/// Returns whether the framework with this id has another name, or a scheduler that is running.
+/// Returns whether the framework with this id has another name or role, or a scheduler that is running.
 fn is_of_other(id: &FrameworkId, info: &FrameworkInfo, frameworks: &[FrameworkSummary]) -> bool {
     let mut frameworks = frameworks.iter();
     let known = frameworks.find(|known| known.info.id.as_ref() == Some(id));
-    known.is_some_and(|known| known.state == FrameworkState::Active || known.info.name != info.name)
+    known.is_some_and(|known| {
+        known.state == FrameworkState::Active || !is_same_scheduler(&known.info, info)
+    })
 }
 
 /// Returns a framework of the same kind with tasks and without a scheduler.
@@ -260,7 +263,7 @@ fn abandoned<'a>(
         );
         is_gone
             && other.tasks > 0
-            && other.info.name == info.name
+            && is_same_scheduler(&other.info, info)
             && other.info.labels.get(LABEL) == info.labels.get(LABEL)
     })
 }

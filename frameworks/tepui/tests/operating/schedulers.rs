@@ -57,3 +57,27 @@ fn services_survive_their_scheduler_and_restarts_of_agents() {
         .on(1)
         .eventually("tepui services list", |text| text.contains("1/1"));
 }
+
+#[test]
+fn queue_of_another_role_does_not_become_a_standby() {
+    let Some(cluster) = Cluster::three_masters("queues", "") else {
+        return;
+    };
+    let machine = cluster.on(1);
+    let start = |role: &str, port: u16, state: &str| {
+        let start = format!("tepui jobs start --role={role} --port={port} {state}");
+        machine.sh(&format!("setsid {start} > {role}.log 2>&1 < /dev/null &"));
+        machine.eventually("tepui frameworks", |listed| listed.contains(role));
+    };
+    start("physics", 9091, "--state=masters");
+    let refused = machine.try_sh("tepui jobs start --role=bio --port=9092 --state=masters");
+    assert_eq!(refused.code, Some(1), "{refused:?}");
+    let mut advice = refused.stderr.split_whitespace();
+    start(
+        "bio",
+        9092,
+        advice.find(|word| word.starts_with("--state=")).unwrap(),
+    );
+    machine.sh("tepui jobs --jobs=n1:9092 submit 'sleep 1000'");
+    machine.eventually("tepui ps --json", |tasks| tasks.contains("\"bio\""));
+}
