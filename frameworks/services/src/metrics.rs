@@ -86,9 +86,9 @@ impl ServiceScheduler {
         };
         for instance in members {
             let runs = instance.started_ms.is_some() && instance.unseen_ms.is_none();
-            let runs = runs && !instance.complete;
+            let runs = runs && !instance.complete && !self.is_missing(instance);
             instances.running += usize::from(runs);
-            instances.ready += usize::from(instance.is_ready() || instance.complete);
+            instances.ready += usize::from(runs && instance.is_ready() || instance.complete);
         }
         instances
     }

@@ -1,167 +1,15 @@
-//! The state of several masters, as the replicas of their log report it.
-
-use std::net::SocketAddr;
-use std::time::Duration;
+//! Describes several masters, and explains why none of them leads.
 
 use anyhow::anyhow;
-use api::clock;
-use election::{Electing, Leadership, Place, REGISTRY_LOG, WhoLeads};
-use libproc::{AskError, Denied, Node, Pid};
-use replog::{Log, Position, ReplicaStatus, Replication, Status};
+use election::{MasterState, Place, replica_status, who_leads};
+use futures_util::future::join_all;
+use libproc::{AskError, Denied, Node};
+use replog::Status;
 
-use crate::addresses::pid_at;
 use crate::security::denied;
 
-/// Time after which a master that seems to be cut off from the leader is asked again. Elections and changes
-/// need less.
-const SECOND_LOOK: Duration = Duration::from_secs(2);
-/// Maximum time for each master to answer.
-const ANSWER: Duration = Duration::from_secs(1);
-
-/// A master of an ensemble.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct OneOf {
-    pub(crate) address: SocketAddr,
-    /// Its name in the list of masters. `None`: unknown.
-    pub(crate) place: Option<String>,
-    pub(crate) role: Role,
-    /// True if its disk is full, so that it cannot store changes.
-    pub(crate) disk_full: bool,
-    /// Time by which its clock is ahead of the leader's. `None`: unknown.
-    pub(crate) clock_ahead_ms: Option<i64>,
-    /// True if it follows no leader, or misses changes that the leader has stored.
-    pub(crate) is_cut_off: bool,
-    /// Duration of its slowest write to disk during the last minute. `None`: unknown.
-    pub(crate) slowest_write_ms: Option<u64>,
-    /// Expiration of its certificate, in seconds since 1970. `None`: it has none, or unknown.
-    pub(crate) certificate_expires: Option<u64>,
-}
-
-impl OneOf {
-    /// Returns the name that operators know, or the address.
-    pub(crate) fn name(&self) -> String {
-        self.place
-            .clone()
-            .unwrap_or_else(|| self.address.to_string())
-    }
-}
-
-/// The role of a master.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
-    Leads,
-    Follows,
-    /// Running, but not voting yet: the master is starting, or restoring a lost disk.
-    Recovers,
-    /// Running, but it rejects the credentials of this cluster.
-    Denies,
-    Missing,
-}
-
-impl Role {
-    /// Returns the word for the role, for users and scripts.
-    pub(crate) fn word(self) -> &'static str {
-        match self {
-            Role::Leads => "leads",
-            Role::Follows => "follows",
-            Role::Recovers => "recovers",
-            Role::Denies => "has other credentials",
-            Role::Missing => "does not answer",
-        }
-    }
-}
-
-/// Returns all masters, given the address of the leading one. Empty if there is only one.
-pub(crate) async fn of(node: &Node, leader: SocketAddr) -> Vec<OneOf> {
-    let Some(seen) = replica(node, leader).await else {
-        return Vec::new();
-    };
-    let leadership = who_leads(node, leader).await.unwrap_or_default();
-    let places = leadership.masters.iter();
-    let places: Vec<Place> = places.filter_map(|name| name.parse().ok()).collect();
-    let asked = seen.members.iter().filter_map(|member| {
-        let address = seen.book.get(&member.node).copied()?;
-        let place = places.iter().find(|place| place.replica() == member.node);
-        let place = place.map(Place::to_string);
-        let (node, leader_ms) = (node.clone(), leadership.clock_ms);
-        let chosen = seen.commit;
-        Some(async move {
-            let (replica, said) = tokio::join!(replica(&node, address), who_leads(&node, address));
-            let denies = matches!(said, Err(AskError::Denied(_)));
-            let said = said.ok();
-            let clock_ms = said.as_ref().and_then(|said| said.clock_ms);
-            let clocks = clock_ms.zip(leader_ms);
-            let role = match replica.as_ref().map(|replica| replica.status) {
-                _ if address == leader => Role::Leads,
-                Some(Status::Voting) => Role::Follows,
-                Some(_) => Role::Recovers,
-                None if denies => Role::Denies,
-                None => Role::Missing,
-            };
-            OneOf {
-                address,
-                place,
-                role,
-                disk_full: replica.as_ref().is_some_and(|replica| replica.full),
-                clock_ahead_ms: clocks.map(|(own, leader)| clock::ahead_ms(own, leader)),
-                is_cut_off: role == Role::Follows
-                    && is_cut_off(&node, address, replica.as_ref(), chosen).await,
-                slowest_write_ms: replica.and_then(|replica| replica.slowest_write_ms),
-                certificate_expires: said.and_then(|said| said.certificate_expires),
-            }
-        })
-    });
-    let mut masters = all(asked).await;
-    masters.sort_by_key(|master| master.address);
-    masters
-}
-
-/// Runs futures at the same time, and returns their results in the same order.
-async fn all<T: 'static>(
-    futures: impl IntoIterator<Item = impl Future<Output = T> + 'static>,
-) -> Vec<T> {
-    let tasks: Vec<_> = futures.into_iter().map(tokio::task::spawn_local).collect();
-    let mut results = Vec::new();
-    for task in tasks {
-        results.extend(task.await);
-    }
-    results
-}
-
-async fn who_leads(node: &Node, address: SocketAddr) -> Result<Leadership, AskError> {
-    let election: Pid<Electing> = pid_at(election::ELECTION, address);
-    let asked = tokio::time::timeout(ANSWER, node.ask(&election, WhoLeads {}));
-    asked.await.unwrap_or(Err(AskError::Timeout))
-}
-
-/// Returns whether a master knows no leader, or does not know the log up to `chosen`, and neither changes
-/// within [`SECOND_LOOK`].
-async fn is_cut_off(
-    node: &Node,
-    address: SocketAddr,
-    first: Option<&ReplicaStatus>,
-    chosen: Position,
-) -> bool {
-    let misses =
-        |replica: &ReplicaStatus| (replica.leadership.leader.is_none(), replica.commit < chosen);
-    let (no_leader, behind) = first.map_or((false, false), misses);
-    if !no_leader && !behind {
-        return false;
-    }
-    tokio::time::sleep(SECOND_LOOK).await;
-    let second = replica(node, address).await;
-    let (still_no_leader, still_behind) = second.as_ref().map_or((false, false), misses);
-    no_leader && still_no_leader || behind && still_behind
-}
-
-async fn replica(node: &Node, address: SocketAddr) -> Option<ReplicaStatus> {
-    let replica: Pid<Replication> = pid_at(REGISTRY_LOG, address);
-    let log = Log::at(node, replica);
-    tokio::time::timeout(ANSWER, log.status()).await.ok()?.ok()
-}
-
 /// Describes all masters in one line, with the required majority.
-pub(crate) fn described(masters: &[OneOf]) -> String {
+pub(crate) fn described(masters: &[MasterState]) -> String {
     let each = masters
         .iter()
         .map(|master| format!("{} {}", master.name(), master.role.word()));
@@ -193,7 +41,7 @@ async fn reply_of(node: &Node, place: &Place) -> Reply {
     };
     match who_leads(node, address).await {
         Ok(_) => {
-            let replica = replica(node, address).await;
+            let replica = replica_status(node, address).await;
             let status = replica.as_ref().map(|replica| replica.status);
             Reply::Running {
                 log_lost: status == Some(Status::Recovering),
@@ -215,7 +63,7 @@ pub(crate) async fn nobody_leads(node: &Node, places: &[Place]) -> anyhow::Error
             (place, reply)
         }
     });
-    explain(&all(asked).await)
+    explain(&join_all(asked).await)
 }
 
 /// Explains these replies of all masters.
@@ -302,24 +150,17 @@ fn explain(replies: &[(Place, Reply)]) -> anyhow::Error {
 
 #[cfg(test)]
 mod tests {
+    use election::MasterRole;
+
     use super::*;
 
     #[test]
     fn masters_are_described_with_their_quorum() {
-        let one = |port, role| OneOf {
-            address: SocketAddr::from(([127, 0, 0, 1], port)),
-            place: None,
-            role,
-            disk_full: false,
-            clock_ahead_ms: None,
-            is_cut_off: false,
-            slowest_write_ms: None,
-            certificate_expires: None,
-        };
+        let one = |port, role| MasterState::new(([127, 0, 0, 1], port).into(), role);
         let masters = [
-            one(1, Role::Follows),
-            one(2, Role::Leads),
-            one(3, Role::Missing),
+            one(1, MasterRole::Follows),
+            one(2, MasterRole::Leads),
+            one(3, MasterRole::Missing),
         ];
         assert_eq!(
             described(&masters),

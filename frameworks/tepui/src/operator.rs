@@ -1,14 +1,14 @@
 //! The client of the master's operator API, `POST /api/v1` with JSON.
 
-use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
+use std::{fmt, io};
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::Request;
 use hyper::body::Bytes;
 use hyper::http::request::Builder;
+use hyper::{Request, StatusCode};
 use libproc::Security;
 use serde_json::{Value, json};
 
@@ -19,6 +19,22 @@ use crate::connecting::connect;
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Maximum size of an answer, in bytes.
 const ANSWER_MAX: usize = 16 << 20;
+
+/// An answer of the master with the status of an error.
+#[derive(Debug)]
+pub(crate) struct Refusal {
+    pub(crate) status: StatusCode,
+    pub(crate) why: String,
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Refusal { status, why } = self;
+        write!(f, "the master refused the request ({status}): {why}")
+    }
+}
+
+impl std::error::Error for Refusal {}
 
 /// The client of the operator API.
 pub(crate) struct Operator {
@@ -111,8 +127,8 @@ impl Operator {
             .map_err(|error| anyhow!(error).context(failed()))?
             .to_bytes();
         if !status.is_success() {
-            let why = String::from_utf8_lossy(&body);
-            bail!("the master refused the request ({status}): {}", why.trim());
+            let why = String::from_utf8_lossy(&body).trim().to_owned();
+            return Err(Refusal { status, why }.into());
         }
         Ok(body)
     }

@@ -5,10 +5,11 @@ mod frameworks;
 mod masters;
 
 use api::master::{AgentSummary, FrameworkSummary};
+use api::services::PublishedSummary;
+use election::MasterState;
 use serde::Serialize;
 
 use crate::format;
-use crate::masters::OneOf;
 
 /// Maximum number of problems of one kind that are printed.
 const PRINTED_MAX: usize = 5;
@@ -36,7 +37,7 @@ pub(crate) enum Severity {
     Notice,
 }
 
-/// A service with fewer ready instances than requested.
+/// The state of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Service {
     pub(crate) id: String,
@@ -46,6 +47,18 @@ pub(crate) struct Service {
     pub(crate) deploying: bool,
     /// Why an instance with its current definition has failed last. `None`: none has.
     pub(crate) failure: Option<String>,
+    pub(crate) published: Vec<PublishedSummary>,
+}
+
+/// Why a connected scheduler has not listed its services.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Unlisted {
+    /// It has not answered in time.
+    Late,
+    /// The user may not see them.
+    Forbidden,
+    /// The request has failed with this error.
+    Failed(String),
 }
 
 /// The state of the cluster.
@@ -53,14 +66,16 @@ pub(crate) struct Service {
 pub(crate) struct Facts<'a> {
     pub(crate) agents: &'a [AgentSummary],
     pub(crate) frameworks: &'a [FrameworkSummary],
-    pub(crate) masters: &'a [OneOf],
+    pub(crate) masters: &'a [MasterState],
+    /// True if there are several masters, and their state could not be requested.
+    pub(crate) are_masters_unknown: bool,
     /// Time when the leading master began to lead, in milliseconds since 1970.
     pub(crate) master_started_ms: u64,
     /// Expiration of the leader's certificate, in seconds since 1970. `None`: it has none.
     pub(crate) certificate_expires: Option<u64>,
     pub(crate) services: &'a [Service],
-    /// Names of connected schedulers that did not list their services in time.
-    pub(crate) silent: &'a [String],
+    /// Names of connected schedulers that have not listed their services, with the reason.
+    pub(crate) unlisted: &'a [(String, Unlisted)],
     pub(crate) now_ms: u64,
 }
 
@@ -68,6 +83,7 @@ impl Facts<'_> {
     /// Returns all problems, those with the largest impact first.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let mut all = self.of_services();
+        all.extend(self.of_published_ports());
         all.extend(self.of_schedulers());
         all.extend(self.of_masters());
         all.extend(self.of_agents());

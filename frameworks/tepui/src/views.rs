@@ -10,7 +10,6 @@ use serde::Serialize;
 use serde_json::{Number, Value as Json};
 use types::{AttributeValue, Attributes, Resources, TaskStatus, Value};
 
-use crate::masters::OneOf;
 use crate::problems::Problem;
 use crate::tasks::failure_reason;
 
@@ -92,7 +91,7 @@ struct OneOfView {
 
 impl MasterView {
     /// Adds the masters of the ensemble.
-    pub(crate) fn among(self, masters: &[OneOf]) -> MasterView {
+    pub(crate) fn among(self, masters: &[election::MasterState]) -> MasterView {
         let masters = masters.iter().map(|master| OneOfView {
             address: master.address.to_string(),
             name: master.place.clone(),

@@ -9,6 +9,7 @@
 //! | [`Ensemble`] | election among a static list of masters, which have a common log |
 //! | [`ImportedRegistry`] | imports the registry of a cluster with a single master into that log |
 //! | [`Electing`] | the protocol for asking a master for the leader |
+//! | [`survey()`] | asks all masters of an ensemble for their state |
 //!
 //! With ZooKeeper, the znodes are compatible with Apache Mesos: each master creates a znode named
 //! `json.info_` with a sequence number, and the one with the lowest number is the leader. Tools for
@@ -28,6 +29,7 @@ mod log;
 mod masters;
 mod protocol;
 mod redirection;
+mod survey;
 mod zookeeper;
 
 pub use contest::{Candidacy, Contest, ElectionError, Resign, Standing};
@@ -41,6 +43,7 @@ pub use log::{FIRST, LOST, LogContest};
 pub use masters::{BadMasters, Masters, Place};
 pub use protocol::{ELECTION, Electing, Leadership, RIGHTS, WhoLeads};
 pub use redirection::{NO_LEADER, redirection};
+pub use survey::{MasterRole, MasterState, replica_status, survey, who_leads};
 pub use zookeeper::{SESSION_TIMEOUT, ZooKeeperContest};
 
 /// Previous name of [`ImportedRegistry`].

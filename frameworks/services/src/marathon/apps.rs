@@ -140,6 +140,12 @@ pub(super) fn embedded(view: &AppView, query: &Query, alone: bool) -> Value {
     if embeds(query, "readiness") {
         json["readinessCheckResults"] = view.readiness_json();
     }
+    // For `tepui status`. Marathon's counts ignore readiness checks.
+    if embeds(query, "serving") {
+        let ready = view.tasks.iter().filter(|task| task.ready).count();
+        json["tasksReady"] = ready.into();
+        json["published"] = json!(view.published);
+    }
     if embeds(query, "taskStats") {
         json["taskStats"] = stats(view);
     }

@@ -6,19 +6,21 @@ use std::time::Duration;
 use anyhow::Result;
 use api::master::{FrameworkState, FrameworkSummary};
 use api::master::{GetMaster, MasterSummary};
+use election::MasterState;
+use futures_util::future::join_all;
+use hyper::StatusCode;
 use libproc::env::unix_ms;
 use serde_json::Value;
-use types::ResourceName;
+use types::{FrameworkId, ResourceName};
 
 use crate::client::{Client, MasterFlag};
-use crate::masters::{self, OneOf};
-use crate::operator::Operator;
-use crate::problems::{self, Facts, Service};
+use crate::operator::{Operator, Refusal};
+use crate::problems::{self, Facts, Service, Unlisted};
 use crate::views::MasterView;
-use crate::{exit, format, output, table};
+use crate::{exit, format, masters, output, relay, table};
 
 /// Maximum time for a scheduler to list its services.
-const SCHEDULER: Duration = Duration::from_secs(2);
+const SCHEDULER: Duration = Duration::from_secs(5);
 
 /// Shows what is out of order in the cluster and what to do about it, the masters, and the resources.
 #[derive(Debug, clap::Args)]
@@ -51,10 +53,12 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         let agents = client.agents().await?;
         let frameworks = client.frameworks().await?;
         let operator = Operator::new(&client, args.master.load_security()?).await?;
-        let (masters, (services, silent)) = tokio::join!(
-            masters::of(&client.node, client.master.upid().address()),
+        let (masters, (services, unlisted)) = tokio::join!(
+            ensemble(&client, &operator),
             services(&operator, &frameworks)
         );
+        let are_masters_unknown = masters.is_none() && master.masters.len() > 1;
+        let masters = masters.unwrap_or_default();
         let now_ms = unix_ms();
         let facts = Facts {
             agents: &agents,
@@ -63,7 +67,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             master_started_ms: master.started_ms,
             certificate_expires: master.certificate_expires,
             services: &services,
-            silent: &silent,
+            unlisted: &unlisted,
+            are_masters_unknown,
             now_ms,
         };
         let problems = facts.problems();
@@ -86,32 +91,48 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     })
 }
 
-/// Asks all schedulers of services for their services. Also returns the names of schedulers that do
-/// not answer in time.
+/// Returns the state of all masters; empty if there is only one. `None`: it could not be requested.
+async fn ensemble(client: &Client, operator: &Operator) -> Option<Vec<MasterState>> {
+    if relay::current().is_none() {
+        return Some(election::survey(&client.node, client.master.upid().address()).await);
+    }
+    serde_json::from_value(operator.page("/console/survey").await.ok()?).ok()
+}
+
+/// Asks all schedulers of services for their services. Also returns the names of those that have not listed them.
 async fn services(
     operator: &Operator,
     frameworks: &[FrameworkSummary],
-) -> (Vec<Service>, Vec<String>) {
+) -> (Vec<Service>, Vec<(String, Unlisted)>) {
     let active = frameworks.iter().filter(|framework| {
         framework.state == FrameworkState::Active && problems::desk(framework) == Some("services")
     });
-    let (mut services, mut silent) = (Vec::new(), Vec::new());
-    for framework in active {
-        let Some(id) = &framework.info.id else {
-            continue;
-        };
-        let path = format!("/schedulers/{id}/v2/apps?embed=apps.lastTaskFailure");
-        let asked = tokio::time::timeout(SCHEDULER, operator.page(&path));
-        match asked.await {
-            Ok(Ok(answer)) => {
-                let apps = answer["apps"].as_array().into_iter().flatten();
-                services.extend(apps.filter_map(service));
-            }
-            Ok(Err(_)) => {} // it needs other credentials
-            Err(_) => silent.push(framework.info.name.clone()),
+    let active: Vec<_> = active
+        .filter_map(|it| Some((it.info.id.as_ref()?, &it.info.name)))
+        .collect();
+    let answers = join_all(active.iter().map(|(id, _)| services_of(operator, id))).await;
+    let (mut services, mut unlisted) = (Vec::new(), Vec::new());
+    for ((_, name), answer) in active.into_iter().zip(answers) {
+        match answer {
+            Ok(listed) => services.extend(listed),
+            Err(why) => unlisted.push((name.clone(), why)),
         }
     }
-    (services, silent)
+    (services, unlisted)
+}
+
+async fn services_of(operator: &Operator, id: &FrameworkId) -> Result<Vec<Service>, Unlisted> {
+    let path = format!("/schedulers/{id}/v2/apps?embed=apps.lastTaskFailure&embed=apps.serving");
+    let asked = tokio::time::timeout(SCHEDULER, operator.page(&path)).await;
+    let answer = asked.map_err(|_| Unlisted::Late)?;
+    let answer = answer.map_err(|error| match error.downcast_ref::<Refusal>() {
+        Some(refusal) if refusal.status == StatusCode::FORBIDDEN => Unlisted::Forbidden,
+        Some(Refusal { status, why }) => Unlisted::Failed(format!("{status}: {why}")),
+        None => Unlisted::Failed(format!("{error:#}")),
+    })?;
+    let apps = answer["apps"].as_array();
+    let services = apps.and_then(|apps| apps.iter().map(service).collect());
+    services.ok_or_else(|| Unlisted::Failed("the answer is not a list of apps".to_owned()))
 }
 
 /// Reads an app of Marathon's API.
@@ -119,7 +140,10 @@ fn service(app: &Value) -> Option<Service> {
     let has_checks = app["healthChecks"]
         .as_array()
         .is_some_and(|all| !all.is_empty());
-    let ready = if has_checks {
+    // Schedulers of earlier versions only send Marathon's counts.
+    let ready = if app["tasksReady"].is_u64() {
+        "tasksReady"
+    } else if has_checks {
         "tasksHealthy"
     } else {
         "tasksRunning"
@@ -128,6 +152,7 @@ fn service(app: &Value) -> Option<Service> {
     let is_current = failure["version"] == app["versionInfo"]["lastConfigChangeAt"];
     let message = failure["message"].as_str().filter(|_| is_current);
     Some(Service {
+        published: serde_json::from_value(app["published"].clone()).unwrap_or_default(),
         failure: message.map(str::to_owned),
         id: app["id"].as_str()?.to_owned(),
         // Schedulers of earlier versions do not send the number of complete instances.
@@ -139,7 +164,7 @@ fn service(app: &Value) -> Option<Service> {
     })
 }
 
-fn described(master: &MasterSummary, masters: &[OneOf], now_ms: u64) -> String {
+fn described(master: &MasterSummary, masters: &[MasterState], now_ms: u64) -> String {
     let info = &master.info;
     let used = |name| format!("{} used", format::share(&master.used, &master.total, name));
     let mut rows = vec![
@@ -207,6 +232,9 @@ mod tests {
         app["deployments"] = json!([{"id": "d"}]);
         let read = service(&app).unwrap();
         assert_eq!((read.ready, read.deploying), (1, true));
+        app["tasksReady"] = json!(0);
+        assert_eq!(service(&app).unwrap().ready, 0, "a readiness check fails");
+        app["tasksReady"] = json!(1);
         app["tasksComplete"] = json!(2);
         assert_eq!(service(&app).unwrap().ready, 3, "complete ones count");
         app["versionInfo"] = json!({"lastConfigChangeAt": "2026-12-23T17:00:00.000Z"});

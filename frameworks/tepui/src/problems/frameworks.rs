@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use api::master::{FrameworkState, FrameworkSummary};
+use api::services::{PortState, PublishedSummary};
 
-use super::{Facts, Problem, Service, Severity, desk, new};
+use super::{Facts, Problem, Service, Severity, Unlisted, desk, new};
 
 /// Time in which schedulers reconnect to a new leading master, in milliseconds.
 const RECONNECTION_MS: u64 = 60_000;
@@ -21,6 +22,7 @@ impl Facts<'_> {
                 instances,
                 deploying,
                 failure,
+                published: _,
             } = service;
             let ready = format!("{ready} of {instances} instances are ready");
             let (severity, text) = match (deploying, failure) {
@@ -29,6 +31,13 @@ impl Facts<'_> {
                     format!(
                         "service {id} fails while it is being deployed: {ready}. Last failure: {failure}. \
                          `tepui services logs {id}` shows its output"
+                    ),
+                ),
+                (true, None) if service.ready == 0 => (
+                    Severity::Problem,
+                    format!(
+                        "service {id} serves no clients while it is being deployed: {ready}. `tepui services show \
+                         {id}` says what it waits for"
                     ),
                 ),
                 (true, None) => (
@@ -43,6 +52,24 @@ impl Facts<'_> {
             new("service-below-instances", severity, id, text)
         };
         services.into_iter().map(problem).collect()
+    }
+
+    /// Returns the published ports at which clients do not reach their service.
+    pub(super) fn of_published_ports(&self) -> Vec<Problem> {
+        let mut found = Vec::new();
+        for Service { id, published, .. } in self.services {
+            for port in published {
+                let Some(why) = why_closed(port) else {
+                    continue;
+                };
+                let text = format!(
+                    "service {id}: port {} {why}. `tepui services show {id}` lists its ports",
+                    port.port
+                );
+                found.push(new("service-port-closed", Severity::Problem, id, text));
+            }
+        }
+        found
     }
 
     /// Returns problems of this program's schedulers. While one is disconnected, its tasks are not
@@ -79,14 +106,30 @@ impl Facts<'_> {
             );
             new("scheduler-missing", Severity::Problem, &id, text)
         };
-        let silent = self.silent.iter().map(|name| {
-            let text = format!(
-                "scheduler {name} does not answer, so the state of its services is unknown. See its \
-                 log messages"
-            );
-            new("scheduler-silent", Severity::Problem, name, text)
+        let unlisted = self.unlisted.iter().map(|(name, why)| {
+            let unknown = "so the state of its services is unknown. See its log messages";
+            let (code, severity, text) = match why {
+                Unlisted::Late => (
+                    "scheduler-silent",
+                    Severity::Problem,
+                    format!("scheduler {name} does not answer, {unknown}"),
+                ),
+                Unlisted::Failed(error) => (
+                    "scheduler-error",
+                    Severity::Problem,
+                    format!("scheduler {name} answers with an error ({error}), {unknown}"),
+                ),
+                Unlisted::Forbidden => (
+                    "scheduler-unchecked",
+                    Severity::Notice,
+                    format!(
+                        "the services of scheduler {name} were not checked, because you may not see them"
+                    ),
+                ),
+            };
+            new(code, severity, name, text)
         });
-        away.map(problem).chain(silent).collect()
+        away.map(problem).chain(unlisted).collect()
     }
 
     /// Returns the frameworks that hold offers without answering, while others could use the resources.
@@ -116,4 +159,23 @@ impl Facts<'_> {
         };
         holders.into_iter().map(problem).collect()
     }
+}
+
+/// Describes where and why a published port is closed. `None`: no machine reports that it is.
+fn why_closed(port: &PublishedSummary) -> Option<String> {
+    if port.taken_by.is_some() {
+        return Some("is published by another scheduler".to_owned());
+    }
+    let mut closed = port.machines.iter().filter_map(|it| match &it.state {
+        Some(PortState::Closed(why)) => Some((&it.hostname, why)),
+        _ => None,
+    });
+    let unlisted = port.others.closed as usize;
+    let Some((hostname, why)) = closed.next() else {
+        return (unlisted > 0).then(|| format!("is closed on {unlisted} machines"));
+    };
+    Some(match closed.count() + unlisted {
+        0 => format!("is closed on {hostname}: {why}"),
+        more => format!("is closed on {hostname} and {more} more: {why}"),
+    })
 }

@@ -1,9 +1,9 @@
 //! Problems of masters.
 
 use api::certificates::expires_soon;
+use election::{MasterRole, MasterState};
 
 use super::{Facts, Problem, SYNC, Severity, clock, new};
-use crate::masters::{OneOf, Role};
 
 /// Duration of a write to the disk of a master that is reported, in milliseconds. Usual disks need 10 ms.
 const SLOW_WRITE_MS: u64 = 1_000;
@@ -14,8 +14,8 @@ const RENEW: &str =
 
 impl Facts<'_> {
     pub(super) fn of_masters(&self) -> Vec<Problem> {
-        let votes = |master: &&OneOf| {
-            matches!(master.role, Role::Leads | Role::Follows) && !master.disk_full
+        let votes = |master: &&MasterState| {
+            matches!(master.role, MasterRole::Leads | MasterRole::Follows) && !master.disk_full
         };
         let voting = self.masters.iter().filter(votes).count();
         let (count, quorum) = (self.masters.len(), self.masters.len() / 2 + 1);
@@ -38,22 +38,22 @@ impl Facts<'_> {
                 add("master-disk-full", text);
             }
             match master.role {
-                Role::Leads | Role::Follows => {}
-                Role::Missing => add(
+                MasterRole::Leads | MasterRole::Follows => {}
+                MasterRole::Missing => add(
                     "master-missing",
                     format!(
                         "master {name} does not answer: {voting} of {count} masters vote, {spare}. \
                          Start it on its machine"
                     ),
                 ),
-                Role::Denies => add(
+                MasterRole::Denies => add(
                     "master-missing",
                     format!(
                         "master {name} runs with another secret or certificate than this cluster: {voting} of \
                          {count} masters vote, {spare}. Give it those of the other masters, and restart it"
                     ),
                 ),
-                Role::Recovers => add(
+                _ => add(
                     "master-not-voting",
                     format!(
                         "master {name} does not vote yet: it is restoring its log. If this takes \
@@ -85,6 +85,11 @@ impl Facts<'_> {
                 let text = format!("master {name}: its clock is {difference} the leader's. {SYNC}");
                 add("master-clock", text);
             }
+        }
+        if self.are_masters_unknown {
+            let text = "the other masters were not checked: upgrade the leading one, or use the secret of the cluster";
+            let text = text.to_owned();
+            found.push(new("masters-unchecked", Severity::Notice, "masters", text));
         }
         if self.masters.is_empty()
             && let Some(time) = self.certificate(self.certificate_expires)

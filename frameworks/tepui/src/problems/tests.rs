@@ -1,8 +1,9 @@
 use api::master::{AgentCondition, AgentProblem, AgentState, FrameworkState, SetAside};
+use api::services::{MachinePort, OtherMachines, PortOfMachines, PortState};
+use election::MasterRole as Role;
 use types::{Attributes, FrameworkInfo, Labels, Resources};
 
 use super::*;
-use crate::masters::Role;
 
 const NOW_MS: u64 = 1_000_000_000;
 
@@ -24,16 +25,22 @@ fn agent(name: &str, state: AgentState, condition: AgentCondition) -> AgentSumma
     }
 }
 
-fn master(port: u16, role: Role) -> OneOf {
-    OneOf {
-        address: ([10, 0, 0, 1], port).into(),
-        place: Some(format!("n{port}:5050")),
-        role,
-        disk_full: false,
-        clock_ahead_ms: Some(0),
-        is_cut_off: false,
-        slowest_write_ms: Some(20),
-        certificate_expires: None,
+fn master(port: u16, role: Role) -> MasterState {
+    let mut master = MasterState::new(([10, 0, 0, 1], port).into(), role);
+    master.place = Some(format!("n{port}:5050"));
+    master.clock_ahead_ms = Some(0);
+    master.slowest_write_ms = Some(20);
+    master
+}
+
+fn service(id: &str, ready: u64, deploying: bool) -> Service {
+    Service {
+        id: id.to_owned(),
+        ready,
+        instances: 3,
+        deploying,
+        failure: None,
+        published: Vec::new(),
     }
 }
 
@@ -47,13 +54,7 @@ fn healthy_and_fresh_clusters_have_no_problems() {
     assert_eq!(Facts::default().problems(), []);
     let agents = [agent("a", AgentState::Active, AgentCondition::default())];
     let masters = [master(1, Role::Leads), master(2, Role::Follows)];
-    let services = [Service {
-        id: "/web".to_owned(),
-        ready: 2,
-        instances: 2,
-        deploying: false,
-        failure: None,
-    }];
+    let services = [service("/web", 3, false)];
     let facts = Facts {
         agents: &agents,
         masters: &masters,
@@ -129,17 +130,10 @@ fn problems_with_the_largest_impact_come_first() {
     let mut masters = [1, 2, 3].map(|port| master(port, Role::Follows));
     masters[0].role = Role::Missing;
     masters[1].disk_full = true;
-    let service = |id: &str, ready, deploying| Service {
-        id: id.to_owned(),
-        ready,
-        instances: 3,
-        deploying,
-        failure: None,
-    };
     let services = [
         service("/half", 1, false),
         service("/none", 0, false),
-        service("/new", 0, true),
+        service("/new", 1, true),
         Service {
             failure: Some("Command exited with status 1".to_owned()),
             ..service("/bad", 0, true)
@@ -165,7 +159,8 @@ fn problems_with_the_largest_impact_come_first() {
         master_started_ms: 0,
         certificate_expires: None,
         services: &services,
-        silent: &["marathon".to_owned()],
+        unlisted: &[("marathon".to_owned(), Unlisted::Late)],
+        are_masters_unknown: false,
         now_ms: NOW_MS,
     };
     let problems = facts.problems();
@@ -192,7 +187,7 @@ fn problems_with_the_largest_impact_come_first() {
     for part in [
         "! service /none: 0 of 3",
         "! service /bad fails while it is being deployed: 0 of 3",
-        "- service /new is being deployed: 0 of 3",
+        "- service /new is being deployed: 1 of 3",
         "n1:5050 does not answer: 1 of 3 masters vote, but 2 are required",
         "agent lost has not answered for 3m:",
         "full has a clock that is 5m behind the master's",
@@ -268,4 +263,50 @@ fn many_problems_of_one_kind_are_counted() {
     let lines = lines(&facts.problems());
     assert_eq!(lines.len(), PRINTED_MAX + 1);
     assert_eq!(lines[PRINTED_MAX], "! and 95 more (agent-unreachable)");
+}
+
+#[test]
+fn only_served_clients_count_as_no_failure() {
+    let fails = |services: &[Service], unlisted: &[(String, Unlisted)]| {
+        let facts = Facts {
+            services,
+            unlisted,
+            ..Facts::default()
+        };
+        let problems = facts.problems();
+        assert_eq!(problems.len(), 1, "{problems:?}");
+        any_failed(&problems)
+    };
+    assert!(fails(&[service("/db", 0, true)], &[]));
+    assert!(!fails(&[service("/web", 2, true)], &[]));
+
+    let unlisted = |why| [("marathon".to_owned(), why)];
+    assert!(fails(&[], &unlisted(Unlisted::Failed("500".to_owned()))));
+    assert!(!fails(&[], &unlisted(Unlisted::Forbidden)));
+
+    let machine = |state| MachinePort {
+        agent_id: "S1".parse().unwrap(),
+        hostname: "n1".to_owned(),
+        state: Some(state),
+    };
+    let open = PublishedSummary {
+        port: PortOfMachines {
+            number: 8000,
+            protocol: api::services::Protocol::Tcp,
+        },
+        taken_by: None,
+        machines: vec![machine(PortState::Open)],
+        others: OtherMachines::default(),
+    };
+    let (mut closed, mut taken, mut elsewhere) = (open.clone(), open.clone(), open.clone());
+    closed.machines = vec![machine(PortState::Closed("used by java".to_owned()))];
+    taken.taken_by = Some("/other".to_owned());
+    elsewhere.others.closed = 2;
+    for port in [closed, taken, elsewhere] {
+        let web = Service {
+            published: vec![open.clone(), port],
+            ..service("/web", 3, false)
+        };
+        assert!(fails(&[web], &[]));
+    }
 }

@@ -100,7 +100,7 @@ const OPEN_ROUTES: &[(&str, &str)] = &[
         "master",
         "api/v1/scheduler metrics metrics/targets maintenance/status state state-summary slaves frameworks tasks roles \
          flags version metrics/snapshot health redirect files/debug explain console/events console/facts console/ended console/changes console/course \
-         console/overview console/tasks console/machines console/masters console/rights messages /",
+         console/overview console/tasks console/machines console/masters console/survey console/rights messages /",
     ),
     (
         "agent",

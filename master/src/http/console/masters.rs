@@ -2,20 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use api::authentication::Realm;
-use election::{Place, REGISTRY_LOG};
+use election::{Place, replica_status};
 use libproc::http::{Answer, Request, Response};
 use libproc::prelude::*;
-use replog::{Log, ReplicaStatus, Replication};
+use replog::ReplicaStatus;
 use serde::Serialize;
 
 use crate::http::v0;
 use crate::process::MasterProcess;
-
-/// Time limit for each replica to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A master.
 #[derive(Debug, Serialize)]
@@ -74,6 +70,24 @@ pub(super) fn serve(
     later.into()
 }
 
+/// `GET /console/survey`: the state of each master, for `tepui status` with an access token. Such a client cannot ask the
+/// masters itself.
+pub(super) fn survey(
+    master: &mut MasterProcess,
+    request: Request,
+    ctx: &mut Context<MasterProcess>,
+) -> Answer {
+    if let Err(error) = master.admit_client(&request, Realm::MasterReadOnly) {
+        return Response::from(error).into();
+    }
+    let (answer, later) = Later::new();
+    let asked = election::survey(ctx.node(), ctx.node().address());
+    ctx.defer(asked, move |_, masters, _| {
+        answer.send(v0::json(&request, &masters).unwrap_or_else(Response::from));
+    });
+    later.into()
+}
+
 /// Corrects the addresses of masters that have moved. Pages use them to find the next leader.
 fn follow(names: &mut BTreeMap<SocketAddr, String>, masters: &[One]) {
     for One { name, address, .. } in masters {
@@ -89,7 +103,7 @@ async fn all(node: Node, names: BTreeMap<SocketAddr, String>) -> Vec<One> {
     let Some(seen) = (if names.is_empty() {
         None
     } else {
-        replica(&node, here).await
+        replica_status(&node, here).await
     }) else {
         return Vec::new();
     };
@@ -110,22 +124,13 @@ async fn all(node: Node, names: BTreeMap<SocketAddr, String>) -> Vec<One> {
                 name,
                 address,
                 leads: address == here,
-                replica: replica(node, address).await.map(Replica::from),
+                replica: replica_status(node, address).await.map(Replica::from),
             }
         }
     });
     let mut masters = futures_util::future::join_all(asked).await;
     masters.sort_by_key(|master| master.address);
     masters
-}
-
-async fn replica(node: &Node, address: SocketAddr) -> Option<ReplicaStatus> {
-    let replica: Pid<Replication> = Pid::assume(Upid::new(REGISTRY_LOG, address).ok()?);
-    let log = Log::at(node, replica);
-    tokio::time::timeout(PATIENCE, log.status())
-        .await
-        .ok()?
-        .ok()
 }
 
 #[cfg(test)]

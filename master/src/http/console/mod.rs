@@ -8,7 +8,7 @@
 //! | `console/tasks`, `console/machines` | [other parts](found) of a large cluster |
 //! | `console/changes` | the [history](changes) of the cluster |
 //! | `console/course` | use of the cluster during the last [day](usage_history) |
-//! | `console/masters` | all [masters], and the state of their logs |
+//! | `console/masters`, `console/survey` | all [masters], and the state of their logs |
 //! | `console/rights` | what the client [may do](super::rights) |
 //! | `console/kill` | kills a task |
 //! | `console/mute` | hides an alert for [a time](mute) |
@@ -50,6 +50,7 @@ pub(super) fn routes(routes: &mut Routes<MasterProcess>) {
     routes.get("console/changes", changes::serve);
     routes.get("console/course", usage_history::serve);
     routes.get("console/masters", masters::serve);
+    routes.get("console/survey", masters::survey);
     routes.get("console/rights", super::rights::serve);
     routes.get("console/terminal", super::terminal::serve);
     routes.post("console/kill", kill);

@@ -87,6 +87,7 @@ fn console_page_is_public_and_its_data_is_not() {
             "/console/changes",
             "/console/course",
             "/console/masters",
+            "/console/survey",
             "/console/other",
             "/agents/a/state",
             "/schedulers/a/v2/apps",

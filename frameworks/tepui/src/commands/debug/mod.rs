@@ -23,7 +23,7 @@ use crate::commands::check::unit::{self, Unit};
 use crate::commands::top::feed;
 use crate::relay::TOKEN_FILE;
 use crate::setting_names::Names;
-use crate::{flags, masters, output, settings};
+use crate::{flags, output, settings};
 
 /// Minimum interval between two readings of metrics.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -199,7 +199,7 @@ async fn nodes(args: &Args) -> Result<(Vec<Node>, Option<String>)> {
     let leader = client.master.upid().address();
     let agents = client.agents().await?;
     let frameworks = client.frameworks().await?;
-    let ensemble = masters::of(&client.node, leader).await;
+    let ensemble = election::survey(&client.node, leader).await;
     let log = (!ensemble.is_empty()).then(|| leader.to_string());
     let node = |kind: &str, address: SocketAddr| Node {
         name: format!(
