@@ -17,6 +17,9 @@ mod examples;
 mod failover;
 mod guards;
 mod here;
+#[path = "../rig/identity.rs"]
+#[allow(dead_code, reason = "the others need several machines")]
+mod identity;
 mod jobs;
 mod lasting;
 mod layers;
@@ -40,6 +43,7 @@ mod security;
 mod services;
 mod sessions;
 mod support;
+mod team;
 mod top;
 mod topology;
 mod traces;

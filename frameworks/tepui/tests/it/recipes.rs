@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use crate::identity::Identity;
 use crate::ports;
 use crate::support::{Cluster, finish, http};
 
@@ -28,12 +29,20 @@ fn typed(cluster: &Cluster, folder: &Path, line: &str) -> String {
 
 #[test]
 fn web_service_answers_at_its_published_port() {
+    serve_site(Identity::Root);
+}
+
+#[test]
+fn web_service_of_a_member_answers_at_its_published_port() {
+    serve_site(Identity::Token);
+}
+
+fn serve_site(identity: Identity) {
     // Other clusters on this machine offer the usual ports too.
-    let [published, one, two, three] = ports::free();
-    let resources = format!(
-        "--agent-resources=cpus:4;mem:1024;ports:[{one}-{one},{two}-{two},{three}-{three}]"
-    );
-    let cluster = Cluster::up(&[&resources], &[]);
+    let [published, offered @ ..] = ports::free::<6>();
+    let offered = offered.map(|port| format!("{port}-{port}")).join(",");
+    let resources = format!("--agent-resources=cpus:4;mem:1024;ports:[{offered}]");
+    let cluster = Cluster::typed_by(identity, &[&resources], &[]);
     let folder = tempfile::tempdir().unwrap();
     fs::create_dir(folder.path().join("site")).unwrap();
     fs::write(folder.path().join("site/index.html"), "<h1>Welcome</h1>\n").unwrap();

@@ -16,6 +16,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value as Json;
 
+use crate::team::Team;
+
 /// Maximum time for any step. Generous, because the machine may be busy.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 /// Pause between two checks for an event. Without it, waiting tests would take the CPU from others.
@@ -288,6 +290,8 @@ pub(crate) struct Cluster {
     pub(crate) master: String,
     /// The variables that `tepui up` prints for `export`.
     pub(crate) variables: BTreeMap<String, String>,
+    /// Credentials and schedulers of the member who types the commands of [`shell`](Cluster::shell). `None`: root types them.
+    pub(crate) team: Option<Team>,
 }
 
 impl Cluster {
@@ -328,6 +332,7 @@ impl Cluster {
             up: Some(up),
             master,
             variables,
+            team: None,
         }
     }
 
@@ -349,6 +354,9 @@ impl Cluster {
             .env("HOME", folder)
             .envs(&self.variables)
             .current_dir(folder);
+        if let Some(team) = &self.team {
+            shell.env("TEPUI_TOKEN_FILE", team.token());
+        }
         shell
     }
 
@@ -372,6 +380,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        self.team = None;
         if let Some(up) = self.up.take() {
             up.signal(Signal::SIGINT);
             let (status, errors) = up.end();

@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::io::Write as _;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use nix::sched::{CloneFlags, setns};
 use serde_json::Value;
 
 use crate::hosts::{Hosts, address};
@@ -109,6 +110,17 @@ impl Cluster {
             let active = agents.iter().filter(|agent| agent["state"] == "active");
             active.count() == count
         });
+    }
+
+    /// Listens at an address in the network of a machine.
+    pub(crate) fn listen(&self, number: u8, address: &'static str) -> TcpListener {
+        let network = self.on(number).network_namespace();
+        // Only this thread enters the network. The socket stays in it.
+        let thread = std::thread::spawn(move || {
+            setns(network, CloneFlags::CLONE_NEWNET).unwrap();
+            TcpListener::bind(address).unwrap()
+        });
+        thread.join().unwrap()
     }
 
     /// Cuts a machine's network.

@@ -10,6 +10,10 @@
 mod cluster;
 #[path = "../rig/hosts.rs"]
 mod hosts;
+#[path = "../rig/identity.rs"]
+mod identity;
+mod images;
+mod login;
 #[allow(dead_code, reason = "for procedures to come")]
 mod machine;
 mod manual;
@@ -19,8 +23,12 @@ mod place;
 #[path = "../rig/processes.rs"]
 #[allow(dead_code, reason = "other tests need more of it")]
 mod processes;
+#[path = "../rig/server.rs"]
+mod server;
+mod teams;
 
 mod address;
+mod compose;
 mod credentials;
 mod growing;
 mod publishing;

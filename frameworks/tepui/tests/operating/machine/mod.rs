@@ -73,23 +73,31 @@ impl Machine {
         fs::remove_dir_all(etc.join(&ENABLED[5..])).ok();
         fs::create_dir_all(etc.join("default")).unwrap();
         fs::copy(package.join("tepui.default"), etc.join("default/tepui")).unwrap();
-        let user = format!("tepui:x:{TEPUI_USER}:{TEPUI_USER}::/var/lib/tepui:/usr/sbin/nologin");
-        replace_line(&etc.join("passwd"), "tepui:", &user);
-        replace_line(
-            &etc.join("group"),
-            "tepui:",
-            &format!("tepui:x:{TEPUI_USER}:"),
-        );
         let mut machine = Machine {
             name: name.to_owned(),
             network,
             directory,
             first: None,
         };
+        machine.add_user("tepui", TEPUI_USER);
         machine.use_program(program);
         machine.switch_on();
         machine.sh("install --directory --mode=0750 --group=tepui /etc/tepui");
         machine
+    }
+
+    /// Adds a user, and a group with the same name and id.
+    pub(crate) fn add_user(&self, name: &str, id: u32) {
+        let (start, group) = (format!("{name}:"), format!("{name}:x:{id}:"));
+        let user = format!("{group}{id}::/var/lib/{name}:/usr/sbin/nologin");
+        replace_line(&self.path("/etc/passwd"), &start, &user);
+        replace_line(&self.path("/etc/group"), &start, &group);
+    }
+
+    /// Opens the network namespace of the machine.
+    pub(crate) fn network_namespace(&self) -> File {
+        let (_, first) = self.first.as_ref().expect("the machine is on");
+        File::open(format!("/proc/{first}/ns/net")).unwrap()
     }
 
     /// Replaces the installed program. Running daemons keep the old one until they are restarted.

@@ -1,0 +1,100 @@
+//! docs/COMPOSE.md and the recipes of the README, on three machines and with each kind of credentials.
+
+use std::fmt::Write as _;
+
+use crate::identity::Identity;
+use crate::teams::{Teams, Terminal};
+
+/// A web application with PostgreSQL. It has no `depends_on`, so both start at once.
+const PROJECT: &str = r#"
+services:
+  web:
+    image: orders
+    ports: ["8000:3000"]
+    secrets: [password]
+  db:
+    image: postgres
+    environment: { POSTGRES_PASSWORD_FILE: /run/secrets/password }
+    volumes: ["data:/var/lib/postgresql/data"]
+    secrets: [password]
+    healthcheck: { test: "psql -U postgres -c ''", interval: 1s, retries: 60 }
+volumes:
+  data: { driver_opts: { size: 200m } }
+secrets:
+  password: { file: ./password }
+"#;
+/// Number of rows of the dump, which is larger than the buffers of pipes.
+const ROWS: usize = 20_000;
+
+/// Checks that all machines serve the rows of the dump, at the first attempt.
+fn check_orders(terminal: &Terminal<'_>, item: &str) {
+    for number in 1..=3 {
+        let url = format!("http://n{number}:8000/cgi-bin/orders");
+        let page = terminal.sh(&format!("curl --silent --show-error --max-time 20 {url}"));
+        assert_eq!(page, format!("{ROWS}|{item}\n"));
+    }
+}
+
+/// Deploys the project, restores a dump, and reads it through the published port.
+fn deploy_and_restore(terminal: &Terminal<'_>, item: &str) {
+    let mut dump = "create table orders (id int, item text);\ncopy orders from stdin;\n".to_owned();
+    (0..ROWS).for_each(|id| writeln!(dump, "{id}\t{item}").unwrap());
+    terminal.write("dump.sql", &(dump + "\\.\n"));
+    terminal.write("compose.yaml", PROJECT);
+    terminal.write("password", "of the team shop");
+    terminal.sh("tepui compose up");
+    terminal.sh("tepui compose exec -T db psql -U postgres -v ON_ERROR_STOP=1 < dump.sql");
+    check_orders(terminal, item);
+    terminal.sh("tepui status");
+}
+
+#[test]
+fn member_restores_a_dump_and_reads_it_through_the_published_port() {
+    let Some(teams) = Teams::start("member") else {
+        return;
+    };
+    let member = teams.terminal(Identity::Token);
+    deploy_and_restore(&member, "tea");
+    member.sh("tepui compose down; tepui compose up");
+    check_orders(&member, "tea");
+
+    member.write("compose.yaml", &PROJECT.replace("8000:", "9000:"));
+    let taken = member.try_sh("tepui compose up");
+    assert!(
+        taken.code == Some(1) && taken.stderr.contains("9000"),
+        "{taken:?}"
+    );
+    check_orders(&member, "tea");
+    member.sh("tepui compose down -v");
+    teams.check_other_team();
+}
+
+#[test]
+fn project_works_with_all_other_credentials() {
+    let Some(teams) = Teams::start("credentials") else {
+        return;
+    };
+    for identity in [Identity::IdToken, Identity::User, Identity::Root] {
+        let terminal = teams.terminal(identity);
+        // The table does not exist, because the previous `down -v` has deleted it.
+        deploy_and_restore(&terminal, &format!("{identity:?}"));
+        let once = terminal.sh("echo typed | tepui compose run -T --no-deps web cat");
+        assert_eq!(once, "typed\n");
+        terminal.sh("tepui compose down -v");
+    }
+    teams.check_other_team();
+
+    // A master that is down is a problem for everyone.
+    let status = teams.operator().sh("tepui status");
+    let follows = |number: &u8| status.contains(&format!("n{number}:5050 follows"));
+    let follower = (1..=3).find(follows).unwrap();
+    teams.cluster.on(follower).sh("systemctl stop tepui-master");
+    for identity in [Identity::Token, Identity::IdToken, Identity::User] {
+        let status = teams.terminal(identity).try_sh("tepui status");
+        let missing = format!("! master n{follower}:5050 does not answer");
+        assert!(
+            status.code == Some(3) && status.stdout.contains(&missing),
+            "{status:?}"
+        );
+    }
+}
