@@ -58,7 +58,7 @@ impl MasterProcess {
             self.metrics.frameworks.of(&framework_id).revive(&roles);
         }
         let may_claim = requests.iter().any(|it| self.may_claim(it));
-        let has_gangs = requests.iter().any(|it| it.gang);
+        let has_waiting = !requests.is_empty();
         let names_tasks = |all: &[TaskRequest]| names_in(all).next().is_some();
         let names_tasks = names_tasks(&before) || names_tasks(&requests);
         if let Some(framework) = self.cluster.framework_mut(&framework_id) {
@@ -74,7 +74,7 @@ impl MasterProcess {
         if may_claim {
             self.watch_claims(ctx);
         }
-        if has_gangs {
+        if has_waiting {
             self.watch_gangs(ctx);
         }
     }

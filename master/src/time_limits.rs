@@ -1,4 +1,4 @@
-//! Tells the allocator when tasks end, while tasks that start together wait for room.
+//! Tells the allocator when tasks end, while others wait for room.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::process::MasterProcess;
 const INTERVAL: Duration = Duration::from_secs(5);
 
 impl MasterProcess {
-    /// Sends the allocator the time limits of running tasks from now on, if a gang waits.
+    /// Sends the allocator the time limits of running tasks from now on, if tasks wait for which it may keep agents.
     pub(crate) fn watch_gangs(&mut self, ctx: &mut Context<Self>) {
         if self.sends_time_limits {
             return;
@@ -22,7 +22,7 @@ impl MasterProcess {
         let frameworks = self.cluster.frameworks().filter(|it| it.is_active());
         let requests = frameworks.filter_map(|it| it.requests.as_ref());
         let mut requests = requests.flat_map(|all| all.iter());
-        let waits = requests.any(|it| it.gang && it.count > 0 && it.waits_for.is_none());
+        let waits = requests.any(|it| it.count > 0 && it.waits_for.is_none());
         if !waits {
             return;
         }

@@ -1,12 +1,14 @@
 //! An agent whose free resources are being allocated.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 
 use types::{Resource, ResourceLimits, ResourceQuantities, Resources, Role};
 
 use crate::agents::{Agent, AgentIndex};
 use crate::frameworks::Framework;
 use crate::gangs::GangHold;
+use crate::overtaking::RequestIndex;
 use crate::quotas::Stage;
 
 /// A candidate agent, with values that are needed for each framework.
@@ -27,13 +29,14 @@ pub(crate) struct Candidate<'a> {
     pub(crate) kept_for: Option<&'a GangHold>,
     /// True if only frameworks that are likely to use the offer are considered.
     pub(crate) only_likely: bool,
+    /// Requests that were considered so far, and are too large for the free resources.
+    pub(crate) skipped: RefCell<Vec<RequestIndex>>,
 }
 
 impl Candidate<'_> {
-    /// Returns the gang for which the agent is kept, unless it is the turn of the guarantees.
-    pub(crate) fn gang_before(&self) -> Option<&GangHold> {
-        let waits = self.stage != Some(Stage::Guarantees);
-        self.kept_for.filter(|_| waits)
+    /// Returns whether the agent is kept for a gang, for which all frameworks wait.
+    pub(crate) fn is_kept_from_all(&self) -> bool {
+        self.kept_for.is_some_and(|gang| gang.only.is_none())
     }
 
     /// Returns the free resources that are unreserved or reserved for a role.

@@ -31,7 +31,7 @@ pub enum Obstacle {
     TooSmall,
     /// Too much of the agent is used or offered.
     Full,
-    /// The agent is kept for a gang: the request waits until the gang starts or the agent is released.
+    /// The agent is kept for a gang or an overtaken task: the request waits until that starts or the agent is released.
     Gang,
     /// The free resources are kept for another request, for which tasks were stopped.
     Held,
@@ -64,7 +64,7 @@ pub struct AgentCheck {
     /// Time in milliseconds until the agent is needed for the gang that it is kept for, or until its maintenance begins.
     /// `None`: there is neither, or it is unknown when the gang starts.
     pub free_for_ms: Option<u64>,
-    /// True if the agent is kept for this request, which is a gang.
+    /// True if the agent is kept for this request, which is a gang or was overtaken.
     pub is_kept: bool,
 }
 

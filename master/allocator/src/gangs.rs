@@ -1,7 +1,8 @@
 //! Gangs: tasks that start together. All of them are offered room in one round, or none.
 //!
 //! On a busy cluster, others would always take the little that becomes free. So the gang that has waited longest can keep
-//! whole agents: more than it needs, because some of them become free late.
+//! whole agents: more than it needs, because some of them become free late. A large task that smaller ones have
+//! [overtaken](crate::overtaking) waits in the same line, as a gang of one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ use types::{Role, TaskRequest};
 use crate::agents::{Agent, AgentIndex};
 use crate::demand::Amounts;
 use crate::frameworks::{Framework, FrameworkIndex};
+use crate::overtaking::Overtakers;
 use crate::preemption::top_of;
 use crate::quotas::{Stage, cut};
 use crate::requests::Request;
@@ -41,6 +43,8 @@ pub(crate) struct GangHold {
     pub(crate) is_urgent: bool,
     /// When the gang has room at the latest, by the time limits of the tasks that run there. `None`: unknown.
     pub(crate) starts_ms: Option<u64>,
+    /// The tasks that have to wait, if the agents are kept for an overtaken task. `None`: all.
+    pub(crate) only: Option<Overtakers>,
     /// When it is checked whether the gang still fits.
     again_ms: u64,
     /// When other agents can be chosen.
@@ -51,6 +55,20 @@ pub(crate) struct GangHold {
 impl GangHold {
     pub(crate) fn is_for(&self, framework: FrameworkIndex, request: &Request) -> bool {
         self.framework == framework && request.has_name(&self.request)
+    }
+
+    /// Returns whether tasks have to wait for the gang, unless it [admits](GangHold::admits) them. `is_guaranteed`: their role
+    /// is below its guarantee.
+    pub(crate) fn binds(
+        &self,
+        framework: Option<FrameworkIndex>,
+        tasks: &TaskRequest,
+        is_guaranteed: bool,
+    ) -> bool {
+        match &self.only {
+            Some(overtakers) => overtakers.contain(framework, tasks, is_guaranteed),
+            None => !is_guaranteed,
+        }
     }
 
     /// Returns whether a request comes first, because it is urgent and the gang is not.
@@ -73,7 +91,7 @@ impl GangHold {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Turn {
     /// Earliest time at which agents are kept for it, in milliseconds. The gang with the earliest one is the next.
-    from_ms: u64,
+    pub(crate) from_ms: u64,
     /// Earliest time at which it is checked again whether the cluster is large enough for it, in milliseconds.
     again_ms: u64,
     /// Number of times that agents were kept in vain.
@@ -81,6 +99,15 @@ pub(crate) struct Turn {
 }
 
 impl Turn {
+    /// Returns the turn of a request that joins the line now.
+    pub(crate) fn first(now_ms: u64) -> Self {
+        Self {
+            from_ms: now_ms + PATIENCE_MS,
+            again_ms: 0,
+            in_vain: 0,
+        }
+    }
+
     /// Returns for how long agents are kept, in milliseconds. `first`: the time for a gang that has its first turn.
     fn hold_ms(self, first: Duration) -> u64 {
         milliseconds(first).saturating_mul(1 << self.in_vain.min(DOUBLINGS_MAX))
@@ -168,7 +195,7 @@ impl Allocator {
         requests.any(|request| request.tasks.gang && request.has_name(&tasks.request))
     }
 
-    fn chosen(&self, choice: &Choice) -> Option<&Request> {
+    pub(crate) fn chosen(&self, choice: &Choice) -> Option<&Request> {
         let requests = self
             .frameworks
             .get(choice.client.framework)
@@ -211,6 +238,7 @@ impl Allocator {
                 part: Some(part),
                 request: Some((place, tasks)),
                 lent: choice.lent,
+                skipped: Vec::new(),
             };
             granted.push((room.agent, self.grant(room.agent, choice)));
             if stage.is_some() {
@@ -277,14 +305,10 @@ impl Allocator {
     pub(crate) fn update_gangs(&mut self) {
         let now_ms = self.now_ms;
         let requests = self.frameworks.iter_mut().flat_map(|it| &mut it.requests);
-        let gangs = requests.flatten().filter(|request| request.tasks.gang);
+        let gangs = requests.flatten().filter(|request| request.is_in_line());
         let mut waits = false;
         for request in gangs.filter(|request| request.left() > 0) {
-            request.turn.get_or_insert(Turn {
-                from_ms: now_ms + PATIENCE_MS,
-                again_ms: 0,
-                in_vain: 0,
-            });
+            request.turn.get_or_insert(Turn::first(now_ms));
             waits = true;
         }
         let mut before = self
@@ -350,7 +374,10 @@ impl Allocator {
         for (framework, place) in too_large {
             let requests = self.frameworks.get_mut(framework).requests.as_mut();
             let request = requests.and_then(|requests| requests.get_mut(place));
-            if let Some(turn) = request.and_then(|request| request.turn.as_mut()) {
+            let Some(request) = request else { continue };
+            // A single task joins the line again when it is overtaken on an agent that could have room.
+            request.turn = request.turn.filter(|_| request.tasks.gang);
+            if let Some(turn) = &mut request.turn {
                 turn.again_ms = now_ms + PATIENCE_MS;
             }
         }
@@ -381,6 +408,7 @@ impl Allocator {
             agents,
             is_urgent: request.tasks.priority == Priority::High,
             starts_ms: earliest_ms,
+            only: Overtakers::of(request),
             again_ms: until_ms.min(now_ms + PATIENCE_MS),
             choice_ms,
             until_ms,
@@ -397,7 +425,7 @@ impl Allocator {
         among: Option<&BTreeSet<AgentIndex>>,
     ) -> Option<(BTreeSet<AgentIndex>, Option<u64>)> {
         let owner = self.frameworks.get(framework);
-        let wanted = u64::from(request.left());
+        let wanted = u64::from(request.at_once());
         let (top, all) = (top_of(&request.tasks.role), request.need.times(wanted));
         if !self.quotas.within_limit(&top).allow(&all) {
             return None;
@@ -469,7 +497,7 @@ impl Allocator {
     }
 
     /// Returns how many tasks of a gang have room on an agent now, how many more when tasks with a time limit have ended, and
-    /// how many more if nothing else runs there.
+    /// how many more in all that it can [wait for](Request::attainable).
     fn openings(
         &self,
         (owner, request): (&Framework, &Request),
@@ -486,7 +514,8 @@ impl Allocator {
         let is_up_later = !agent.goes_down_within(tasks.time_limit, later_ms.max(self.now_ms));
         let later = later.map(|(at_ms, free)| (Some(at_ms.max(self.now_ms)), fit(&free)));
         let now = (Some(self.now_ms), fit(&agent.free));
-        let steps = [Some(now), later, Some((None, fit(&agent.total)))];
+        let attainable = fit(&request.attainable(agent));
+        let steps = [Some(now), later, Some((None, attainable))];
         let steps = steps.into_iter().flatten();
         let mut before = 0;
         steps
@@ -534,7 +563,7 @@ impl Allocator {
 
     /// Gives the tasks of a gang to the first openings that constraints allow. `None`: they do not fit.
     fn fill(&self, request: &Request, openings: &[Opening]) -> Option<Vec<Seat>> {
-        let mut left = u64::from(request.left());
+        let mut left = u64::from(request.at_once());
         if openings.iter().map(|it| it.tasks).sum::<u64>() < left {
             return None;
         }

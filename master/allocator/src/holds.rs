@@ -1,7 +1,7 @@
 //! Free resources that are kept for one request, until there is room for its tasks.
 //!
 //! The master asks for a hold before it stops tasks with a low priority, so that other requests do not get their
-//! resources. Whole agents are kept for gangs.
+//! resources. Whole agents are kept for gangs, and for large tasks that smaller ones have overtaken.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,7 +112,7 @@ impl Holds {
     }
 
     /// Returns the gang for which an agent is kept, if a request has to wait for it: unless the gang
-    /// [admits](GangHold::admits) its tasks, room was made for them, or their role is below its guarantee (`is_guaranteed`).
+    /// [admits](GangHold::admits) its tasks, room was made for them, or it does not [bind](GangHold::binds) them.
     pub(crate) fn gang_before(
         &self,
         agent: AgentIndex,
@@ -121,7 +121,8 @@ impl Holds {
         is_guaranteed: bool,
         now_ms: u64,
     ) -> Option<&GangHold> {
-        let gang = self.gang_on(agent).filter(|_| !is_guaranteed)?;
+        let gang = self.gang_on(agent);
+        let gang = gang.filter(|gang| gang.binds(framework, &request.tasks, is_guaranteed))?;
         let is_own = framework.is_some_and(|framework| gang.is_for(framework, request));
         let has_room = framework.is_some_and(|owner| self.has_room(agent, owner, request));
         let waits = !is_own && !has_room && !gang.admits(&request.tasks, now_ms);
@@ -137,7 +138,8 @@ impl Holds {
     ) -> bool {
         self.gang_on(agent).is_some_and(|gang| {
             let waits = !gang.is_for(framework, request) && !gang.is_behind(&request.tasks);
-            waits && !self.has_room(agent, framework, request)
+            let is_bound = gang.binds(Some(framework), &request.tasks, false);
+            waits && is_bound && !self.has_room(agent, framework, request)
         })
     }
 
@@ -313,7 +315,7 @@ impl Allocator {
             let mut named = requests
                 .iter()
                 .filter(|request| request.has_name(&gang.request));
-            named.any(|request| request.tasks.gang && request.left() > 0)
+            named.any(|request| request.is_in_line() && request.left() > 0)
         };
         let gang = &mut self.holds.gang;
         let gang = gang.take_if(|gang| gang.framework == framework && !waits(gang));
@@ -324,9 +326,10 @@ impl Allocator {
     }
 
     /// Returns whether an agent can be offered to others than the gang for which it is kept, if there is one: to roles
-    /// below their guarantee, to urgent requests, and for tasks that end before the gang can start.
+    /// below their guarantee, to urgent requests, and for tasks that end before the gang can start. An agent that is kept for an
+    /// overtaken task is open to other frameworks.
     pub(crate) fn is_open(&self, agent: AgentIndex, stage: Option<Stage>) -> bool {
-        let gang = self.holds.gang_on(agent);
+        let gang = self.holds.gang_on(agent).filter(|gang| gang.only.is_none());
         gang.is_none_or(|gang| {
             let is_early = gang.starts_ms > Some(self.now_ms);
             match stage {
@@ -340,7 +343,8 @@ impl Allocator {
     /// Chooses a request for which resources of an agent are kept, if there is room for a task now.
     pub(crate) fn choose_held(&self, index: AgentIndex, stage: Option<Stage>) -> Option<Choice> {
         let gang = self.holds.gang_on(index);
-        let gang = gang.map(|gang| (gang.framework, &gang.request, u32::MAX));
+        let most = |gang: &GangHold| if gang.only.is_some() { 1 } else { u32::MAX };
+        let gang = gang.map(|gang| (gang.framework, &gang.request, most(gang)));
         let level = SpreadLevel::unlimited();
         let held = self.holds.on(index).iter();
         let held = held.map(|held| (held.framework, &held.tasks.name, held.tasks.count));
@@ -361,6 +365,7 @@ impl Allocator {
                 part: Some(part),
                 request: Some((place, tasks)),
                 lent: is_low && stage == Some(Stage::Lending),
+                skipped: Vec::new(),
             })
         })
     }

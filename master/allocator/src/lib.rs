@@ -54,6 +54,7 @@ mod metrics;
 mod neighbors;
 mod offered;
 mod options;
+mod overtaking;
 mod preemption;
 mod quotas;
 mod ranking;

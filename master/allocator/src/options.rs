@@ -20,8 +20,8 @@ pub struct Options {
     /// Minimum duration of offer filters (default: 1 s). Shorter ones could end before the next
     /// round.
     pub min_refuse: Duration,
-    /// Time for which agents are kept for a gang before it is the turn of another one (default: 30 min). It doubles each
-    /// time that the gang has not started. Zero: no agents are kept.
+    /// Time for which agents are kept for a gang or an overtaken task before it is the turn of another one (default: 30
+    /// min). It doubles each time that the tasks have not started. Zero: no agents are kept.
     pub gang_hold: Duration,
     /// Minimum number of candidates in a round for which agents are skipped if no waiting task fits there (default: 8).
     /// It does not change the results, only the time that a round takes.

@@ -9,6 +9,7 @@ use types::{ResourceQuantities, Resources, Role, Siblings, TaskRequest, is_reque
 
 use crate::Allocator;
 use crate::agents::{Agent, AgentIndex, Agents};
+use crate::frameworks::FrameworkIndex;
 use crate::gangs::Turn;
 use crate::offered::Offered;
 
@@ -56,8 +57,10 @@ pub(crate) struct Request {
     pub(crate) neighbors: Vec<(usize, Siblings)>,
     /// True for a gang without room for all its tasks in the present round.
     pub(crate) is_stuck: bool,
-    /// When agents can be kept for the gang. `None`: it has not waited yet.
+    /// When agents can be kept for the tasks. `None`: a gang has not waited yet, or other tasks were not overtaken.
     pub(crate) turn: Option<Turn>,
+    /// Frameworks that were offered room for smaller tasks instead, since the last offer for this request.
+    pub(crate) overtaken_by: BTreeSet<FrameworkIndex>,
 }
 
 /// An agent that the framework declined for a request.
@@ -146,6 +149,7 @@ impl Request {
             neighbors: Vec::new(),
             is_stuck: false,
             turn: None,
+            overtaken_by: BTreeSet::new(),
         }
     }
 
@@ -167,6 +171,7 @@ impl Request {
         }
         self.offered = before.offered;
         self.turn = before.turn.filter(|_| before.tasks.count > 0);
+        self.overtaken_by = before.overtaken_by;
         if !has_more {
             self.declined = before.declined;
         }
@@ -226,6 +231,16 @@ impl Request {
     /// Returns the number of tasks that no open offer has room for.
     pub(crate) fn left(&self) -> u32 {
         self.tasks.count.saturating_sub(self.offered.total())
+    }
+
+    /// Returns the number of tasks that need room at the same time.
+    pub(crate) fn at_once(&self) -> u32 {
+        if self.tasks.gang { self.left() } else { 1 }
+    }
+
+    /// Returns whether agents can be kept for the request: it is a gang, or was overtaken.
+    pub(crate) fn is_in_line(&self) -> bool {
+        self.tasks.gang || self.turn.is_some()
     }
 
     /// Returns how many tasks an agent can get, whatever its resources and the places of the others are.
@@ -352,7 +367,8 @@ impl Request {
 }
 
 /// Returns the first request of a role that has a task for an agent. `only`: with this priority. `may_use` returns whether
-/// tasks can use the agent, which may be kept for others.
+/// tasks can use the agent, which may be kept for others. `too_large` receives the positions of earlier requests whose tasks
+/// need more than the offer has.
 pub(crate) fn first_fit(
     requests: &[Request],
     (role, only): (&Role, Option<Priority>),
@@ -360,15 +376,22 @@ pub(crate) fn first_fit(
     offer: &Resources,
     (level, now_ms): (&SpreadLevel, u64),
     may_use: impl Fn(&TaskRequest) -> bool,
+    mut too_large: impl FnMut(usize),
 ) -> Option<Fit> {
     let mut amounts = None;
     requests.iter().enumerate().find_map(|(request, it)| {
         let is_meant = only.is_none_or(|only| it.tasks.priority == only);
-        if !is_meant || it.is_stuck || it.left() == 0 || !may_use(&it.tasks) {
+        if !is_meant || it.is_stuck || it.left() == 0 || it.tasks.role != *role {
             return None;
         }
         let amounts = amounts.get_or_insert_with(|| ResourceQuantities::from(offer));
-        if it.tasks.role != *role || !amounts.contains(&it.need) || !it.is_allowed(agent) {
+        if !amounts.contains(&it.need) {
+            if !it.tasks.gang {
+                too_large(request);
+            }
+            return None;
+        }
+        if !may_use(&it.tasks) || !it.is_allowed(agent) {
             return None;
         }
         let (tasks, resources) = it
@@ -480,7 +503,7 @@ impl Allocator {
     /// Records an offer for a request.
     pub(crate) fn note_offered(
         &mut self,
-        framework: crate::frameworks::FrameworkIndex,
+        framework: FrameworkIndex,
         index: AgentIndex,
         request: usize,
         tasks: u32,

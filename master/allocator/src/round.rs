@@ -1,6 +1,7 @@
 //! The round: allocates the free resources of candidate agents to frameworks.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use types::TaskRequest;
@@ -12,6 +13,7 @@ use crate::candidate::{Candidate, is_allocatable, is_special};
 use crate::demand::Demand;
 use crate::filters::PassedOver;
 use crate::frameworks::{Framework, FrameworkIndex};
+use crate::overtaking::RequestIndex;
 use crate::quotas::{Stage, cut};
 use crate::requests::{SpreadLevel, first_fit};
 use crate::roles::{ClientIndex, Node, NodeIndex};
@@ -62,6 +64,8 @@ pub(crate) struct Choice {
     pub(crate) request: Option<(usize, u32)>,
     /// True if the resources are guaranteed to other roles.
     pub(crate) lent: bool,
+    /// Requests that would have come first, but are too large for the free resources.
+    pub(crate) skipped: Vec<RequestIndex>,
 }
 
 impl Allocator {
@@ -174,8 +178,13 @@ impl Allocator {
             for agent in agents {
                 while let Some(choice) = self.choose(*agent, stage) {
                     if self.is_gang(&choice) {
-                        round.extend(self.grant_gang(&choice, stage));
+                        let granted = self.grant_gang(&choice, stage);
+                        if !granted.is_empty() {
+                            self.note_overtaken(*agent, &choice);
+                        }
+                        round.extend(granted);
                     } else {
+                        self.note_overtaken(*agent, &choice);
                         round.push(self.grant(*agent, choice));
                     }
                     if stage.is_some() {
@@ -227,6 +236,7 @@ impl Allocator {
             allowance: None,
             kept_for: self.holds.gang_on(index),
             only_likely: self.likely_next && self.likely.is_some(),
+            skipped: RefCell::default(),
         };
         let choice = self.choose_at(stage, &mut candidate);
         if choice.is_some() || !candidate.only_likely {
@@ -245,7 +255,7 @@ impl Allocator {
             let node = self.roles.node(child);
             let role = node.role()?;
             let allowance = self.quotas.allowance(role, candidate.index, stage);
-            let is_kept = candidate.kept_for.is_some() && stage == Stage::Guarantees;
+            let is_kept = candidate.is_kept_from_all() && stage == Stage::Guarantees;
             candidate.allowance = if is_kept {
                 allowance.and_then(|it| self.quotas.only_lacking(role, it))
             } else {
@@ -302,6 +312,7 @@ impl Allocator {
         let amounts = candidate
             .only_likely
             .then(|| ResourceQuantities::from(&*offer));
+        let is_guaranteed = candidate.stage == Some(Stage::Guarantees);
         let choose = |framework_index, only: Option<Priority>| {
             let passed = |who| passed_over.has(who) && self.frameworks.get(who).requests.is_none();
             if candidate.only_likely && !self.is_likely(framework_index) || passed(framework_index)
@@ -322,19 +333,29 @@ impl Allocator {
             if let Some(requests) = &framework.requests {
                 let at = (candidate.index, candidate.agent);
                 let may_use = |tasks: &TaskRequest| {
-                    let gang = candidate.gang_before();
-                    gang.is_none_or(|gang| gang.admits(tasks, self.now_ms))
+                    candidate.kept_for.is_none_or(|gang| {
+                        !gang.binds(Some(framework_index), tasks, is_guaranteed)
+                            || gang.admits(tasks, self.now_ms)
+                    })
+                };
+                let skip = |place| {
+                    candidate
+                        .skipped
+                        .borrow_mut()
+                        .push((framework_index, place))
                 };
                 let times = (&self.spread, self.now_ms);
-                let fit = first_fit(requests, (role, only), at, &stripped, times, may_use)?;
+                let fit = first_fit(requests, (role, only), at, &stripped, times, may_use, skip)?;
                 return Some(Choice {
                     client,
                     part: Some(fit.resources),
                     request: Some((fit.request, fit.tasks)),
                     lent: candidate.stage == Some(Stage::Lending),
+                    skipped: candidate.skipped.take(),
                 });
             }
-            if only.is_some_and(|only| !only.is_normal()) || candidate.gang_before().is_some() {
+            let is_kept = candidate.is_kept_from_all() && !is_guaranteed;
+            if only.is_some_and(|only| !only.is_normal()) || is_kept {
                 return None;
             }
             let own_min = framework.min_allocatable.get(role);
@@ -366,6 +387,7 @@ impl Allocator {
                 part,
                 request: None,
                 lent: false,
+                skipped: Vec::new(),
             })
         };
         let mut passes = self.passes(candidate).iter();
@@ -421,6 +443,7 @@ impl Allocator {
             part,
             request,
             lent,
+            skipped: _,
         } = choice;
         self.likely_next = !self.likely_next;
         let agent = self.agents.get_mut(index);
@@ -439,7 +462,9 @@ impl Allocator {
         self.roles.charge(client, &resources);
         self.roles.refresh(&self.totals);
         let request = request.and_then(|(request, tasks)| {
-            self.note_offered(client.framework, index, request, tasks)
+            let offered = self.note_offered(client.framework, index, request, tasks);
+            self.end_overtaking((client.framework, request));
+            offered
         });
         let request = request.map(|tasks| OfferedTasks { lent, ..tasks });
         if let Some(tasks) = &request {

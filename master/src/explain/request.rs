@@ -585,7 +585,7 @@ fn reason(
             }
         }
         Why::Gang => format!(
-            "{are} kept for {}, whose tasks start together",
+            "{are} kept for {}, which needs much room at once",
             holders(group)
         ),
         Why::Held => format!(

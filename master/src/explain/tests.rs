@@ -213,7 +213,7 @@ fn every_reason_of_an_agent_has_a_text() {
         (
             agent("n1", 3, [Obstacle::Full, Obstacle::Gang]),
             "HELD",
-            "is kept for job 50, whose tasks start together",
+            "is kept for job 50, which needs much room at once",
         ),
         (
             agent("n1", 8, [Obstacle::Declined(5_000)]),

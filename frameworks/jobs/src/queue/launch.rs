@@ -32,16 +32,40 @@ fn is_full(tasks: &[Task], bytes: usize) -> bool {
 }
 
 impl<O: Origin> Queue<O> {
-    /// Selects all runs that fit an offer: urgent ones first, and each time of the user with the lowest share. The
-    /// caller has to accept the offer with their tasks.
+    /// Selects all runs that fit an offer: urgent ones first, and each time of the user with the lowest share. The first
+    /// run is one of the request that the offer names, because the master may have kept the room for it. The caller has to accept the offer with their tasks.
     pub fn fill(&mut self, offer: &Offer, calls: &mut Calls) -> Launched {
         let mut left = offer.resources.clone();
         let (mut tasks, mut bytes) = (Vec::new(), 0);
+        if let Some(run) = self.requested(offer)
+            && let Some(used) = self.room(run, offer, &left)
+        {
+            left -= &used;
+            bytes += self.jobs.get(&run.job).map_or(0, |job| job.spec.bytes());
+            tasks.extend(self.launch(run, used, offer, calls));
+        }
         for urgency in self.pending.urgencies() {
             self.fill_with(urgency, offer, &mut left, (&mut tasks, &mut bytes), calls);
         }
         let is_full = is_full(&tasks, bytes);
         Launched { tasks, is_full }
+    }
+
+    /// Returns the next run of the request that an offer names, if the offer is for a single run. A request stands for the
+    /// equal runs of all users, whose shares may have changed since it was sent.
+    fn requested(&self, offer: &Offer) -> Option<RunId> {
+        let offered = offer.request.as_ref().filter(|tasks| tasks.count == 1)?;
+        let listed = self.listed().into_iter();
+        let jobs = listed.filter_map(|(run, _)| Some((run, self.jobs.get(&run.job)?)));
+        let jobs: Vec<_> = jobs.filter(|(_, job)| job.spec.nodes == 0).collect();
+        let mut named = jobs.iter();
+        let (_, named) = named.find(|(run, job)| job.origin.request(run.job) == offered.request)?;
+        let task = &named.spec.task;
+        let mut alike = jobs.iter().filter(|(_, job)| {
+            job.spec.task.need == task.need && job.spec.task.urgency == task.urgency
+        });
+        let fits = |run: RunId| self.room(run, offer, &offer.resources).is_some();
+        alike.find(|(run, _)| fits(*run)).map(|(run, _)| *run)
     }
 
     /// Adds the tasks of runs with one urgency that fit the rest of an offer, and their size.

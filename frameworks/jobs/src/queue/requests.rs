@@ -12,15 +12,20 @@ const BLOCKED_MAX: usize = 20;
 impl<O: Origin> Queue<O> {
     /// Returns the waiting runs as requests, in turns of the users: those with the lowest share come first.
     pub fn requests(&self) -> Vec<TaskRequest> {
+        let alike = self.listed().into_iter();
+        let waiting = alike.filter_map(|(first, count)| self.request(first, count));
+        waiting.chain(self.blocked()).collect()
+    }
+
+    /// Returns the oldest run and the size of each group for which there is a request, in their order.
+    pub(super) fn listed(&self) -> Vec<(RunId, usize)> {
         let total = self.agents.total();
         let users = self.pending.users();
         let users = users.map(|user| (self.shares.share_ppm(user, total), user));
         let mut users: Vec<(u64, &str)> = users.collect();
         users.sort_unstable();
         let users = users.into_iter().map(|(_, user)| user);
-        let alike = self.pending.in_turns(users, MAX_REQUESTS).into_iter();
-        let waiting = alike.filter_map(|(first, count)| self.request(first, count));
-        waiting.chain(self.blocked()).collect()
+        self.pending.in_turns(users, MAX_REQUESTS)
     }
 
     /// Returns the request for a group of equal runs.

@@ -461,3 +461,24 @@ fn limited_array_does_not_hold_up_other_jobs() {
     assert!(stage.until(HOUR, |queue| queue.open() == 0));
     check(stage.framework());
 }
+
+#[test]
+fn room_for_a_large_job_is_not_given_to_small_ones_of_another_user() {
+    let (mut queue, mut calls) = (Queue::new(Limits::default()), Calls::default());
+    let job = |user: &str, cpus| {
+        let mut spec = shell("sleep 1");
+        (spec.user, spec.task.need) = (user.to_owned(), Resources::new().cpus(cpus));
+        spec
+    };
+    let jobs = vec![job("ann", 1.0), job("bob", 4.0)];
+    queue.submit(jobs, &mut calls).unwrap();
+    let large = queue.requests().remove(1);
+    let tasks = json!({"request": large.name, "count": 1});
+    let offer = Offer {
+        request: Some(serde_json::from_value(tasks).unwrap()),
+        ..sdk::testing::offer("agent", large.need)
+    };
+    assert_eq!(queue.fill(&offer, &mut calls).tasks.len(), 1);
+    let needs: Vec<_> = queue.requests().into_iter().map(|it| it.need).collect();
+    assert_eq!(needs, [Resources::new().cpus(1.0)]);
+}

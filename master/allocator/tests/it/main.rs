@@ -13,6 +13,7 @@ mod idle;
 mod model;
 mod neighbors;
 mod offers;
+mod overtaking;
 mod priorities;
 mod quotas;
 mod requests;

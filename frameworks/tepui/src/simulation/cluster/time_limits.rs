@@ -1,4 +1,4 @@
-//! Tells the allocator when tasks end, as a master does while tasks that start together wait.
+//! Tells the allocator when tasks end, as a master does while tasks wait.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,9 @@ use super::{Group, Simulation};
 const INTERVAL_MS: u64 = 5_000;
 
 impl Simulation {
-    /// Sends the allocator the time limits of running tasks, if a gang waits and it is time.
+    /// Sends the allocator the time limits of running tasks, if tasks wait and it is time.
     pub(super) fn tell_time_limits(&mut self) {
-        let waits = |group: &Group| group.request.gang && !group.waiting.is_empty();
+        let waits = |group: &Group| !group.waiting.is_empty();
         if self.now_ms < self.limits_due_ms || !self.frameworks.values().flatten().any(waits) {
             return;
         }
