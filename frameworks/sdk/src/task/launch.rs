@@ -74,6 +74,11 @@ impl Task {
         Ok(Task { resources, ..self })
     }
 
+    /// Returns the resources of the task, without those of its executor.
+    pub(crate) fn used(&self) -> &Resources {
+        &self.resources
+    }
+
     /// Converts the task for the master. `request`: name of the request that the task belongs to, unless it names another one.
     pub(crate) fn describe(
         self,

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use types::{DEFAULT_REFUSE, Filters, Offer};
+use types::{DEFAULT_REFUSE, Filters, Offer, Resources};
 
+use super::keeping_room::{KEPT_MAX, KeptAgents, Occupant};
 use super::waits::Unplaced;
 use super::{FIRST, Launch, Place, WorkItem, WorkQueue, WorkState};
 use crate::calls::Calls;
@@ -12,6 +13,8 @@ use crate::task::Task;
 
 /// Maximum number of items that are tried on an offer. The next offer continues with those after them.
 pub(super) const TRIED_MAX: usize = 2_000;
+/// Number of items at the front of the queue that are tried on every offer, so that later ones do not get their room.
+const FRONT: usize = 100;
 /// Maximum size of the descriptions of tasks that are launched at once, in bytes: they are one message.
 const LAUNCH_MAX: usize = 4 << 20;
 
@@ -27,6 +30,32 @@ pub(super) struct Plan {
     is_full: bool,
     /// Time after which an item accepts offers of agents that it does not [prefer](Task::near).
     hold: Option<Duration>,
+    kept: KeptAgents,
+}
+
+/// The reason why an item is not launched.
+enum Miss {
+    /// The task waits this long for agents that it prefers.
+    Prefers(Duration),
+    /// The task needs more than the offer has. `None`: the framework has no task for the offers.
+    Needs(Option<Resources>),
+}
+
+/// Takes the resources of a chosen task from its offer. `waited`: for how long its item has waited.
+fn take_room(
+    chosen: Option<(usize, Task)>,
+    offers: &mut [Offer],
+    waited: Duration,
+    calls: &Calls,
+) -> Result<(usize, Task), Miss> {
+    let (index, mut task) = chosen.ok_or(Miss::Needs(None))?;
+    let rest = offers.get_mut(index).ok_or(Miss::Needs(None))?;
+    if let Some(hold) = task.prefers_others(rest, waited) {
+        return Err(Miss::Prefers(hold));
+    }
+    task.name_executor(&calls.executors, rest);
+    let task = task.take_from(rest);
+    Ok((index, task.map_err(|need| Miss::Needs(Some(need)))?))
 }
 
 impl<T> WorkQueue<T> {
@@ -59,7 +88,8 @@ impl<T> WorkQueue<T> {
     /// Launches waiting items on the first offer that fits, the oldest first, and declines what is left. `task`
     /// describes the task of an item on an offer, from which the resources of earlier tasks have been subtracted.
     /// `None`: the item does not run on this offer. A task that needs more than the offer has is not launched, and tried
-    /// again on the next one.
+    /// again on the next one. If later items take its room, agents are kept for it: see [`priority`](WorkQueue::priority).
+    /// To decide that, `task` is also called with offers as they will be when these items have ended.
     ///
     /// The ids of the tasks are set. Their default name is the id of the item.
     pub fn on_offers(
@@ -140,40 +170,60 @@ impl<T> WorkQueue<T> {
     ) -> Plan {
         // Another queue may have launched tasks on these offers in the same turn.
         let mut left: Vec<Offer> = offers.iter().map(|offer| calls.left_of(offer)).collect();
+        let mut candidates: Vec<Place> = self.waiting.iter().take(FRONT).copied().collect();
+        let front = candidates.last().copied();
         let after = self.waiting.range(self.from..);
-        let candidates = after.chain(self.waiting.range(..self.from));
-        let mut candidates: Vec<Place> = candidates.copied().take(TRIED_MAX).collect();
+        let others = after.chain(self.waiting.range(..self.from)).copied();
+        let others = others.filter(|place| Some(*place) > front);
+        candidates.extend(others.take(TRIED_MAX - FRONT));
         let last = candidates.last().copied();
         candidates.sort_unstable(); // the most urgent first
-        let mut plan = Plan::default();
+        let now_ms = calls.steady_ms();
+        let mut plan = Plan {
+            kept: self.kept_beside(offers, now_ms),
+            ..Plan::default()
+        };
+        // The master keeps room for requests.
+        let last_on = |offer: &Offer| {
+            let last = self.occupants.last_on(&offer.agent_id);
+            last.filter(|_| offer.request.is_none())
+        };
+        let last_places: Vec<Option<Place>> = offers.iter().map(last_on).collect();
         let mut bytes = 0;
-        for (_, number) in &candidates {
+        for place @ (_, number) in &candidates {
             let Some(item) = self.items.get(number) else {
                 continue;
             };
-            let chosen = choose(item, fleet.as_ref(), &left);
-            let chosen = chosen.filter(|(index, _)| *index < offers.len());
-            let Some((index, mut task)) = chosen else {
-                plan.unplaced.add(&item.id, None);
-                continue;
+            let waited = Duration::from_millis(now_ms.saturating_sub(item.since_ms));
+            let mut take = |offers: &mut [Offer]| {
+                let chosen = choose(item, fleet.as_ref(), offers);
+                take_room(chosen, offers, waited, calls)
             };
-            let rest = &mut left[index];
-            let waited_ms = calls.steady_ms().saturating_sub(item.since_ms);
-            if let Some(hold) = task.prefers_others(rest, Duration::from_millis(waited_ms)) {
-                plan.hold = Some(plan.hold.map_or(hold, |before| before.min(hold)));
-                plan.unplaced.add(&item.id, None);
-                continue;
-            }
-            task.name_executor(&calls.executors, rest);
-            let task = match task.take_from(rest) {
-                Ok(task) => task,
-                Err(need) => {
-                    plan.unplaced.add(&item.id, Some(&need));
+            let (index, task) = match take(&mut left) {
+                Ok(taken) => taken,
+                Err(Miss::Prefers(hold)) => {
+                    plan.hold = Some(plan.hold.map_or(hold, |before| before.min(hold)));
+                    plan.unplaced.add(&item.id, None);
+                    continue;
+                }
+                Err(Miss::Needs(need)) => {
+                    plan.unplaced.add(&item.id, need.as_ref());
+                    for (rest, last) in left.iter_mut().zip(&last_places) {
+                        if Some(*place) < *last
+                            && plan.kept.len() < KEPT_MAX
+                            && !plan.kept.contains_key(&rest.agent_id)
+                            && let Some(later) = self.without_overtaking(*number, rest, now_ms)
+                            && take(&mut [later]).is_ok()
+                        {
+                            plan.kept.insert(rest.agent_id.clone(), *number);
+                            rest.resources = Resources::new();
+                        }
+                    }
                     continue;
                 }
             };
             if let Some(fleet) = &mut fleet {
-                fleet.add(&item.id, rest);
+                fleet.add(&item.id, &left[index]);
             }
             bytes += task.bytes();
             plan.launches.push((*number, index, task));
@@ -193,7 +243,7 @@ impl<T> WorkQueue<T> {
 
     /// Launches the selected items, and declines what is left of the offers.
     pub(super) fn carry_out(&mut self, offers: &[Offer], plan: Plan, calls: &mut Calls) {
-        self.unplaced = plan.unplaced;
+        (self.unplaced, self.kept) = (plan.unplaced, plan.kept);
         self.from = plan.from.unwrap_or(FIRST);
         let mut launched: Vec<Vec<Task>> = offers.iter().map(|_| Vec::new()).collect();
         for (number, index, task) in plan.launches {
@@ -233,6 +283,12 @@ impl<T> WorkQueue<T> {
             return None;
         }
         let item = self.items.get_mut(&number)?;
+        let occupant = Occupant {
+            place: item.place(number),
+            launched_ms: calls.steady_ms(),
+            resources: task.used().clone(),
+        };
+        self.occupants.add(&offer.agent_id, occupant);
         item.progress.state = WorkState::Launched(Box::new(Launch {
             agent_id: offer.agent_id.clone(),
             hostname: offer.hostname.clone(),

@@ -38,6 +38,7 @@
 mod event;
 mod ids;
 mod item;
+mod keeping_room;
 mod launch;
 mod order;
 mod requests;
@@ -54,6 +55,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use types::TaskId;
 
+use keeping_room::{KeptAgents, Occupants};
 use waits::Unplaced;
 
 pub use event::WorkEvent;
@@ -90,6 +92,8 @@ pub struct WorkQueue<T> {
     /// First item to try on the next offer, if the last one had too many.
     from: Place,
     unplaced: Unplaced,
+    occupants: Occupants,
+    kept: KeptAgents,
     timers: Timers<u64>,
 }
 
@@ -111,6 +115,8 @@ impl<T> WorkQueue<T> {
             open: 0,
             from: FIRST,
             unplaced: Unplaced::default(),
+            occupants: Occupants::default(),
+            kept: KeptAgents::new(),
         }
     }
 

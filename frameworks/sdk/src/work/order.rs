@@ -29,6 +29,10 @@ pub enum DependencyError {
 impl<T> WorkQueue<T> {
     /// Sets the function that says how urgent an item is. The one with the highest number starts first, and the oldest of
     /// equal ones. By default, all are equal.
+    ///
+    /// Later items use room that is too small for an earlier one. Once only such items are in its way, up to three agents get
+    /// no further ones, until it has started or they have run for 30 minutes, or longer if it has waited longer. For offers
+    /// that answer [`requests`](WorkQueue::requests), the master keeps the agents.
     #[must_use]
     pub fn priority(mut self, priority: fn(&T) -> i32) -> WorkQueue<T> {
         self.priority = priority;
@@ -146,6 +150,18 @@ impl<T> WorkQueue<T> {
         }
     }
 
+    /// Returns the items that have ended only because this one had no success, and that no other failure holds back.
+    pub(super) fn cancelled_by(&self, number: u64) -> Vec<u64> {
+        let has_failed = |other: &u64| self.has_ended(*other) && !self.has_succeeded(*other);
+        let is_cancelled = |follower: &u64| {
+            self.items.get(follower).is_some_and(|item| {
+                item.ended().is_some_and(is_because_of_other) && !item.after.iter().any(has_failed)
+            })
+        };
+        let followers = self.followers.get(&number).into_iter().flatten();
+        followers.copied().filter(is_cancelled).collect()
+    }
+
     /// Ends an item. Those that come after it can start now, or end too.
     pub(super) fn end(&mut self, number: u64, result: Ended, calls: &mut Calls) -> Vec<WorkEvent> {
         let (mut events, mut next) = (Vec::new(), vec![(number, result)]);
@@ -202,4 +218,9 @@ impl<T> WorkQueue<T> {
 fn because_of(other: &str, calls: &Calls) -> Ended {
     let reason = format!("{other} has not succeeded");
     Ended::new(Verdict::Failed, Some(reason), calls.now_ms())
+}
+
+/// Returns whether an end is one of [`because_of`]: a failure without a task.
+fn is_because_of_other(ended: &Ended) -> bool {
+    ended.verdict == Verdict::Failed && ended.agent_id.is_none() && ended.code.is_none()
 }

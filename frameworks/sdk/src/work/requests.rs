@@ -181,7 +181,8 @@ impl<T> WorkQueue<T> {
 
     /// Starts an item again that has ended, for example because its result was lost. Failures before that no longer count.
     /// Its [dependencies](WorkQueue::dependencies) start again too if they have failed. Items that come after it wait again,
-    /// unless they have been launched. Returns false if it has not ended, or does not exist.
+    /// also those that have ended with it, unless they have been launched, were killed, or also come after another item that
+    /// has failed. Returns false if it has not ended, or does not exist.
     pub fn restart(&mut self, id: &str, calls: &mut Calls) -> bool {
         let number = self.numbers.get(id).copied();
         let mut next: Vec<u64> = number.into_iter().collect();
@@ -197,6 +198,7 @@ impl<T> WorkQueue<T> {
             };
             let dependencies = item.after.clone().into_iter();
             next.extend(dependencies.filter(|other| !self.has_succeeded(*other)));
+            next.extend(self.cancelled_by(number));
             self.hold_followers(number);
             self.open += 1;
             self.store(number, calls);
@@ -213,6 +215,7 @@ impl<T> WorkQueue<T> {
         let number = self.numbers.remove(id)?;
         self.send_kill(number, calls);
         self.dequeue(number);
+        self.vacate(number);
         let item = self.items.remove(&number)?;
         self.forget_order(number, &item.after, calls);
         self.open -= u64::from(item.ended().is_none());

@@ -241,6 +241,7 @@ impl<T> WorkQueue<T> {
         data: &[u8],
         calls: &mut Calls,
     ) -> Vec<WorkEvent> {
+        self.vacate(number);
         let wait = match next {
             Next::Over {
                 verdict,

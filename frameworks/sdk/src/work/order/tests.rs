@@ -201,3 +201,102 @@ fn tasks_wait_for_preferred_agents_for_a_limited_time() {
     assert_eq!(launched(2_000, "far"), Some(2 * SECOND));
     assert_eq!(launched(4_000, "far"), None);
 }
+
+#[test]
+fn restart_revives_the_items_that_have_ended_with_it() {
+    let (mut queue, mut calls) = (WorkQueue::new("q"), Calls::default());
+    let items: [(&str, &[&str]); 6] = [
+        ("build", &[]),
+        ("lint", &[]),
+        ("test", &["build"]),
+        ("deploy", &["build", "test"]),
+        ("publish", &["build", "lint"]),
+        ("unwanted", &["build"]),
+    ];
+    for (id, others) in items {
+        queue.add_after(id, (), others, &mut calls).unwrap();
+    }
+    for id in ["unwanted", "build", "lint"] {
+        queue.kill(id, &mut calls);
+    }
+    let open = |queue: &WorkQueue<()>| {
+        let open = queue.items().filter(|item| item.ended().is_none());
+        open.map(|item| item.id.clone()).collect::<Vec<_>>()
+    };
+    assert!(queue.restart("build", &mut calls));
+    assert_eq!(open(&queue), ["build", "test", "deploy"]);
+    assert_eq!((queue.open(), queue.demand()), (3, 1));
+    assert!(queue.restart("lint", &mut calls));
+    assert_eq!(open(&queue), ["build", "lint", "test", "deploy", "publish"]);
+}
+
+/// Runs items with a priority, a number of CPUs, and a duration in seconds.
+struct Batch(WorkQueue<(i32, u32, u64)>);
+
+impl Worker for Batch {
+    type Work = (i32, u32, u64);
+
+    fn queue(&self) -> &WorkQueue<Self::Work> {
+        &self.0
+    }
+
+    fn queue_mut(&mut self) -> &mut WorkQueue<Self::Work> {
+        &mut self.0
+    }
+
+    fn task(&self, item: &WorkItem<Self::Work>, offer: &Offer) -> Option<Task> {
+        let (_, cpus, seconds) = item.work;
+        let need = Resources::new().cpus(f64::from(cpus));
+        let task = Task::command(format!("sleep {seconds}"), &need);
+        task.fits(offer).then_some(task)
+    }
+}
+
+/// Returns agents with four CPUs, on which `first` runs, then an urgent item with `cpus` waits, and small ones behind it.
+fn overtaken(agents: u32, first: (u32, u64), cpus: u32, small: u64) -> Stage<Batch> {
+    let make = || Batch(WorkQueue::new("q").priority(|work: &(i32, u32, u64)| work.0));
+    let add = |stage: Stage<Batch>, number| {
+        stage.agent(&format!("n{number}"), Resources::new().cpus(4.0))
+    };
+    let mut stage = (0..agents).fold(Stage::new(1, make), add);
+    stage.visit(|batch, calls| {
+        batch.0.push((0, first.0, first.1), calls);
+        for number in 0..small {
+            batch.0.push((0, 1, 7 + number * 5 % 7), calls);
+        }
+    });
+    stage.run(SECOND);
+    stage.visit(|batch, calls| batch.0.add("large", (1, cpus, 1), calls));
+    stage
+}
+
+#[test]
+fn large_item_starts_despite_a_stream_of_small_ones() {
+    for (agents, small) in [(1, 400), (5, 400), (1, 2 * TRIED_MAX as u64)] {
+        let mut stage = overtaken(agents, (1, 9), 4, small);
+        let has_ended = |batch: &Batch| batch.0.get("large").unwrap().ended().is_some();
+        assert!(stage.until(30 * SECOND, has_ended), "{agents} {small}");
+    }
+}
+
+#[test]
+fn no_agent_is_kept_for_an_item_that_cannot_start() {
+    for (first, cpus) in [((1, 9), 5), ((1, 1_000_000), 4)] {
+        let mut stage = overtaken(1, first, cpus, 30);
+        assert!(stage.until(130 * SECOND, |batch| batch.0.open() <= 2));
+        stage.run(20 * SECOND);
+        assert_eq!(stage.tasks().len(), 31);
+    }
+}
+
+#[test]
+fn agent_is_released_if_an_overtaking_item_does_not_end() {
+    let mut stage = overtaken(1, (1, 9), 4, 0);
+    stage.run(SECOND);
+    stage.visit(|batch, calls| batch.0.add("endless", (0, 1, 1_000_000), calls));
+    stage.run(20 * SECOND);
+    stage.visit(|batch, calls| batch.0.add("small", (0, 1, 1), calls));
+    let has_ended = |batch: &Batch| batch.0.get("small").unwrap().ended().is_some();
+    assert!(!stage.until(1_700 * SECOND, has_ended));
+    assert!(stage.until(200 * SECOND, has_ended));
+}
