@@ -4,11 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use libproc::{Accepts, AskError, Local, Node, Pid, Spawnable, Upid, Wire};
+use libproc::{Accepts, Local, Node, Pid, Spawnable, Upid, Wire};
 use sdk::placement::Constraint;
 use tokio::sync::oneshot;
 use types::Resources;
 
+use crate::directory::Directory;
 use crate::error::SpawnError;
 use crate::kinds::Kinds;
 use crate::losses::{self, Losses};
@@ -17,23 +18,38 @@ use crate::protocol::{id_of, number_of};
 
 /// Maximum size of an actor's encoded arguments, in bytes.
 const ARGS_MAX: usize = 8 << 20;
-/// Delay before an actor that did not answer is asked again. It doubles up to [`AGAIN_MAX`].
-const AGAIN: Duration = Duration::from_millis(10);
-const AGAIN_MAX: Duration = Duration::from_secs(1);
-/// Maximum number of times that a request is repeated because the actor has ended while handling it, or
-/// dropped it. Fewer than the failures after which an actor is not restarted, since the request may be
-/// the cause.
-const DROPPED_MAX: u32 = 3;
 
 /// A handle to the actors of a program, wherever they run. Cheap to clone.
 #[derive(Clone)]
 pub struct Cluster {
     pub(crate) node: Node,
     pub(crate) overseer: Local<Overseer>,
+    pub(crate) directory: Directory,
     pub(crate) kinds: Kinds,
 }
 
 impl Cluster {
+    /// Returns a handle with which an actor reaches other actors of its program, also after their restarts. `node` is the
+    /// node of its context.
+    ///
+    /// A [`Pid`] names a host, so `ctx.ask` and `ctx.tell` fail once the receiver has moved to another one.
+    ///
+    /// ```
+    /// use actors::prelude::*;
+    /// # protocol! { pub protocol Serving { message Get {} -> u32; } }
+    ///
+    /// struct Trainer { server: Pid<Serving> }
+    ///
+    /// process! { pub protocol Training for Trainer with ctx {
+    ///     async fn Step(&mut self) -> Option<u32> {
+    ///         Cluster::of(ctx.node()).ask(&self.server, Get {}).await.ok()
+    ///     }
+    /// } }
+    /// ```
+    pub fn of(node: &Node) -> Directory {
+        Directory::of(node)
+    }
+
     /// Returns the program's own node, which sends requests to actors and receives messages from
     /// them.
     pub fn node(&self) -> &Node {
@@ -99,15 +115,7 @@ impl Cluster {
     /// # Errors
     /// Returns a [`SpawnError`] if the actor has ended.
     pub async fn find<P>(&self, pid: &Pid<P>) -> Result<Pid<P>, SpawnError> {
-        let id = pid.upid().id().to_owned();
-        let number = number_of(&id).ok_or_else(|| SpawnError::NoSuchActor(id.clone()))?;
-        let (found, place) = oneshot::channel();
-        let name = id.clone();
-        self.overseer
-            .run(move |overseer, _| overseer.find(name, number, found));
-        let address = place.await.map_err(|_| SpawnError::Ending)??;
-        let upid = Upid::new(&id, address).map_err(|_| SpawnError::NoSuchActor(id))?;
-        Ok(Pid::assume(upid))
+        self.directory.find(pid).await
     }
 
     /// Sends a message to an actor, wherever it runs, without waiting for an answer. Returns when the
@@ -121,25 +129,18 @@ impl Cluster {
         P: Accepts<M> + 'static,
         M: Wire + Clone,
     {
-        let (mut found, mut wait) = (pid.clone(), AGAIN);
-        loop {
-            match self.node.deliver(&found, message.clone()).await {
-                Ok(()) => return Ok(()),
-                Err(AskError::NoProcess | AskError::Refused) => {}
-                Err(error) => return Err(self.failed(pid, &message, error)),
-            }
-            tokio::time::sleep(wait).await;
-            wait = (2 * wait).min(AGAIN_MAX);
-            found = self.find(pid).await?;
-        }
+        self.directory.tell(pid, message).await
     }
 
     /// Sends a request to an actor, wherever it runs, and repeats it if the actor is lost before it
     /// answers. So the message may be handled more than once. A restarted actor has lost its state:
     /// use [`restarts`](Cluster::restarts) to detect this.
     ///
+    /// A request is never repeated while an earlier attempt may still be at work. An attempt without
+    /// an answer fails after an hour: use [`ask_within`](Cluster::ask_within) for another limit.
+    ///
     /// A request that makes the actor panic is not repeated, but fails with
-    /// [`Panicked`](AskError::Panicked). The actor is restarted for other requests.
+    /// [`Panicked`](libproc::AskError::Panicked). The actor is restarted for other requests.
     ///
     /// # Errors
     /// Returns a [`SpawnError`] if the actor has ended, or [`SpawnError::Impossible`] if it has
@@ -150,14 +151,13 @@ impl Cluster {
         P: Accepts<M> + 'static,
         M: Wire + Clone,
     {
-        let answers = self.ask_all([(pid, message)]).await?;
-        answers.into_iter().next().ok_or(SpawnError::Ending)
+        self.directory.ask(pid, message).await
     }
 
     /// Like [`ask`](Cluster::ask), with a timeout for actors that may never answer.
     ///
     /// # Errors
-    /// As for [`ask`](Cluster::ask), and [`AskError::Timeout`] in a [`SpawnError::Answer`] if there
+    /// As for [`ask`](Cluster::ask), and [`Timeout`](libproc::AskError::Timeout) in a [`SpawnError::Answer`] if there
     /// was no answer `within` that time.
     pub async fn ask_within<P, M>(
         &self,
@@ -169,8 +169,7 @@ impl Cluster {
         P: Accepts<M> + 'static,
         M: Wire + Clone,
     {
-        let answered = tokio::time::timeout(within, self.ask(pid, message)).await;
-        answered.unwrap_or(Err(SpawnError::Answer(AskError::Timeout)))
+        self.directory.ask_within(pid, message, within).await
     }
 
     /// Sends all requests before waiting for the first answer: see [`ask`](Cluster::ask). The
@@ -186,53 +185,7 @@ impl Cluster {
         P: Accepts<M> + 'static,
         M: Wire + Clone,
     {
-        let questions: Vec<(&Pid<P>, M)> = questions.into_iter().collect();
-        let mut answers: Vec<Option<M::Result>> = questions.iter().map(|_| None).collect();
-        let ask = |index: usize, pid: &Pid<P>| {
-            let (_, message) = &questions[index];
-            (index, self.node.ask(pid, message.clone()))
-        };
-        let first = questions.iter().enumerate();
-        let mut asked: Vec<_> = first.map(|(index, (pid, _))| ask(index, pid)).collect();
-        let (mut wait, mut dropped) = (AGAIN, vec![0; questions.len()]);
-        loop {
-            let mut open = Vec::new();
-            for (index, answer) in asked {
-                match answer.await {
-                    Ok(answer) => answers[index] = Some(answer),
-                    Err(error) if may_ask_again(&error, &mut dropped[index]) => open.push(index),
-                    Err(error) => {
-                        let (pid, message) = &questions[index];
-                        return Err(self.failed(pid, message, error));
-                    }
-                }
-            }
-            if open.is_empty() {
-                return Ok(answers.into_iter().flatten().collect());
-            }
-            // The notification that the actor has ended may still be on its way. A lost host can
-            // take thousands of actors with it, so wait once for all of them.
-            tokio::time::sleep(wait).await;
-            wait = (2 * wait).min(AGAIN_MAX);
-            asked = Vec::with_capacity(open.len());
-            for index in open {
-                let found = self.find(questions[index].0).await?;
-                asked.push(ask(index, &found));
-            }
-        }
-    }
-
-    /// Returns the error of a message. If it made the actor panic, this does not count as a failure of
-    /// the actor, which would otherwise end for everybody after some of them.
-    fn failed<P>(&self, pid: &Pid<P>, message: &impl Wire, error: AskError) -> SpawnError {
-        if error == AskError::Panicked
-            && let Some(number) = number_of(pid.upid().id())
-        {
-            self.node.keep_panicked(pid.upid(), message);
-            self.overseer
-                .run(move |overseer, _| overseer.excuse(number));
-        }
-        SpawnError::Answer(error)
+        self.directory.ask_all(questions).await
     }
 
     /// Returns how often each of these actors was restarted. Each restart begins with the original
@@ -308,23 +261,6 @@ impl Cluster {
     #[deprecated = "it is called stats"]
     pub async fn look(&self) -> Result<crate::fleet::ProgramView, SpawnError> {
         self.stats().await
-    }
-}
-
-/// Returns true if a request should be repeated. Counts in `dropped` how often the actor lost it.
-fn may_ask_again(error: &AskError, dropped: &mut u32) -> bool {
-    match error {
-        AskError::Lost => {
-            *dropped += 1;
-            *dropped <= DROPPED_MAX
-        }
-        // The actor does not exist yet or any more, or could not be reached.
-        AskError::NoProcess
-        | AskError::Refused
-        | AskError::Unreachable
-        | AskError::Timeout
-        | AskError::Busy => true,
-        _ => false,
     }
 }
 

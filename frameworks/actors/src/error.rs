@@ -37,6 +37,11 @@ pub enum SpawnError {
     /// The program is shutting down.
     #[error("the program is shutting down")]
     Ending,
+    /// The node given to [`Cluster::of`](crate::Cluster::of) does not belong to a running program or host.
+    #[error(
+        "this node does not belong to a running program: pass the node of an actor to Cluster::of"
+    )]
+    NoProgram,
 }
 
 /// Describes how an actor ended.

@@ -1,26 +1,46 @@
 //! A host runs actors of a program as long as it is connected to it.
 
-use std::collections::BTreeMap;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
 use std::time::Duration;
 
+use libproc::Local;
 use libproc::prelude::*;
 
+use crate::builds::Build;
+use crate::directory::Lookup;
+use crate::error::SpawnError;
 use crate::fleet::{ActorNumber, HostNumber};
-use crate::protocol::{Ended, Hosting, Join, Leave, Overseeing, Start, Stop, id_of};
+use crate::kinds::Kinds;
+use crate::overseer::Found;
+use crate::protocol::{Excuse, Find, Greet, HOST, Hosting, Join, Leave, Overseeing};
+use crate::protocol::{Place, Recipe, Report, Start, Stop};
+use crate::worker::Worker;
 
 /// Delay before the program is notified again, if its queue was full.
 const TELL_AGAIN: Duration = Duration::from_millis(50);
+/// Maximum number of addresses of other actors that a host remembers.
+const PLACES_MAX: usize = 100_000;
 
 /// Ends the host process immediately, with all actors.
 pub(crate) type Quit = Box<dyn FnMut(&str) + Send>;
 
-/// Starts actors for a program, and reports when they end.
+/// Starts actors for a program, and reports when they end. Runs on the thread that serves the connections.
 pub(crate) struct Host {
     number: HostNumber,
     overseer: Pid<Overseeing>,
+    build: Option<Build>,
     quit: Quit,
-    actors: BTreeMap<Upid, ActorNumber>,
-    numbers: BTreeMap<ActorNumber, Upid>,
+    /// The workers, each with the number of its actors.
+    workers: Vec<(Local<Worker>, usize)>,
+    /// Index of the worker of each actor.
+    actors: HashMap<ActorNumber, usize>,
+    /// Results of earlier lookups, by the id of the actor.
+    places: HashMap<String, Place>,
+    /// Starts that have not been reported yet, with the reason if they failed.
+    started: Vec<(ActorNumber, Option<String>)>,
     /// Ended actors that have not been reported yet.
     ended: Vec<(ActorNumber, ExitReason)>,
     is_telling: bool,
@@ -28,46 +48,146 @@ pub(crate) struct Host {
 
 impl Host {
     /// Creates a host for the program of this overseer. `quit` must end the process.
-    pub(crate) fn new(number: HostNumber, overseer: Pid<Overseeing>, quit: Quit) -> Host {
+    pub(crate) fn new(
+        number: HostNumber,
+        overseer: Pid<Overseeing>,
+        build: Option<Build>,
+        quit: Quit,
+    ) -> Host {
         Host {
             number,
             overseer,
+            build,
             quit,
-            actors: BTreeMap::new(),
-            numbers: BTreeMap::new(),
+            workers: Vec::new(),
+            actors: HashMap::new(),
+            places: HashMap::new(),
+            started: Vec::new(),
             ended: Vec::new(),
             is_telling: false,
         }
     }
 
-    fn start(
-        &mut self,
-        number: ActorNumber,
-        kind: &str,
-        args: &[u8],
-        ctx: &mut Context<Self>,
-    ) -> Result<(), String> {
-        let spawned = ctx.spawn_kind(kind, &id_of(kind, number), args);
-        let upid = spawned.map_err(|error| error.to_string())?;
-        self.actors.insert(upid.clone(), number);
-        self.numbers.insert(number, upid);
+    /// Starts the host on a node that has one thread for it, and `workers` further ones for actors.
+    pub(crate) fn spawn(
+        self,
+        node: &Node,
+        kinds: Kinds,
+        workers: usize,
+    ) -> Result<(), libproc::SpawnError> {
+        let pid = node.spawn_pinned(HOST, 0, || self)?;
+        let host = node.local::<Host>(&pid);
+        let host = host.ok_or(libproc::SpawnError::Draining)?;
+        let spawn = |thread| Worker::spawn(node, thread, kinds.clone(), host.clone());
+        let workers: Vec<_> = (1..=workers.max(1)).map(spawn).collect::<Result<_, _>>()?;
+        host.run(|host, ctx| {
+            host.workers = workers.into_iter().map(|worker| (worker, 0)).collect();
+            host.join(ctx);
+        });
         Ok(())
     }
 
-    /// Reports all actors that have ended since the last report.
+    fn join(&mut self, ctx: &mut Context<Self>) {
+        ctx.link(&self.overseer.upid().clone());
+        let join = Join {
+            host: self.number,
+            pid: ctx.pid(),
+            build: self.build.clone(),
+        };
+        let joined = ctx.ask(&self.overseer, join);
+        ctx.defer(joined, |host, joined, _| match joined {
+            Ok(true) => tracing::info!(host = host.number, "registered with the program"),
+            Ok(false) => (host.quit)("the program has rejected this host, or no longer needs it"),
+            Err(error) => (host.quit)(&format!("the program did not answer: {error}")),
+        });
+    }
+
+    /// Sends the address of an actor of the program to `found`, once it is running.
+    pub(crate) fn find(
+        &mut self,
+        id: String,
+        lookup: Lookup,
+        found: Found,
+        ctx: &mut Context<Self>,
+    ) {
+        if let Some(place) = self.places.get(&id).filter(|_| lookup == Lookup::Cached) {
+            return drop(found.send(Ok(place.clone())));
+        }
+        self.places.remove(&id);
+        let asked = ctx.ask(&self.overseer, Find { id: id.clone() });
+        ctx.defer(asked, move |host, answer, ctx| {
+            let place = match answer {
+                Ok(Ok(place)) => {
+                    host.remember(id, &place, ctx);
+                    Ok(place)
+                }
+                Ok(Err(end)) => Err(end.map_or(SpawnError::NoSuchActor(id), SpawnError::Gone)),
+                Err(error) => Err(SpawnError::Answer(error)),
+            };
+            let _ = found.send(place); // the requester may have stopped waiting
+        });
+    }
+
+    fn remember(&mut self, id: String, place: &Place, ctx: &Context<Self>) {
+        if self.places.len() >= PLACES_MAX {
+            self.places.clear();
+        }
+        self.places.insert(id, place.clone());
+        // A connection is served by the thread that opens it, which must not be one that actors can block.
+        if let Ok(other) = Upid::new(HOST, place.upid.address()) {
+            ctx.tell(&Pid::<Hosting>::assume(other), Greet {});
+        }
+    }
+
+    /// Reports that a request has made an actor panic.
+    pub(crate) fn excuse(&self, actor: ActorNumber, ctx: &Context<Self>) {
+        ctx.tell(&self.overseer, Excuse { actor });
+    }
+
+    pub(crate) fn actors_started(
+        &mut self,
+        actors: Vec<(ActorNumber, Option<String>)>,
+        ctx: &mut Context<Self>,
+    ) {
+        for (number, _) in actors.iter().filter(|(_, refusal)| refusal.is_some()) {
+            self.forget(*number);
+        }
+        self.started.extend(actors);
+        self.tell(ctx);
+    }
+
+    pub(crate) fn actor_ended(
+        &mut self,
+        number: ActorNumber,
+        reason: ExitReason,
+        ctx: &mut Context<Self>,
+    ) {
+        self.forget(number);
+        self.ended.push((number, reason));
+        // Report all actors that end during this turn together.
+        ctx.local().run(|host, ctx| host.tell(ctx));
+    }
+
+    fn forget(&mut self, number: ActorNumber) {
+        if let Some(worker) = self.actors.remove(&number) {
+            self.workers[worker].1 -= 1;
+        }
+    }
+
+    /// Reports all actors that have started or ended since the last report.
     fn tell(&mut self, ctx: &mut Context<Self>) {
-        if self.is_telling || self.ended.is_empty() {
+        if self.is_telling || (self.started.is_empty() && self.ended.is_empty()) {
             return;
         }
         self.is_telling = true;
-        let (host, actors) = (self.number, std::mem::take(&mut self.ended));
-        let told = ctx.ask(
-            &self.overseer,
-            Ended {
-                host,
-                actors: actors.clone(),
-            },
-        );
+        let started = std::mem::take(&mut self.started);
+        let ended = std::mem::take(&mut self.ended);
+        let report = Report {
+            host: self.number,
+            started: started.clone(),
+            ended: ended.clone(),
+        };
+        let told = ctx.ask(&self.overseer, report);
         ctx.defer(told, move |host, told, ctx| {
             host.is_telling = false;
             if told.is_ok() {
@@ -75,7 +195,8 @@ impl Host {
             }
             // The program's queue was full, or the connection is lost. In that case the link breaks
             // too.
-            host.ended.splice(0..0, actors);
+            host.started.splice(0..0, started);
+            host.ended.splice(0..0, ended);
             ctx.after(TELL_AGAIN, |host, ctx| host.tell(ctx));
         });
     }
@@ -83,20 +204,6 @@ impl Host {
 
 impl Actor for Host {
     type Context = Context<Self>;
-
-    fn started(&mut self, ctx: &mut Context<Self>) {
-        ctx.link(&self.overseer.upid().clone());
-        let join = Join {
-            host: self.number,
-            pid: ctx.pid(),
-        };
-        let joined = ctx.ask(&self.overseer, join);
-        ctx.defer(joined, |host, joined, _| match joined {
-            Ok(true) => tracing::info!(host = host.number, "registered with the program"),
-            Ok(false) => (host.quit)("the program no longer needs this host"),
-            Err(error) => (host.quit)(&format!("the program did not answer: {error}")),
-        });
-    }
 }
 
 impl Process for Host {
@@ -104,26 +211,38 @@ impl Process for Host {
 }
 
 impl Handler<Start> for Host {
-    type Result = Vec<(ActorNumber, String)>;
-    fn handle(&mut self, Start { actors }: Start, ctx: &mut Context<Self>) -> Self::Result {
-        let mut refused = Vec::new();
+    type Result = ();
+    fn handle(&mut self, Start { actors }: Start, _: &mut Context<Self>) {
+        let mut parts: Vec<Vec<Recipe>> = vec![Vec::new(); self.workers.len()];
         for recipe in actors {
-            let started = self.start(recipe.number, &recipe.kind, &recipe.args, ctx);
-            if let Err(why) = started {
-                refused.push((recipe.number, why));
+            let workers = self.workers.iter_mut().enumerate();
+            if let Some((index, (_, count))) = workers.min_by_key(|(_, (_, count))| *count) {
+                *count += 1;
+                self.actors.insert(recipe.number, index);
+                parts[index].push(recipe);
             }
         }
-        refused
+        for ((worker, _), part) in self.workers.iter().zip(parts) {
+            if !part.is_empty() {
+                worker.run(move |worker, ctx| worker.start(part, ctx));
+            }
+        }
     }
 }
 
 impl Handler<Stop> for Host {
     type Result = ();
-    fn handle(&mut self, Stop { actor }: Stop, ctx: &mut Context<Self>) {
-        if let Some(upid) = self.numbers.get(&actor) {
-            ctx.node().terminate(upid);
+    fn handle(&mut self, Stop { actor }: Stop, _: &mut Context<Self>) {
+        if let Some(index) = self.actors.get(&actor) {
+            let (worker, _) = &self.workers[*index];
+            worker.run(move |worker, ctx| worker.stop(actor, ctx.node()));
         }
     }
+}
+
+impl Handler<Greet> for Host {
+    type Result = ();
+    fn handle(&mut self, _: Greet, _: &mut Context<Self>) {}
 }
 
 impl Handler<Leave> for Host {
@@ -135,16 +254,8 @@ impl Handler<Leave> for Host {
 
 impl Handler<Exited> for Host {
     type Result = ();
-    fn handle(&mut self, Exited { upid, reason }: Exited, ctx: &mut Context<Self>) {
-        if upid == *self.overseer.upid() {
-            // The program restarts the actors elsewhere, so they must not continue here.
-            return (self.quit)(&format!("lost contact with the program: {reason}"));
-        }
-        if let Some(number) = self.actors.remove(&upid) {
-            self.numbers.remove(&number);
-            self.ended.push((number, reason));
-            // Report all actors that end during this turn together.
-            ctx.local().run(|host, ctx| host.tell(ctx));
-        }
+    fn handle(&mut self, Exited { reason, .. }: Exited, _: &mut Context<Self>) {
+        // The program restarts the actors elsewhere, so they must not continue here.
+        (self.quit)(&format!("lost contact with the program: {reason}"));
     }
 }

@@ -2,16 +2,24 @@
 //! kind.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use libproc::{Node, Spawnable};
+use libproc::{Node, SpawnOnError, Spawnable, Upid};
 
-/// Registration function of each kind, by name.
+/// The kinds, by name.
 #[derive(Clone, Default)]
-pub(crate) struct Kinds(BTreeMap<&'static str, fn(&Node)>);
+pub(crate) struct Kinds(BTreeMap<&'static str, Kind>);
+
+#[derive(Clone, Copy)]
+struct Kind {
+    offer: fn(&Node),
+    spawn: fn(&Node, &str, &[u8], usize) -> Result<Upid, SpawnOnError>,
+}
 
 impl Kinds {
     pub(crate) fn add<A: Spawnable>(&mut self) {
-        self.0.insert(A::KIND, Node::offer::<A>);
+        let (offer, spawn) = (Node::offer::<A>, spawn::<A>);
+        self.0.insert(A::KIND, Kind { offer, spawn });
     }
 
     pub(crate) fn has(&self, kind: &str) -> bool {
@@ -21,6 +29,35 @@ impl Kinds {
     /// Registers all kinds on a node, so that the program and actors on other nodes can start them
     /// there.
     pub(crate) fn offer(&self, node: &Node) {
-        self.0.values().for_each(|offer| offer(node));
+        self.0.values().for_each(|kind| (kind.offer)(node));
     }
+
+    /// Creates an actor from encoded arguments, and pins it to a thread of the node.
+    pub(crate) fn spawn(
+        &self,
+        node: &Node,
+        kind: &str,
+        id: &str,
+        args: &[u8],
+        thread: usize,
+    ) -> Result<Upid, SpawnOnError> {
+        let unknown = || SpawnOnError::UnknownKind(kind.to_owned());
+        (self.0.get(kind).ok_or_else(unknown)?.spawn)(node, id, args, thread)
+    }
+}
+
+fn spawn<A: Spawnable>(
+    node: &Node,
+    id: &str,
+    args: &[u8],
+    thread: usize,
+) -> Result<Upid, SpawnOnError> {
+    let invalid = |_| SpawnOnError::BadArgs(A::KIND.to_owned());
+    let args: A::Args = libproc::decode(args).map_err(invalid)?;
+    let actor = catch_unwind(AssertUnwindSafe(|| A::from_args(args))).map_err(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+        SpawnOnError::Crashed(text.unwrap_or("no message").to_owned())
+    })?;
+    Ok(node.spawn_pinned(id, thread, || actor)?.upid().clone())
 }

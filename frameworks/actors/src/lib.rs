@@ -44,7 +44,9 @@
 #[doc = include_str!("../README.md")]
 pub struct Manual;
 
+mod builds;
 mod cluster;
+mod directory;
 mod error;
 pub mod fleet;
 mod host;
@@ -56,8 +58,10 @@ mod program;
 pub mod protocol;
 mod scheduler;
 mod trust;
+mod worker;
 
 pub use cluster::Cluster;
+pub use directory::Directory;
 pub use error::{Error, Result, SpawnError};
 pub use fleet::{Limits, Loss};
 pub use losses::Losses;

@@ -17,14 +17,16 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use types::{Offer, TaskRequest};
 
-use crate::fleet::{ActorNumber, Fleet, HostNumber, Output, Shortage};
+use crate::builds::{BuildCheck, Verdict};
+use crate::error::SpawnError;
+use crate::fleet::{ActorNumber, End, Fleet, HostNumber, Output, Shortage};
 use crate::losses::LossNotifier;
 use crate::program::Launcher;
-use crate::protocol::{Ended, Hosting, Join, Leave, Overseeing};
+use crate::protocol::{Excuse, Find, Hosting, Join, Leave, Overseeing, Place, Report};
 use crate::scheduler::Scheduler;
-use waiting::Waiting;
+use waiting::{Waiting, tell};
 
-pub(crate) use waiting::Places;
+pub(crate) use waiting::{Found, Places};
 
 /// Interval at which the fleet checks for due actions.
 const TICK: Duration = Duration::from_millis(100);
@@ -38,6 +40,9 @@ pub(crate) struct Overseer {
     fleet: Fleet,
     began: Instant,
     launcher: Launcher,
+    builds: BuildCheck,
+    /// The reason why the last host that has registered was rejected. `None`: it was accepted.
+    rejection: Option<String>,
     scheduler: Remote<Scheduler>,
     /// The requests last sent to the scheduler.
     requests: Vec<TaskRequest>,
@@ -56,6 +61,7 @@ impl Overseer {
     pub(crate) fn new(
         fleet: Fleet,
         launcher: Launcher,
+        builds: BuildCheck,
         scheduler: Remote<Scheduler>,
         ready: oneshot::Sender<Local<Overseer>>,
     ) -> Overseer {
@@ -63,6 +69,8 @@ impl Overseer {
             fleet,
             began: Instant::now(),
             launcher,
+            builds,
+            rejection: None,
             scheduler,
             requests: Vec::new(),
             hosts: BTreeMap::new(),
@@ -171,8 +179,22 @@ impl Process for Overseer {
 
 impl Handler<Join> for Overseer {
     type Result = bool;
-    fn handle(&mut self, Join { host, pid }: Join, ctx: &mut Context<Self>) -> bool {
+    fn handle(&mut self, Join { host, pid, build }: Join, ctx: &mut Context<Self>) -> bool {
         if self.fleet.awaits(host) {
+            let machine = pid.upid().address().ip().to_string();
+            match self.builds.check(build, &machine) {
+                Verdict::Accept => {}
+                Verdict::Warn(warning) => tell(&warning),
+                Verdict::Reject(why) => {
+                    if self.rejection.is_none() {
+                        tell(&why);
+                    }
+                    self.fleet.explain(why.clone());
+                    self.rejection = Some(why);
+                    return false;
+                }
+            }
+            self.rejection = None;
             ctx.link(pid.upid());
             self.numbers.insert(pid.upid().clone(), host);
             self.lives.insert(host, ctx.node().life_of(pid.upid()));
@@ -182,17 +204,52 @@ impl Handler<Join> for Overseer {
     }
 }
 
-impl Handler<Ended> for Overseer {
+impl Handler<Report> for Overseer {
     type Result = ();
-    fn handle(&mut self, Ended { host, actors }: Ended, ctx: &mut Context<Self>) {
+    fn handle(
+        &mut self,
+        Report {
+            host,
+            started,
+            ended,
+        }: Report,
+        ctx: &mut Context<Self>,
+    ) {
+        self.step(ctx, |fleet, now| ((), fleet.started(host, started, now)));
         let why = |reason| match reason {
             ExitReason::Stopped => None,
             other => Some(other.to_string()),
         };
-        let actors = actors.into_iter();
+        let actors = ended.into_iter();
         let actors = actors.map(|(number, reason)| (number, why(reason)));
         let actors = actors.collect();
         self.step(ctx, |fleet, now| ((), fleet.ended(host, actors, now)));
+    }
+}
+
+impl Handler<Find> for Overseer {
+    type Result = Later<Result<Place, Option<End>>>;
+    fn handle(&mut self, Find { id }: Find, ctx: &mut Context<Self>) -> Self::Result {
+        let ((answer, later), (found, place)) = (Later::new(), oneshot::channel());
+        self.find(id, found);
+        let reason = |error| match error {
+            SpawnError::Gone(end) => Some(end),
+            SpawnError::Impossible(why) => Some(End::Impossible(why.to_string())),
+            _ => None,
+        };
+        ctx.defer(place, move |_, place, _| {
+            if let Ok(place) = place {
+                answer.send(place.map_err(reason));
+            }
+        });
+        later
+    }
+}
+
+impl Handler<Excuse> for Overseer {
+    type Result = ();
+    fn handle(&mut self, Excuse { actor }: Excuse, _: &mut Context<Self>) {
+        self.excuse(actor);
     }
 }
 

@@ -1,7 +1,7 @@
 //! A program with actors. Its user starts it once, and agents start it again as hosts.
 
 use std::env;
-use std::future::Future;
+use std::future::{Future, pending};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::process::exit;
@@ -13,7 +13,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 use types::{FrameworkInfo, Resources, Role, TaskInfo, Uri};
 
+use crate::builds::{Build, BuildCheck};
 use crate::cluster::Cluster;
+use crate::directory::Directory;
 use crate::error::{Error, Result};
 use crate::fleet::{Fleet, HostNumber, Limits};
 use crate::host::{Host, Quit};
@@ -36,6 +38,8 @@ const SHUTDOWN: Duration = Duration::from_millis(500);
 /// How long the master keeps the hosts' tasks after the program has disconnected. The hosts
 /// themselves end earlier.
 const FAILOVER: Duration = Duration::from_secs(60);
+/// Stack size of the threads of a host, in bytes: that of a main thread on Linux.
+const STACK: usize = 8 << 20;
 
 /// Returns true if this process was started on an agent to host actors. Code before
 /// [`Program::run`] also runs on every host.
@@ -50,7 +54,9 @@ pub struct Program {
     options: Option<Options>,
     limits: Limits,
     silence: Duration,
-    words: Vec<String>,
+    /// `None`: this executable, with its arguments.
+    command: Option<Vec<String>>,
+    own_words: Vec<String>,
     fetch: Option<String>,
 }
 
@@ -79,7 +85,8 @@ impl Program {
             options: None,
             limits: Limits::default(),
             silence: SILENCE,
-            words: own_words(),
+            command: None,
+            own_words: own_words(),
             fetch: None,
         }
     }
@@ -138,10 +145,11 @@ impl Program {
     }
 
     /// Sets the command that starts hosts: a program and its arguments. By default, this executable
-    /// with the same arguments.
+    /// with the same arguments, and hosts of another build are rejected. With a command or
+    /// [`fetch`](Program::fetch), they are accepted with a warning.
     #[must_use]
     pub fn command<W: Into<String>>(mut self, words: impl IntoIterator<Item = W>) -> Program {
-        self.words = words.into_iter().map(Into::into).collect();
+        self.command = Some(words.into_iter().map(Into::into).collect());
         self
     }
 
@@ -171,6 +179,37 @@ impl Program {
     /// # Errors
     /// See [`run`](Program::run).
     pub async fn run_async(self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
+        let (begin, begun) = oneshot::channel();
+        let (finish, finished) = oneshot::channel::<Result>();
+        let (end, ended) = oneshot::channel();
+        // The connections to hosts and master have threads of their own, because `main` may block this one.
+        let thread = std::thread::Builder::new().name("actors".to_owned());
+        thread.stack_size(STACK).spawn(move || {
+            // A channel is closed if the caller has dropped this future, which ends the program.
+            let relay = async move |cluster: Cluster| {
+                drop(begin.send(cluster));
+                finished.await.unwrap_or(Ok(()))
+            };
+            drop(end.send(libproc::run(async { Ok(self.supervise(relay).await) })));
+        })?;
+        let work = async {
+            if let Ok(cluster) = begun.await {
+                drop(finish.send(main(cluster).await));
+            }
+            pending::<Result>().await
+        };
+        tokio::select! {
+            biased;
+            ended = ended => ended??,
+            never = work => never,
+        }
+    }
+
+    /// Runs the scheduler and the overseer until `main` returns.
+    async fn supervise(self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
+        let is_own = self.command.is_none() && self.fetch.is_none();
+        let path = self.own_words.first().filter(|_| is_own).cloned();
+        let builds = BuildCheck::new(Build::own(), path);
         let options = self.options.clone().unwrap_or_else(Options::from_env);
         let (met, meeting) = oneshot::channel();
         let beside = |node: &Node, scheduler| drop(met.send((node.clone(), scheduler)));
@@ -182,7 +221,7 @@ impl Program {
             met = meeting => met?,
         };
         let work = async {
-            let node = self.begin(&beside, scheduler.clone()).await;
+            let node = self.begin(&beside, scheduler.clone(), builds).await;
             let (cluster, overseer) = node?;
             beside.spawn(ACTORS, OperatorService(overseer));
             let node = cluster.node.clone();
@@ -213,7 +252,8 @@ impl Program {
     /// Fails if the node for its hosts cannot be started.
     pub async fn start(&self, node: &Node, master: impl Into<sdk::Master>) -> Result<Cluster> {
         let handle = sdk::start(node, master, Scheduler::default(), self.info.clone())?;
-        let (cluster, overseer) = self.begin(node, handle.remote()).await?;
+        let begun = self.begin(node, handle.remote(), BuildCheck::default());
+        let (cluster, overseer) = begun.await?;
         // A node may have several programs. Operators reach the first one.
         let _ = node.try_spawn(ACTORS, OperatorService(overseer));
         Ok(cluster)
@@ -224,6 +264,7 @@ impl Program {
         &self,
         beside: &Node,
         scheduler: sdk::Remote<Scheduler>,
+        builds: BuildCheck,
     ) -> Result<(Cluster, libproc::Local<Overseer>)> {
         let trust = Trust::like(beside.security())?;
         let ip = beside.address().ip();
@@ -237,13 +278,19 @@ impl Program {
             ..self.limits.clone()
         };
         let launcher = Launcher {
-            words: self.words.clone(),
+            words: self.command.as_ref().unwrap_or(&self.own_words).clone(),
             fetch: self.fetch.clone(),
             silence: self.silence,
             trust,
         };
         let (ready, overseer) = oneshot::channel();
-        let process = Overseer::new(Fleet::new(limits), launcher, scheduler.clone(), ready);
+        let process = Overseer::new(
+            Fleet::new(limits),
+            launcher,
+            builds,
+            scheduler.clone(),
+            ready,
+        );
         node.spawn(OVERSEER, process);
         let overseer = overseer.await?;
         let local = overseer.clone();
@@ -252,6 +299,7 @@ impl Program {
             .await;
         let kinds = self.kinds.clone();
         let cluster = Cluster {
+            directory: Directory::of(&node),
             node,
             overseer: overseer.clone(),
             kinds,
@@ -269,7 +317,7 @@ impl Program {
                 eprintln!("stopping this host: {why}");
                 exit(0)
             });
-            match self.open_host(config, quit).await {
+            match self.open_host(config, Build::own(), quit).await {
                 Ok(node) => {
                     libproc::stop_signal().await;
                     // The program starts no more actors here. Those that are running answer their
@@ -295,7 +343,7 @@ impl Program {
         let config = config.ok_or_else(|| Error::new("the task is not a host"))?;
         let (quits, mut quit) = mpsc::unbounded_channel();
         let quits = Box::new(move |why: &str| drop(quits.send(why.to_owned())));
-        let node = self.open_host(config, quits).await?;
+        let node = self.open_host(config, None, quits).await?;
         tokio::select! {
             _ = stopped => {}
             _ = quit.recv() => {}
@@ -304,17 +352,17 @@ impl Program {
         Ok(())
     }
 
-    async fn open_host(self, config: &str, quit: Quit) -> Result<Node> {
+    async fn open_host(self, config: &str, build: Option<Build>, quit: Quit) -> Result<Node> {
         let config: HostConfig = serde_json::from_str(config)?;
         let builder = Node::builder()
-            .workers(config.workers)
+            .workers(1 + config.workers)
             .silence(config.silence)
             .security(config.pass.security()?);
         let here = SocketAddr::new(config.ip, 0).to_string();
         let node = builder.bind(&here).await?;
         self.kinds.offer(&node);
         let overseer = Pid::assume(config.overseer);
-        node.spawn(HOST, Host::new(config.number, overseer, quit));
+        Host::new(config.number, overseer, build, quit).spawn(&node, self.kinds, config.workers)?;
         Ok(node)
     }
 }
@@ -370,6 +418,7 @@ impl Launcher {
             }
         }
         let name = format!("host {number}");
+        let task = task.env("RUST_MIN_STACK", STACK.to_string());
         Ok(task.argv(words).name(name).env(VARIABLE, config))
     }
 }

@@ -1,9 +1,12 @@
 //! Messages between a program and its hosts, and requests of operators.
 
-use libproc::{ExitReason, Pid, protocol};
+use std::time::Duration;
+
+use libproc::{ExitReason, Pid, Upid, protocol};
 use serde::{Deserialize, Serialize};
 
-use crate::fleet::{ActorNumber, ActorView, HostNumber, ProgramView};
+use crate::builds::Build;
+use crate::fleet::{ActorNumber, ActorView, End, HostNumber, ProgramView};
 
 /// Id of the process that answers operators, on the scheduler's node.
 pub const ACTORS: &str = "actors";
@@ -32,22 +35,42 @@ protocol! {
     /// Messages of hosts to the overseer.
     pub(crate) protocol Overseeing {
         /// Registers a host. If the result is false, the host must end.
-        message Join { host: HostNumber, pid: Pid<Hosting> } -> bool;
-        /// Reports that actors on a host have ended.
-        message Ended { host: HostNumber, actors: Vec<(ActorNumber, ExitReason)> } -> ();
+        message Join { host: HostNumber, pid: Pid<Hosting>, #[serde(default)] build: Option<Build> } -> bool;
+        /// Reports starts of actors, with the reason for those that failed, and then ends. One message keeps their order.
+        message Report {
+            host: HostNumber,
+            started: Vec<(ActorNumber, Option<String>)>,
+            ended: Vec<(ActorNumber, ExitReason)>,
+        } -> ();
+        /// Returns where an actor runs, once it does. Otherwise, the reason why it does not; `None` if it is unknown.
+        message Find { id: String } -> Result<Place, Option<End>>;
+        /// Reports that a request has made an actor panic, which does not count as its failure.
+        message Excuse { actor: ActorNumber };
     }
 }
 
 protocol! {
-    /// Messages of the overseer to a host.
+    /// Messages to a host.
     pub(crate) protocol Hosting {
-        /// Starts actors. Returns the reason for each one that was not started.
-        message Start { actors: Vec<Recipe> } -> Vec<(ActorNumber, String)>;
+        /// Starts actors. The results follow in a [`Report`].
+        message Start { actors: Vec<Recipe> } -> ();
         /// Stops an actor.
         message Stop { actor: ActorNumber };
         /// Ends a host that was unreachable, in case it can be reached again.
         message Leave {} -> ();
+        /// Opens the connection from another host, on the thread that sends it.
+        message Greet {};
     }
+}
+
+/// The location of a running actor.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Place {
+    pub(crate) upid: Upid,
+    /// Time since its last start.
+    pub(crate) age: Duration,
+    /// Time within which the program detects the loss of its host.
+    pub(crate) certainty: Duration,
 }
 
 /// Everything needed to create an actor.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sdk::placement::Constraint;
+use serde::{Deserialize, Serialize};
 use types::Resources;
 
 use super::{ACTORS_MAX, Fleet, HostNumber, Impossible, Output};
@@ -18,7 +19,7 @@ pub(super) type ClassNumber = u64;
 const HEALTHY: Duration = Duration::from_secs(60);
 
 /// The reason why an actor has ended.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum End {
     /// It stopped by itself or on request.
     Stopped,
@@ -223,6 +224,17 @@ impl Fleet {
             }
             State::Runs(_) | State::Placed(_) | State::Waits | State::Rests => Ok(None),
         }
+    }
+
+    /// Returns the kind of an actor, and for how long it has been in its present state.
+    pub(crate) fn kind_and_age(
+        &self,
+        number: ActorNumber,
+        now: Duration,
+    ) -> Option<(&str, Duration)> {
+        let actor = self.actors.get(&number)?;
+        let kind = self.classes.get(&actor.class)?.kind();
+        Some((kind, now.saturating_sub(actor.since)))
     }
 
     /// Handles a host's report that it has started actors, or why it has not.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::master::{AgentState, AgentSummary};
 use types::{Offer, Resource, Resources};
 
-use super::actor::Class;
+use super::actor::{Actor, ActorNumber, Class, State};
 use super::host::{Host, Phase};
 use super::{Fleet, Gathering, HostNumber, Output};
 
@@ -217,6 +217,15 @@ impl Fleet {
                 }
             }
         }
+    }
+
+    /// Returns whether an actor waits for a host, and too many in a row have ended before they registered.
+    pub(crate) fn lacks_host(&self, number: ActorNumber) -> bool {
+        let waits = |actor: &Actor| {
+            let host = actor.state.host().and_then(|host| self.hosts.get(&host));
+            actor.state == State::Waits || host.is_some_and(Host::is_to_come)
+        };
+        self.false_starts >= FALSE_STARTS_MAX && self.actors.get(&number).is_some_and(waits)
     }
 
     /// Ends hosts that have been idle for a while, down to the minimum number.

@@ -44,6 +44,11 @@ impl Fleet {
         self.done()
     }
 
+    /// Returns the time after the last contact at which a host has certainly ended.
+    pub(crate) fn certainty(&self) -> Duration {
+        self.limits.certainty
+    }
+
     /// Sets a more precise reason for hosts that ended before they registered.
     pub fn explain(&mut self, why: String) {
         (self.why_not, self.is_explained) = (why, true);

@@ -37,6 +37,9 @@ impl Overseer {
                     if let Some(host) = self.hosts.get(&host) {
                         self.waiting.runs(actor, host.upid().address());
                     }
+                    for (id, found) in self.waiting.take_finders(actor) {
+                        self.find(id, found);
+                    }
                 }
                 Output::Lost(loss) => self.losses.tell(&loss),
                 Output::Gone(actor, end) => {
@@ -117,13 +120,7 @@ impl Overseer {
         let numbers: Vec<ActorNumber> = actors.iter().map(|recipe| recipe.number).collect();
         let asked = ctx.ask(pid, Start { actors });
         ctx.defer(asked, move |overseer, answer, ctx| match answer {
-            Ok(refused) => {
-                let mut refused: std::collections::BTreeMap<_, _> = refused.into_iter().collect();
-                let numbers = numbers.into_iter();
-                let started = numbers.map(|number| (number, refused.remove(&number)));
-                let started = started.collect();
-                overseer.step(ctx, |fleet, now| ((), fleet.started(host, started, now)));
-            }
+            Ok(()) => {}
             // The host's queue is full: retry with the actors that are still needed.
             Err(AskError::Busy) => {
                 ctx.after(AGAIN, move |overseer, ctx| {

@@ -5,20 +5,21 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
 
-use libproc::Context;
+use libproc::{Context, Upid};
 use sdk::placement::Constraint;
 use tokio::sync::oneshot;
 use types::Resources;
 
 use super::{Args, LOOK, Overseer};
 use crate::error::SpawnError;
-use crate::fleet::{ActorNumber, End, Impossible, Shortage};
+use crate::fleet::{ActorNumber, End, Shortage};
 use crate::losses::Listener;
+use crate::protocol::{Place, id_of, number_of};
 
 /// Receives the addresses of spawned actors, in the order of their arguments.
 pub(crate) type Spawned = oneshot::Sender<Result<Places, SpawnError>>;
 /// Receives the address of one actor.
-pub(crate) type Found = oneshot::Sender<Result<SocketAddr, SpawnError>>;
+pub(crate) type Found = oneshot::Sender<Result<Place, SpawnError>>;
 
 /// Addresses of actors with consecutive numbers.
 pub(crate) struct Places {
@@ -31,7 +32,8 @@ pub(crate) struct Places {
 pub(super) struct Waiting {
     /// Pending spawns, by the number of their first actor.
     spawns: BTreeMap<ActorNumber, Batch>,
-    finders: BTreeMap<ActorNumber, Vec<Found>>,
+    /// Pending lookups, with the id of the actor.
+    finders: BTreeMap<ActorNumber, Vec<(String, Found)>>,
     /// Why recent actors were given up, for later requests.
     given_up: BTreeMap<ActorNumber, End>,
 }
@@ -53,9 +55,6 @@ impl Waiting {
     }
 
     pub(super) fn runs(&mut self, actor: ActorNumber, address: SocketAddr) {
-        for found in self.finders.remove(&actor).into_iter().flatten() {
-            let _ = found.send(Ok(address)); // the requester may have stopped waiting
-        }
         let Some((first, batch, index)) = self.batch(actor) else {
             return;
         };
@@ -74,19 +73,22 @@ impl Waiting {
         self.finders.keys().copied()
     }
 
-    /// Answers requests for an actor's address with the reason why no active agent could run it.
-    fn hopeless(&mut self, actor: ActorNumber, why: &Impossible) {
-        for found in self.finders.remove(&actor).into_iter().flatten() {
-            let _ = found.send(Err(why.clone().into())); // the requester may have stopped waiting
+    /// Removes the pending lookups of an actor.
+    pub(super) fn take_finders(&mut self, actor: ActorNumber) -> Vec<(String, Found)> {
+        self.finders.remove(&actor).unwrap_or_default()
+    }
+
+    /// Answers the pending lookups of an actor with an error.
+    fn fail(&mut self, actor: ActorNumber, error: &SpawnError) {
+        for (_, found) in self.take_finders(actor) {
+            let _ = found.send(Err(error.clone())); // the requester may have stopped waiting
         }
     }
 
     /// Answers requests for an actor that has ended. Returns the other actors of its `spawn_all` if
     /// that had not completed.
     pub(super) fn gone(&mut self, actor: ActorNumber, end: &End) -> Range<ActorNumber> {
-        for found in self.finders.remove(&actor).into_iter().flatten() {
-            let _ = found.send(Err(SpawnError::Gone(end.clone())));
-        }
+        self.fail(actor, &SpawnError::Gone(end.clone()));
         if *end != End::Stopped {
             self.given_up.insert(actor, end.clone());
             if self.given_up.len() > GIVEN_UP_MAX {
@@ -135,27 +137,43 @@ impl Overseer {
     }
 
     /// Sends the address of an actor to `found`, once it is running.
-    pub(crate) fn find(&mut self, id: String, number: ActorNumber, found: Found) {
-        let host = match self.fleet.whereabouts(number) {
-            Ok(host) => host.and_then(|host| self.hosts.get(&host)),
-            Err(_) => {
-                let end = self.waiting.given_up.get(&number).cloned();
-                let error = end.map_or(SpawnError::NoSuchActor(id), SpawnError::Gone);
-                return drop(found.send(Err(error)));
-            }
+    pub(crate) fn find(&mut self, id: String, found: Found) {
+        let Some(number) = number_of(&id) else {
+            return drop(found.send(Err(SpawnError::NoSuchActor(id))));
         };
-        match host {
-            Some(host) => drop(found.send(Ok(host.upid().address()))),
-            None => self.waiting.finders.entry(number).or_default().push(found),
-        }
+        let known = self.fleet.kind_and_age(number, self.now());
+        let Some((_, age)) = known.filter(|(kind, _)| id_of(kind, number) == id) else {
+            let end = self.waiting.given_up.get(&number).cloned();
+            let error = end.map_or(SpawnError::NoSuchActor(id), SpawnError::Gone);
+            return drop(found.send(Err(error)));
+        };
+        let host = self.fleet.whereabouts(number).ok().flatten();
+        let Some(host) = host.and_then(|host| self.hosts.get(&host)) else {
+            let finders = self.waiting.finders.entry(number).or_default();
+            return finders.push((id, found));
+        };
+        let place = Upid::new(&id, host.upid().address()).map(|upid| Place {
+            upid,
+            age,
+            certainty: self.fleet.certainty(),
+        });
+        drop(found.send(place.map_err(|_| SpawnError::NoSuchActor(id))));
     }
 
     /// Reports new reasons why actors are waiting. Fails requests for actors that no active agent
-    /// could run.
+    /// could run, or for which only hosts of another build can be started.
     pub(super) fn look(&mut self, ctx: &mut Context<Self>) {
         let now = self.now();
         for (actor, why) in self.fleet.hopeless(self.waiting.sought(), now) {
-            self.waiting.hopeless(actor, &why);
+            self.waiting.fail(actor, &why.into());
+        }
+        if let Some(why) = &self.rejection {
+            let error = SpawnError::Gone(End::NoHosts(why.clone()));
+            let sought = self.waiting.sought();
+            let lacking: Vec<_> = sought.filter(|it| self.fleet.lacks_host(*it)).collect();
+            for actor in lacking {
+                self.waiting.fail(actor, &error);
+            }
         }
         let short = self.fleet.shortages(now);
         let same =
@@ -197,7 +215,7 @@ impl Overseer {
 }
 
 /// Prints a message for the user: to the log if the program has one, otherwise to standard error.
-fn tell(text: &str) {
+pub(super) fn tell(text: &str) {
     match tracing::dispatcher::has_been_set() {
         true => tracing::warn!("{text}"),
         false => eprintln!("{text}"),

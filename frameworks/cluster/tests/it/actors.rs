@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
@@ -20,6 +20,8 @@ thread_local! {
     static LIVING: RefCell<BTreeSet<u32>> = const { RefCell::new(BTreeSet::new()) };
     /// Actors that were started while they were running.
     static TWICE: RefCell<Vec<u32>> = const { RefCell::new(Vec::new()) };
+    /// Number of requests that servers have begun to handle.
+    static BEGUN: Cell<u32> = const { Cell::new(0) };
 }
 
 protocol! {
@@ -111,11 +113,64 @@ impl Handler<Break> for Doomed {
     }
 }
 
+/// Counts the requests that it begins to handle.
+struct Server;
+
+process! {
+    pub protocol Serving for Server {
+        /// Answers after some seconds.
+        async fn Work(&mut self, seconds: u32) -> u32 {
+            BEGUN.set(BEGUN.get() + 1);
+            tokio::time::sleep(seconds * SECOND).await;
+            seconds
+        }
+        /// Drops the request.
+        fn Ignore(&mut self) -> u32 as answer {
+            BEGUN.set(BEGUN.get() + 1);
+            drop(answer);
+        }
+    }
+}
+
+impl Spawnable for Server {
+    const KIND: &'static str = "server";
+    type Args = ();
+    fn from_args((): ()) -> Server {
+        Server
+    }
+}
+
+/// Keeps the first address of a server.
+struct Client(Pid<Serving>);
+
+process! {
+    pub protocol Calling for Client with ctx {
+        async fn Call(&mut self, seconds: u32) -> Result<u32, String> {
+            let answer = Cluster::of(ctx.node()).ask(&self.0, Work { seconds }).await;
+            answer.map_err(|error| format!("{error:?}"))
+        }
+        async fn Notify(&mut self) -> bool {
+            let told = Cluster::of(ctx.node()).tell(&self.0, Work { seconds: 0 }).await;
+            told.is_ok()
+        }
+    }
+}
+
+impl Spawnable for Client {
+    const KIND: &'static str = "client";
+    type Args = Pid<Serving>;
+    fn from_args(server: Pid<Serving>) -> Client {
+        Client(server)
+    }
+}
+
 fn program() -> Program {
     let size = Resources::new().cpus(1.0).mem_mib(512);
     Program::new("life")
         .kind::<Creature>()
         .kind::<Doomed>()
+        .kind::<Server>()
+        .kind::<Client>()
         .hosts(3)
         .host_size(size)
         .command(["sleep", "1000000"])
@@ -131,6 +186,7 @@ fn run<Fut: Future<Output = ()> + 'static>(
     script: impl FnOnce(cluster_sim::Cluster, Cluster, Vec<Pid<Living>>) -> Fut + 'static,
 ) {
     LIVING.with_borrow_mut(BTreeSet::clear);
+    BEGUN.set(0);
     let software = Software::new(async |task, ended| {
         program().pretend_host(&task, ended).await.unwrap();
     });
@@ -253,4 +309,86 @@ fn requests_to_a_failed_actor_return_the_reason() {
             assert!(error.contains("as it must"), "{error}");
         }
     });
+}
+
+/// Starts a server, and a client on `agent-1`. Returns them, and the agent of the server, which is another one.
+async fn server_and_client(actors: &Cluster) -> (Pid<Serving>, Pid<Calling>, String) {
+    let need = Resources::new().cpus(0.01);
+    let on = |operator: &str| [format!("hostname:{operator}:agent-1").parse().unwrap()];
+    let server = actors
+        .spawn::<Server>(&need, &on("UNLIKE"), ())
+        .await
+        .unwrap();
+    let client = actors
+        .spawn::<Client>(&need, &on("LIKE"), server.clone())
+        .await;
+    let hosts = actors.stats().await.unwrap().hosts.into_iter();
+    let fuller = hosts.filter(|host| host.hostname != "agent-1");
+    let agent = fuller.max_by_key(|host| host.actors).unwrap().hostname;
+    (server, client.unwrap(), agent)
+}
+
+#[test]
+fn actor_reaches_another_one_after_its_restart() {
+    for seed in seeds(2) {
+        run(seed, async |cluster, actors, _| {
+            let (server, client, agent) = server_and_client(&actors).await;
+            assert_eq!(actors.ask(&client, Call { seconds: 0 }).await, Ok(Ok(0)));
+            let call = actors.node().ask(&client, Call { seconds: 20 });
+            cluster.sleep(SECOND).await;
+            cluster.isolate(&agent);
+            assert_eq!(call.await, Ok(Ok(20)));
+            assert_eq!(actors.restarts([&server]).await, Ok(vec![1]));
+            assert_eq!(BEGUN.get(), 3, "one repeat");
+            assert_eq!(actors.ask(&client, Notify {}).await, Ok(true));
+            assert_eq!(actors.tell(&server, Work { seconds: 0 }).await, Ok(()));
+
+            actors.stop(&server);
+            cluster.sleep(SECOND).await;
+            let late = actors.ask(&client, Call { seconds: 0 }).await.unwrap();
+            assert!(late.unwrap_err().starts_with("NoSuchActor"));
+        });
+    }
+}
+
+#[test]
+fn request_is_not_repeated_beside_an_attempt_at_work() {
+    for seed in seeds(2) {
+        run(seed, async |cluster, actors, _| {
+            let (server, client, agent) = server_and_client(&actors).await;
+            assert_eq!(actors.ask(&server, Work { seconds: 20 }).await, Ok(20));
+            let late = actors
+                .ask_within(&server, Work { seconds: 2 }, SECOND)
+                .await;
+            assert_eq!(late, Err(SpawnError::Answer(AskError::Timeout)));
+            // Both hosts still reach the program, so the server is not restarted.
+            let call = actors.node().ask(&client, Call { seconds: 9 });
+            cluster.sleep(3 * SECOND).await;
+            cluster.cut("agent-1", &agent);
+            cluster.sleep(7 * SECOND).await;
+            cluster.heal().await;
+            assert_eq!(call.await, Ok(Err("Answer(Unreachable)".to_owned())));
+            assert_eq!(BEGUN.take(), 3);
+
+            let dropped = actors.ask(&server, Ignore {}).await;
+            assert_eq!(dropped, Err(SpawnError::Answer(AskError::Lost)));
+            assert_eq!(BEGUN.get(), 4);
+        });
+    }
+}
+
+#[test]
+fn stopped_actor_is_not_restarted_and_actors_end_with_their_program() {
+    for seed in seeds(2) {
+        run(seed, async |cluster, actors, creatures| {
+            actors.stop(&creatures[0]);
+            cluster.sleep(5 * SECOND).await;
+            assert_eq!(living(), ACTORS - 1);
+            cluster.isolate("program");
+            let none = || living() == 0;
+            cluster
+                .eventually("all actors end", 11 * SECOND, none)
+                .await;
+        });
+    }
 }

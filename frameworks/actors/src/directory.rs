@@ -1,0 +1,308 @@
+//! Sends messages to actors at their current address, from the program and from its hosts.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::time::Duration;
+
+use libproc::{Accepts, AskError, Local, Node, Pid, Upid, Wire};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::error::SpawnError;
+use crate::host::Host;
+use crate::overseer::Overseer;
+use crate::protocol::{HOST, OVERSEER, Place, number_of};
+
+/// Delay before an actor that did not answer is asked again. It doubles up to [`AGAIN_MAX`].
+const AGAIN: Duration = Duration::from_millis(10);
+const AGAIN_MAX: Duration = Duration::from_secs(1);
+/// Maximum number of times that a request is repeated because the actor has ended while handling it, or
+/// dropped it. Fewer than the failures after which an actor is not restarted, since the request may be
+/// the cause.
+const DROPPED_MAX: u32 = 3;
+
+type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// Reaches the actors of a program by any of their earlier addresses: see [`Cluster::of`](crate::Cluster::of). Cheap to
+/// clone.
+#[derive(Clone)]
+pub struct Directory {
+    node: Node,
+    source: Source,
+}
+
+/// The process of the node that knows where actors run.
+#[derive(Clone)]
+enum Source {
+    Program(Local<Overseer>),
+    Host(Local<Host>),
+    Missing,
+}
+
+/// Whether a host may answer with the address that it has found before.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lookup {
+    Cached,
+    Fresh,
+}
+
+/// One attempt of a request.
+struct Attempt<R> {
+    to: Upid,
+    sent: Instant,
+    answer: Boxed<Result<R, AskError>>,
+}
+
+impl Directory {
+    pub(crate) fn of(node: &Node) -> Directory {
+        let upid = |id| Upid::new(id, node.address()).ok();
+        let program = upid(OVERSEER).and_then(|it| node.local::<Overseer>(&Pid::assume(it)));
+        let host = || node.local::<Host>(&Pid::assume(upid(HOST)?));
+        let source = program.map(Source::Program);
+        let source = source.or_else(|| host().map(Source::Host));
+        Directory {
+            node: node.clone(),
+            source: source.unwrap_or(Source::Missing),
+        }
+    }
+
+    /// Returns the current address of an actor: see [`Cluster::find`](crate::Cluster::find).
+    ///
+    /// # Errors
+    /// Returns a [`SpawnError`] if the actor has ended.
+    pub async fn find<P>(&self, pid: &Pid<P>) -> Result<Pid<P>, SpawnError> {
+        let place = self.locate(pid.upid(), Lookup::Fresh).await?;
+        Ok(Pid::assume(place.upid))
+    }
+
+    /// Sends a message to an actor, and returns when it was handled: see [`Cluster::tell`](crate::Cluster::tell).
+    ///
+    /// # Errors
+    /// Returns a [`SpawnError`] if the actor has ended or the message may be lost.
+    pub async fn tell<P, M>(&self, pid: &Pid<P>, message: M) -> Result<(), SpawnError>
+    where
+        P: Accepts<M> + 'static,
+        M: Wire + Clone,
+    {
+        // At an outdated address, it could be unknown whether the message was handled.
+        let first = self.first_address(pid.upid(), Lookup::Fresh).await?;
+        let (mut found, mut wait) = (Pid::<P>::assume(first), AGAIN);
+        loop {
+            match self.node.deliver(&found, message.clone()).await {
+                Ok(()) => return Ok(()),
+                Err(AskError::NoProcess | AskError::Refused) => {}
+                Err(error) => return Err(self.failed(pid.upid(), &message, error)),
+            }
+            pause(&mut wait).await;
+            found = self.find(pid).await?;
+        }
+    }
+
+    /// Sends a request to an actor, and repeats it if the actor is lost: see [`Cluster::ask`](crate::Cluster::ask).
+    ///
+    /// # Errors
+    /// Returns a [`SpawnError`] if the actor has ended, or the request has failed.
+    pub async fn ask<P, M>(&self, pid: &Pid<P>, message: M) -> Result<M::Result, SpawnError>
+    where
+        P: Accepts<M> + 'static,
+        M: Wire + Clone,
+    {
+        let questions = vec![(pid.upid().clone(), message)];
+        let answers = self.ask_until::<P, M>(questions, None).await?;
+        answers.into_iter().next().ok_or(SpawnError::Ending)
+    }
+
+    /// Like [`ask`](Directory::ask), with a timeout for all attempts together.
+    ///
+    /// # Errors
+    /// As for [`ask`](Directory::ask), and [`AskError::Timeout`] in a [`SpawnError::Answer`].
+    pub async fn ask_within<P, M>(
+        &self,
+        pid: &Pid<P>,
+        message: M,
+        within: Duration,
+    ) -> Result<M::Result, SpawnError>
+    where
+        P: Accepts<M> + 'static,
+        M: Wire + Clone,
+    {
+        let questions = vec![(pid.upid().clone(), message)];
+        let asked = self.ask_until::<P, M>(questions, Instant::now().checked_add(within));
+        let late = |_| SpawnError::Answer(AskError::Timeout);
+        let answers = timeout(within, asked).await.map_err(late)??;
+        answers.into_iter().next().ok_or(SpawnError::Ending)
+    }
+
+    /// Sends all requests before waiting for the first answer: see [`ask`](Directory::ask). The answers are in the order of
+    /// the requests.
+    ///
+    /// # Errors
+    /// Returns a [`SpawnError`] if one of the requests has failed.
+    pub async fn ask_all<'a, P, M>(
+        &self,
+        questions: impl IntoIterator<Item = (&'a Pid<P>, M)>,
+    ) -> Result<Vec<M::Result>, SpawnError>
+    where
+        P: Accepts<M> + 'static,
+        M: Wire + Clone,
+    {
+        let mut owned = Vec::new();
+        for (pid, message) in questions {
+            owned.push((pid.upid().clone(), message));
+        }
+        self.ask_until::<P, M>(owned, None).await
+    }
+
+    async fn ask_until<P, M>(
+        &self,
+        questions: Vec<(Upid, M)>,
+        deadline: Option<Instant>,
+    ) -> Result<Vec<M::Result>, SpawnError>
+    where
+        P: Accepts<M> + 'static,
+        M: Wire + Clone,
+    {
+        let count = questions.len();
+        let mut answers: Vec<Option<M::Result>> = (0..count).map(|_| None).collect();
+        let mut open = Vec::with_capacity(count);
+        for (index, (upid, _)) in questions.iter().enumerate() {
+            open.push((index, self.first_address(upid, Lookup::Cached)));
+        }
+        let (mut wait, mut dropped) = (AGAIN, vec![0; count]);
+        loop {
+            let mut attempts = Vec::with_capacity(open.len());
+            for (index, address) in std::mem::take(&mut open) {
+                let to = address.await?;
+                let message = questions[index].1.clone();
+                attempts.push((index, self.attempt::<P, M>(to, message, deadline)));
+            }
+            for (index, Attempt { to, sent, answer }) in attempts {
+                match answer.await {
+                    Ok(answer) => answers[index] = Some(answer),
+                    Err(AskError::Unreachable) => open.push((index, self.successor(to, sent))),
+                    Err(error) if has_ended(&error, &mut dropped[index]) => {
+                        open.push((index, self.address(to)));
+                    }
+                    Err(error) => return Err(self.failed(&to, &questions[index].1, error)),
+                }
+            }
+            if open.is_empty() {
+                return Ok(answers.into_iter().flatten().collect());
+            }
+            // The notification that the actor has ended may still be on its way. A lost host can
+            // take thousands of actors with it, so wait once for all of them.
+            pause(&mut wait).await;
+        }
+    }
+
+    fn attempt<P, M>(&self, to: Upid, message: M, deadline: Option<Instant>) -> Attempt<M::Result>
+    where
+        P: Accepts<M> + 'static,
+        M: Wire,
+    {
+        let (pid, sent) = (Pid::<P>::assume(to.clone()), Instant::now());
+        let answer: Boxed<_> = match deadline {
+            Some(deadline) => Box::pin(self.node.ask_within(&pid, message, deadline - sent)),
+            None => Box::pin(self.node.ask(&pid, message)),
+        };
+        Attempt { to, sent, answer }
+    }
+
+    /// Returns where an actor runs, once it does. The lookup begins with the call.
+    fn locate(&self, upid: &Upid, lookup: Lookup) -> Boxed<Result<Place, SpawnError>> {
+        let (id, (found, place)) = (upid.id().to_owned(), oneshot::channel());
+        match &self.source {
+            Source::Program(overseer) => overseer.run(move |overseer, _| overseer.find(id, found)),
+            Source::Host(host) => host.run(move |host, ctx| host.find(id, lookup, found, ctx)),
+            Source::Missing => drop(found.send(Err(SpawnError::NoProgram))),
+        }
+        Box::pin(async { place.await.map_err(|_| SpawnError::Ending)? })
+    }
+
+    /// Returns the address for a first attempt. That of a process that is not an actor of the program is used as it is.
+    fn first_address(&self, upid: &Upid, lookup: Lookup) -> Boxed<Result<Upid, SpawnError>> {
+        let (place, upid) = (self.locate(upid, lookup), upid.clone());
+        Box::pin(async {
+            match place.await {
+                Ok(place) => Ok(place.upid),
+                Err(SpawnError::NoSuchActor(_) | SpawnError::NoProgram) => Ok(upid),
+                Err(error) => Err(error),
+            }
+        })
+    }
+
+    /// Returns the address of an actor at the time at which the result is awaited.
+    fn address(&self, upid: Upid) -> Boxed<Result<Upid, SpawnError>> {
+        let this = self.clone();
+        Box::pin(async move { Ok(this.locate(&upid, Lookup::Fresh).await?.upid) })
+    }
+
+    /// Returns the address of the actor that replaces the one to which a request was `sent` before the connection broke.
+    /// Until then, the request may still be at work. Fails if the program does not lose the actor too.
+    fn successor(&self, used: Upid, sent: Instant) -> Boxed<Result<Upid, SpawnError>> {
+        let (this, broken, mut wait) = (self.clone(), Instant::now(), AGAIN);
+        Box::pin(async move {
+            loop {
+                let (since_sent, since_broken) = (sent.elapsed(), broken.elapsed());
+                let place = this.locate(&used, Lookup::Fresh).await?;
+                if place.upid != used || place.age < since_sent {
+                    return Ok(place.upid);
+                }
+                if since_broken > place.certainty {
+                    return Err(SpawnError::Answer(AskError::Unreachable));
+                }
+                pause(&mut wait).await;
+            }
+        })
+    }
+
+    /// Returns the error of a message. If it made the actor panic, this does not count as a failure of
+    /// the actor, which would otherwise end for everybody after some of them.
+    fn failed(&self, upid: &Upid, message: &impl Wire, error: AskError) -> SpawnError {
+        if error == AskError::Panicked
+            && let Some(number) = number_of(upid.id())
+        {
+            self.node.keep_panicked(upid, message);
+            match &self.source {
+                Source::Program(overseer) => overseer.run(move |it, _| it.excuse(number)),
+                Source::Host(host) => host.run(move |host, ctx| host.excuse(number, ctx)),
+                Source::Missing => {}
+            }
+        }
+        SpawnError::Answer(error)
+    }
+}
+
+async fn pause(wait: &mut Duration) {
+    sleep(*wait).await;
+    *wait = (2 * *wait).min(AGAIN_MAX);
+}
+
+/// Returns true if an attempt is certainly not at work, and should be repeated. Counts in `dropped` how often the actor lost
+/// the request.
+fn has_ended(error: &AskError, dropped: &mut u32) -> bool {
+    match error {
+        AskError::Lost => {
+            *dropped += 1;
+            *dropped <= DROPPED_MAX
+        }
+        // The actor does not exist yet or any more, or has no room for the request.
+        AskError::NoProcess | AskError::Refused | AskError::Busy => true,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attempt_that_may_be_at_work_is_not_repeated() {
+        for error in [AskError::Timeout, AskError::Unreachable] {
+            assert!(!has_ended(&error, &mut 0));
+        }
+        let mut dropped = 0;
+        let repeats = (0..9).take_while(|_| has_ended(&AskError::Lost, &mut dropped));
+        assert_eq!(repeats.count(), 3);
+    }
+}

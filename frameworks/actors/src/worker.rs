@@ -1,0 +1,92 @@
+//! Runs the actors of one thread of a host.
+//!
+//! Actors are pinned to threads other than the first one, which serves the connections. So a constructor or handler that
+//! blocks delays the actors of its thread, but not the heartbeats of the host.
+
+use std::collections::BTreeMap;
+
+use libproc::prelude::*;
+use libproc::{Local, SpawnError};
+
+use crate::fleet::ActorNumber;
+use crate::host::Host;
+use crate::kinds::Kinds;
+use crate::protocol::{Recipe, id_of};
+
+protocol! {
+    /// A worker only receives local messages.
+    pub(crate) protocol Working {}
+}
+
+/// Creates actors on its own thread, and reports their starts and ends to the host.
+pub(crate) struct Worker {
+    thread: usize,
+    kinds: Kinds,
+    host: Local<Host>,
+    actors: BTreeMap<Upid, ActorNumber>,
+    addresses: BTreeMap<ActorNumber, Upid>,
+}
+
+impl Worker {
+    /// Starts the worker of a thread of the node.
+    pub(crate) fn spawn(
+        node: &Node,
+        thread: usize,
+        kinds: Kinds,
+        host: Local<Host>,
+    ) -> Result<Local<Worker>, SpawnError> {
+        let make = move || Worker {
+            thread,
+            kinds,
+            host,
+            actors: BTreeMap::new(),
+            addresses: BTreeMap::new(),
+        };
+        let pid = node.spawn_pinned(&format!("host.worker{thread}"), thread, make)?;
+        node.local::<Worker>(&pid).ok_or(SpawnError::Draining)
+    }
+
+    /// Starts actors, and reports the results to the host.
+    pub(crate) fn start(&mut self, actors: Vec<Recipe>, ctx: &mut Context<Self>) {
+        let mut results = Vec::with_capacity(actors.len());
+        for Recipe { number, kind, args } in actors {
+            let id = id_of(&kind, number);
+            match self.kinds.spawn(ctx.node(), &kind, &id, &args, self.thread) {
+                Ok(upid) => {
+                    // The first turn of the actor follows on this thread, so its exit cannot be missed.
+                    ctx.link(&upid);
+                    self.actors.insert(upid.clone(), number);
+                    self.addresses.insert(number, upid);
+                    results.push((number, None));
+                }
+                Err(error) => results.push((number, Some(error.to_string()))),
+            }
+        }
+        self.host.run(|host, ctx| host.actors_started(results, ctx));
+    }
+
+    pub(crate) fn stop(&self, number: ActorNumber, node: &Node) {
+        if let Some(upid) = self.addresses.get(&number) {
+            node.terminate(upid);
+        }
+    }
+}
+
+impl Actor for Worker {
+    type Context = Context<Self>;
+}
+
+impl Process for Worker {
+    type Protocol = Working;
+}
+
+impl Handler<Exited> for Worker {
+    type Result = ();
+    fn handle(&mut self, Exited { upid, reason }: Exited, _: &mut Context<Self>) {
+        if let Some(number) = self.actors.remove(&upid) {
+            self.addresses.remove(&number);
+            self.host
+                .run(move |host, ctx| host.actor_ended(number, reason, ctx));
+        }
+    }
+}
