@@ -1,21 +1,25 @@
 //! Images on disk, as written by `docker save` or in the OCI layout. Each is a directory or a tar
-//! archive, which is read without unpacking it.
+//! archive, which is read without unpacking it. A compressed archive is first decompressed into the store.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek as _, SeekFrom};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use serde::Deserialize;
 use tar::EntryType;
 
 use crate::source::{Blob, Found, MANIFEST_BYTES_MAX, read_small};
-use crate::{Descriptor, Digest, ImageError, Kind, Manifest, Reference, manifest};
+use crate::{Descriptor, Digest, ImageError, Kind, Manifest, Meter, Reference, Store};
+use crate::{layer, manifest};
 
 /// Maximum number of files in an archive. An image has a few for each layer.
 const FILES_MAX: usize = 10_000;
 /// Maximum number of links that are followed to a file, or from one list to the next.
 const LINKS_MAX: usize = 8;
+/// Extensions of archives, in the order in which they are tried. The content determines the compression.
+const EXTENSIONS: [&str; 4] = ["tar", "tar.gz", "tgz", "tar.zst"];
 /// Annotations with the tag of an image.
 const NAMES: [&str; 2] = [
     "org.opencontainers.image.ref.name",
@@ -27,6 +31,8 @@ pub(crate) enum Archive {
     Directory(PathBuf),
     Tar {
         path: PathBuf,
+        /// The uncompressed archive. Its readers share a position, so only one can be used at a time.
+        file: File,
         files: BTreeMap<String, Place>,
     },
 }
@@ -55,22 +61,36 @@ struct Saved {
 impl Archive {
     /// Opens an image in a directory of archives: the file `name:tag.tar`, or the directory
     /// `name:tag`.
-    pub(crate) fn of(reference: &Reference, directory: &Path) -> Result<Archive, ImageError> {
+    pub(crate) fn of(
+        reference: &Reference,
+        directory: &Path,
+        store: &Store,
+        meter: &Meter,
+    ) -> Result<Archive, ImageError> {
         let name = format!("{}:{}", reference.repository, reference.tag);
         let whole = directory.join(&name);
-        let tar = directory.join(format!("{name}.tar"));
-        match (whole.is_dir(), File::open(&tar)) {
-            (true, _) => Ok(Archive::Directory(whole)),
-            (false, Ok(file)) => Archive::read(tar, file),
-            (false, Err(error)) => Err(ImageError::Missing(tar, error)),
+        if whole.is_dir() {
+            return Ok(Archive::Directory(whole));
         }
+        let paths = EXTENSIONS.map(|extension| directory.join(format!("{name}.{extension}")));
+        let path = paths.iter().find(|it| it.exists()).unwrap_or(&paths[0]);
+        let mut file = File::open(path).map_err(|it| ImageError::Missing(path.clone(), it))?;
+        let mut start = [0; 4];
+        if file.read_exact_at(&mut start, 0).is_ok() && layer::is_compressed(&start) {
+            file = store.spool(layer::decompressed(file).map_err(ImageError::Read)?, meter)?;
+        }
+        Archive::read(path.clone(), file)
     }
 
     fn read(path: PathBuf, file: File) -> Result<Archive, ImageError> {
         let mut archive = tar::Archive::new(file);
         let mut files = BTreeMap::new();
-        for entry in archive.entries_with_seek().map_err(ImageError::Read)? {
-            let entry = entry.map_err(ImageError::Read)?;
+        let entries = archive.entries_with_seek().map_err(ImageError::Read)?;
+        for (number, entry) in entries.enumerate() {
+            let entry = entry.map_err(|error| match (number, error.raw_os_error()) {
+                (0, None) => ImageError::NoArchive(path.clone()),
+                _ => ImageError::Read(error),
+            })?;
             let name = plain(&entry.path().map_err(ImageError::Read)?);
             let place = match entry.header().entry_type() {
                 EntryType::Regular | EntryType::Continuous => Place::At {
@@ -91,7 +111,8 @@ impl Archive {
                 return Err(ImageError::NoArchive(path));
             }
         }
-        Ok(Archive::Tar { path, files })
+        let file = archive.into_inner();
+        Ok(Archive::Tar { path, file, files })
     }
 
     pub(crate) fn open(&self, name: &str) -> Result<Box<dyn Read>, ImageError> {
@@ -102,19 +123,19 @@ impl Archive {
             );
             ImageError::Missing(path.to_owned(), error)
         };
-        let (path, files) = match self {
+        let (path, file, files) = match self {
             Archive::Directory(directory) => {
                 let path = directory.join(plain(Path::new(name)));
                 let file = File::open(&path).map_err(|error| ImageError::Missing(path, error))?;
                 return Ok(Box::new(file));
             }
-            Archive::Tar { path, files } => (path, files),
+            Archive::Tar { path, file, files } => (path, file, files),
         };
         let mut name = plain(Path::new(name));
         for _ in 0..LINKS_MAX {
             match files.get(&name) {
                 Some(Place::At { offset, bytes }) => {
-                    let mut file = File::open(path).map_err(ImageError::Read)?;
+                    let mut file = file.try_clone().map_err(ImageError::Read)?;
                     file.seek(SeekFrom::Start(*offset))
                         .map_err(ImageError::Read)?;
                     return Ok(Box::new(file.take(*bytes)));
@@ -135,15 +156,15 @@ impl Archive {
 
     fn find_in_layout(&self, index: impl Read, reference: &Reference) -> Result<Found, ImageError> {
         let mut bytes = read_small(index, MANIFEST_BYTES_MAX, None)?;
-        let mut named = true;
+        let mut digests = Vec::new();
         for _ in 0..LINKS_MAX {
             match Manifest::read(&bytes)? {
                 Kind::List(list) => {
-                    let found = match named {
+                    let found = match digests.is_empty() {
                         true => by_name(&list, reference)?,
                         false => manifest::choose(&list, manifest::architecture())?,
                     };
-                    named = false;
+                    digests.push(found.digest.clone());
                     bytes = self.blob(&found.digest)?;
                 }
                 Kind::Image(config, layers) => {
@@ -151,6 +172,8 @@ impl Archive {
                         name: path_of(&layer.digest),
                         digest: Some(layer.digest),
                     };
+                    digests.push(config.digest.clone());
+                    check_digest(reference, &digests)?;
                     let config = self.blob(&config.digest)?;
                     return Found::new(&config, layers.into_iter().map(blob).collect());
                 }
@@ -179,6 +202,7 @@ impl Archive {
         let found = saved.iter().find(named).or(only);
         let found = found.ok_or_else(|| ImageError::NotThere(reference.to_string()))?;
         let config = read_small(self.open(&found.config)?, MANIFEST_BYTES_MAX, None)?;
+        check_digest(reference, &[Digest::of(&config)])?;
         let blob = |name: &String| Blob {
             name: name.clone(),
             digest: None, // verified by the digest of the unpacked layer in the config
@@ -187,7 +211,19 @@ impl Archive {
     }
 }
 
-/// Finds an image in a list by name. A single image needs no name.
+/// Checks the digest of a reference, if it has one. `found`: digests of the image's lists and manifest, and of its config,
+/// which Docker shows as the id of the image.
+fn check_digest(reference: &Reference, found: &[Digest]) -> Result<(), ImageError> {
+    match (&reference.digest, found.first()) {
+        (Some(wanted), Some(first)) if !found.contains(wanted) => Err(ImageError::OtherImage {
+            wanted: wanted.clone(),
+            found: first.clone(),
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// Finds an image in a list by digest or name. A single image needs no name.
 fn by_name<'a>(
     list: &'a [Descriptor],
     reference: &Reference,
@@ -200,7 +236,9 @@ fn by_name<'a>(
         let mut names = NAMES.iter().filter_map(|name| found.annotations.get(*name));
         names.any(|name| *name == reference.tag || name.ends_with(&full))
     };
-    let found = list.iter().find(named);
+    let has_digest = |it: &&Descriptor| reference.digest.as_ref() == Some(&it.digest);
+    let found = list.iter().find(has_digest);
+    let found = found.or_else(|| list.iter().find(named));
     found.ok_or_else(|| ImageError::NotThere(reference.to_string()))
 }
 

@@ -70,11 +70,22 @@ pub enum ImageError {
     #[error("could not open {}: check the name of the image, or create it with `docker save`", .0.display())]
     Missing(PathBuf, #[source] io::Error),
     /// The file is not an archive of images.
-    #[error("{} is not an archive of images: create it with `docker save`", .0.display())]
+    #[error("{} is not an archive of images: create it with `docker save`, and compress it only with gzip or zstd", .0.display())]
     NoArchive(PathBuf),
     /// The archive contains other images.
     #[error("the archive has several images, but none with the name {0}: save only this one")]
     NotThere(String),
+    /// The image in the archive does not have the digest of the reference.
+    #[error(
+        "the image in the archive has the digest {found}, not {wanted}. `docker save` does not keep the digests of a \
+         registry: if this is the right image, use the digest of the archive, or only the tag"
+    )]
+    OtherImage {
+        /// Digest of the reference.
+        wanted: Digest,
+        /// Digest of the image in the archive.
+        found: Digest,
+    },
     /// The manifest or config of the image is invalid.
     #[error("the manifest or config of the image is invalid")]
     Manifest(#[source] serde_json::Error),

@@ -27,6 +27,11 @@ const GZIP: [u8; 2] = [0x1f, 0x8b];
 const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 const ZSTD_SKIPPED: [u8; 3] = [0x2a, 0x4d, 0x18];
 
+/// Returns whether a stream that begins with these four bytes is compressed in a format that [`decompressed`] reads.
+pub(crate) fn is_compressed(start: &[u8]) -> bool {
+    start.starts_with(&GZIP) || start == ZSTD || start.ends_with(&ZSTD_SKIPPED)
+}
+
 /// Decompresses a layer.
 pub(crate) fn decompressed<'a>(layer: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut layer = BufReader::new(layer);
@@ -35,7 +40,7 @@ pub(crate) fn decompressed<'a>(layer: impl Read + 'a) -> io::Result<Box<dyn Read
     let whole = BufReader::new(io::Cursor::new(start.clone()).chain(layer));
     Ok(if start.starts_with(&GZIP) {
         Box::new(MultiGzDecoder::new(whole))
-    } else if start == ZSTD || start.ends_with(&ZSTD_SKIPPED) {
+    } else if is_compressed(&start) {
         Box::new(Frames::new(whole))
     } else {
         Box::new(whole)

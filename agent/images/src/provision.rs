@@ -83,7 +83,7 @@ fn pull(
     eprintln!("image: pulling '{reference}'");
     let local = Path::new(&request.registry);
     let mut source = match reference.registry.is_none() && local.is_absolute() {
-        true => Source::Archive(Archive::of(reference, local)?),
+        true => Source::Archive(Archive::of(reference, local, store, meter)?),
         false => {
             let (usual, credentials) = (&request.registry, &request.credentials);
             let ca_file = request.ca_file.as_deref();

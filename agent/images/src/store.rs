@@ -4,13 +4,14 @@
 //! lock                      shared while an image is pulled, exclusive while images are removed
 //! layers/DIGITS/            an unpacked layer
 //! staging/DIGITS            a layer that is being unpacked
+//! staging/PID-N.new         a file that is being written
 //! unsynced/DIGITS           id of the boot in which a layer was unpacked, until the layer is on disk
 //! images/DIGITS.json        a known image
 //! containers/ID/            image.json, root, upper and work of a container
 //! ```
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read};
+use std::io::{self, Read, Seek as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -210,7 +211,43 @@ impl Store {
         record: &Record,
     ) -> Result<(), ImageError> {
         self.make("images")?;
-        write(&self.record(reference, from), record)
+        self.write(&self.record(reference, from), record)
+    }
+
+    /// Creates a file with a name that no other process uses. The store must be locked with [`Store::use_it`].
+    fn temporary(&self) -> Result<(PathBuf, File), ImageError> {
+        let staging = self.make("staging")?;
+        let mut number = 0_u64;
+        loop {
+            let path = staging.join(format!("{}-{number}.new", std::process::id()));
+            match File::create_new(&path) {
+                Ok(file) => return Ok((path, file)),
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
+                Err(error) => return Err(ImageError::Write(error)),
+            }
+        }
+    }
+
+    /// Writes a file atomically, also if other processes write it at the same time.
+    fn write(&self, path: &Path, record: &impl Serialize) -> Result<(), ImageError> {
+        let text = serde_json::to_vec(record).expect("plain data is written");
+        let (next, mut file) = self.temporary()?;
+        let written = file.write_all(&text).and_then(|()| fs::rename(&next, path));
+        written.map_err(ImageError::Write)
+    }
+
+    /// Copies a stream to a file without a name, whose space is freed when it is closed.
+    pub(crate) fn spool(&self, from: impl Read, meter: &Meter) -> Result<File, ImageError> {
+        let (path, mut file) = self.temporary()?;
+        fs::remove_file(path).map_err(ImageError::Write)?;
+        let copied = io::copy(&mut meter.measure(from, &self.directory), &mut file);
+        match copied.and_then(|_| file.rewind()) {
+            Ok(()) => Ok(file),
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                Err(ImageError::Write(error))
+            }
+            Err(error) => Err(ImageError::Read(error)),
+        }
     }
 
     fn record(&self, reference: &Reference, from: &str) -> PathBuf {
@@ -246,7 +283,7 @@ impl Store {
     }
 
     pub(crate) fn note(&self, container_id: &str, image: &Provisioned) -> Result<(), ImageError> {
-        write(&self.container(container_id).join("image.json"), image)
+        self.write(&self.container(container_id).join("image.json"), image)
     }
 
     /// Returns the image of a container. `None`: it has none.
@@ -307,14 +344,6 @@ fn name_of(below: &[String], layer: &Digest) -> String {
 /// Returns the id of the current boot of the machine.
 fn boot_id() -> Vec<u8> {
     fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default()
-}
-
-/// Writes a file atomically.
-fn write(path: &Path, record: &impl Serialize) -> Result<(), ImageError> {
-    let text = serde_json::to_vec(record).expect("plain data is written");
-    let next = path.with_extension("next");
-    let written = fs::write(&next, text).and_then(|()| fs::rename(&next, path));
-    written.map_err(ImageError::Write)
 }
 
 fn children(directory: &Path) -> Vec<PathBuf> {

@@ -1,10 +1,15 @@
 //! Tests of images from archives on disk.
 
 use std::fs;
+use std::io::Write as _;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
+use std::sync::Barrier;
+use std::thread;
 
-use images::{Meter, Pruned, provision, prune};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use images::{Digest, ImageError, Meter, Pruned, provision, prune};
 use serde_json::json;
 use tar::EntryType::{Directory, Link, Regular, Symlink};
 
@@ -131,4 +136,68 @@ fn oci_layout_is_read_in_place() {
     let registry = rig.directory.path().display().to_string();
     let brought = provision(&rig.request("b:1", &registry), &Meter::default()).unwrap();
     assert_eq!(brought.image.command, ["a"]);
+    let with_digest_of = |bytes: &[u8]| {
+        let name = format!("b:1@{}", Digest::of(bytes));
+        provision(&rig.request(&name, &registry), &Meter::default())
+    };
+    with_digest_of(&manifest).unwrap();
+    let wrong = with_digest_of(b"another image");
+    assert!(matches!(wrong, Err(ImageError::OtherImage { .. })));
+}
+
+#[test]
+fn saved_image_with_another_digest_is_refused() {
+    let (rig, made) = (Rig::new(), Made::of(&[BASE]));
+    rig.bring(&made).unwrap();
+    let registry = rig.directory.path().display().to_string();
+    let with_digest_of = |bytes: &[u8]| {
+        let name = format!("a@{}", Digest::of(bytes));
+        provision(&rig.request(&name, &registry), &Meter::default())
+    };
+    let why = with_digest_of(b"another image").unwrap_err().to_string();
+    assert!(why.contains(Digest::of(&made.config).digits()), "{why}");
+    with_digest_of(&made.config).unwrap();
+}
+
+#[test]
+fn compressed_archive_is_read() {
+    let rig = Rig::new();
+    let at = |name: &str| rig.directory.path().join(name);
+    Made::of(&[BASE, TOP]).save(&at("plain"), "a:1");
+    let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
+    packed.write_all(&fs::read(at("plain")).unwrap()).unwrap();
+    let packed = packed.finish().unwrap();
+    let registry = rig.directory.path().display().to_string();
+    let bring = |name: &str, extension: &str, content: &[u8]| {
+        fs::write(at(&format!("{name}.{extension}")), content).unwrap();
+        provision(&rig.request(name, &registry), &Meter::default())
+    };
+    assert_eq!(bring("a:1", "tar", &packed).unwrap().image.command, ["a"]);
+    bring("a:2", "tar.gz", &packed).unwrap();
+    let cut = bring("a:3", "tar", &packed[..packed.len() / 2]);
+    assert!(matches!(cut, Err(ImageError::Read(_))), "{cut:?}");
+    let other = bring("a:4", "tar", &[b'x'; 2_000]);
+    assert!(matches!(other, Err(ImageError::NoArchive(_))), "{other:?}");
+}
+
+#[test]
+fn containers_pull_the_same_image_at_once() {
+    const CONTAINERS: usize = 8;
+    let rig = Rig::new();
+    Made::of(&[BASE]).save(&rig.directory.path().join("a:1.tar"), "a:1");
+    let registry = rig.directory.path().display().to_string();
+    for _ in 0..20 {
+        let start = Barrier::new(CONTAINERS);
+        thread::scope(|scope| {
+            for number in 0..CONTAINERS {
+                let mut request = rig.request("a:1", &registry);
+                (request.container_id, request.cached) = (number.to_string(), false);
+                let start = &start;
+                scope.spawn(move || {
+                    start.wait();
+                    provision(&request, &Meter::default()).unwrap();
+                });
+            }
+        });
+    }
 }
