@@ -4,6 +4,7 @@ mod cgroups;
 mod device_files;
 mod filling;
 mod names;
+mod order;
 mod overlay;
 mod points;
 mod system;
@@ -26,16 +27,17 @@ use nix::{
 };
 
 use crate::{
-    Container, Image,
+    Container, Image, Volume,
     joining::TargetUser,
     rootless::{self, SystemFiles},
     secrets::{self, Owner},
 };
 use cgroups::CgroupDirectories;
 use names::NameFiles;
+use order::{Target, outer_first};
 use overlay::lay;
 use system::{shared_memory, system_directories};
-use volumes::{mount_tmpfs, persistent_sources, point_on_machine, show, source_of};
+use volumes::{Source, mount_tmpfs, persistent_sources, point_on_machine, show, source_of};
 
 pub(crate) use points::make_point;
 pub(crate) use system::DEVICES;
@@ -110,12 +112,14 @@ pub(crate) fn cover(path: &Path) -> Result<(), String> {
 
 /// Mounts volumes over the files of the machine.
 fn in_place(container: &Container, owner: &Owner) -> Result<(), String> {
-    let persistent = persistent_sources(container)?;
+    let mut persistent = persistent_sources(container)?;
     let has_names = container.network.is_some() || container.hosts.is_some();
     let names = has_names.then(|| NameFiles::of(container)).transpose()?;
     hide(container)?;
     device_files::in_place(container)?;
-    for (volume, source) in container.volumes.iter().zip(persistent) {
+    let targets = container.volumes.iter().map(|it| Target::of(&it.target));
+    for index in outer_first(&targets.collect::<Vec<_>>()) {
+        let (volume, source) = (&container.volumes[index], persistent[index].take());
         let source = source.map_or_else(|| source_of(container, volume), Ok)?;
         let target = match volume.target.is_absolute() {
             true => point_on_machine(&volume.target, is_directory(&source.0))?,
@@ -175,25 +179,7 @@ fn with_root(container: &Container, image: &Image, owner: &Owner) -> Result<(), 
     devices.mount()?;
     let top = Path::new("/");
     bind(&sandbox, &make_point(top, Path::new(SANDBOX), true)?, false)?;
-    for (volume, source) in container.volumes.iter().zip(&sources) {
-        // `join` ignores the sandbox if the target is absolute.
-        let target = Path::new(SANDBOX).join(&volume.target);
-        let target = make_point(top, &target, is_directory(&source.0))?;
-        // The task's own user, if it has one, already owns new directories in the sandbox.
-        let is_filled =
-            volume.persistent || container.changes.filled_volumes.contains(&volume.target);
-        let is_own = is_filled || volume.source.starts_with(&container.sandbox);
-        if container.user.is_none() && is_own {
-            let is_declared = is_filled || image.volumes.contains(&target);
-            filling::fill(&path_of(&source.0), &target, is_declared)
-                .map_err(|error| format!("could not fill {}: {error}", target.display()))?;
-        }
-        show(container, volume, source, &target)?;
-    }
-    for tmpfs in &container.changes.tmpfs {
-        let target = make_point(top, &tmpfs.target, true)?;
-        mount_tmpfs(tmpfs, &target)?;
-    }
+    mount_in_image(container, image, owner, &sources)?;
     devices.run_hooks(container)?;
     secrets::place(&container.secrets, owner, &|path| {
         make_point(top, &Path::new(SANDBOX).join(path), false)
@@ -202,6 +188,69 @@ fn with_root(container: &Container, image: &Image, owner: &Owner) -> Result<(), 
         .and_then(|()| chdir("/"))
         .map_err(|errno| step("leave the files of the machine", errno))?;
     leave_chroot().map_err(|errno| step("leave the chroot of the agent", errno))
+}
+
+/// Mounts the volumes and the directories in memory of a container whose root is its image. `sources` belong to the volumes.
+fn mount_in_image(
+    container: &Container,
+    image: &Image,
+    owner: &Owner,
+    sources: &[Source],
+) -> Result<(), String> {
+    let (volumes, in_memory) = (&container.volumes, &container.changes.tmpfs);
+    let targets = volumes.iter().map(|it| &it.target);
+    let targets = targets.chain(in_memory.iter().map(|it| &it.target));
+    let targets = targets.map(|path| Target::of(path.strip_prefix(SANDBOX).unwrap_or(path)));
+    let order = outer_first(&targets.collect::<Vec<_>>());
+    // New volumes get their files first, because an outer mount hides those of the image.
+    for &index in order.iter().filter(|index| **index < volumes.len()) {
+        fill_from_image(container, image, owner, &volumes[index], &sources[index])?;
+    }
+    for index in order {
+        match volumes.get(index).zip(sources.get(index)) {
+            Some((volume, source)) => {
+                show(container, volume, source, &point_in_image(volume, source)?)?;
+            }
+            None => {
+                let tmpfs = &in_memory[index - volumes.len()];
+                mount_tmpfs(tmpfs, &make_point(Path::new("/"), &tmpfs.target, true)?)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Creates the target of a volume in a container whose root is its image.
+fn point_in_image(volume: &Volume, source: &Source) -> Result<PathBuf, String> {
+    // `join` ignores the sandbox if the target is absolute.
+    let target = Path::new(SANDBOX).join(&volume.target);
+    make_point(Path::new("/"), &target, is_directory(&source.0))
+}
+
+/// Gives a new volume the owner and the files of the directory that it will cover.
+fn fill_from_image(
+    container: &Container,
+    image: &Image,
+    owner: &Owner,
+    volume: &Volume,
+    source: &Source,
+) -> Result<(), String> {
+    let is_filled = volume.persistent || container.changes.filled_volumes.contains(&volume.target);
+    let is_own = is_filled || volume.source.starts_with(&container.sandbox);
+    if !is_own {
+        return Ok(());
+    }
+    let Ok(target) = point_in_image(volume, source) else {
+        return Ok(()); // an outer volume may provide the target. Otherwise mounting reports the error
+    };
+    let is_declared = is_filled || image.volumes.contains(&target);
+    let filled = match container.user {
+        None => filling::fill(&path_of(&source.0), &target, is_declared),
+        // The task's own user already owns new volumes.
+        Some(_) if is_declared => filling::fill_as(owner.ids()?, &path_of(&source.0), &target),
+        Some(_) => Ok(()),
+    };
+    filled.map_err(|error| format!("could not fill {}: {error}", target.display()))
 }
 
 /// Makes the image the root of the mount namespace if the agent runs in a chroot. There, `pivot_root` has only replaced

@@ -29,7 +29,7 @@ pub(crate) struct Owner {
 
 impl Owner {
     /// Returns the ids of the user and the group. Must be called in the container.
-    fn ids(&self) -> Result<(u32, u32), String> {
+    pub(crate) fn ids(&self) -> Result<(u32, u32), String> {
         let Some(ids) = self.user.ids()? else {
             return Ok((geteuid().as_raw(), getegid().as_raw()));
         };

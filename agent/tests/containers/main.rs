@@ -89,6 +89,7 @@ fn main() {
         servers::redis_keeps_its_data_in_a_volume,
         volumes::volume_keeps_its_files_and_is_hidden_from_others,
         volumes::volume_gets_the_first_content_of_an_image,
+        volumes::volume_inside_another_one_is_visible_with_the_files_of_the_image,
         networks::checks_run_in_the_network_of_their_task,
         networks::group_shares_a_network_but_not_its_limits,
         networks::published_port_leads_to_its_container,

@@ -4,7 +4,7 @@ use api::agent::KillTask;
 use serde_json::json;
 use types::{Operation, Resources, TaskInfo, TaskState};
 
-use crate::images::within;
+use crate::images::{contained, within};
 use crate::mastered::framework_id;
 use crate::rig::{ISOLATION, assert_finished, pause, shell, with_agent};
 use crate::saved;
@@ -88,5 +88,30 @@ pub(crate) fn volume_gets_the_first_content_of_an_image() {
         let again = within("db:1", using(&volume, "second", "cat /var/lib/db/seed"));
         assert_finished(&cluster.end_of(again).await);
         assert_eq!(cluster.read("second", "stdout"), "new\n");
+    });
+}
+
+pub(crate) fn volume_inside_another_one_is_visible_with_the_files_of_the_image() {
+    with_agent(ISOLATION, async |cluster| {
+        let Some(base) = saved::base() else {
+            return;
+        };
+        let files = saved::layer(&[("app/modules/seed", 0o644, 0, "from the image\n")]);
+        let config = json!({"Env": ["PATH=/bin"]});
+        saved::save(&cluster.archives(), "app", &config, &[&base, &files]);
+        let volume = cluster.create_volume("modules", "/app/modules").await;
+        let of_sandbox = |source: &str, target: &str| json!({"mode": "RW", "host_path": source, "container_path": target});
+        let volumes = [
+            of_sandbox("inner", "/app/logs"),
+            of_sandbox("outer", "/app"),
+        ];
+        let image = json!({"image": {"type": "DOCKER", "docker": {"name": "app:1"}}});
+        let container = json!({"type": "MESOS", "mesos": image, "volumes": volumes});
+        let line = "cat /app/modules/seed; echo a > /app/logs/file; echo b > /app/file";
+        let task = contained(using(&volume, "nested", line), container);
+        assert_finished(&cluster.end_of(task).await);
+        assert_eq!(cluster.read("nested", "stdout"), "from the image\n");
+        assert_eq!(cluster.read("nested", "inner/file"), "a\n");
+        assert_eq!(cluster.read("nested", "outer/file"), "b\n");
     });
 }

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    io::ErrorKind,
     path::{Component, Path, PathBuf},
 };
 
@@ -43,7 +44,13 @@ pub(crate) fn make_point(base: &Path, below: &Path, directory: bool) -> Result<P
             true => fs::create_dir(&point),
             false => fs::File::create_new(&point).map(drop),
         };
-        made.map_err(|error| bad(&error.to_string()))?;
+        made.map_err(|error| match error.kind() {
+            ErrorKind::ReadOnlyFilesystem => bad(
+                "it does not exist in the read-only volume that contains it. Create it in the source of that volume, \
+                 or make that volume writable",
+            ),
+            _ => bad(&error.to_string()),
+        })?;
     }
     Ok(point)
 }
