@@ -28,6 +28,8 @@ mod resolving_secrets;
 pub(crate) mod stopping;
 mod taking;
 mod watching_disks;
+mod watching_firewall;
+mod watching_forwarder;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};

@@ -19,6 +19,10 @@ use types::{Readiness, Task, TaskState, parse_duration};
 /// Maximum time to wait for the connections of a task before it is ended, unless the task sets another one.
 const DRAIN_DEFAULT: Duration = Duration::from_secs(10);
 
+/// Port of name servers.
+const DNS_PORT: u16 = 53;
+const PROTOCOLS: [forwarder::Protocol; 2] = [forwarder::Protocol::Tcp, forwarder::Protocol::Udp];
+
 /// Addresses that stand for all addresses of a machine.
 const ALL_ADDRESSES: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::UNSPECIFIED),
@@ -41,10 +45,7 @@ pub(crate) fn published(routes: &Routes, ip: IpAddr) -> Vec<Published> {
         };
         Some(Published {
             port: port.published?,
-            protocol: match port.protocol {
-                services::Protocol::Tcp => forwarder::Protocol::Tcp,
-                services::Protocol::Udp => forwarder::Protocol::Udp,
-            },
+            protocol: protocol_of(port),
             ips: ips.into_iter().collect(),
             to: Destination::Service {
                 number,
@@ -61,7 +62,14 @@ pub(crate) fn published(routes: &Routes, ip: IpAddr) -> Vec<Published> {
     ports.collect()
 }
 
-/// Returns the TCP ports of services at their addresses, on which only programs of this machine connect. `within`: the
+fn protocol_of(port: &ServicePort) -> forwarder::Protocol {
+    match port.protocol {
+        services::Protocol::Tcp => forwarder::Protocol::Tcp,
+        services::Protocol::Udp => forwarder::Protocol::Udp,
+    }
+}
+
+/// Returns the listed ports of services at their addresses, on which only programs of this machine connect. `within`: the
 /// container whose network has the addresses.
 pub(crate) fn at_names<'a>(
     services: impl IntoIterator<Item = &'a Service>,
@@ -73,7 +81,7 @@ pub(crate) fn at_names<'a>(
         let number = service.number;
         let port = |port: &ServicePort| Published {
             port: port.port,
-            protocol: forwarder::Protocol::Tcp,
+            protocol: protocol_of(port),
             ips: vec![ip],
             to: Destination::Name {
                 number,
@@ -82,7 +90,6 @@ pub(crate) fn at_names<'a>(
             within: within.cloned(),
         };
         let ports = service.info.ports.iter();
-        let ports = ports.filter(|port| port.protocol == services::Protocol::Tcp);
         ports.map(port).collect::<Vec<_>>()
     };
     let mut ports: Vec<Published> = services.into_iter().flat_map(of_service).collect();
@@ -91,15 +98,47 @@ pub(crate) fn at_names<'a>(
     ports
 }
 
-/// Returns the port at which connections to all services arrive. `within`: as for [`at_names`].
-pub(crate) fn at_entry(range: ServiceRange, within: Option<&SocketServer>) -> Published {
-    Published {
+/// Returns the ports at which connections and datagrams to all services arrive. `within`: as for [`at_names`].
+pub(crate) fn at_entry(range: ServiceRange, within: Option<&SocketServer>) -> [Published; 2] {
+    PROTOCOLS.map(|protocol| Published {
         port: range.entry().port(),
-        protocol: forwarder::Protocol::Tcp,
+        protocol,
         ips: vec![IpAddr::from(*range.entry().ip())],
         to: Destination::AnyService,
         within: within.cloned(),
-    }
+    })
+}
+
+/// Returns the ports that pass the DNS queries of containers to a name server that only the machine can reach.
+pub(crate) fn to_name_server(range: ServiceRange, server: IpAddr) -> [Published; 2] {
+    PROTOCOLS.map(|protocol| Published {
+        port: range.name_relay().port(),
+        protocol,
+        ips: vec![IpAddr::from(*range.name_relay().ip())],
+        to: Destination::Program(Program {
+            addresses: vec![SocketAddr::new(server, DNS_PORT)],
+            network: None,
+            clients: None,
+            proxy: false,
+        }),
+        within: None,
+    })
+}
+
+/// Returns whether the program in a container needs this UDP port itself. A socket of the forwarder in its network would
+/// keep it from binding the port.
+pub(crate) fn needs_udp_port<'a>(
+    tasks: impl IntoIterator<Item = &'a Task>,
+    network: &Network,
+    port: u16,
+) -> bool {
+    let is_published =
+        |it: &PublishedPort| (it.protocol, it.container_port) == (Protocol::Udp, port);
+    let is_served = |task: &Task| {
+        let served = ports(task, None, Ipv4Addr::UNSPECIFIED.into());
+        served.contains_key(&(forwarder::Protocol::Udp, port))
+    };
+    network.ports.iter().any(is_published) || tasks.into_iter().any(is_served)
 }
 
 /// Returns the published ports of a container that the forwarder has to open. Those of a container on the bridge work with

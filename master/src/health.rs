@@ -2,7 +2,7 @@
 
 use allocator::Command;
 use api::clock;
-use api::master::{AgentProblem, ReportHealth};
+use api::master::{AgentProblem, ReportHealth, UnreachablePeer};
 use libproc::env::unix_ms;
 use libproc::prelude::*;
 use types::AgentId;
@@ -21,7 +21,8 @@ impl Handler<ReportHealth> for MasterProcess {
         let ReportHealth {
             agent_id,
             clock_ms,
-            problems,
+            mut problems,
+            unreachable,
         } = message;
         if !self.authorize_agent(&agent_id, "ReportHealth", ctx) {
             return;
@@ -29,6 +30,7 @@ impl Handler<ReportHealth> for MasterProcess {
         let Some(agent) = self.cluster.agent(&agent_id) else {
             return;
         };
+        problems.extend(self.peers_problem(&unreachable));
         let problems = shortened(problems);
         let clock_ahead_ms = Some(clock::ahead_ms(clock_ms, unix_ms()));
         if agent.problems == problems && agent.clock_ahead_ms == clock_ahead_ms {
@@ -46,6 +48,38 @@ impl Handler<ReportHealth> for MasterProcess {
 }
 
 impl MasterProcess {
+    /// Returns the problem of an agent that cannot reach other forwarders. Machines whose agent is not connected are left out:
+    /// they have a problem of their own.
+    fn peers_problem(&self, peers: &[UnreachablePeer]) -> Option<AgentProblem> {
+        let mut connected = peers.iter().filter_map(|peer| {
+            let framework = self.cluster.framework(&peer.task.framework_id)?;
+            let task = framework.task(&peer.task.task_id)?;
+            let agent = self.cluster.agent(&task.agent_id)?;
+            agent.connected.then_some((peer, &agent.info.hostname))
+        });
+        let (peer, hostname) = connected.next()?;
+        let others = match connected.count() {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        let (address, port) = (peer.forwarder, peer.forwarder.port());
+        let advice = match peer.is_denied {
+            true => "Give both agents the same secret, or certificates that are valid for their addresses".to_owned(),
+            false => format!(
+                "Check the network, and allow the port there: `ufw allow from SUBNET to any port {port} proto tcp`, or \
+                 `firewall-cmd --add-port={port}/tcp` with and without --permanent"
+            ),
+        };
+        Some(AgentProblem {
+            code: "peers".to_owned(),
+            text: format!(
+                "it cannot reach the forwarder of {hostname} ({address}){others}, so its connections to instances there \
+                 fail. {advice}"
+            ),
+            blocks_tasks: false,
+        })
+    }
+
     /// Stops offering an agent that cannot run tasks, and offers it again when it can.
     fn offer_if_healthy(&mut self, id: AgentId, was_blocked: bool, ctx: &Context<Self>) {
         let Some(agent) = self.cluster.agent(&id) else {

@@ -13,7 +13,7 @@ use std::{
     path::Path,
 };
 
-use networks::{Reach, ServerLink, SocketServer};
+use networks::{Network, Reach, ServerLink, SocketServer};
 use nix::{
     errno::Errno,
     libc,
@@ -113,7 +113,7 @@ fn start_socket_server(container: &Container) -> Result<Option<ServerLink>, Stri
                 true => Reach::Others,
                 false => Reach::OthersAndMachine,
             };
-            let _ = serve_sockets(server, link, reach, maker); // the container reports the reason
+            let _ = serve_sockets(server, link, network, reach, maker); // the container reports the reason
             exit(1)
         }
     }
@@ -123,6 +123,7 @@ fn start_socket_server(container: &Container) -> Result<Option<ServerLink>, Stri
 fn serve_sockets(
     server: &SocketServer,
     link: UnixStream,
+    network: &Network,
     reach: Reach,
     maker: Pid,
 ) -> io::Result<Infallible> {
@@ -134,7 +135,7 @@ fn serve_sockets(
     }
     let _ = prctl::set_name(c"sockets");
     keep_only(&link)?;
-    server.serve(&link, reach)
+    server.serve(&link, network, reach)
 }
 
 /// Closes all files except for this connection. Otherwise connections of the parent would stay open.

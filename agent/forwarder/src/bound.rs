@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use networks::{SocketKind, SocketServer};
+use rustix::io::ioctl_fionbio;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, listen, socket_with, sockopt};
 use serde::{Deserialize, Serialize};
 
@@ -41,20 +42,34 @@ pub(crate) enum Bound {
 
 impl Bound {
     /// Listens in the network of a container.
-    pub(crate) fn open_within(network: &SocketServer, address: SocketAddr) -> io::Result<Bound> {
-        let socket = TcpListener::from(network.socket(SocketKind::Tcp)?);
-        socket.set_nonblocking(true)?;
-        sockopt::set_socket_reuseaddr(&socket, true)?; // for the same reason as in `open`
+    pub(crate) fn open_within(
+        network: &SocketServer,
+        protocol: Protocol,
+        address: SocketAddr,
+    ) -> io::Result<Bound> {
+        let socket = network.socket(match protocol {
+            Protocol::Tcp => SocketKind::Tcp,
+            Protocol::Udp => SocketKind::Udp,
+        })?;
+        ioctl_fionbio(&socket, true)?;
+        if protocol == Protocol::Tcp {
+            sockopt::set_socket_reuseaddr(&socket, true)?; // for the same reason as in `open`
+        }
         bind(&socket, &address)?;
-        listen(&socket, BACKLOG)?;
-        Ok(Bound::Tcp(socket))
+        if protocol == Protocol::Tcp {
+            listen(&socket, BACKLOG)?;
+        }
+        Ok(Bound::of(protocol, socket))
     }
 
-    /// Returns the socket at which connections of a container to services arrive.
-    pub(crate) fn services_of(network: &SocketServer) -> io::Result<Bound> {
-        let socket = TcpListener::from(network.socket(SocketKind::Services)?);
-        socket.set_nonblocking(true)?;
-        Ok(Bound::Tcp(socket))
+    /// Returns the socket at which connections or datagrams of a container to services arrive.
+    pub(crate) fn services_of(network: &SocketServer, protocol: Protocol) -> io::Result<Bound> {
+        let socket = network.socket(match protocol {
+            Protocol::Tcp => SocketKind::Services,
+            Protocol::Udp => SocketKind::ServiceDatagrams,
+        })?;
+        ioctl_fionbio(&socket, true)?;
+        Ok(Bound::of(protocol, socket))
     }
 
     /// Binds a socket to an address. IPv6 addresses do not include those of IPv4.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-use crate::{Program, Protocol};
+use crate::{Program, Protocol, Unreachable};
 
 /// Maximum size of a message in bytes. Sufficient for the instances of a hundred thousand tasks.
 const MESSAGE_MAX: u32 = 64 << 20;
@@ -77,7 +77,7 @@ pub struct Instance {
     pub ready: bool,
     /// Its program for each port that it serves.
     pub ports: BTreeMap<(Protocol, u16), Program>,
-    /// Its program for TCP ports that are not in `ports`: the requested port replaces that of the addresses. `None`: connections
+    /// Its program for ports that are not in `ports`: the requested port replaces that of the addresses. `None`: connections
     /// to other ports are refused, because these may belong to other programs.
     pub others: Option<Program>,
 }
@@ -111,6 +111,8 @@ pub enum Command {
         /// Maximum time.
         limit: Duration,
     },
+    /// Requests an [`Event::Pong`]. Earlier versions do not answer.
+    Ping,
 }
 
 /// A report of a forwarder.
@@ -131,6 +133,11 @@ pub enum Event {
     },
     /// The forwarder has too many connections for its file descriptors, and accepts no more.
     Full(bool),
+    /// All threads of the forwarder have run since the last [`Command::Ping`].
+    Pong,
+    /// Forwarders of other machines that have not answered for some time. Repeated every few seconds while there are any, and
+    /// sent once more when there are none.
+    Unreachable(Vec<Unreachable>),
 }
 
 /// State of a published port.

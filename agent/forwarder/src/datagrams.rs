@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use networks::ConnectionTable;
 use tokio::io::{
     AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, DuplexStream,
 };
@@ -18,11 +19,11 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::Program;
 use crate::instances::Open;
 use crate::relay::now_ms;
 use crate::session::{Counted, Shared, Wanted};
 use crate::targets::Target;
+use crate::{Program, Protocol};
 
 /// Time without a datagram after which a client or a tunnel is forgotten. DNS, logs and games send more often.
 const IDLE: Duration = Duration::from_secs(60);
@@ -30,6 +31,8 @@ const IDLE: Duration = Duration::from_secs(60);
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
 /// Maximum number of clients of a program or a published port. Those that have been idle for the longest time are forgotten.
 const CLIENTS_MAX: usize = 4_096;
+/// Maximum number of tunnels of a socket, each to one port of an instance. Datagrams that need another one are dropped.
+const TUNNELS_MAX: usize = 4_096;
 /// Maximum size of a datagram in bytes.
 const DATAGRAM_MAX: usize = 1 << 16;
 /// Maximum time that a datagram waits until an instance is ready, in milliseconds.
@@ -118,28 +121,60 @@ struct Route {
     last_ms: u64,
 }
 
-/// Leads the datagrams that arrive at a socket to instances of a service, until the future is dropped. A client stays with its
-/// instance while that accepts datagrams.
-pub(crate) async fn forward_to_service(
+/// Datagrams for which another instance is searched, with their destination.
+type Returned = mpsc::Sender<(Wanted, Datagram)>;
+
+/// Returns a function that finds the destination of a datagram that a firewall rule has led to `entry`. It asks the kernel
+/// for each datagram, because a client can reuse its port for another destination.
+pub(crate) fn redirected(
+    mut table: ConnectionTable,
+    entry: SocketAddr,
+) -> impl FnMut(SocketAddr) -> Option<Wanted> {
+    let mut has_warned = false;
+    move |client| {
+        let (SocketAddr::V4(from), SocketAddr::V4(entry)) = (client, entry) else {
+            return None;
+        };
+        match table.original_destination(from, entry) {
+            Ok(to) => (to != entry).then(|| Wanted::at_name(to, Protocol::Udp, client)),
+            Err(error) => {
+                if error.kind() != ErrorKind::NotFound && !std::mem::replace(&mut has_warned, true)
+                {
+                    tracing::error!(%error, "dropping datagrams to services, because their destination is unknown: run \
+                         `modprobe nf_conntrack_netlink`");
+                }
+                None
+            }
+        }
+    }
+}
+
+/// Leads the datagrams that arrive at a socket to instances of services, until the future is dropped. `destination` returns
+/// the service and port for the datagram of a client. A client stays with its instance while that accepts datagrams.
+pub(crate) async fn forward_to_services(
     socket: Arc<UdpSocket>,
     shared: Arc<Shared>,
-    wanted: Wanted,
+    mut destination: impl FnMut(SocketAddr) -> Option<Wanted>,
 ) {
-    let mut clients: HashMap<SocketAddr, Route> = HashMap::new();
-    let mut tunnels: HashMap<Arc<str>, mpsc::Sender<Datagram>> = HashMap::new();
-    let (returned, mut again) = mpsc::channel(QUEUE);
+    // By client, service and port.
+    let mut clients: HashMap<(SocketAddr, u16, u16), Route> = HashMap::new();
+    // By instance and port.
+    let mut tunnels: HashMap<(Arc<str>, u16), mpsc::Sender<Datagram>> = HashMap::new();
+    let (returned, mut again): (Returned, _) = mpsc::channel(QUEUE);
     let mut buffer = vec![0; DATAGRAM_MAX];
     loop {
-        let datagram = tokio::select! {
-            Some(datagram) = again.recv() => datagram,
+        let (wanted, datagram) = tokio::select! {
+            Some(returned) = again.recv() => returned,
             received = socket.recv_from(&mut buffer) => {
                 // Errors are reports about earlier answers that a client has refused.
                 let Ok((size, client)) = received else { continue };
-                Datagram::new(Kind::Deliver, client, buffer[..size].to_vec())
+                let Some(wanted) = destination(client) else { continue };
+                (wanted, Datagram::new(Kind::Deliver, client, buffer[..size].to_vec()))
             }
         };
         let (client, last_ms) = (datagram.client, now_ms());
-        let unsent = match clients.get_mut(&client) {
+        let flow = (client, wanted.service, wanted.port);
+        let unsent = match clients.get_mut(&flow) {
             None => Some(datagram),
             Some(route) => {
                 route.last_ms = last_ms;
@@ -152,27 +187,32 @@ pub(crate) async fn forward_to_service(
         let random = fastrand::u64(..);
         let targets = shared.targets.candidates(wanted.service, last_ms, random);
         let Some(target) = targets.first() else {
-            try_again(&returned, datagram);
+            try_again(&returned, wanted, datagram);
             continue;
         };
-        let instance = &target.place.instance;
-        let open = tunnels.get(instance).filter(|it| !it.is_closed());
-        let tunnel = open.cloned().unwrap_or_else(|| {
-            let (tunnel, queue) = mpsc::channel(QUEUE);
-            let place = (target.clone(), Wanted { client, ..wanted });
-            let (socket, returned) = (socket.clone(), returned.clone());
-            tokio::spawn(run_tunnel(shared.clone(), place, queue, socket, returned));
-            tunnels.retain(|_, tunnel| !tunnel.is_closed());
-            tunnels.insert(instance.clone(), tunnel.clone());
-            tunnel
-        });
+        let end = (target.place.instance.clone(), wanted.port);
+        let tunnel = match tunnels.get(&end).filter(|it| !it.is_closed()) {
+            Some(tunnel) => tunnel.clone(),
+            None => {
+                tunnels.retain(|_, tunnel| !tunnel.is_closed());
+                if tunnels.len() >= TUNNELS_MAX {
+                    continue;
+                }
+                let (tunnel, queue) = mpsc::channel(QUEUE);
+                let place = (target.clone(), Wanted { client, ..wanted });
+                let (socket, returned) = (socket.clone(), returned.clone());
+                tokio::spawn(run_tunnel(shared.clone(), place, queue, socket, returned));
+                tunnels.insert(end, tunnel.clone());
+                tunnel
+            }
+        };
         if let Some(datagram) = enqueue(&tunnel, datagram) {
-            try_again(&returned, datagram);
+            try_again(&returned, wanted, datagram);
         }
         if clients.len() >= CLIENTS_MAX {
             forget_idle(&mut clients, |route| route.last_ms);
         }
-        clients.insert(client, Route { tunnel, last_ms });
+        clients.insert(flow, Route { tunnel, last_ms });
     }
 }
 
@@ -185,7 +225,7 @@ fn enqueue(tunnel: &mpsc::Sender<Datagram>, datagram: Datagram) -> Option<Datagr
 }
 
 /// Searches another instance for a datagram after a pause. Drops it if too many wait already.
-fn try_again(returned: &mpsc::Sender<Datagram>, datagram: Datagram) {
+fn try_again(returned: &Returned, wanted: Wanted, datagram: Datagram) {
     // Each waiting datagram has a sender of its own.
     if returned.strong_count() > WAITING_MAX {
         return;
@@ -193,12 +233,12 @@ fn try_again(returned: &mpsc::Sender<Datagram>, datagram: Datagram) {
     let returned = returned.clone();
     tokio::spawn(async move {
         sleep(RETRY).await;
-        let _ = returned.send(datagram).await; // fails if the port is no longer published
+        let _ = returned.send((wanted, datagram)).await; // fails if the port is no longer published
     });
 }
 
 /// Removes the half of the clients that has been idle for the longest time.
-fn forget_idle<T>(clients: &mut HashMap<SocketAddr, T>, last_ms: impl Fn(&T) -> u64) {
+fn forget_idle<K, T>(clients: &mut HashMap<K, T>, last_ms: impl Fn(&T) -> u64) {
     let mut times: Vec<u64> = clients.values().map(&last_ms).collect();
     times.sort_unstable();
     let middle = times.get(times.len() / 2).copied().unwrap_or_default();
@@ -212,14 +252,14 @@ async fn run_tunnel(
     (target, wanted): (Arc<Target>, Wanted),
     mut queue: mpsc::Receiver<Datagram>,
     clients: Arc<UdpSocket>,
-    returned: mpsc::Sender<Datagram>,
+    returned: Returned,
 ) {
     let _counted = Counted::new(&shared);
     let Some(server) = shared.connect_to(&target, wanted).await else {
         queue.close();
         sleep(RETRY).await;
         while let Some(datagram) = queue.recv().await {
-            let _ = returned.send(datagram).await; // fails if the port is no longer published
+            let _ = returned.send((wanted, datagram)).await; // fails if the port is no longer published
         }
         return;
     };
@@ -243,7 +283,7 @@ async fn run_tunnel(
         }
         queue.close();
         while let Some(datagram) = queue.recv().await {
-            let _ = returned.send(datagram).await; // fails if the port is no longer published
+            let _ = returned.send((wanted, datagram)).await; // fails if the port is no longer published
         }
         to.shutdown().await
     };
@@ -257,7 +297,7 @@ async fn run_tunnel(
                 Kind::Return => {
                     is_over.notify_one();
                     let kind = Kind::Deliver;
-                    let _ = returned.send(Datagram { kind, ..datagram }).await;
+                    let _ = returned.send((wanted, Datagram { kind, ..datagram })).await;
                 }
             }
         }

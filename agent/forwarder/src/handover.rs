@@ -9,14 +9,16 @@ use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
 };
+use rustix::process::{Pid, getpid};
 
 use crate::bound::{Bound, Protocol};
+use crate::process::OsProcess;
 
 /// Name of the socket.
 const SOCKET: &str = "socket";
@@ -59,11 +61,36 @@ pub(crate) fn make_directory(directory: &Path) -> io::Result<()> {
 /// Receives the listening sockets of the predecessor, and a connection to it. `None`: there is none.
 pub(crate) fn take_over(directory: &Path) -> Option<(UnixStream, Sockets)> {
     let stream = in_directory(directory, |path| UnixStream::connect(path)).ok()?;
-    let received = receive_all(&stream);
-    let received = received.inspect_err(|error| {
-        tracing::warn!(%error, "could not take over the ports of the previous forwarder");
-    });
-    Some((stream, received.ok()?))
+    match receive_all(&stream) {
+        Ok(sockets) => Some((stream, sockets)),
+        Err(error) => {
+            tracing::warn!(%error, "could not take over the ports of the previous forwarder");
+            if error.kind() == ErrorKind::WouldBlock {
+                kill_if_hung(stream);
+            }
+            None
+        }
+    }
+}
+
+/// Kills a predecessor that has not answered in time, unless it is busy, and waits until its ports are free. No agent watches
+/// it any more, so it would keep them forever.
+fn kill_if_hung(stream: UnixStream) {
+    let find = || {
+        stream.set_nonblocking(true).ok()?;
+        let peer = tokio::net::UnixStream::from_std(stream).ok()?.peer_cred();
+        let pid = Pid::from_raw(peer.ok()?.pid()?)?;
+        (pid != getpid()).then_some(OsProcess(pid))
+    };
+    let Some(process) = find().filter(|process| !process.is_busy()) else {
+        return;
+    };
+    tracing::error!("the previous forwarder hangs: killing it");
+    process.kill();
+    let deadline = Instant::now() + PATIENCE;
+    while !process.has_exited() && Instant::now() < deadline {
+        std::thread::sleep(PATIENCE / 500);
+    }
 }
 
 fn receive_all(stream: &UnixStream) -> io::Result<Sockets> {

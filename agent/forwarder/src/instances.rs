@@ -84,8 +84,7 @@ impl Instances {
     ) -> Result<(Open, Program), Answer> {
         let own = self.0.read().get(id).cloned().ok_or(Answer::Unknown)?;
         let mut state = own.state.lock();
-        let others = state.others.as_ref().filter(|_| protocol == Protocol::Tcp);
-        let other = || Some(others?.at_port(port));
+        let other = || Some(state.others.as_ref()?.at_port(port));
         let program = state.ports.get(&(protocol, port)).cloned().or_else(other);
         let program = program.ok_or(Answer::Unknown)?;
         // Read under the lock: a drain that begins later sees the connection.

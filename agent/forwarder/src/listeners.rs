@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use networks::{FORWARDER, Holder, SocketServer, holder_of};
+use networks::{ConnectionTable, FORWARDER, Holder, SocketServer, holder_of};
 use rustix::io::Errno;
 use rustix::net::sockopt;
 use tokio::net::{TcpStream, UdpSocket};
@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::bound::{Bound, Protocol};
-use crate::datagrams::{forward_to_program, forward_to_service};
+use crate::datagrams::{forward_to_program, forward_to_services, redirected};
 use crate::handover::Sockets;
 use crate::session::{Shared, Wanted};
 use crate::{Destination, Listening, PortState, Published};
@@ -195,8 +195,8 @@ impl Listeners {
         let socket = match (self.inherited.remove(&endpoint), within, &published.to) {
             (Some(inherited), ..) => inherited,
             (None, None, _) => self.bind(&endpoint, published)?,
-            (None, Some(within), Destination::AnyService) => Bound::services_of(within)?,
-            (None, Some(within), _) => Bound::open_within(within, *address)?,
+            (None, Some(within), Destination::AnyService) => Bound::services_of(within, *protocol)?,
+            (None, Some(within), _) => Bound::open_within(within, *protocol, *address)?,
         };
         let (protocol, address) = (*protocol, *address);
         let shared = self.shared.clone();
@@ -220,21 +220,23 @@ impl Listeners {
                         tokio::spawn(shared.clone().serve_client(stream, wanted));
                     }),
                     Protocol::Udp => self.receive(&socket, move |socket| {
-                        forward_to_service(socket, shared, wanted)
+                        forward_to_services(socket, shared, move |client| {
+                            Some(Wanted { client, ..wanted })
+                        })
                     }),
                 }
+            }
+            Destination::AnyService if protocol == Protocol::Udp => {
+                let destination = redirected(ConnectionTable::open(within.as_ref())?, address);
+                self.receive(&socket, move |socket| {
+                    forward_to_services(socket, shared, destination)
+                })
             }
             Destination::AnyService => self.accept(&socket, move |stream, client| {
                 let Ok(requested) = sockopt::ip_original_dst(&stream) else {
                     return; // the client has connected to this port itself
                 };
-                let wanted = Wanted {
-                    service: requested.ip().to_bits() as u16,
-                    protocol: Protocol::Tcp,
-                    port: requested.port(),
-                    client,
-                    server: requested.into(),
-                };
+                let wanted = Wanted::at_name(requested, Protocol::Tcp, client);
                 tokio::spawn(shared.clone().serve_client(stream, wanted));
             }),
             Destination::Program(program) => match protocol {

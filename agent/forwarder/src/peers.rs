@@ -16,6 +16,7 @@ use tokio_rustls::{TlsConnector, TlsStream};
 use crate::frames::Framed;
 use crate::relay::{Link, Tls};
 use crate::request::{self, Answer, Connect};
+use crate::{PeerFailure, Protocol};
 
 /// Maximum time to connect to a machine or a program. After it, clients try another instance.
 pub(crate) const CONNECT: Duration = Duration::from_secs(1);
@@ -82,6 +83,27 @@ impl Peers {
         let asked = asked.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         let (answer, stream) = asked.map_err(Failure::Unreachable)?;
         self.answered(answer, stream, to)
+    }
+
+    /// Checks that a new connection to a forwarder works, with a request for an instance that does not exist.
+    pub(crate) async fn probe(&self, to: SocketAddr) -> Result<(), PeerFailure> {
+        let connect = Connect {
+            service: 0,
+            instance: String::new(),
+            protocol: Protocol::Tcp,
+            port: 0,
+            client: to,
+            server: to,
+        };
+        match timeout(ANSWER, self.ask(to, &connect)).await {
+            Ok(Ok((Answer::Denied, _))) => Err(PeerFailure::Denied),
+            Ok(Ok(_)) => Ok(()),
+            // An invalid answer, or a failed TLS handshake.
+            Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                Err(PeerFailure::Denied)
+            }
+            Ok(Err(_)) | Err(_) => Err(PeerFailure::NoAnswer),
+        }
     }
 
     async fn ask(&self, to: SocketAddr, connect: &Connect) -> io::Result<(Answer, Stream)> {

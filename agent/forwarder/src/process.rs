@@ -1,5 +1,6 @@
 //! The agent's side of a forwarder: starts its process, and exchanges messages with it.
 
+use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -7,6 +8,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Command as Program, Stdio};
 use std::thread;
 
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use crate::control::{receive, send};
@@ -16,6 +18,8 @@ use crate::{Command, Event};
 #[derive(Debug)]
 pub struct Forwarder {
     commands: UnboundedSender<Command>,
+    /// `None`: it was not started with [`Forwarder::start`].
+    process: Option<OsProcess>,
 }
 
 impl Forwarder {
@@ -30,8 +34,16 @@ impl Forwarder {
         program.process_group(0); // Ctrl-C in a terminal ends only the agent
         let mut child = program.spawn()?;
         drop(program); // closes the other end of the connection
+        let process = Some(OsProcess(Pid::from_child(&child)));
         thread::spawn(move || child.wait());
-        Forwarder::connect(own)
+        let (forwarder, events) = Forwarder::connect(own)?;
+        Ok((
+            Forwarder {
+                process,
+                ..forwarder
+            },
+            events,
+        ))
     }
 
     /// Exchanges messages with a forwarder that has the other end of this connection.
@@ -57,11 +69,51 @@ impl Forwarder {
                 }
             }
         });
-        Ok((Forwarder { commands }, received))
+        let process = None;
+        Ok((Forwarder { commands, process }, received))
     }
 
     /// Sends a command. No effect if the process has exited.
     pub fn send(&self, command: Command) {
         let _ = self.commands.send(command);
+    }
+
+    /// Returns whether a thread of the process runs, or waits for a CPU or a disk.
+    pub fn is_busy(&self) -> bool {
+        self.process.is_some_and(OsProcess::is_busy)
+    }
+
+    /// Kills the process, which breaks its connections.
+    pub fn kill(&self) {
+        if let Some(process) = self.process {
+            process.kill();
+        }
+    }
+}
+
+/// The OS process of a forwarder.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct OsProcess(pub(crate) Pid);
+
+impl OsProcess {
+    pub(crate) fn is_busy(self) -> bool {
+        self.states().any(|state| matches!(state, 'R' | 'D'))
+    }
+
+    pub(crate) fn has_exited(self) -> bool {
+        self.states().all(|state| matches!(state, 'Z' | 'X'))
+    }
+
+    pub(crate) fn kill(self) {
+        let _ = kill_process(self.0, Signal::KILL); // fails if it has exited
+    }
+
+    /// Returns the state of each thread, as `ps` shows it.
+    fn states(self) -> impl Iterator<Item = char> {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.0.as_raw_nonzero()));
+        threads.into_iter().flatten().filter_map(|thread| {
+            let stat = fs::read_to_string(thread.ok()?.path().join("stat")).ok()?;
+            stat.rsplit_once(") ")?.1.chars().next() // the name before it can contain parentheses
+        })
     }
 }

@@ -12,6 +12,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use rustix::net::sockopt::set_socket_linger;
 use rustix::pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream, Interest, ReadBuf};
 use tokio::net::{TcpStream, tcp};
@@ -144,19 +145,49 @@ impl Watch {
     }
 }
 
-/// Copies data in both directions until both sides have closed the connection.
+/// Copies data in both directions until both sides have closed the connection. If one side fails, the other one is reset when
+/// it is dropped, so that it does not take a part of the data for the whole.
 pub(crate) async fn relay(client: &mut Link, server: &mut Link, watch: &Watch) -> Result<(), Stop> {
-    if let (Link::Tcp(client), Link::Tcp(server)) = (&mut *client, &mut *server) {
-        let (from_client, to_client) = client.split();
-        let (from_server, to_server) = server.split();
-        let requests = copy(from_client, to_server, Sender::Client, watch);
-        let responses = copy(from_server, to_client, Sender::Server, watch);
-        return tokio::try_join!(requests, responses).map(drop);
+    // For the client and the server: true once it was sent the end of its data.
+    let mut is_complete = [false; 2];
+    let result = match (&mut *client, &mut *server) {
+        (Link::Tcp(client), Link::Tcp(server)) => {
+            copy_both(client.split(), server.split(), watch, &mut is_complete).await
+        }
+        (client, server) => {
+            let (client, server) = (tokio::io::split(client), tokio::io::split(server));
+            copy_both(client, server, watch, &mut is_complete).await
+        }
+    };
+    if let Err(Stop::Failed) = result {
+        // Another forwarder with TLS notices the missing end of the frames.
+        for (link, is_complete) in [client, server].into_iter().zip(is_complete) {
+            if let (Link::Tcp(stream), false) = (link, is_complete) {
+                let _ = set_socket_linger(&*stream, Some(Duration::ZERO)); // fails only if it has ended
+            }
+        }
     }
-    let (from_client, to_client) = tokio::io::split(client);
-    let (from_server, to_server) = tokio::io::split(server);
-    let requests = copy(from_client, to_server, Sender::Client, watch);
-    let responses = copy(from_server, to_client, Sender::Server, watch);
+    result
+}
+
+async fn copy_both<R, W>(
+    (from_client, to_client): (R, W),
+    (from_server, to_server): (R, W),
+    watch: &Watch,
+    [client_is_complete, server_is_complete]: &mut [bool; 2],
+) -> Result<(), Stop>
+where
+    R: AsyncRead + Half + Unpin,
+    W: AsyncWrite + Half + Unpin,
+{
+    let requests = async {
+        let copied = copy(from_client, to_server, Sender::Client, watch).await;
+        copied.map(|()| *server_is_complete = true)
+    };
+    let responses = async {
+        let copied = copy(from_server, to_client, Sender::Server, watch).await;
+        copied.map(|()| *client_is_complete = true)
+    };
     tokio::try_join!(requests, responses).map(drop)
 }
 

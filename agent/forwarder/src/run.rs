@@ -20,6 +20,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use crate::control::{receive, send};
 use crate::handover::{await_successor, hand_over, make_directory, take_over};
 use crate::listeners::Listeners;
+use crate::reachability::probe_peers;
 use crate::relay::now_ms;
 use crate::session::Shared;
 use crate::{Command, Event};
@@ -55,12 +56,15 @@ enum Input {
     Predecessor(Event),
     PredecessorExited,
     Successor(UnixStream),
-    Full(bool),
+    /// A task of this process has a report for the agent.
+    Report(Event),
 }
 
 struct Process {
     shared: Arc<Shared>,
     listeners: Listeners,
+    /// Threads that serve connections.
+    workers: Vec<Handle>,
     control: Option<OwnedWriteHalf>,
     /// Forwarder that still has connections of its own.
     predecessor: Option<OwnedWriteHalf>,
@@ -93,9 +97,16 @@ pub async fn run(options: Options, security: Security, control: UnixStream) -> i
     let (inputs, mut received) = mpsc::unbounded_channel();
     let (full, mut is_full) = mpsc::unbounded_channel();
     let shared = Arc::new(Shared::new(security));
+    let workers = workers()?;
+    if let Some(worker) = workers.first() {
+        let inputs = inputs.clone();
+        worker.spawn(probe_peers(shared.clone(), move |peers| {
+            let _ = inputs.send(Input::Report(Event::Unreachable(peers))); // fails when the process ends
+        }));
+    }
     let mut listeners = Listeners::new(
         shared.clone(),
-        workers()?,
+        workers.clone(),
         sockets.published,
         options.cluster,
         full,
@@ -110,6 +121,7 @@ pub async fn run(options: Options, security: Security, control: UnixStream) -> i
     let mut process = Process {
         shared,
         listeners,
+        workers,
         control: Some(control),
         predecessor: predecessor.transpose()?,
         draining: HashMap::new(),
@@ -125,7 +137,7 @@ pub async fn run(options: Options, security: Security, control: UnixStream) -> i
     loop {
         let input = tokio::select! {
             Some(input) = received.recv() => input,
-            Some(full) = is_full.recv() => Input::Full(full),
+            Some(full) = is_full.recv() => Input::Report(Event::Full(full)),
             Ok((stream, _)) = successors.accept(), if !process.is_retired => {
                 Input::Successor(stream.into_std()?)
             }
@@ -155,11 +167,12 @@ impl Process {
         match input {
             Input::Command(command) => {
                 if let Some(predecessor) = &mut self.predecessor
+                    && command != Command::Ping
                     && send(predecessor, &command).await.is_err()
                 {
                     self.predecessor = None;
                 }
-                self.execute(command).await;
+                self.execute(command, inputs).await;
             }
             Input::Alone => {
                 self.control = None;
@@ -173,12 +186,12 @@ impl Process {
             Input::Predecessor(_) => {}
             Input::PredecessorExited => self.predecessor = None,
             Input::Successor(stream) => self.retire(stream, inputs)?,
-            Input::Full(full) => self.report(Event::Full(full)).await,
+            Input::Report(event) => self.report(event).await,
         }
         Ok(())
     }
 
-    async fn execute(&mut self, command: Command) {
+    async fn execute(&mut self, command: Command, inputs: &UnboundedSender<Input>) {
         match command {
             Command::SetPorts(_) if self.is_retired => {}
             Command::SetPorts(ports) => {
@@ -189,6 +202,15 @@ impl Process {
             Command::SetPlaces(places) => self.shared.targets.set(places),
             Command::ChangePlaces { added, removed } => self.shared.targets.change(added, &removed),
             Command::SetInstances(instances) => self.shared.instances.set(instances),
+            Command::Ping => {
+                let (workers, inputs) = (self.workers.clone(), inputs.clone());
+                tokio::spawn(async move {
+                    for worker in workers {
+                        worker.spawn(async {}).await.ok()?;
+                    }
+                    inputs.send(Input::Report(Event::Pong)).ok()
+                });
+            }
             Command::Exit => self.has_ended = true,
             Command::SetAddress(address) => *self.shared.own.lock() = Some(address),
             Command::Drain { instance, limit } => {

@@ -1,7 +1,7 @@
 //! Connections of clients: finds an instance for each, and another one if that ends.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -18,6 +18,7 @@ use crate::datagrams::tunnel_to;
 use crate::frames::Framed;
 use crate::instances::Instances;
 use crate::peers::{Failure, Peers, prepare};
+use crate::reachability::Reachability;
 use crate::relay::{Link, Stop, Tls, Watch, next_data, now_ms, relay};
 use crate::request::{self, Answer, Connect};
 use crate::targets::{Chosen, Target, Targets};
@@ -37,6 +38,8 @@ pub(crate) struct Shared {
     pub(crate) instances: Instances,
     pub(crate) peers: Peers,
     pub(crate) security: Security,
+    /// Results of the probes of other forwarders.
+    pub(crate) reachability: Mutex<Reachability>,
     /// Address at which other forwarders reach this one. `None`: not known yet.
     pub(crate) own: Mutex<Option<SocketAddr>>,
     /// Whether a successor accepts the new connections.
@@ -60,6 +63,19 @@ pub(crate) struct Wanted {
     pub(crate) server: SocketAddr,
 }
 
+impl Wanted {
+    /// Returns the request of a client that has used the address of a service, whose last two bytes are its number.
+    pub(crate) fn at_name(address: SocketAddrV4, protocol: Protocol, client: SocketAddr) -> Wanted {
+        Wanted {
+            service: address.ip().to_bits() as u16,
+            protocol,
+            port: address.port(),
+            client,
+            server: address.into(),
+        }
+    }
+}
+
 /// A connection to an instance.
 pub(crate) struct Server {
     pub(crate) link: Link,
@@ -78,6 +94,7 @@ impl Shared {
             instances: Instances::default(),
             peers: Peers::new(security.clone()),
             security,
+            reachability: Mutex::default(),
             own: Mutex::default(),
             retired: watch::Sender::new(false),
             connections: AtomicUsize::new(0),
@@ -187,12 +204,16 @@ impl Shared {
         match failure {
             Failure::Refused(answer) => {
                 tracing::debug!(%instance, ?answer, "an instance refuses a connection");
+                if *answer == Answer::Denied {
+                    self.reachability.lock().suspect(*forwarder);
+                }
                 target.avoid_after_refusal(now_ms());
             }
             Failure::Unreachable(error) => {
                 tracing::warn!(%forwarder, %error, "could not reach the forwarder of another machine: new connections \
                      prefer other machines for 10 s");
                 self.targets.unreachable(*forwarder, now_ms());
+                self.reachability.lock().suspect(*forwarder);
             }
         }
     }

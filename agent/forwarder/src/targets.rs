@@ -1,6 +1,6 @@
 //! The instances of all services, as the near side of a connection sees them: which one is tried first.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -124,6 +124,15 @@ impl Targets {
         let services = self.services.read();
         let targets = services.get(&service);
         targets.map_or_else(Vec::new, |targets| order(targets, now_ms, random))
+    }
+
+    /// Returns the forwarders of all machines that have instances.
+    pub(crate) fn forwarders(&self) -> BTreeSet<SocketAddr> {
+        let mut forwarders = BTreeSet::new();
+        for target in self.services.read().values().flatten() {
+            forwarders.insert(target.place.forwarder);
+        }
+        forwarders
     }
 
     /// Tries the instances of a machine last for some time, because its forwarder does not answer.

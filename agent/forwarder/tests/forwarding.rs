@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use forwarder::{
-    Command, Destination, Event, Forwarder, Instance, Listening, Options, Place, Program, Protocol,
-    Published, run,
+    Command, Destination, Event, Forwarder, Instance, Listening, Options, PeerFailure, Place,
+    Program, Protocol, Published, Unreachable, run,
 };
 use libproc::Security;
 use libproc::security::{Authorities, Authority, Identity, Keys, Names, from_now};
@@ -541,4 +541,50 @@ async fn clients_share_tls_connections_between_machines() {
         echo(near.connect().await, size).await;
     }
     assert!(counted.load(SeqCst) < 4, "{counted:?}");
+}
+
+#[tokio::test]
+async fn reset_of_one_side_reaches_the_other() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut near = Machine::start([127, 81, 0, 1], directory.path(), Security::none()).await;
+    let far = Machine::start([127, 81, 0, 2], directory.path(), Security::none()).await;
+    let program = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    far.has(&[("a", true, program.local_addr().unwrap())]);
+    near.forwarder
+        .send(Command::SetPlaces(vec![far.place("a")]));
+    near.publish().await;
+    for server_aborts in [true, false] {
+        let client = near.connect().await;
+        let (server, _) = timeout(PATIENCE, program.accept()).await.unwrap().unwrap();
+        let (mut aborting, mut other) = match server_aborts {
+            true => (server, client),
+            false => (client, server),
+        };
+        aborting.write_all(b"half").await.unwrap();
+        other.read_exact(&mut [0; 4]).await.unwrap();
+        rustix::net::sockopt::set_socket_linger(&aborting, Some(Duration::ZERO)).unwrap();
+        drop(aborting);
+        let end = timeout(PATIENCE, other.read(&mut [0])).await.unwrap();
+        assert_eq!(end.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+    }
+}
+
+#[tokio::test]
+async fn machine_with_another_secret_is_reported_without_a_client() {
+    let directory = tempfile::tempdir().unwrap();
+    let secret = |byte| Security::secret(Keys::from_bytes(&[[byte; 32]]).unwrap());
+    let mut near = Machine::start([127, 82, 0, 1], directory.path(), secret(1)).await;
+    let far = Machine::start([127, 82, 0, 2], directory.path(), secret(2)).await;
+    near.forwarder.send(Command::Ping);
+    near.wait(|event| *event == Event::Pong).await;
+    near.forwarder
+        .send(Command::SetPlaces(vec![far.place("a")]));
+    let denied = Event::Unreachable(vec![Unreachable {
+        forwarder: far.address,
+        failure: PeerFailure::Denied,
+    }]);
+    near.wait(|event| *event == denied).await;
+    near.forwarder.send(Command::SetPlaces(Vec::new()));
+    let solved = Event::Unreachable(Vec::new());
+    near.wait(|event| *event == solved).await;
 }

@@ -12,7 +12,9 @@
 mod bridge;
 pub mod cni;
 mod connection;
+mod conntrack;
 mod files;
+mod firewall;
 mod holder;
 mod hosts;
 mod names;
@@ -30,7 +32,9 @@ mod subnet;
 
 pub use bridge::Bridge;
 pub use connection::{Connection, prepare_namespace};
-pub use files::{resolv_conf, resolv_conf_of_user};
+pub use conntrack::ConnectionTable;
+pub use files::{name_server_of_machine, resolv_conf, resolv_conf_of_user, resolv_conf_on_bridge};
+pub use firewall::{Blocked, Ruleset};
 pub use holder::{FORWARDER, Holder, holder, holder_of};
 pub use hosts::{update_machine, update_services, with_services};
 pub use names::Names;

@@ -4,6 +4,9 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
+/// Beginning of the names of all bridges and firewall tables.
+pub(crate) const PREFIX: &str = "tepui-";
+
 /// Names of the interfaces and the firewall table of an agent. They contain an id of the agent, so
 /// that several agents can share a machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,12 +22,17 @@ impl Names {
 
     /// Returns the name of the bridge.
     pub fn bridge(&self) -> String {
-        format!("tepui-{:08x}", self.agent)
+        format!("{PREFIX}{:08x}", self.agent)
     }
 
     /// Returns the name of the firewall table.
     pub fn table(&self) -> String {
         self.bridge()
+    }
+
+    /// Returns the name of the firewall table that exists while the bridge is tested.
+    pub(crate) fn probe_table(&self) -> String {
+        format!("{}-probe", self.table())
     }
 
     /// Returns the name of the interface that connects the container with this address to the

@@ -15,9 +15,9 @@ use nix::sys::socket::{
 use crate::Subnet;
 
 /// Length of the header of a message, `struct nlmsghdr`.
-const HEADER_BYTES: usize = 16;
+pub(crate) const HEADER_BYTES: usize = 16;
 /// Maximum length of an answer. An error repeats the request.
-const ANSWER_BYTES_MAX: usize = 4096;
+pub(crate) const ANSWER_BYTES_MAX: usize = 4096;
 /// Attribute of a pair of interfaces (veth) that describes the second one.
 const VETH_INFO_PEER: u16 = 1;
 /// Attribute of a port of a bridge: whether frames may leave through the port they came from.
@@ -198,17 +198,9 @@ impl Netlink {
         kind: u16,
         flags: c_int,
         header: &[u8],
-        Attributes(attributes): &Attributes,
+        attributes: &Attributes,
     ) -> nix::Result<()> {
-        let length = (HEADER_BYTES + header.len() + attributes.len()) as u32;
-        let flags = (libc::NLM_F_REQUEST | libc::NLM_F_ACK | flags) as u16;
-        let mut message = Vec::with_capacity(length as usize);
-        message.extend(length.to_ne_bytes());
-        message.extend(kind.to_ne_bytes());
-        message.extend(flags.to_ne_bytes());
-        message.extend([0; 8]); // sequence number and sender: there is only one request at a time
-        message.extend(header);
-        message.extend(attributes);
+        let message = request(kind, libc::NLM_F_ACK | flags, header, attributes);
         let socket = self.0.as_raw_fd();
         send(socket, &message, MsgFlags::empty())?;
         let mut answer = [0; ANSWER_BYTES_MAX];
@@ -225,6 +217,25 @@ impl Netlink {
     }
 }
 
+/// Encodes a request.
+pub(crate) fn request(
+    kind: u16,
+    flags: c_int,
+    header: &[u8],
+    Attributes(attributes): &Attributes,
+) -> Vec<u8> {
+    let length = (HEADER_BYTES + header.len() + attributes.len()) as u32;
+    let flags = (libc::NLM_F_REQUEST | flags) as u16;
+    let mut message = Vec::with_capacity(length as usize);
+    message.extend(length.to_ne_bytes());
+    message.extend(kind.to_ne_bytes());
+    message.extend(flags.to_ne_bytes());
+    message.extend([0; 8]); // sequence number and sender: there is only one request at a time
+    message.extend(header);
+    message.extend(attributes);
+    message
+}
+
 /// Returns the header of requests for interfaces, `struct ifinfomsg`. `enabled`: enables the
 /// interface, and otherwise leaves its state unchanged.
 fn link(enabled: bool) -> [u8; 16] {
@@ -239,10 +250,10 @@ fn link(enabled: bool) -> [u8; 16] {
 
 /// Attributes of a request, each with its length and type.
 #[derive(Debug, Default)]
-struct Attributes(Vec<u8>);
+pub(crate) struct Attributes(Vec<u8>);
 
 impl Attributes {
-    fn bytes(mut self, kind: u16, value: &[u8]) -> Attributes {
+    pub(crate) fn bytes(mut self, kind: u16, value: &[u8]) -> Attributes {
         let length = (4 + value.len()) as u16;
         self.0.extend(length.to_ne_bytes());
         self.0.extend(kind.to_ne_bytes());
@@ -259,7 +270,7 @@ impl Attributes {
         self.bytes(kind, &value.to_ne_bytes())
     }
 
-    fn nested(self, kind: u16, inner: &Attributes) -> Attributes {
+    pub(crate) fn nested(self, kind: u16, inner: &Attributes) -> Attributes {
         self.bytes(kind, &inner.0)
     }
 }

@@ -48,34 +48,17 @@ pub fn load_rules(commands: &str) -> Result<(), String> {
     ))
 }
 
-/// Returns the command that lets the firewall of this machine forward packets from and to a bridge.
-pub(crate) fn allow_forwarding(bridge: &str) -> String {
-    let listed =
-        find(PROGRAM).and_then(|nft| Command::new(nft).args(["list", "chains"]).output().ok());
-    let chains = listed.map_or_else(Vec::new, |listed| listed.stdout);
-    let rules = match dropping_chain(&String::from_utf8_lossy(&chains)) {
-        Some(chain) => ["iifname", "oifname"]
-            .map(|side| format!("nft insert rule {chain} {side} {bridge} accept")),
-        None => ["-i", "-o"].map(|side| format!("iptables -I FORWARD {side} {bridge} -j ACCEPT")),
-    };
-    rules.join(" && ")
+/// Returns the firewall rules of this machine, without counters and the elements of sets. `None`: `nft` is missing or fails.
+pub(crate) fn list_rules() -> Option<String> {
+    let mut nft = Command::new(find(PROGRAM)?);
+    let listed = nft.args(["-s", "-t", "list", "ruleset"]).output().ok()?;
+    let text = String::from_utf8_lossy(&listed.stdout);
+    listed.status.success().then(|| text.into_owned())
 }
 
-/// Finds a chain that drops forwarded packets by default in the output of `nft list chains`. Returns its
-/// family, table and name.
-fn dropping_chain(chains: &str) -> Option<String> {
-    let (mut table, mut chain) = (String::new(), "");
-    for line in chains.lines().map(str::trim) {
-        let name = |kind| line.strip_prefix(kind)?.strip_suffix(" {");
-        if let Some(name) = name("table ") {
-            table = name.to_owned();
-        } else if let Some(name) = name("chain ") {
-            chain = name;
-        } else if line.contains("hook forward") && line.contains("policy drop") {
-            return Some(format!("{table} {chain}"));
-        }
-    }
-    None
+/// Returns the commands that delete a table, also if it does not exist.
+pub(crate) fn delete_table(table: &str) -> String {
+    format!("table ip {table}\ndelete table ip {table}\n")
 }
 
 /// Removes the bridge and the firewall table of an agent. No effect if they do not exist.
@@ -83,30 +66,7 @@ fn dropping_chain(chains: &str) -> Option<String> {
 /// # Errors
 /// The kernel refuses it. The text contains the reason.
 pub fn remove(names: &Names) -> Result<(), String> {
-    let table = names.table();
-    let unloaded = load_rules(&format!("table ip {table}\ndelete table ip {table}\n"));
+    let tables = [names.table(), names.probe_table()];
+    let unloaded = load_rules(&tables.map(|table| delete_table(&table)).concat());
     Bridge::delete(names).and(unloaded)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn chain_that_drops_forwarded_packets_is_found() {
-        let docker = "table ip nat {
-\tchain DOCKER {
-\t}
-}
-table ip filter {
-\tchain INPUT {
-\t\ttype filter hook input priority filter; policy drop;
-\t}
-\tchain FORWARD {
-\t\ttype filter hook forward priority filter; policy drop;
-\t}
-}";
-        assert_eq!(dropping_chain(docker).as_deref(), Some("ip filter FORWARD"));
-        assert_eq!(dropping_chain(&docker.replace("drop", "accept")), None);
-    }
 }

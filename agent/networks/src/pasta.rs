@@ -28,12 +28,17 @@ pub(crate) fn subnet() -> Subnet {
 }
 
 /// Starts `pasta` for the network of a process, and waits until the network is connected. `reaches_machine`: the gateway
-/// leads to the loopback interface of the machine. `pasta` ends with the calling thread. Returns its standard error, which
+/// leads to the loopback interface of the machine. `forwards_names`: [`NAME_SERVER`] leads to the name server of the machine.
+/// `pasta` ends with the calling thread. Returns its standard error, which
 /// must be read: a full pipe would block the program.
 ///
 /// # Errors
 /// The program is missing, or has failed. The text contains the reason.
-pub(crate) fn connect(pid: i32, reaches_machine: bool) -> Result<ChildStderr, String> {
+pub(crate) fn connect(
+    pid: i32,
+    reaches_machine: bool,
+    forwards_names: bool,
+) -> Result<ChildStderr, String> {
     let program = find(PROGRAM).ok_or("the program pasta is missing: install the package passt")?;
     let mut command = Command::new(program);
     command
@@ -52,7 +57,9 @@ pub(crate) fn connect(pid: i32, reaches_machine: bool) -> Result<ChildStderr, St
         .arg(format!("--address={ADDRESS}"))
         .arg(format!("--netmask={}", subnet().bits()))
         .arg(format!("--gateway={GATEWAY}"))
-        .arg(format!("--dns-forward={NAME_SERVER}"))
+        // With this option, the pasta of Debian 12 gives this sender to the answers of all name servers. Resolvers that
+        // have asked another address ignore them.
+        .args(forwards_names.then(|| format!("--dns-forward={NAME_SERVER}")))
         .arg(format!("--ns-ifname={INTERFACE}"))
         .arg(format!("--userns=/proc/{pid}/ns/user"))
         .arg(format!("--netns=/proc/{pid}/ns/net"))

@@ -12,7 +12,7 @@ use nix::sched::{CloneFlags, setns};
 use crate::bridge::hardware_address;
 use crate::connection::INTERFACE;
 use crate::netlink::{Netlink, Pair};
-use crate::{Bridge, BridgePort, Network, Subnet, nft};
+use crate::{Blocked, Bridge, BridgePort, Network, Subnet, nft};
 
 /// Maximum time until a connection succeeds. The first packets are often lost, because the kernel enables new interfaces
 /// after a moment, which takes seconds on a busy machine.
@@ -23,24 +23,12 @@ const ATTEMPT: Duration = Duration::from_millis(250);
 const UNUSED: [u8; 3] = [192, 0, 2];
 
 impl Bridge {
-    /// Opens a connection through the machine to a container that only exists for this test.
+    /// Opens a connection on each path that crosses the firewall, with a container that only exists for this test. Takes
+    /// some seconds if a path fails.
     ///
     /// # Errors
-    /// The connection fails, usually because a firewall drops forwarded packets. The text contains the
-    /// command that allows them.
-    pub fn test(&self) -> Result<(), String> {
-        let reached = self.reach_container()?;
-        reached.map_err(|error| {
-            let command = nft::allow_forwarding(&self.names.bridge());
-            format!(
-                "this machine does not forward packets to containers ({error}), probably because of \
-                 its firewall. To allow them, run: {command}"
-            )
-        })
-    }
-
-    fn reach_container(&self) -> Result<io::Result<()>, String> {
-        let failed = |error: io::Error| format!("could not test the bridge: {error}");
+    /// The kernel refuses the interfaces or rules of the test. The text contains the reason.
+    pub fn test(&self) -> Result<Blocked, String> {
         let address = self.subnet.last();
         let container = Network {
             bridge: Some(BridgePort {
@@ -51,9 +39,6 @@ impl Bridge {
             ..Network::default()
         };
         let container = container.connect()?;
-        let server = within(container.as_fd(), || TcpListener::bind((address, 0)));
-        let server = server.map_err(failed)?;
-        let to = server.local_addr().map_err(failed)?;
         // A network beside that of the machine, as if the request came from another machine.
         let other = Network::default().connect()?;
         let [a, b, c] = UNUSED;
@@ -80,11 +65,80 @@ impl Bridge {
                 io::Result::Ok(())
             })
         };
+        let ends = Ends {
+            container: container.as_fd(),
+            other: other.as_fd(),
+            near,
+            far,
+        };
         let connected = connect().map_err(failed);
-        let reached = connected.map(|()| within(other.as_fd(), || connect_soon(&to)));
-        let _ = machine.delete(&port); // otherwise deleted with its namespace
-        reached
+        let blocked = connected.and_then(|()| self.try_paths(&ends));
+        // The kernel would delete both with their namespaces, but only after a moment.
+        let _ = machine.delete(&port);
+        let _ = machine.delete(&self.names.interface(address));
+        blocked
     }
+
+    /// Tries all paths at the same time. Addresses are translated as for real containers, because firewalls such as
+    /// firewalld treat translated connections differently.
+    fn try_paths(&self, ends: &Ends<'_>) -> Result<Blocked, String> {
+        let (near, gateway, address) = (ends.near, self.subnet.gateway(), self.subnet.last());
+        let listen = |ip: Ipv4Addr| -> io::Result<(TcpListener, u16)> {
+            let listener = TcpListener::bind((ip, 0))?;
+            let port = listener.local_addr()?.port();
+            Ok((listener, port))
+        };
+        let (_program, published) = within(ends.container, || listen(address)).map_err(failed)?;
+        let (_server, remote) = within(ends.other, || listen(ends.far)).map_err(failed)?;
+        let (_forwarder, entry) = listen(Ipv4Addr::LOCALHOST).map_err(failed)?;
+        let (table, far) = (self.names.probe_table(), ends.far);
+        let delete = nft::delete_table(&table);
+        nft::load_rules(&format!(
+            "{delete}table ip {table} {{
+  chain prerouting {{
+    type nat hook prerouting priority -102; policy accept;
+    ip saddr {far} ip daddr {near} tcp dport {published} dnat to {address}
+    ip saddr {address} ip daddr {gateway} tcp dport {entry} dnat to 127.0.0.1
+  }}
+}}\n"
+        ))?;
+        let paths = [
+            (ends.other, SocketAddr::from((near, published))),
+            (ends.container, SocketAddr::from((far, remote))),
+            (ends.container, SocketAddr::from((gateway, entry))),
+        ];
+        let [inbound, outbound, services] = thread::scope(|scope| {
+            let attempts = paths.map(|(from, to)| {
+                scope.spawn(move || within(from, || Ok(connect_soon(&to).is_err())))
+            });
+            attempts.map(|attempt| attempt.join().unwrap_or_else(|_| Err(thread_failed())))
+        });
+        nft::load_rules(&delete)?;
+        Ok(Blocked {
+            inbound: inbound.map_err(failed)?,
+            outbound: outbound.map_err(failed)?,
+            services: services.map_err(failed)?,
+        })
+    }
+}
+
+/// The networks of a test.
+struct Ends<'a> {
+    container: BorrowedFd<'a>,
+    /// Network that stands for another machine.
+    other: BorrowedFd<'a>,
+    /// Address of this machine in that network.
+    near: Ipv4Addr,
+    /// Address of the other machine.
+    far: Ipv4Addr,
+}
+
+fn failed(error: io::Error) -> String {
+    format!("could not test the bridge: {error}")
+}
+
+fn thread_failed() -> io::Error {
+    io::Error::other("a thread failed")
 }
 
 /// Repeats the attempt to connect until it succeeds.
@@ -109,7 +163,6 @@ fn within<T: Send>(
             setns(namespace, CloneFlags::CLONE_NEWNET)?;
             work()
         });
-        let failed = |_| Err(io::Error::other("a thread failed"));
-        worker.join().unwrap_or_else(failed)
+        worker.join().unwrap_or_else(|_| Err(thread_failed()))
     })
 }

@@ -22,6 +22,7 @@ pub struct ServiceRanges {
 /// - Containers cannot reach services that listen on the loopback interface of the machine.
 /// - Connections to services of the cluster lead to the forwarder: see [`ServiceRange`]. This includes those of programs in
 ///   the network of the machine, because a container can have published the same port.
+/// - Queries to [`ServiceRange::name_server`] lead to the forwarder, which passes them to the name server of the machine.
 pub fn rules<'a>(
     names: &Names,
     subnet: Subnet,
@@ -71,11 +72,13 @@ pub fn rules<'a>(
     {
         let entry = machine.entry();
         let (from_bridge, from_machine) = (of_bridge.rule(entry), machine.rule(entry));
+        let (name_server, relay) = (of_bridge.name_server(), machine.name_relay());
         let _ = write!(
             text,
             "  chain services {{
     type nat hook prerouting priority -101; policy accept;
     iifname \"{bridge}\" {from_bridge}
+    iifname \"{bridge}\" ip daddr {name_server} meta l4proto {{ tcp, udp }} th dport 53 dnat to {relay}
   }}
   chain services_of_machine {{
     type nat hook output priority -101; policy accept;
@@ -158,7 +161,7 @@ mod tests {
         };
         let text = rules(&names, subnet, Some(&services), []);
         assert!(!text.contains("elements"), "{text}");
-        let lead = "meta l4proto tcp dnat to 127.40.255.254:1";
+        let lead = "meta l4proto { tcp, udp } dnat to 127.40.255.254:1";
         for range in ["198.18.0.0/16", "127.40.0.0/16"] {
             let rule = format!("ip daddr {range} ip daddr != ");
             let mut rules = text.lines().filter(|line| line.contains(&rule));

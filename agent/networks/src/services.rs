@@ -1,8 +1,8 @@
 //! Addresses of services.
 //!
 //! Each service has a number, and with it an address in a [`ServiceRange`]. Nothing listens on most ports of these addresses.
-//! Instead, a firewall rule leads all connections to one socket of the forwarder, the *entry*, which reads from the kernel
-//! where they were meant to go. Without `nft`, the forwarder listens on the ports that services list.
+//! Instead, a firewall rule leads all connections and datagrams to one port of the forwarder, the *entry*, which reads their
+//! original destination from the kernel. Without `nft`, the forwarder listens on the ports that services list.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,6 +20,8 @@ use crate::{Names, Subnet, load_rules};
 const ENTRY: u16 = u16::MAX - 1;
 /// Port of the entry. No program uses it.
 const ENTRY_PORT: u16 = 1;
+/// Port of the relay for DNS, at the address of the entry. Port 53 would conflict with name servers of the machine.
+const RELAY_PORT: u16 = 2;
 /// Beginning of the name of the abstract socket that claims a range. The first address follows.
 const CLAIM: &str = "tepui/services/";
 /// Second bytes of the ranges that agents claim. Some systems use addresses with smaller ones, such as 127.0.1.1.
@@ -91,6 +93,16 @@ impl ServiceRange {
         SocketAddrV4::new(self.address(ENTRY), ENTRY_PORT)
     }
 
+    /// Returns the address that containers use as their name server if they cannot reach that of the machine.
+    pub fn name_server(self) -> Ipv4Addr {
+        self.address(ENTRY)
+    }
+
+    /// Returns the address at which the forwarder receives their queries.
+    pub fn name_relay(self) -> SocketAddrV4 {
+        SocketAddrV4::new(self.address(ENTRY), RELAY_PORT)
+    }
+
     /// Returns the condition of a firewall rule that excludes the ranges of all agents for programs in the network of the
     /// machine.
     pub(crate) fn not_claimed() -> String {
@@ -98,10 +110,10 @@ impl ServiceRange {
         format!("ip daddr != 127.{first}.0.0-127.{last}.255.255")
     }
 
-    /// Returns the firewall rule that leads connections to `entry`.
+    /// Returns the firewall rule that leads connections and datagrams to `entry`.
     pub(crate) fn rule(self, entry: SocketAddrV4) -> String {
         let (first, own) = (self.0, self.address(ENTRY));
-        format!("ip daddr {first}/16 ip daddr != {own} meta l4proto tcp dnat to {entry}")
+        format!("ip daddr {first}/16 ip daddr != {own} meta l4proto {{ tcp, udp }} dnat to {entry}")
     }
 }
 
@@ -159,7 +171,7 @@ mod tests {
 
     #[test]
     fn rules_spare_the_entry() {
-        let rule = "ip daddr 127.18.0.0/16 ip daddr != 127.18.255.254 meta l4proto tcp dnat to 127.18.255.254:1\n";
+        let rule = "ip daddr 127.18.0.0/16 ip daddr != 127.18.255.254 meta l4proto { tcp, udp } dnat to 127.18.255.254:1\n";
         assert!(rules_of_container().contains(rule));
     }
 }

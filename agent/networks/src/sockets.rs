@@ -13,7 +13,7 @@ use std::io::{
     self, BufRead as _, BufReader, ErrorKind, IoSlice, IoSliceMut, Read as _, Write as _,
 };
 use std::mem::MaybeUninit;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -35,7 +35,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::netlink::Netlink;
 use crate::services::lead_to_services_here;
-use crate::{ServiceRange, Subnet, pasta};
+use crate::{ConnectionTable, Network, ServiceRange, Subnet, pasta};
 
 /// Maximum time for a socket server to answer. It answers when the network of its container is connected.
 const ANSWER: Duration = Duration::from_secs(5);
@@ -93,6 +93,10 @@ pub enum SocketKind {
     /// The socket at which connections of the container to services arrive: see [`ServiceRange::entry`]. It listens
     /// already. Missing without `nft`.
     Services = b's',
+    /// The socket at which datagrams of the container to services arrive. It is bound already. Missing without `nft`.
+    ServiceDatagrams = b'd',
+    /// The netlink socket of a [`ConnectionTable`].
+    ConnectionTable = b't',
 }
 
 impl SocketKind {
@@ -103,6 +107,8 @@ impl SocketKind {
             SocketKind::Client,
             SocketKind::Udp,
             SocketKind::Services,
+            SocketKind::ServiceDatagrams,
+            SocketKind::ConnectionTable,
         ];
         all.into_iter().find(|kind| *kind as u8 == byte)
     }
@@ -116,8 +122,13 @@ impl SocketKind {
             SocketKind::Udp => (AddressFamily::INET, SocketType::DGRAM),
             SocketKind::Services => {
                 let services = offer.services.as_ref().ok_or(ErrorKind::NotFound)?;
-                return services.as_fd().try_clone_to_owned();
+                return services.connections.as_fd().try_clone_to_owned();
             }
+            SocketKind::ServiceDatagrams => {
+                let services = offer.services.as_ref().ok_or(ErrorKind::NotFound)?;
+                return services.datagrams.as_fd().try_clone_to_owned();
+            }
+            SocketKind::ConnectionTable => return ConnectionTable::socket(),
         };
         let socket = socket_with(family, kind, SocketFlags::CLOEXEC, None)?;
         if self == SocketKind::Client {
@@ -128,18 +139,25 @@ impl SocketKind {
     }
 }
 
+/// Sockets at the [entry](ServiceRange::entry) of a container's network.
+#[derive(Debug)]
+struct Entry {
+    connections: TcpListener,
+    datagrams: UdpSocket,
+}
+
 /// What a socket server can create besides ordinary sockets.
 #[derive(Debug)]
 struct Offer {
-    /// Socket for [`SocketKind::Services`].
-    services: Option<TcpListener>,
+    /// Sockets for [`SocketKind::Services`] and [`SocketKind::ServiceDatagrams`].
+    services: Option<Entry>,
     /// Whether [`SocketKind::Client`] works.
     has_clients: bool,
 }
 
 impl Offer {
     /// Prepares the network of the calling thread.
-    fn new(services: Option<TcpListener>) -> Offer {
+    fn new(services: Option<Entry>) -> Offer {
         let prepare = || {
             for setting in MARK_ANSWERS {
                 fs::write(setting, "1")?;
@@ -249,8 +267,13 @@ impl SocketServer {
     ///
     /// # Errors
     /// The container has ended, or the Unix socket cannot be created.
-    pub fn serve(&self, link: &UnixStream, reach: Reach) -> io::Result<Infallible> {
-        let prepared = self.prepare(link, reach);
+    pub fn serve(
+        &self,
+        link: &UnixStream,
+        network: &Network,
+        reach: Reach,
+    ) -> io::Result<Infallible> {
+        let prepared = self.prepare(link, reach, network.has_name_server(pasta::NAME_SERVER));
         let services = match (&prepared, reach) {
             (Ok(_), Reach::Others | Reach::OthersAndMachine) => open_services(),
             (Ok(_), Reach::Itself) | (Err(_), _) => None,
@@ -268,7 +291,12 @@ impl SocketServer {
 
     /// Moves the calling process to the network of the container, once that exists. Returns a warning if it is not
     /// connected to others.
-    fn prepare(&self, link: &UnixStream, reach: Reach) -> io::Result<(UnixListener, String)> {
+    fn prepare(
+        &self,
+        link: &UnixStream,
+        reach: Reach,
+        forwards_names: bool,
+    ) -> io::Result<(UnixListener, String)> {
         let listener = self.listen()?;
         let pid = sender(link)?;
         let own = ["user", "net"].map(|kind| File::open(format!("/proc/{pid}/ns/{kind}")));
@@ -276,8 +304,8 @@ impl SocketServer {
         let (user, network) = (user?, network?);
         let connected = match reach {
             Reach::Itself => None,
-            Reach::Others => Some(pasta::connect(pid, false)),
-            Reach::OthersAndMachine => Some(pasta::connect(pid, true)),
+            Reach::Others => Some(pasta::connect(pid, false, forwards_names)),
+            Reach::OthersAndMachine => Some(pasta::connect(pid, true, forwards_names)),
         };
         setns(user, CloneFlags::CLONE_NEWUSER)?; // only possible with a single thread
         setns(network, CloneFlags::CLONE_NEWNET)?;
@@ -346,10 +374,14 @@ impl ServerLink {
     }
 }
 
-/// Opens the socket at which connections to services arrive. They wait there until the forwarder accepts them.
-fn open_services() -> Option<TcpListener> {
+/// Opens the sockets at which connections and datagrams to services arrive. They wait there for the forwarder.
+fn open_services() -> Option<Entry> {
     lead_to_services_here().ok()?;
-    TcpListener::bind(ServiceRange::OF_CONTAINER.entry()).ok()
+    let entry = ServiceRange::OF_CONTAINER.entry();
+    Some(Entry {
+        connections: TcpListener::bind(entry).ok()?,
+        datagrams: UdpSocket::bind(entry).ok()?,
+    })
 }
 
 /// Waits for the first process of the container, and returns its id.

@@ -24,10 +24,11 @@ use tokio::sync::oneshot;
 use types::{Task, TaskState};
 
 use crate::agent::Agent;
+use crate::agent::watching_forwarder::ForwarderHealth;
 use crate::agent_state::Executor;
 use crate::published_ports::{
-    PortOfMachine, ReadyTasks, at_entry, at_names, drain_limit, instance_of, opened, place,
-    published, published_by, report, serves,
+    PortOfMachine, ReadyTasks, at_entry, at_names, drain_limit, instance_of, needs_udp_port,
+    opened, place, published, published_by, report, serves,
 };
 
 /// File in the work directory with the latest routes.
@@ -45,7 +46,7 @@ const SLACK: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(crate) struct Forwarding {
     /// `None`: it is not needed yet, or has exited.
-    forwarder: Option<Forwarder>,
+    pub(super) forwarder: Option<Forwarder>,
     /// Address for other forwarders. `None`: not known yet.
     address: Option<SocketAddr>,
     routes: Routes,
@@ -63,6 +64,7 @@ pub(crate) struct Forwarding {
     is_saving: bool,
     /// True if the forwarder lacks file descriptors.
     is_full: bool,
+    pub(super) health: ForwarderHealth,
 }
 
 /// Ports of a container that is being launched.
@@ -106,8 +108,11 @@ impl Agent {
     fn start_forwarder_if_needed(&mut self, ctx: &mut Context<Self>) {
         let is_needed =
             !self.forwarding.routes.services().is_empty() || !self.all_ports().is_empty();
-        if !is_needed || self.forwarding.forwarder.is_some() || self.stopping.is_some() {
+        if self.forwarding.forwarder.is_some() || self.stopping.is_some() {
             return;
+        }
+        if !is_needed {
+            return self.change_forwarder_health(ctx, ForwarderHealth::reset);
         }
         let Some(options) = &self.options.forwarder else {
             return;
@@ -119,11 +124,13 @@ impl Agent {
             Ok(started) => started,
             Err(error) => {
                 tracing::error!(%error, "could not start the forwarder: trying again");
+                self.change_forwarder_health(ctx, ForwarderHealth::failed);
                 ctx.after(RESTART, Self::start_forwarder_if_needed);
                 return;
             }
         };
         self.forwarding.forwarder = Some(forwarder);
+        self.watch_forwarder(ctx);
         let local = ctx.local();
         tokio::task::spawn_local(async move {
             while let Some(event) = events.recv().await {
@@ -136,6 +143,7 @@ impl Agent {
     fn forwarder_exited(&mut self, ctx: &mut Context<Self>) {
         tracing::error!("the forwarder has exited: its connections are broken");
         self.forwarding.forwarder = None;
+        self.change_forwarder_health(ctx, ForwarderHealth::failed);
         self.forwarding.instances.clear();
         for kill in std::mem::take(&mut self.forwarding.ending).into_values() {
             self.kill_task_now(kill, ctx);
@@ -155,6 +163,8 @@ impl Agent {
                 let address = SocketAddr::new(self.at.ip(), port);
                 tracing::info!(%address, "forwarder started");
                 self.forwarding.address = Some(address);
+                self.forwarding.health.watchdog.ready();
+                self.tell_forwarder(Command::Ping);
                 self.tell_forwarder(Command::SetAddress(address));
                 self.forwarding.instances.clear();
                 self.update_instances();
@@ -179,8 +189,18 @@ impl Agent {
                 self.forwarding.is_full = full;
                 self.report_health(ctx);
             }
+            Event::Pong => self.change_forwarder_health(ctx, |it| it.watchdog.answered()),
+            Event::Unreachable(peers) => {
+                self.forwarding.health.unreachable = peers;
+                self.report_health(ctx); // also if unchanged: the master decides again which machines are down
+            }
             _ => {} // of a later version
         }
+    }
+
+    /// Returns the tasks that serve services.
+    pub(super) fn places(&self) -> impl Iterator<Item = &Place> {
+        self.forwarding.routes.places().iter()
     }
 
     /// Returns a problem of the forwarder, for operators.
@@ -205,6 +225,7 @@ impl Agent {
         let mut ports = published(&self.forwarding.routes, ip);
         let containers = self.state.living().filter_map(Executor::publishing);
         ports.extend(containers.flat_map(published_by));
+        ports.extend(self.name_relay_ports());
         if self.forwarding.routes.services().is_empty() {
             return ports;
         }
@@ -212,7 +233,7 @@ impl Agent {
             // With firewall rules, one socket receives the connections to all services. A socket for each port would prevent
             // containers from publishing the same port.
             match self.has_rules() {
-                true => ports.push(at_entry(range, None)),
+                true => ports.extend(at_entry(range, None)),
                 false => ports.extend(at_names(self.services(), range, None)),
             }
         }
@@ -221,14 +242,23 @@ impl Agent {
             let mut tasks = it.tasks.values();
             tasks.any(|task| task.state == TaskState::Running)
         };
-        let networks = self.state.living().filter(is_running);
-        let networks = networks.filter_map(|it| it.network.as_ref()?.sockets.as_ref());
-        for network in networks {
+        for executor in self.state.living().filter(is_running) {
+            let network = executor.network.as_ref();
+            let Some((network, server)) = network.and_then(|it| Some((it, it.sockets.as_ref()?)))
+            else {
+                continue;
+            };
             let range = ServiceRange::OF_CONTAINER;
-            match networks::is_installed() {
-                true => ports.push(at_entry(range, Some(network))),
-                false => ports.extend(at_names(self.services(), range, Some(network))),
+            if networks::is_installed() {
+                ports.extend(at_entry(range, Some(server)));
+                continue;
             }
+            let mut listed = at_names(self.services(), range, Some(server));
+            listed.retain(|it| {
+                let tasks = executor.tasks.values().map(|task| &**task);
+                it.protocol == forwarder::Protocol::Tcp || !needs_udp_port(tasks, network, it.port)
+            });
+            ports.extend(listed);
         }
         ports
     }

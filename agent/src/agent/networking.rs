@@ -11,6 +11,7 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use forwarder::Published;
 use libproc::Context;
 use networks::cni::{self, NetworkConfig, PluginNetwork};
 use networks::{Bridge, BridgePort, Network, PublishedPort, SocketServer};
@@ -19,9 +20,10 @@ use types::{ContainerId, ExecutorId, FrameworkId};
 
 use crate::agent::Agent;
 use crate::agent::naming::{DIRECTORY, service_of};
+use crate::agent::watching_firewall::{FirewallWatch, Tested};
 use crate::agent_state::{Executor, RejectReason};
 use crate::containerizer::{ContainerRequest, NetworkOptions, NetworkRequest};
-use crate::published_ports::published_by;
+use crate::published_ports::{published_by, to_name_server};
 
 /// Routes of the machine.
 const ROUTES: &str = "/proc/net/route";
@@ -39,8 +41,7 @@ pub(crate) struct Networking {
     bridge: Option<Bridge>,
     /// Address that was assigned last. `None`: none since the start of the agent.
     last: Option<Ipv4Addr>,
-    /// True if a connection to a container has succeeded since the start of the agent.
-    tested: bool,
+    pub(super) firewall: FirewallWatch,
     rules: RuleState,
     /// True if the rules have changed while they were being loaded.
     outdated: bool,
@@ -51,10 +52,10 @@ pub(crate) struct Networking {
 }
 
 impl Networking {
-    /// Returns whether ended containers are being disconnected from CNI networks, or firewall rules loaded. Rules that are
-    /// loaded after the agent has removed its table would create it again.
+    /// Returns whether ended containers are being disconnected from CNI networks, or firewall rules loaded or tested. Rules
+    /// that are loaded after the agent has removed its table would create it again.
     pub(crate) fn is_busy(&self) -> bool {
-        self.disconnecting > 0 || self.rules == RuleState::Loading
+        self.disconnecting > 0 || self.rules == RuleState::Loading || self.firewall.is_checking
     }
 }
 
@@ -111,6 +112,9 @@ impl Agent {
                 network.ports = ports;
                 if self.options.containerizer.abilities().bridge {
                     network.bridge = Some(self.bridge_port()?);
+                    let relay = || self.name_relay();
+                    network.resolv_conf =
+                        networks::resolv_conf_on_bridge(network.resolv_conf, relay);
                 } else {
                     network.resolv_conf = networks::resolv_conf_of_user(network.resolv_conf);
                     network.sockets = Some(server.clone());
@@ -153,6 +157,45 @@ impl Agent {
             .find(|it| it.network.as_deref() == Some(network));
         let entry = own.or_else(|| entries.iter().find(|it| it.network.is_none()));
         entry.map_or_else(networks::resolv_conf, |entry| entry.resolv_conf.clone())
+    }
+
+    /// Returns the address at which containers on the bridge reach the name server of the machine. `None`: they cannot.
+    fn name_relay(&self) -> Option<Ipv4Addr> {
+        let ranges = networks::name_server_of_machine().and_then(|_| self.service_ranges());
+        if ranges.is_none() {
+            tracing::warn!(
+                "a container can reach no name server of /etc/resolv.conf: set one with --default_container_dns"
+            );
+        }
+        Some(ranges?.bridge.name_server())
+    }
+
+    /// Returns whether a container reaches its name server through the forwarder.
+    fn needs_name_relay(&self, network: &Network) -> bool {
+        let mut options = self.options.forwarder.iter();
+        network.bridge.is_some()
+            && options.any(|it| network.has_name_server(it.services.name_server()))
+    }
+
+    /// Returns whether any container reaches its name server through the forwarder.
+    pub(super) fn relays_names(&self) -> bool {
+        let mut networks = self.state.living().filter_map(|it| it.network.as_ref());
+        networks.any(|network| self.needs_name_relay(network))
+    }
+
+    /// Returns the ports that the forwarder opens for these containers.
+    pub(super) fn name_relay_ports(&self) -> Vec<Published> {
+        let server = self.relays_names().then(networks::name_server_of_machine);
+        let ports = server
+            .flatten()
+            .and_then(|server| Some(to_name_server(self.local_services()?, server)));
+        ports.map(Vec::from).unwrap_or_default()
+    }
+
+    /// Returns the bridge. `None`: no container uses it.
+    pub(super) fn used_bridge(&self) -> Option<&Bridge> {
+        let is_used = self.state.living().any(|it| address(it).is_some());
+        self.networking.bridge.as_ref().filter(|_| is_used)
     }
 
     /// Returns the server that creates sockets in the network of a container.
@@ -282,6 +325,7 @@ impl Agent {
         }
         network.bridge.as_ref()?;
         let needs_rules = !network.ports.is_empty() || self.networking.rules != RuleState::Loaded;
+        let needs_relay = self.needs_name_relay(network);
         let loaded = needs_rules.then(|| {
             let (sender, receiver) = oneshot::channel();
             self.networking.waiting.push(sender);
@@ -289,7 +333,22 @@ impl Agent {
             receiver
         });
         self.update_ports(ctx); // for clients with IPv6, and connections to services
-        loaded
+        self.report_firewall(ctx);
+        let relay = needs_relay.then(|| self.open_ports(self.name_relay_ports(), ctx));
+        match (loaded, relay.flatten()) {
+            (Some(loaded), Some(opened)) => {
+                let (sender, both) = oneshot::channel();
+                let results = async {
+                    loaded
+                        .await
+                        .unwrap_or(Ok(()))
+                        .and(opened.await.unwrap_or(Ok(())))
+                };
+                ctx.defer(results, |_, result, _| drop(sender.send(result))); // the container may have ended
+                Some(both)
+            }
+            (loaded, opened) => loaded.or(opened),
+        }
     }
 
     /// Removes the connection of an ended container.
@@ -310,7 +369,7 @@ impl Agent {
     }
 
     /// Loads the firewall rules once for all changes of this moment.
-    fn load_rules(&mut self, ctx: &mut Context<Self>) {
+    pub(super) fn load_rules(&mut self, ctx: &mut Context<Self>) {
         if self.networking.rules == RuleState::Loading {
             self.networking.outdated = true;
             return;
@@ -329,19 +388,25 @@ impl Agent {
         let rules = networks::rules(&bridge.names, bridge.subnet, services.as_ref(), networks);
         self.networking.outdated = false;
         let waiting = std::mem::take(&mut self.networking.waiting);
-        let untested = (!self.networking.tested).then(|| bridge.clone());
+        let untested = self.networking.firewall.tested.is_none();
+        let untested = untested.then(|| bridge.clone());
+        let refuses = !waiting.is_empty();
         let loading = libproc::blocking(move || {
             networks::load_rules(&rules)?;
-            untested.map_or(Ok(()), |bridge| bridge.test())
+            untested.map(|it| Tested::first(&it, refuses)).transpose()
         });
-        ctx.defer(loading, move |agent, loaded, ctx| {
+        ctx.defer(loading, move |agent, tested, ctx| {
+            let loaded: Loaded = tested.map(|tested| {
+                if let Some(tested) = tested {
+                    agent.watch_firewall(tested, ctx);
+                }
+            });
             if let Err(error) = &loaded {
                 tracing::error!(error, "could not publish ports of containers");
             }
             for container in waiting {
                 let _ = container.send(loaded.clone()); // it may have ended
             }
-            agent.networking.tested |= loaded.is_ok();
             agent.networking.rules = match loaded {
                 Ok(()) => RuleState::Loaded,
                 Err(_) => RuleState::Missing,

@@ -59,8 +59,11 @@ impl Agent {
                 .chain(certificate)
                 .chain(deleted)
                 .chain(self.forwarder_problem())
+                .chain(self.forwarder_failure())
+                .chain(self.firewall_problem())
                 .chain(self.volume_problems())
                 .collect(),
+            unreachable: self.unreachable_peers(),
         };
         ctx.tell(&self.options.master, message);
     }

@@ -332,6 +332,9 @@ pub(crate) fn firewall_that_drops_packets_is_reported() {
     }
     let chain = "inet guard forward { type filter hook forward priority 0; policy drop; }";
     on_the_machine(&format!("nft 'add table inet guard; add chain {chain}'"));
+    let chain = "inet guard input { type filter hook input priority 0; policy drop; }";
+    let usual = "add rule inet guard input iifname lo accept; add rule inet guard input ct state established accept";
+    on_the_machine(&format!("nft 'add chain {chain}; {usual}'"));
     with_agent(ISOLATION, async |cluster| {
         let server = |name: &str| published(&shell(name, &format!("{GREETER} {name}")), 8001);
         cluster.run(server("blocked"));
@@ -339,6 +342,7 @@ pub(crate) fn firewall_that_drops_packets_is_reported() {
         let message = status.message.unwrap();
         let (_, command) = message.split_once("run: ").expect("a command");
         assert!(command.starts_with("nft insert rule inet guard forward iifname tepui-"));
+        assert!(command.contains("inet guard input iifname"), "{command}");
         on_the_machine(command);
         cluster.run(server("open"));
         assert_eq!(cluster.next_update().await.state, TaskState::Running);

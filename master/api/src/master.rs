@@ -150,8 +150,15 @@ protocol! {
             exit: Exit,
         };
         /// Reports problems of an agent's machine and the time of its clock: after each
-        /// registration, when the problems change, and once a minute.
-        message ReportHealth { agent_id: AgentId, clock_ms: u64, problems: Vec<AgentProblem> };
+        /// registration, when the problems change, and once a minute. `unreachable`: forwarders of other
+        /// machines that its own one cannot reach.
+        message ReportHealth {
+            agent_id: AgentId,
+            clock_ms: u64,
+            problems: Vec<AgentProblem>,
+            #[serde(default)]
+            unreachable: Vec<UnreachablePeer>,
+        };
         /// Reports the address of an agent's forwarder (`None`: it is not running), the [digest](crate::services::Routes::digest) of its routes, and
         /// the states of all published ports: after each registration, after changes, and once a minute. If the routes
         /// are outdated, the master replies with `SetRoutes`.
@@ -479,6 +486,30 @@ pub struct AgentProblem {
     /// True if the agent gets no new tasks until the problem is solved.
     #[serde(default)]
     pub blocks_tasks: bool,
+}
+
+/// The forwarder of another machine that an agent cannot reach. The master turns it into an [`AgentProblem`], unless that
+/// machine is down.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct UnreachablePeer {
+    /// Address of the forwarder.
+    pub forwarder: SocketAddr,
+    /// An instance of a service on that machine. It identifies the agent, whose address can belong to several.
+    pub task: crate::agent::TaskOf,
+    /// True if the two machines do not accept each other's secret or certificate. False if there is no answer.
+    pub is_denied: bool,
+}
+
+impl UnreachablePeer {
+    /// Describes a forwarder that cannot be reached.
+    pub fn new(forwarder: SocketAddr, task: crate::agent::TaskOf, is_denied: bool) -> Self {
+        UnreachablePeer {
+            forwarder,
+            task,
+            is_denied,
+        }
+    }
 }
 
 /// State of an agent.

@@ -163,6 +163,7 @@ fn agent_with_a_full_disk_is_not_offered() {
             agent_id: agent_id.clone(),
             clock_ms: 0,
             problems,
+            unreachable: Vec::new(),
         };
         let full = AgentProblem {
             code: "disk-full".to_owned(),
@@ -180,6 +181,34 @@ fn agent_with_a_full_disk_is_not_offered() {
         agent.say(&world.master, report(vec![full]));
         scheduler.expect::<api::scheduler::Rescind>().await;
         scheduler.expect_nothing(TEN_MINUTES).await;
+    });
+}
+
+#[test]
+fn unreachable_forwarder_is_a_problem_only_while_its_agent_is_connected() {
+    world(|world| async move {
+        let running = Running::new(&world).await;
+        let (agent, agent_id) = world.agent("other").await;
+        let task = api::agent::TaskOf::new(&running.framework_id, &running.task.task_id);
+        let peer = api::master::UnreachablePeer::new(([10, 0, 0, 1], 5049).into(), task, false);
+        let problems_after_report = async || {
+            let report = ReportHealth {
+                agent_id: agent_id.clone(),
+                clock_ms: 0,
+                problems: Vec::new(),
+                unreachable: vec![peer.clone()],
+            };
+            agent.say(&world.master, report);
+            agent.said().await;
+            let agents = world.get_agents().await.into_iter();
+            let problems = agents.flat_map(|agent| agent.condition.problems);
+            problems.collect::<Vec<_>>()
+        };
+        let problems = problems_after_report().await;
+        assert!(problems[0].text.contains("10.0.0.1:5049"), "{problems:?}");
+        running.agent.end().await;
+        tokio::time::sleep(SECOND).await;
+        assert_eq!(problems_after_report().await, []);
     });
 }
 

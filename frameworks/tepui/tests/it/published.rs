@@ -1,7 +1,12 @@
 //! Ports of services on which all machines listen.
 
+use std::net::{Ipv4Addr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
+
+use forwarder::{Holder, holder};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use crate::ports;
 use crate::services::{Services, agents};
@@ -14,6 +19,47 @@ const SERVER: &str =
 /// Answers requests with the name of a task that it has requested from the service `web`.
 const CLIENT: &str = "mkdir -p www && python3 -c 'import urllib.request as web
 print(web.urlopen(\"http://web:8080/name\").read().decode())' > www/name && exec python3 -m http.server -d www $PORT0";
+
+/// Answers datagrams on `$PORT0` with their content in capitals.
+const DATAGRAM_SERVER: &str = "exec python3 -c 'import os, socket
+server = socket.socket(type=socket.SOCK_DGRAM)
+server.bind((\"\", int(os.environ[\"PORT0\"])))
+while True:
+    data, client = server.recvfrom(99)
+    server.sendto(data.upper(), client)'";
+
+/// Answers requests with the answer of the service `stats` to a datagram.
+const DATAGRAM_CLIENT: &str = "mkdir -p www && until python3 -c 'import socket
+client = socket.socket(type=socket.SOCK_DGRAM)
+client.settimeout(1)
+client.connect((\"stats\", 8125))
+client.send(b\"hit\")
+print(client.recv(99).decode())' > www/name; do sleep 0.1; done && exec python3 -m http.server -d www $PORT0";
+
+#[test]
+fn datagrams_reach_a_name_and_a_hung_forwarder_is_replaced() {
+    let services = Services::start(&[&agents()]);
+    let [port, other] = ports::free();
+    let run = ["run", "--wait", "--cpus=0.1", "--mem=32"];
+    let (udp, tcp) = (format!("-p={other}:8125/udp"), format!("-p={port}:8080"));
+    services.succeed(&[&run[..], &[&udp, "stats", DATAGRAM_SERVER]].concat());
+    services.succeed(&[&run[..], &[&tcp, "client", DATAGRAM_CLIENT]].concat());
+    let address = format!("127.0.0.1:{port}");
+    let answers = || {
+        eventually("the port is open", || TcpStream::connect(&address).is_ok());
+        assert_eq!(http(&address, "GET", "/name", "").1, "HIT\n");
+    };
+    answers();
+
+    let Some(Holder::Known(pid, words)) = holder(Ipv4Addr::LOCALHOST.into(), port) else {
+        panic!("no process listens on {address}");
+    };
+    assert_eq!(words[1], forwarder::COMMAND);
+    let pid = Pid::from_raw(pid);
+    kill(pid, Signal::SIGSTOP).unwrap();
+    eventually("the agent kills its forwarder", || kill(pid, None).is_err());
+    answers();
+}
 
 #[test]
 fn published_port_leads_to_instances_that_are_ready() {

@@ -65,6 +65,7 @@ fn metrics_follow_agents_tasks_and_quotas() {
                 text: "the disk is full".to_owned(),
                 blocks_tasks: true,
             }],
+            unreachable: Vec::new(),
         };
         running.agent.say(&world.master, report);
         running.agent.said().await;
