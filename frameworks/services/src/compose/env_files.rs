@@ -9,17 +9,31 @@ use super::interpolation::{Lookup, substitute};
 /// # Errors
 /// Returns the first invalid line, and what is wrong with it.
 pub(super) fn parse(text: &str, outer: Lookup<'_>) -> Result<BTreeMap<String, String>, String> {
+    let mut values = BTreeMap::new();
+    parse_into(text, outer, &mut values)?;
+    Ok(values)
+}
+
+/// Adds the variables of a file to those of earlier files, which it can refer to and replace.
+///
+/// # Errors
+/// Returns the first invalid line, and what is wrong with it.
+pub(super) fn parse_into(
+    text: &str,
+    outer: Lookup<'_>,
+    values: &mut BTreeMap<String, String>,
+) -> Result<(), String> {
     let text = text.trim_start_matches('\u{feff}');
-    let (mut values, mut rest) = (BTreeMap::new(), text);
+    let mut rest = text;
     loop {
         rest = rest.trim_start();
         if rest.is_empty() {
-            return Ok(values);
+            return Ok(());
         }
         let here = rest;
         rest = match here.starts_with('#') {
             true => split_line(here).1,
-            false => entry(here, outer, &mut values).map_err(|error| {
+            false => entry(here, outer, values).map_err(|error| {
                 let number = text[..text.len() - here.len()].matches('\n').count() + 1;
                 format!("line {number}: {error}")
             })?,

@@ -1,5 +1,7 @@
 //! Finds the files of a project, its name and its variables, and selects its services.
 
+mod environment;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
