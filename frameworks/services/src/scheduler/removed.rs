@@ -41,10 +41,21 @@ impl RemovedApps {
         Some(last)
     }
 
-    /// Returns the app that was removed first, if there are too many and it was not removed by the change `now`.
-    fn surplus(&self, now: Version) -> Option<PathId> {
-        let ((at, path), _) = self.by_time.first_key_value()?;
-        (self.by_time.len() > REMOVED_MAX && *at < now).then(|| path.clone())
+    /// Returns the last definition of a removed app.
+    pub(super) fn last(&self, path: &PathId) -> Option<&Arc<App>> {
+        let (_, app) = self.by_time.get(&(*self.times.get(path)?, path.clone()))?;
+        Some(app)
+    }
+
+    /// Returns the app that was removed first, if there are too many and it was not removed by the change `now`. Skips apps
+    /// for which `has_data` returns true.
+    fn surplus(&self, now: Version, has_data: impl Fn(&PathId) -> bool) -> Option<PathId> {
+        if self.by_time.len() <= REMOVED_MAX {
+            return None;
+        }
+        let mut earlier = self.by_time.keys().take_while(|(at, _)| *at < now);
+        let (_, path) = earlier.find(|(_, path)| !has_data(path))?;
+        Some(path.clone())
     }
 
     pub(super) fn insert_group(&mut self, path: PathId, at: Version, group: Group) {
@@ -73,7 +84,11 @@ impl ServiceScheduler {
     ) {
         calls.store(variable::removed(&app.id), &(&app.id, at));
         self.removed.insert(at, last, app);
-        while let Some(path) = self.removed.surplus(at) {
+        // The labels of an app tell whose volumes it has left.
+        while let Some(path) = self
+            .removed
+            .surplus(at, |app| self.slots.of_app(app).next().is_some())
+        {
             self.forget_removed(&path, calls);
         }
     }
@@ -229,13 +244,13 @@ mod tests {
         for number in 0..REMOVED_MAX {
             removed.insert(Version(2), Version(1), app(&format!("/a{number}")));
         }
-        let old = removed.surplus(Version(2)).unwrap();
+        let old = removed.surplus(Version(2), |_| false).unwrap();
         assert_eq!(
             (old.as_str(), removed.take(&old)),
             ("/old", Some(Version(1)))
         );
         removed.insert(Version(2), Version(1), app("/one-more"));
-        assert_eq!(removed.surplus(Version(2)), None);
-        assert!(removed.surplus(Version(3)).is_some());
+        assert_eq!(removed.surplus(Version(2), |_| false), None);
+        assert!(removed.surplus(Version(3), |_| false).is_some());
     }
 }

@@ -440,6 +440,7 @@ mod tests {
                     user: Some("ann".to_owned()),
                     size_mib,
                     unused,
+                    labels: BTreeMap::new(),
                 },
             )])
         };

@@ -1,5 +1,7 @@
 //! Which apps persistent volumes belong to, also those that no instance uses.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Fate, Home};
@@ -19,6 +21,9 @@ pub struct AppVolume {
     pub size_mib: Option<u64>,
     /// Why no instance uses the volume. `None`: one does, or will.
     pub unused: Option<Unused>,
+    /// Labels of the app, or of its last definition if it was removed. Empty: unknown.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
 }
 
 /// The reason why no instance uses a volume.
@@ -46,7 +51,10 @@ impl ServiceScheduler {
                 Fate::Kept => Some(Unused::Removed),
                 Fate::Abandoned | Fate::Deleted => Some(Unused::Abandoned),
             };
+            let wanted = self.service(&home.app).and_then(|it| it.wanted.as_ref());
+            let app = wanted.map(|it| &it.app).or(self.removed.last(&home.app));
             let volume = |name: &str| AppVolume {
+                labels: app.map(|app| app.labels.clone()).unwrap_or_default(),
                 id: home.volume_id(name),
                 app: home.app.clone(),
                 user: home.user.clone(),
