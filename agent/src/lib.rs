@@ -40,6 +40,7 @@ mod helper;
 mod history;
 mod http;
 mod identity;
+mod image_summary;
 mod java_library;
 pub mod launcher;
 mod life;
@@ -69,6 +70,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 pub use disks::MinFreeDisk;
 pub use identity::MachineIds;
+pub use image_summary::ImageSummary;
 pub use images::{Credentials, registry::DOCKER_HUB};
 pub use java_library::{JAVA_LIBRARY, java_library};
 pub use networks::ServiceRange;

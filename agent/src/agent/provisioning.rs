@@ -18,6 +18,7 @@ use crate::agent_state::Prepared;
 use crate::containerizer::{ContainerRequest, ImageRequest, remedy};
 use crate::detect::disk_usage_ppm;
 use crate::helper::{Helper, Purpose};
+use crate::image_summary::ImageSummary;
 use crate::launcher::{Destroy, ExitStatus, Io, LaunchRequest, What};
 use crate::life::Input;
 use crate::options::ImageOptions;
@@ -229,6 +230,7 @@ impl Agent {
         else {
             return Err("The image was deleted right after it was pulled".to_owned());
         };
+        ImageSummary::write(&found.image, &request.sandbox);
         let machine = &self.options.environment;
         surround(&mut request.environment, machine, &found.image.environment);
         request.environment.extend(asked.variables.clone());

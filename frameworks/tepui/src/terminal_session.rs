@@ -5,6 +5,7 @@
 //! answering heartbeats.
 
 use std::io::{self, IsTerminal as _, Read as _};
+use std::os::fd::AsFd as _;
 use std::process::ExitCode;
 use std::sync::mpsc as blocking;
 
@@ -13,13 +14,14 @@ use api::executor::Exit;
 use api::session::{Attending, Ended, Input, Resize, Sessioning, Signal, Stream, Window, Wrote};
 use crossterm::terminal;
 use libproc::prelude::*;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rustix::termios::tcgetwinsize;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::exit::{NOT_RUN, SIGNAL};
 use crate::lifeline::{Asked, Signals};
-use crate::output::OutputError;
+use crate::output::{self, OutputError};
 use crate::relay;
 
 /// Maximum number of pieces of [`READ_BYTES`] that are read ahead.
@@ -280,13 +282,27 @@ fn ended(printed: Result<Result<Exit, io::Error>, oneshot::error::RecvError>) ->
     }
 }
 
-/// InputSource stdin in pieces.
+/// Reads standard input in pieces.
 pub(crate) fn read() -> mpsc::Receiver<Vec<u8>> {
     let (sender, receiver) = mpsc::channel(PIECES_MAX);
     std::thread::spawn(move || {
         let mut buffer = [0; READ_BYTES];
         let mut stdin = io::stdin().lock();
-        while let Ok(length @ 1..) = stdin.read(&mut buffer) {
+        loop {
+            let length = match stdin.read(&mut buffer) {
+                Ok(0) => return,
+                Ok(length) => length,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                // Another program has made the pipe nonblocking. This is not the end of the input.
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    let mut readable = [PollFd::new(stdin.as_fd(), PollFlags::POLLIN)];
+                    let _ = poll(&mut readable, PollTimeout::NONE); // the next read reports errors
+                    continue;
+                }
+                Err(error) => {
+                    return output::note(&format!("tepui: could not read standard input: {error}"));
+                }
+            };
             if sender.blocking_send(buffer[..length].to_vec()).is_err() {
                 return;
             }

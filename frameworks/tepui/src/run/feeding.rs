@@ -2,19 +2,21 @@
 //!
 //! The task waits at a named pipe in its sandbox. When the files have been copied, a second process
 //! beside the task opens the other end. Then the command starts, with the pipe as its standard
-//! input.
+//! input. A command with a terminal, or one that needs the entrypoint of its image, runs beside a task that only waits.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result};
-use api::agent::Exec;
+use agent::ImageSummary;
+use anyhow::{Context as _, Result, bail};
+use api::agent::{Exec, READ_MAX};
 use api::session::{Input, Sessioning, Window};
 use libproc::Pid;
 use sdk::Command;
 use types::CommandInfo;
 
 use crate::follow::Sandbox;
+use crate::run::runner::Work;
 use crate::terminal_session::{self, InputSource, Printed, SessionKind, TerminalSession};
 use crate::{copying, sessions};
 
@@ -25,6 +27,17 @@ const WAIT: &str = r#"{ rm -f .stdin; exec "$@"; } < .stdin"#;
 
 /// Waits until the task is ended.
 const HOLD: &str = "while :; do sleep 3600; done";
+
+/// Returns the command of a task that only waits, so that another command can run beside it.
+pub(crate) fn holding() -> Command {
+    Command::Shell(HOLD.to_owned())
+}
+
+/// Returns the description of the image of a task. `None`: its agent has an earlier version, or does not answer.
+pub(crate) async fn image_of(sandbox: &Sandbox) -> Option<ImageSummary> {
+    let chunk = sandbox.read(ImageSummary::FILE, 0, READ_MAX).await.ok()?;
+    serde_json::from_slice(&chunk.data).ok()
+}
 
 /// The parts of this machine that a command needs.
 #[derive(Debug, Clone, Default)]
@@ -49,7 +62,7 @@ impl Feeding {
             return command;
         }
         if self.terminal {
-            return Command::Shell(HOLD.to_owned());
+            return holding();
         }
         let script = format!("{PIPE}; {WAIT}");
         let mut words = vec!["sh".to_owned(), "-c".to_owned(), script, "sh".to_owned()];
@@ -58,20 +71,16 @@ impl Feeding {
     }
 
     /// Copies the files, starts the command, and sends it our standard input. Returns the exit code
-    /// of a command with a terminal.
+    /// of a command that runs beside the task.
     ///
     /// # Errors
     /// Fails if a file cannot be copied, or no process can be started beside the task.
-    pub(crate) async fn feed(
-        self,
-        command: &Command,
-        sandbox: Sandbox,
-    ) -> Result<Option<ExitCode>> {
+    pub(crate) async fn feed(self, work: &Work, sandbox: Sandbox) -> Result<Option<ExitCode>> {
         for file in &self.files {
             copying::upload(&sandbox, file, b"").await?;
         }
-        if self.terminal {
-            return self.connect(command, &sandbox).await.map(Some);
+        if work.command == holding() && work.wanted != work.command {
+            return self.connect(work, &sandbox).await.map(Some);
         }
         let writer = match self.input {
             true => "exec cat > .stdin",
@@ -93,32 +102,42 @@ impl Feeding {
         Ok(None)
     }
 
-    /// Runs the command with a terminal, beside the task.
-    async fn connect(&self, command: &Command, sandbox: &Sandbox) -> Result<ExitCode> {
-        let mut command = match command {
-            Command::Shell(_) | Command::Argv(_) => CommandInfo::argv(words_of(command)),
+    /// Runs the command beside the task.
+    async fn connect(&self, work: &Work, sandbox: &Sandbox) -> Result<ExitCode> {
+        let mut command = work.wanted.clone();
+        if let (Command::Image(words), true) = (&work.wanted, work.uses_entrypoint) {
+            // Without an entrypoint, the agent would pass the words to the program of the image.
+            match image_of(sandbox).await {
+                Some(image) => command = Command::Argv([image.entrypoint, words.clone()].concat()),
+                None if self.terminal => {}
+                None => bail!(
+                    "the agent of {} does not report the entrypoint of the image: upgrade it, add --entrypoint, or run the \
+                     command without input (< /dev/null)",
+                    sandbox.task_id
+                ),
+            }
+        }
+        let mut command = match &command {
+            Command::Shell(_) | Command::Argv(_) => CommandInfo::argv(words_of(&command)),
             Command::Image(arguments) => CommandInfo {
                 shell: false,
                 arguments: arguments.clone(),
                 ..CommandInfo::default()
             },
         };
-        if let Ok(term) = std::env::var("TERM") {
+        if let (true, Ok(term)) = (self.terminal, std::env::var("TERM")) {
             command = command.env("TERM", term);
         }
-        let (session, printed) = beside(sandbox, command, Some(terminal_session::window())).await?;
+        let (window, kind) = match self.terminal {
+            true => (Some(terminal_session::window()), SessionKind::Terminal),
+            false => (None, SessionKind::Pipes),
+        };
+        let (session, printed) = beside(sandbox, command, window).await?;
         let reads = match self.input {
             true => InputSource::Stdin,
             false => InputSource::Nothing,
         };
-        terminal_session::connect(
-            &sandbox.node,
-            &session,
-            printed,
-            reads,
-            SessionKind::Terminal,
-        )
-        .await
+        terminal_session::connect(&sandbox.node, &session, printed, reads, kind).await
     }
 }
 
@@ -146,7 +165,7 @@ async fn beside(
         copy: None,
     };
     let session = sessions::exec(&sandbox.node, &sandbox.agent, exec).await?;
-    let failed = || format!("could not send input to {}", sandbox.task_id);
+    let failed = || format!("could not start a process in {}", sandbox.task_id);
     let session = session.with_context(failed)?;
     Ok((session, printed))
 }

@@ -19,7 +19,7 @@ use types::{AgentId, FrameworkInfo, TaskState};
 use crate::client::{self, Client, MASTER_LOST, pid_at};
 use crate::follow::Sandbox;
 use crate::lifeline::{Asked, Signals};
-use crate::run::feeding::Feeding;
+use crate::run::feeding::{Feeding, holding};
 use crate::run::outcome::Outcome;
 use crate::run::printer::{Printer, Style};
 use crate::run::replaced;
@@ -258,7 +258,7 @@ impl Session {
         if self.feeding.is_nothing() {
             return;
         }
-        let (feeding, command) = (self.feeding.clone(), self.work.wanted.clone());
+        let (feeding, work) = (self.feeding.clone(), self.work.clone());
         self.feeders.spawn_local(async move {
             match stage
                 .wait_for(|stage| *stage > Stage::Launched)
@@ -269,7 +269,7 @@ impl Session {
                 // The task has ended before it started. The reason is printed elsewhere.
                 Ok(Stage::Launched | Stage::Ended) | Err(_) => return Ok(None),
             }
-            let fed = feeding.feed(&command, sandbox).await;
+            let fed = feeding.feed(&work, sandbox).await;
             let refusal = fed
                 .as_ref()
                 .err()
@@ -429,6 +429,12 @@ impl Session {
         }
         if code != 0 && self.interrupted.is_none() && self.work.spec.image.is_none() {
             self.advise();
+        }
+        let mut reasons = self.outcomes.values().filter_map(|it| it.words.as_ref());
+        if self.work.command == holding() && reasons.any(|it| it.contains("/bin/sh")) {
+            output::note(
+                "tepui: input and terminals need /bin/sh in the image: run the command without them (< /dev/null)",
+            );
         }
         self.printer.borrow().end(code)?;
         self.leave().await;
