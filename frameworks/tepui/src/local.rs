@@ -8,8 +8,10 @@ mod plan;
 mod reaper;
 mod schedulers;
 pub(crate) mod task_ports;
+pub(crate) mod temporary;
 
 use std::fmt;
+use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -23,7 +25,7 @@ use crate::client::{Client, MasterFlag};
 use crate::machine::{Machine, Said};
 use crate::security::SecurityFlags;
 
-use directory::Directory;
+pub(crate) use directory::{Directory, Fate, usual_path};
 pub(crate) use member::{Exit, Member, executable};
 pub(crate) use plan::{AGENTS_MAX, MASTERS_MAX, Plan, Schedulers};
 pub(crate) use reaper::Reaper;
@@ -40,6 +42,8 @@ pub(crate) struct Cluster {
     /// Keeps the ports of tasks. `None`: other clusters use all ranges.
     _ports: Option<PortClaim>,
     directory: Directory,
+    /// Sockets that mark the agents of a temporary cluster.
+    marks: Vec<UnixDatagram>,
     /// Sockets that reserve the ports of several masters.
     reserved_ports: Vec<TcpSocket>,
     /// Masters, followed by agents.
@@ -99,6 +103,14 @@ impl Cluster {
     pub(crate) fn new(plan: Plan) -> Result<Cluster> {
         plan.check_ports()?;
         let directory = Directory::make(plan.work_dir.as_deref(), plan.keep)?;
+        Cluster::in_directory(plan, directory)
+    }
+
+    /// Prepares a cluster in a directory, in place of that of its plan. The caller has checked the ports.
+    ///
+    /// # Errors
+    /// Fails if the resources of the machine cannot be detected.
+    pub(crate) fn in_directory(plan: Plan, directory: Directory) -> Result<Cluster> {
         let mut machine = Machine::detect(directory.path())
             .context("could not detect the resources of this machine")?;
         let ports;
@@ -108,6 +120,7 @@ impl Cluster {
             machine,
             _ports: ports,
             directory,
+            marks: Vec::new(),
             reserved_ports: Vec::new(),
             members: Vec::new(),
             schedulers: Vec::new(),
@@ -150,7 +163,10 @@ impl Cluster {
             self.start_member(&name, "agent", flags)?;
         }
         for member in &mut self.members {
-            member.address().await?;
+            let address = member.address().await?;
+            if self.directory.fate() == Fate::Deleted {
+                self.marks.extend(temporary::mark(address));
+            }
         }
         self.registered(masters, progress).await
     }
@@ -285,9 +301,9 @@ impl Cluster {
         self.directory.path()
     }
 
-    /// Returns whether the directory is deleted at the end.
-    pub(crate) fn is_temporary(&self) -> bool {
-        self.directory.is_temporary()
+    /// Returns what happens to the directory at the end.
+    pub(crate) fn fate(&self) -> Fate {
+        self.directory.fate()
     }
 
     /// Records the exit of a process. Returns what to print if it belonged to the cluster.

@@ -17,7 +17,10 @@ use nix::sys::signal::Signal;
 use crate::commands::job::Job;
 use crate::guards;
 use crate::lifeline::{Asked, Signals};
-use crate::local::{AGENTS_MAX, Cluster, Exit, MASTERS_MAX, Plan, Reaper, START, Schedulers};
+use crate::local::{
+    AGENTS_MAX, Cluster, Directory, Exit, Fate, MASTERS_MAX, Plan, Reaper, START, Schedulers,
+    usual_path,
+};
 use crate::machine::{self, Said};
 use crate::security::DaemonSecurityFlags;
 use crate::{client, exit, output, table};
@@ -26,8 +29,11 @@ use crate::{client, exit, output, table};
 ///
 /// `tepui run`, `jobs`, `cron` and `services` use it from another terminal.
 ///
-/// The cluster runs until Ctrl-C. Its files are deleted then, unless --work-dir or --keep is set.
-/// With a command, it runs until the command ends, and exits with the exit code of the command.
+/// The cluster runs until Ctrl-C. Its files are deleted then, unless a volume has data: in that case the next
+/// `tepui up` on the same port continues with all services and their data.
+///
+/// With a command, it runs until the command ends, and exits with the exit code of the command. Such a cluster, and one
+/// with --port=0, is temporary: it deletes its volumes too, unless --work-dir or --keep is set.
 ///
 /// The agents have the hostnames 127.0.0.1, 127.0.0.2 and so on, for constraints such as
 /// `hostname:UNIQUE`. With another --ip, they have that of this machine.
@@ -61,12 +67,16 @@ pub(crate) struct Args {
     /// machine]
     #[arg(long, value_name = "RESOURCES", value_parser = machine::said)]
     agent_resources: Option<Said>,
-    /// Directory for logs, sandboxes and state. It is kept [default: a temporary directory]
+    /// Directory for logs, sandboxes and state. It is kept [default: ~/.local/share/tepui/up/PORT, or
+    /// /var/lib/tepui-up/PORT for root]
     #[arg(long, value_name = "DIRECTORY")]
     work_dir: Option<PathBuf>,
-    /// Keep the temporary directory
+    /// Use a new temporary directory, and keep it
     #[arg(long)]
     keep: bool,
+    /// Delete the services and volumes that the last cluster on this port has left
+    #[arg(long, conflicts_with_all = ["work_dir", "keep", "command"])]
+    fresh: bool,
     /// Run the schedulers `jobs`, `cron` and `services` on their usual ports, also with a command
     #[arg(long, overrides_with = "no_schedulers")]
     schedulers: bool,
@@ -102,7 +112,39 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
         },
         security: args.security,
     };
-    super::alone(session(plan, command))
+    let is_usual = plan.work_dir.is_none() && !plan.keep && plan.port > 0 && command.is_none();
+    let fresh = args.fresh;
+    super::alone(async {
+        let prepare = || match is_usual {
+            true => usual_cluster(plan, fresh),
+            false => Cluster::new(plan),
+        };
+        session_of(prepare, command).await
+    })
+}
+
+/// Prepares a cluster in the usual directory for its port, or in a temporary one if that is not possible.
+fn usual_cluster(plan: Plan, is_fresh: bool) -> Result<Cluster> {
+    plan.check_ports()?;
+    let path = usual_path(plan.ip, plan.port).context("HOME is not set");
+    match path.and_then(|path| Directory::usual(&path, is_fresh)) {
+        Ok(directory) => {
+            if directory.keeps_data() {
+                output::note(&format!(
+                    "continuing with the services and volumes in {}: `tepui up --fresh` deletes them",
+                    directory.path().display()
+                ));
+            }
+            Cluster::in_directory(plan, directory)
+        }
+        Err(error) if is_fresh => Err(error),
+        Err(error) => {
+            output::note(&format!(
+                "warning: this cluster is temporary, and starts without earlier volumes: {error:#}. --work-dir keeps its data"
+            ));
+            Cluster::new(plan)
+        }
+    }
 }
 
 /// Runs a cluster from its start to its end.
@@ -110,18 +152,31 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
 /// # Errors
 /// Fails if it cannot be started, or exits by itself.
 pub(crate) async fn session(plan: Plan, command: Option<Vec<String>>) -> Result<ExitCode> {
+    session_of(|| Cluster::new(plan), command).await
+}
+
+async fn session_of(
+    prepare: impl FnOnce() -> Result<Cluster>,
+    command: Option<Vec<String>>,
+) -> Result<ExitCode> {
     let mut signals = Signals::take().context("could not handle signals")?;
     let mut reaper = Reaper::new()?;
-    let mut cluster = Cluster::new(plan)?;
+    let mut cluster = prepare()?;
     let outcome = live(&mut cluster, &mut reaper, &mut signals, command).await;
-    let kept = (!cluster.is_temporary()).then(|| cluster.path().to_owned());
+    let (fate, path) = (cluster.fate(), cluster.path().to_owned());
     tokio::select! {
         stopped = cluster.stop(&mut reaper) => {
             // The first error explains more.
             let code = outcome?;
             stopped?;
-            if let Some(path) = kept {
-                output::note(&format!("logs and sandboxes are in {}", path.display()));
+            let shown = path.display();
+            match fate {
+                Fate::Kept => output::note(&format!("logs and sandboxes are in {shown}")),
+                Fate::KeptWithData if path.exists() => output::note(&format!(
+                    "volumes have data, so {shown} is kept: the next `tepui up` continues there, and `tepui up --fresh` \
+                     deletes it"
+                )),
+                Fate::KeptWithData | Fate::Deleted => {}
             }
             Ok(code)
         }
@@ -290,10 +345,10 @@ fn described(cluster: &Cluster, agents: &[AgentSummary], took: Duration) -> Stri
         ]);
     }
     let master = cluster.master().unwrap_or_default();
-    let fate = if cluster.is_temporary() {
-        "deleted at the end; keep it with --keep"
-    } else {
-        "kept"
+    let fate = match cluster.fate() {
+        Fate::Deleted => "deleted at the end; keep it with --keep",
+        Fate::KeptWithData => "deleted at the end, unless a volume has data",
+        Fate::Kept => "kept",
     };
     let path = cluster.path().display();
     // Any master redirects browsers to the leading one.

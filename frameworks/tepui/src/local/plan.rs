@@ -108,7 +108,7 @@ impl Plan {
     ///
     /// # Errors
     /// Fails with the first port in use, and the option to change.
-    pub(super) fn check_ports(&self) -> Result<()> {
+    pub(crate) fn check_ports(&self) -> Result<()> {
         if self.port == 0 {
             return Ok(());
         }
