@@ -126,8 +126,7 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     (
         "compose",
         &["pull"],
-        "agents pull images that they do not have. With `pull_policy: always` in the file, `tepui compose restart` starts \
-         the newest ones",
+        "agents pull images that they do not have. `tepui compose up --pull=always` starts the newest ones",
     ),
     (
         "compose",

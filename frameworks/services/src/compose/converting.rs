@@ -9,6 +9,7 @@ use super::findings::{Findings, ignored};
 use super::loading::Files;
 use super::project::Project;
 use super::values::{Fields, text_of, texts};
+use super::volumes::{NamedVolume, plain};
 use crate::app::{Flaw, Flaws};
 
 /// The cluster that a project runs on.
@@ -36,6 +37,8 @@ pub struct Converted {
     pub files: Vec<StoredFile>,
     /// Directories of this machine that services mount, and that have to be created.
     pub directories: Vec<PathBuf>,
+    /// Named volumes, once for each service that mounts them.
+    pub volumes: Vec<NamedVolume>,
     /// Keys without effect, and other warnings.
     pub warnings: Vec<Flaw>,
 }
@@ -48,6 +51,7 @@ pub(super) struct Converter<'a> {
     pub(super) findings: Findings,
     pub(super) stored: Vec<StoredFile>,
     pub(super) directories: BTreeSet<PathBuf>,
+    pub(super) volumes: Vec<NamedVolume>,
     /// Id of each service of the project within the group.
     pub(super) ids: BTreeMap<String, String>,
     /// For each service, the strictest condition that others await.
@@ -80,6 +84,7 @@ impl Project {
             findings,
             stored: Vec::new(),
             directories: BTreeSet::new(),
+            volumes: Vec::new(),
             ids: BTreeMap::new(),
             awaited: BTreeMap::new(),
         };
@@ -103,10 +108,11 @@ impl Project {
                 Err(flaw) => converter.findings.errors.push(flaw),
             }
         }
+        converter.check_volumes();
         if apps.is_empty() && converter.findings.errors.is_empty() {
-            let error = match self.content.get("services") {
-                None => "expected `services:` with their names",
-                Some(_) => "no service is active: add --profile",
+            let error = match self.all.is_empty() {
+                true => "expected `services:` with their names",
+                false => "no service is active: add --profile",
             };
             return Err(Flaw::new("/services", error).into());
         }
@@ -116,6 +122,7 @@ impl Project {
                 group: json!({"id": format!("/{}", id_of(&self.name)), "apps": apps}),
                 files: converter.stored,
                 directories: converter.directories.into_iter().collect(),
+                volumes: converter.volumes,
                 warnings,
             }),
             false => Err(Flaws(errors)),
@@ -139,7 +146,7 @@ impl Project {
 }
 
 /// Returns a name in the form of an id: lowercase letters, digits, dots and inner hyphens.
-fn id_of(name: &str) -> String {
+pub(super) fn id_of(name: &str) -> String {
     let id = name.to_lowercase().replace('_', "-");
     let labels = id.split('.').map(|label| label.trim_matches('-'));
     let labels: Vec<&str> = labels.filter(|label| !label.is_empty()).collect();
@@ -183,6 +190,32 @@ impl Converter<'_> {
                 *strictest = awaited.max(*strictest);
             }
         }
+    }
+
+    /// Refuses two keys for one volume, and two volumes that would be one directory.
+    fn check_volumes(&mut self) {
+        // Services that are not selected have their directories, too.
+        let declared = self.project.content.get("volumes");
+        let declared = declared.and_then(Value::as_object).into_iter().flatten();
+        let used = declared.filter(|(key, _)| self.users_of(key).next().is_some());
+        let used: Vec<&String> = used.map(|(key, _)| key).collect();
+        let mut errors = BTreeMap::new();
+        for volume in &self.volumes {
+            for other in used.iter().filter(|other| ***other != volume.key) {
+                let mut users = self.users_of(other);
+                let is_near = volume.directory.is_some() || users.any(|it| it == volume.service);
+                let error = if self.volume_name(other) == volume.name {
+                    format!("{other} has the name {}, too: use one key", volume.name)
+                } else if is_near && plain(other) == plain(&volume.key) {
+                    format!("{other} would be the same directory: rename one of them")
+                } else {
+                    continue;
+                };
+                errors.insert(format!("/volumes/{}", volume.key), error);
+            }
+        }
+        let errors = errors.into_iter().map(|(at, error)| Flaw::new(at, error));
+        self.findings.errors.extend(errors);
     }
 
     /// Warns if services could not reach each other in Docker, because they have no common network.

@@ -21,18 +21,23 @@ mod ports;
 mod project;
 mod resources;
 mod service;
+mod stored_files;
 #[cfg(test)]
 mod tests;
 mod values;
+mod volumes;
 mod yaml;
 
 pub use converting::{Converted, StoredFile, Target};
 pub use health::{CHECK_VARIABLES, IMAGE_CHECK, OPTIONAL_IMAGE_CHECK};
 pub use loading::Files;
-pub use mounts::is_stored_by;
 pub use project::{Project, Request};
+pub use stored_files::{is_stored_by, is_stored_in};
+pub use volumes::{Existing, NamedVolume, VolumeConflict};
 
 /// Label of an app with the name of its service in the Compose file.
 pub const SERVICE: &str = "com.docker.compose.service";
+/// Label of an app with a JSON object: the name of each of its named volumes, by their keys.
+const VOLUMES: &str = "tepui.compose.volumes";
 /// Label of an app with the name of its project.
 pub const PROJECT: &str = "com.docker.compose.project";

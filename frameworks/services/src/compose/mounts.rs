@@ -1,14 +1,16 @@
 //! Volumes, secrets and configs of a service.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
-use sha2::{Digest as _, Sha256};
 
 use super::converting::{Awaited, Converter, StoredFile};
 use super::findings::ignored;
 use super::service::Service;
+use super::stored_files::name_of;
 use super::values::{flag, mebibytes, text, text_of};
+use super::volumes::{NamedVolume, plain};
 use crate::app::Flaw;
 
 /// Size of a volume that sets none, in MiB.
@@ -29,6 +31,8 @@ pub(super) struct Mounts {
     pub(super) secrets: Map<String, Value>,
     /// Options of `docker run`.
     pub(super) parameters: Vec<(&'static str, String)>,
+    /// Name of each named volume, by its key.
+    pub(super) names: BTreeMap<String, String>,
     /// True if a volume is persistent.
     pub(super) keeps_data: bool,
     /// True if the service can write to a directory of its machine, which two instances must not use at the same time.
@@ -55,6 +59,20 @@ impl Mounts {
         self.keeps_data = true;
     }
 
+    /// Adds a directory in the sandbox, which gets the files of the image at each start. `place` distinguishes it from others.
+    fn add_anonymous(&mut self, place: usize, target: &str) {
+        // No persistent volume has a dot in its name.
+        self.add_path(Path::new(&format!("volume.{place}")), target, false);
+        self.parameters.push(("volume-copy", target.to_owned()));
+    }
+
+    /// Returns whether a path is inside of a mounted directory.
+    fn covers(&self, path: &str) -> bool {
+        let volumes = self.volumes.iter();
+        let mut targets = volumes.filter_map(|it| it["containerPath"].as_str());
+        targets.any(|target| Path::new(path).starts_with(target))
+    }
+
     /// Adds a secret of the cluster as a file.
     fn add_file(&mut self, secret: &str, path: &str) {
         self.secrets
@@ -64,23 +82,6 @@ impl Mounts {
     }
 }
 
-/// Returns the name of a volume as the name of a directory.
-fn plain(name: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
-    name.replace(|c| !is_plain(c), "_")
-}
-
-/// Returns the beginning of the names under which files of a project are stored.
-fn prefix(project: &str) -> String {
-    let project: String = project.replace('_', "-").chars().take(60).collect();
-    format!("compose.{project}.")
-}
-
-/// Returns whether a secret of the cluster is a file of a project.
-pub fn is_stored_by(project: &str, secret: &str) -> bool {
-    secret.starts_with(&prefix(project))
-}
-
 impl Converter<'_> {
     /// Returns everything that is mounted into the container of a service.
     ///
@@ -88,6 +89,7 @@ impl Converter<'_> {
     /// Returns the first mount that is invalid or not supported.
     pub(super) fn mounts(&mut self, service: Service<'_>, instances: u32) -> Result<Mounts, Flaw> {
         let mut mounts = Mounts::default();
+        let mut anonymous = Vec::new();
         let volumes = service.get("volumes").and_then(Value::as_array);
         for (place, mount) in volumes.into_iter().flatten().enumerate() {
             let at = service.at(&format!("volumes({place})"));
@@ -101,7 +103,15 @@ impl Converter<'_> {
                         continue;
                     }
                     let size = self.size_of(&name, &at)?;
-                    if let Some(path) = self.common_directory(service, &name, &at)? {
+                    let volume = NamedVolume {
+                        key: name.clone(),
+                        name: self.volume_name(&name),
+                        service: service.name.to_owned(),
+                        directory: self.common_directory(service, &name, &at)?,
+                    };
+                    mounts.names.insert(name.clone(), volume.name.clone());
+                    self.volumes.push(volume.clone());
+                    if let Some(path) = volume.directory {
                         if size.is_some() {
                             let text = "the volume is a directory of this machine, without a limit";
                             self.findings.warnings.push(ignored(&at, text));
@@ -124,9 +134,12 @@ impl Converter<'_> {
                     }
                 }
                 (Some("volume"), None) => {
-                    let text =
-                        "the data ends with the container: give the volume a name to keep it";
-                    self.findings.warnings.push(ignored(&at, text));
+                    let text = format!(
+                        "the files in {target} are lost with each container, also at `stop`, `restart` and updates: give the \
+                         volume a name to keep them"
+                    );
+                    self.findings.warnings.push(Flaw::new(&at, text));
+                    anonymous.push((place, target));
                 }
                 (Some("bind"), Some(path)) => {
                     let creates = mount
@@ -156,6 +169,13 @@ impl Converter<'_> {
                 }
             }
         }
+        let is_read_only = service.read(&["read_only"], flag)?.unwrap_or_default();
+        for (place, target) in anonymous {
+            // Otherwise the container already has the files of the image there, and can change them.
+            if is_read_only || mounts.covers(&target) {
+                mounts.add_anonymous(place, &target);
+            }
+        }
         for (key, directory) in [("secrets", SECRETS), ("configs", "")] {
             let references = service.get(key).and_then(Value::as_array);
             for (place, reference) in references.into_iter().flatten().enumerate() {
@@ -176,6 +196,13 @@ impl Converter<'_> {
             }
         }
         Ok(mounts)
+    }
+
+    /// Returns the name that Docker gives to the volume with this key.
+    pub(super) fn volume_name(&self, key: &str) -> String {
+        let name = self.top("volumes", key).and_then(|it| it.get("name"));
+        let name = name.and_then(text_of).filter(|name| !name.is_empty());
+        name.unwrap_or_else(|| format!("{}_{key}", self.project.name))
     }
 
     /// Returns the size of a volume in MiB. `None`: the file sets none.
@@ -260,7 +287,7 @@ impl Converter<'_> {
     }
 
     /// Returns the service of each mount of a volume.
-    fn users_of<'b>(&'b self, name: &'b str) -> impl Iterator<Item = &'b str> {
+    pub(super) fn users_of<'b>(&'b self, name: &'b str) -> impl Iterator<Item = &'b str> {
         let services = self.project.all.iter();
         services.flat_map(move |(service, fields)| {
             let mounts = fields.get("volumes").and_then(Value::as_array);
@@ -392,7 +419,8 @@ impl Converter<'_> {
                 content.map_err(|error| Flaw::new(format!("{at}/file"), text(error)))?
             }
             (None, Some(variable), _) => {
-                let value = self.project.variables.get(&variable).cloned();
+                let value =
+                    field("x-value").or_else(|| self.project.variables.get(&variable).cloned());
                 let missing = || {
                     Flaw::new(
                         format!("{at}/environment"),
@@ -418,21 +446,7 @@ impl Converter<'_> {
 
     /// Adds a file for the cluster. Returns its name there, which changes with its content.
     fn store(&mut self, name: &str, content: Vec<u8>) -> String {
-        let digest = Sha256::digest(&content);
-        let hash: String = digest
-            .iter()
-            .take(6)
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
-        let plain = |c: char| {
-            if c.is_ascii_alphanumeric() || "-_.".contains(c) {
-                c
-            } else {
-                '_'
-            }
-        };
-        let name: String = name.chars().map(plain).take(40).collect();
-        let name = format!("{}{name}.{hash}", prefix(&self.project.name));
+        let name = name_of(&self.project.name, name, &content);
         if !self.stored.iter().any(|file| file.name == name) {
             self.stored.push(StoredFile {
                 name: name.clone(),

@@ -7,10 +7,9 @@ use serde_json::{Value, json};
 
 use super::converting::{Awaited, Converter};
 use super::findings::ignored;
-use super::loading::read_text;
 use super::resources::resources;
 use super::values::{Fields, flag, mebibytes, seconds, text, text_of, texts, whole};
-use super::{PROJECT, SERVICE, env_files, health, placement, ports};
+use super::{PROJECT, SERVICE, VOLUMES, health, placement, ports};
 use crate::app::publishing::{is_own_machine, name_error, port, words};
 use crate::app::{BRIDGED, Flaw, HOST, NAMES, PORTS, PUBLISH};
 
@@ -76,7 +75,7 @@ impl Converter<'_> {
         let awaited = self.awaited.get(name).copied();
         let instances = service.read(&["deploy", "replicas"], whole)?;
         let instances = instances.or(service.read(&["scale"], whole)?).unwrap_or(1);
-        let mut env = self.environment(service)?;
+        let mut env = self.project.environment(name, fields, self.files)?;
         let own_network = self.has_own_network(service)?;
         let published = self.published(service, own_network)?;
         let mounts = self.mounts(service, instances)?;
@@ -142,6 +141,12 @@ impl Converter<'_> {
                 .map(|word| json!(word)),
         );
         let has_fixed_port = published.iter().any(|port| port["hostPort"] != 0);
+        let order = service.inner(&["deploy", "update_config", "order"]);
+        if (keeps_data || has_fixed_port) && order.is_some_and(|it| it == "start-first") {
+            let at = service.at("deploy/update_config/order");
+            let text = "an instance with a volume or a port of its machine ends before its successor starts";
+            self.findings.warnings.push(ignored(&at, text));
+        }
         if mounts.writes_directory && self.target.is_local {
             // While its agent cannot be reached, an instance may still write.
             set("unreachableStrategy", Some(json!("disabled")));
@@ -168,7 +173,11 @@ impl Converter<'_> {
                 if has_fixed_port { one_by_one() } else { update },
             );
         }
-        set("labels", Some(json!(self.labels(service, own_network)?)));
+        let mut labels = self.labels(service, own_network)?;
+        if !mounts.names.is_empty() {
+            labels.insert(VOLUMES.to_owned(), json!(mounts.names).to_string());
+        }
+        set("labels", Some(json!(labels)));
         let (image, pulls) = self.image(service)?;
         let mut parameters = self.parameters(service)?;
         parameters.extend(mounts.parameters);
@@ -211,7 +220,8 @@ impl Converter<'_> {
         };
         if service.get("build").is_some() {
             let text = format!(
-                "agents pull {image}: after a change, run `docker compose build --push {name}`"
+                "agents pull {image}: after a change, run `docker compose build --push {name}` and `tepui compose up \
+                 --pull=always {name}`"
             );
             warn("build", &text);
         }
@@ -224,57 +234,15 @@ impl Converter<'_> {
         Ok((image, policy == "always"))
     }
 
-    fn environment(&self, service: Service<'_>) -> Result<BTreeMap<String, String>, Flaw> {
-        let mut all = self.read_pairs(service, "env_file")?;
-        let known = |name: &str| self.project.variables.get(name).cloned();
-        let own = service.get("environment").and_then(Value::as_object);
-        for (name, value) in own.into_iter().flatten() {
-            match text_of(value).or_else(|| known(name)) {
-                Some(value) => drop(all.insert(name.clone(), value)),
-                None => drop(all.remove(name)), // not set here, so not in the container
-            }
-        }
-        Ok(all)
-    }
-
-    /// Returns the variables or labels in files.
-    fn read_pairs(
-        &self,
-        service: Service<'_>,
-        key: &str,
-    ) -> Result<BTreeMap<String, String>, Flaw> {
-        let known = |name: &str| self.project.variables.get(name).cloned();
-        let mut all = BTreeMap::new();
-        let files = service.get(key).and_then(Value::as_array);
-        for file in files.into_iter().flatten() {
-            let path = file.get("path").and_then(text_of).unwrap_or_default();
-            let path = std::path::PathBuf::from(path);
-            let is_needed = file
-                .get("required")
-                .map_or(Ok(true), |it| flag(it, &service.at(key)))?;
-            if !is_needed && self.files.read(&path).is_err() {
-                continue;
-            }
-            let found = read_text(self.files, &path).and_then(|text| {
-                let is_raw = file.get("format").is_some_and(|format| format == "raw");
-                let values = match is_raw {
-                    true => env_files::parse_raw(&text, &known),
-                    false => env_files::parse(&text, &known),
-                };
-                values.map_err(|error| format!("{}: {error}", path.display()))
-            });
-            all.extend(found.map_err(|error| Flaw::new(service.at(key), error))?);
-        }
-        Ok(all)
-    }
-
     /// Returns the labels of an app, with the names and ports by which others reach it.
     fn labels(
         &mut self,
         service: Service<'_>,
         own_network: bool,
     ) -> Result<BTreeMap<String, String>, Flaw> {
-        let mut labels = self.read_pairs(service, "label_file")?;
+        let mut labels = self
+            .project
+            .labels_of_files(service.name, service.fields, self.files)?;
         for keys in [&["annotations"][..], &["deploy", "labels"], &["labels"]] {
             let own = service.inner(keys).and_then(Value::as_object);
             let own = own.into_iter().flatten();

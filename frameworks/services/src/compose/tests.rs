@@ -379,6 +379,64 @@ fn volumes_of_several_services_are_directories_if_all_agents_are_here() {
     assert!(refused.contains(directory), "{refused}");
 }
 
+#[test]
+fn different_volumes_never_become_one_and_one_never_becomes_two() {
+    let convert = |[a, b]: [&str; 2], volumes: &str| {
+        let text = format!(
+            "services: {{a: {{image: a, volumes: [{a}]}}, b: {{image: a, volumes: [{b}]}}}}\nvolumes: {volumes}"
+        );
+        let files = Memory([(PathBuf::from("/shop/compose.yaml"), text)].into());
+        converted(&files, &request("/shop", &[("HOME", "/home/me")]), true)
+    };
+    let (dot, line, similar) = ("'d.b:/x'", "'d_b:/y'", "{d.b: , d_b: }");
+    let both = format!("{dot}, {line}");
+    for (mounts, volumes, expected) in [
+        ([&*both, &*both], similar, "the same directory"),
+        ([&*both, dot], similar, "the same directory"),
+        ([&*both, ""], similar, "the same directory"),
+        (
+            [dot, line],
+            "{d.b: {name: x}, d_b: {name: x}}",
+            "the name x",
+        ),
+        ([dot, line], "{d.b: {name: shop_d_b}, d_b: }", "one key"),
+    ] {
+        let refused = convert(mounts, volumes).unwrap_err().to_string();
+        assert!(refused.contains(expected), "{mounts:?}: {refused}");
+    }
+    let apart = convert([dot, line], "{d.b: {name: x}, d_b: }").unwrap();
+    assert_eq!(app(&apart, "a").labels[VOLUMES], r#"{"d.b":"x"}"#);
+    assert_eq!(app(&apart, "b").labels[VOLUMES], r#"{"d_b":"shop_d_b"}"#);
+}
+
+#[test]
+fn volume_without_a_name_is_mounted_where_the_image_is_hidden_or_read_only() {
+    for (keys, is_mounted) in [
+        ("volumes: [/app/modules, '/srv:/app']", true),
+        ("volumes: [/app/modules], read_only: true", true),
+        ("volumes: [/app/modules, '/srv:/app/mod']", false),
+    ] {
+        let converted = one(&format!("services: {{web: {{image: a, {keys}}}}}")).unwrap();
+        assert!(shown(&converted.warnings)[0].contains("/app/modules are lost"));
+        let volumes = app(&converted, "web").container.unwrap().volumes;
+        let found = volumes.iter().any(|it| it.container_path == "/app/modules");
+        assert_eq!(found, is_mounted, "{keys}");
+    }
+}
+
+#[test]
+fn files_are_stored_below_the_role_and_external_secrets_keep_their_names() {
+    let text = "services: {web: {image: a, secrets: [key], configs: [site]}}\n\
+                secrets: {key: {external: true}}\nconfigs: {site: {content: x}}";
+    let mut converted = one(text).unwrap();
+    converted.store_in(&Role::new("team").unwrap());
+    let stored = &converted.files[0].name;
+    assert!(stored.starts_with("team/compose.shop.site."), "{stored}");
+    let secrets = app(&converted, "web").secrets.into_values();
+    let sources: Vec<String> = secrets.map(|it| it.source).collect();
+    assert_eq!(sources, [stored.as_str(), "key"]);
+}
+
 /// Two database servers must not use the same files during an update.
 #[test]
 fn instances_with_a_directory_of_the_machine_end_before_their_successors_start() {

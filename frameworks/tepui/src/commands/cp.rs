@@ -40,6 +40,16 @@ pub(crate) struct Args {
 }
 
 impl Args {
+    /// Returns the options that name the master and the framework.
+    pub(super) fn scope(&self) -> (&MasterFlag, Option<&str>) {
+        (&self.master, self.framework.as_deref())
+    }
+
+    /// Returns the same command for the tasks of a framework. `None`: of all.
+    pub(super) fn in_framework(self, framework: Option<String>) -> Args {
+        Args { framework, ..self }
+    }
+
     /// Returns the same command for other tasks. `task`: returns the new name of a task, or `None` to keep it.
     pub(super) fn with_tasks(mut self, task: impl Fn(&str) -> Option<String>) -> Args {
         for text in [&mut self.from, &mut self.to] {

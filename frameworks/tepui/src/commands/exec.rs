@@ -64,14 +64,25 @@ impl Args {
         &self.task
     }
 
-    /// Returns the same command for an instance of an app. On a terminal it is interactive, unless `allows_terminal` is false.
-    pub(super) fn in_app(self, app: &str, allows_terminal: bool) -> Args {
+    /// Returns the options that name the master and the framework.
+    pub(super) fn scope(&self) -> (&MasterFlag, Option<&str>) {
+        (&self.master, self.framework.as_deref())
+    }
+
+    /// Returns the same command for an instance of an app, as in `docker compose`: it always gets standard input, and on a
+    /// terminal also a terminal, unless `allows_terminal` is false.
+    pub(super) fn in_app(
+        self,
+        app: &str,
+        framework: Option<String>,
+        allows_terminal: bool,
+    ) -> Args {
         let is_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
-        let is_interactive = allows_terminal && is_terminal;
         Args {
             task: app.to_owned(),
-            interactive: self.interactive || is_interactive,
-            tty: self.tty || is_interactive,
+            interactive: true,
+            tty: self.tty || allows_terminal && is_terminal,
+            framework,
             ..self
         }
     }

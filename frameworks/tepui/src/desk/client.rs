@@ -116,6 +116,16 @@ impl<F: DeskFlag> Client<F> {
         self.framework.replace(framework);
     }
 
+    /// Returns the framework of the scheduler. `None`: unknown.
+    pub(crate) async fn framework(&self) -> Option<FrameworkId> {
+        Box::pin(self.identify()).await;
+        let known = self.framework.borrow().clone();
+        match known {
+            Some(framework) => Some(framework),
+            None => Box::pin(find::framework_at(&self.flag, self.desk().upid().address())).await,
+        }
+    }
+
     fn desk(&self) -> Pid<Protocol<F>> {
         self.desk.borrow().clone()
     }

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::Path;
 
+use nix::sys::signal::Signal;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use tar::{Builder, EntryType, Header};
@@ -66,7 +67,7 @@ fn save_image(directory: &Path, busybox: &[u8]) {
         let mut header = header(0o755, content.len());
         layer.append_data(&mut header, path, content).unwrap();
     }
-    for program in ["cat", "httpd", "sh", "wget"] {
+    for program in ["cat", "httpd", "sh", "sleep", "wget"] {
         let mut header = header(0o777, 0);
         header.set_entry_type(EntryType::Symlink);
         let path = format!("bin/{program}");
@@ -78,7 +79,7 @@ fn save_image(directory: &Path, busybox: &[u8]) {
         .map(|byte| format!("{byte:02x}"))
         .collect();
     let config = json!({
-        "config": {"Env": ["PATH=/bin"]},
+        "config": {"Env": ["PATH=/bin"], "Cmd": ["sleep", "600"], "Volumes": {"/data": {}}},
         "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{digest}")]},
     });
     let manifest = json!([{"Config": "config.json", "Layers": ["0.tar"]}]);
@@ -130,7 +131,9 @@ fn project_answers_over_http_and_its_database_keeps_its_data() {
         )
     };
 
-    let up = compose("up --strict").text();
+    let up = compose("up --strict");
+    assert!(up.stderr.contains("temporary cluster"), "{}", up.stderr);
+    let up = up.text();
     assert!(
         up.contains(&format!("web      ready at http://127.0.0.1:{port}")),
         "{up}"
@@ -179,6 +182,86 @@ fn project_answers_over_http_and_its_database_keeps_its_data() {
         "{}",
         missing.stderr
     );
+}
+
+#[test]
+fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
+    let (Ok(busybox), true) = (fs::read(BUSYBOX), nix::unistd::geteuid().is_root()) else {
+        println!("NOT TRIED: this needs root and {BUSYBOX}");
+        return;
+    };
+    let folder = tempfile::tempdir().unwrap();
+    save_image(folder.path(), &busybox);
+    fs::write(folder.path().join("dump"), &busybox).unwrap();
+    let write = |service: &str, name: &str| {
+        let file = json!({
+            "name": "my_shop",
+            "services": {
+                service: {"image": "shop:1", "volumes": ["data:/data"], "stop_signal": "SIGKILL"},
+                "cache": {"image": "shop:1", "stop_signal": "SIGKILL"},
+            },
+            "volumes": {"data": {"name": name, "driver_opts": {"size": "16m"}}},
+        });
+        fs::write(folder.path().join("compose.yaml"), file.to_string()).unwrap();
+    };
+    let port = loop {
+        // The agent has the port after that of the master.
+        if let [port, next] = ports::free()
+            && next == port + 1
+        {
+            break port;
+        }
+    };
+    let start = || {
+        let place = Place::new();
+        let mut up = place.tepui(&["up", "--agents=1", &format!("--port={port}")]);
+        up.env("MESOS_DOCKER_REGISTRY", folder.path());
+        up.env("XDG_DATA_HOME", folder.path());
+        Cluster::of(place, up)
+    };
+    let stop = |mut cluster: Cluster| {
+        let up = cluster.up.take().unwrap();
+        up.signal(Signal::SIGINT);
+        up.end().1
+    };
+    let run = |cluster: &Cluster, words: &str, code: i32| -> Done {
+        let done = finish(cluster.shell(folder.path(), &format!("tepui compose {words}")));
+        assert_eq!(done.code, Some(code), "{words}: {}", done.stderr);
+        done
+    };
+
+    write("db", "orders");
+    let cluster = start();
+    let warnings = run(&cluster, "up", 0).stderr;
+    assert!(
+        warnings.contains("cache: its image has data in /data"),
+        "{warnings}"
+    );
+    assert!(!warnings.contains("db: its image"), "{warnings}");
+    run(&cluster, "exec -T db sh -c 'cat > /data/dump' < dump", 0);
+    assert!(run(&cluster, "run -T cache cat < dump", 0).stdout == busybox);
+    for words in ["up", "down -v", "stop", "restart", "ps", "exec db cat"] {
+        let refused = run(&cluster, &format!("-p my-shop {words}"), 1).stderr;
+        assert!(refused.contains("belongs to my_shop"), "{words}: {refused}");
+    }
+    let warnings = run(&cluster, "stop cache", 0).stderr;
+    assert!(warnings.contains("loses the files in /data"), "{warnings}");
+    run(&cluster, "down", 0);
+    assert!(stop(cluster).contains("volumes have data"));
+
+    let cluster = start();
+    run(&cluster, "-p my-shop down -v", 1);
+    write("postgres", "orders");
+    let refused = run(&cluster, "up", 1).stderr;
+    assert!(refused.contains("--to=/my-shop/postgres"), "{refused}");
+    write("db", "tests");
+    assert!(run(&cluster, "up", 1).stderr.contains("`name: orders`"));
+    write("db", "orders");
+    run(&cluster, "up db", 0);
+    assert!(run(&cluster, "exec -T db cat /data/dump", 0).stdout == busybox);
+    run(&cluster, "down -v", 0);
+    stop(cluster);
+    assert!(!folder.path().join(format!("tepui/up/{port}")).exists());
 }
 
 #[test]

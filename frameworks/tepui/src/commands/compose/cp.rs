@@ -5,8 +5,9 @@ use std::process::ExitCode;
 use anyhow::Result;
 use services::path::PathId;
 
+use super::deployed;
 use super::project::ProjectFlags;
-use crate::commands::cp;
+use crate::commands::{self, cp};
 
 /// Copies files and directories to and from the container of a service.
 #[derive(Debug, clap::Args)]
@@ -27,5 +28,6 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
         let app: PathId = project.app_of(service).parse().ok()?;
         Some(app.reversed("."))
     };
-    cp::run(&args.cp.with_tasks(task))
+    let framework = commands::alone(deployed::framework_of_tasks(args.cp.scope(), &project))?;
+    cp::run(&args.cp.with_tasks(task).in_framework(framework))
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::Result;
 use services::deployment::DeploymentId;
 use services::path::PathId;
-use services::protocol::{Deployments, List, Remove};
+use services::protocol::{Deployments, Remove};
 use services::scheduler::{LeftVolumes, Refused};
 
 use super::project::{ProjectFlags, target};
-use super::{secrets, stop};
+use super::{deployed, secrets, stop, volumes};
 use crate::client::Client as Master;
 use crate::commands::services::{Client, ServicesFlag};
 use crate::desk::DeskFlag as _;
@@ -27,7 +27,7 @@ Examples:
   tepui compose down -v               # deletes the volumes with their data, and the files of the project
 ")]
 pub(super) struct Args {
-    /// Delete the volumes with their data, and the stored secrets and configs
+    /// Delete the volumes with their data, and the stored secrets and configs. Waits until they are deleted
     #[arg(long, short)]
     volumes: bool,
     /// Has no effect: all services of the project end
@@ -42,33 +42,30 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     let path: PathId = project.group().parse()?;
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
-        let all = List {
-            group: path.clone(),
-        };
-        let mut views = client.ask(all).await?;
+        let deployed::State {
+            mut views,
+            volumes: before,
+        } = deployed::State::read(&client, &project).await?;
         let runs = !views.is_empty();
         views.retain(|view| view.app.instances > view.complete);
         // Errors are ignored here: the removal reports them, too.
         let _ = stop::end(&client, views, |_| Ok(())).await;
-        let volumes = match args.volumes {
+        let left = match args.volumes {
             true => LeftVolumes::Deleted,
             false => LeftVolumes::Kept,
         };
         let remove = Remove {
             path: path.clone(),
             force: true,
-            volumes: Some(volumes),
+            volumes: Some(left),
         };
         let missing = Refused::NoSuchApp(path.clone()).to_string();
         match client.ask(remove).await {
             Ok(deployed) => {
                 wait_for(&client, deployed.id).await?;
-                let what = if runs {
-                    "has ended"
-                } else {
-                    "has no volumes left"
-                };
-                output::line(&format!("{path} {what}"))?;
+                if runs {
+                    output::line(&format!("{path} has ended"))?;
+                }
             }
             // The client adds advice to the error.
             Err(error) if error.to_string().starts_with(&missing) => {
@@ -78,13 +75,16 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         }
         if args.volumes {
             let master = Master::new(args.scheduler.master()).await?;
-            secrets::remove(&master, &project.name).await?;
+            let role = deployed::role(&client, &master).await?;
+            secrets::remove(&master, &role, &project.name).await?;
             // On other clusters, the directory belongs to a project of the same name on this machine.
             if target(&master).await?.is_local
                 && let Some(directory) = project.volumes_directory()
             {
                 agent::sandbox::remove(&directory)?;
             }
+            volumes::await_deletion(&client, &master, &path, &before).await?;
+            output::line(&format!("{path} has no volumes left"))?;
         }
         Ok(ExitCode::SUCCESS)
     })

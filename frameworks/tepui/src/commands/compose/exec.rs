@@ -4,10 +4,11 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
+use super::deployed;
 use super::project::ProjectFlags;
-use crate::commands::exec;
+use crate::commands::{self, exec};
 
-/// Runs a command in the container of a service. On a terminal it is interactive, as in `docker compose`.
+/// Runs a command in the container of a service. It gets standard input, and a terminal if this is one.
 #[derive(Debug, clap::Args)]
 #[group(skip)]
 #[command(after_help = "\
@@ -15,6 +16,7 @@ Examples:
   tepui compose exec web sh
   tepui compose exec db psql -U postgres
   tepui compose exec -T db pg_dump -U postgres > backup.sql
+  tepui compose exec -T db psql -U postgres < backup.sql
 ")]
 pub(super) struct Args {
     /// Use no terminal, so that standard output and standard error stay separate
@@ -25,7 +27,8 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
-    let (_, apps) = flags.paths(&[args.exec.task().to_owned()])?;
+    let (project, apps) = flags.paths(&[args.exec.task().to_owned()])?;
     let app = apps.first().map(ToString::to_string).unwrap_or_default();
-    exec::run(&args.exec.in_app(&app, !args.no_tty))
+    let framework = commands::alone(deployed::framework_of_tasks(args.exec.scope(), &project))?;
+    exec::run(&args.exec.in_app(&app, framework, !args.no_tty))
 }

@@ -4,8 +4,11 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use api::master::TaskSummary;
+use services::compose::PROJECT;
 use services::instance::InstanceId;
+use services::path::PathId;
 
+use super::deployed;
 use super::project::ProjectFlags;
 use crate::client::{Client, MasterFlag};
 use crate::commands;
@@ -30,9 +33,12 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
-    let (group, chosen) = flags.paths(&args.services)?;
+    let (project, chosen) = flags.paths(&args.services)?;
+    let group: PathId = project.group().parse()?;
     let is_meant = |one: &TaskSummary| {
         let app = InstanceId::app_of(one.task.task_id.as_str());
+        let owner = one.task.labels.get(PROJECT);
+        let app = app.filter(|_| owner.is_none_or(|owner| owner == project.name));
         app.is_some_and(|app| match chosen.is_empty() {
             true => app.is_in(&group),
             false => chosen.contains(&app),
@@ -40,6 +46,14 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     };
     commands::alone(async {
         let client = Client::new(&args.master).await?;
-        of_all(&client, None, group.as_str(), is_meant, &args.reading).await
+        let framework = deployed::framework_of_tasks((&args.master, None), &project).await?;
+        of_all(
+            &client,
+            framework.as_deref(),
+            group.as_str(),
+            is_meant,
+            &args.reading,
+        )
+        .await
     })
 }

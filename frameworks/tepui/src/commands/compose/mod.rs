@@ -2,8 +2,10 @@
 
 mod config;
 mod cp;
+mod deployed;
 mod down;
 mod exec;
+mod images;
 mod logs;
 mod ls;
 mod port;
@@ -14,6 +16,8 @@ mod run;
 mod secrets;
 mod stop;
 mod up;
+mod users;
+mod volumes;
 
 use std::process::ExitCode;
 

@@ -7,6 +7,7 @@ use api::services::ServicePort;
 use services::protocol::Show;
 use services::view::AppView;
 
+use super::deployed;
 use super::project::ProjectFlags;
 use crate::commands::services::{Client, ServicesFlag, address_of};
 use crate::{commands, output};
@@ -29,9 +30,10 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
-    let (_, apps) = flags.paths(std::slice::from_ref(&args.service))?;
+    let (project, apps) = flags.paths(std::slice::from_ref(&args.service))?;
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
+        deployed::views(&client, &project, &[]).await?;
         for app in apps {
             let view = client.ask(Show { app }).await?;
             let addresses = addresses(&view, args.port);

@@ -37,7 +37,8 @@ pub(super) struct ProjectFlags {
     /// Profile to activate, or * for all. Repeatable [default: $COMPOSE_PROFILES]
     #[arg(long, value_name = "NAME")]
     profile: Vec<String>,
-    /// File with variables for the Compose file. Repeatable [default: .env beside it]
+    /// File with variables for the Compose file. Later ones override earlier ones. Repeatable [default:
+    /// $COMPOSE_ENV_FILES, or .env beside it]
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
     /// Directory where relative paths start [default: that of the first file]
@@ -46,7 +47,7 @@ pub(super) struct ProjectFlags {
 }
 
 /// The files of this machine.
-struct Disk;
+pub(super) struct Disk;
 
 /// Content of standard input, which can be read only once.
 static READ: OnceLock<Vec<u8>> = OnceLock::new();
@@ -166,12 +167,12 @@ impl ProjectFlags {
         }
     }
 
-    /// Returns the ids of the group of the project, and of some of its services. The file is not needed if the project is
+    /// Returns the project, and the ids of some of its services. The file is not needed if the project is
     /// named.
     ///
     /// # Errors
     /// Fails if the file is missing or invalid, or has no such service.
-    pub(super) fn paths(&self, services: &[String]) -> Result<(PathId, Vec<PathId>)> {
+    pub(super) fn paths(&self, services: &[String]) -> Result<(Project, Vec<PathId>)> {
         let project = self.load_or_name()?;
         let known: Vec<&String> = project.services().map(|(name, _)| name).collect();
         let unknown = services
@@ -181,11 +182,11 @@ impl ProjectFlags {
             let names: Vec<&str> = known.iter().map(|name| name.as_str()).collect();
             bail!("there is no service {name}, only {}", names.join(", "));
         }
-        let group = project.group().parse()?;
         let apps = services
             .iter()
             .map(|name| project.app_of(name).parse::<PathId>());
-        Ok((group, apps.collect::<Result<_, _>>()?))
+        let apps = apps.collect::<Result<_, _>>()?;
+        Ok((project, apps))
     }
 }
 

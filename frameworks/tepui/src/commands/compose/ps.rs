@@ -4,9 +4,9 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use services::compose::SERVICE;
-use services::protocol::List;
 use services::view::AppView;
 
+use super::deployed;
 use super::project::ProjectFlags;
 use crate::commands::services::{Client, ServicesFlag, json_of, ready, state_of, url};
 use crate::{commands, format, output, table};
@@ -33,11 +33,10 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
-    let (group, chosen) = flags.paths(&args.services)?;
+    let (project, chosen) = flags.paths(&args.services)?;
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
-        let mut apps = client.ask(List { group }).await?;
-        apps.retain(|view| chosen.is_empty() || chosen.contains(&view.app.id));
+        let apps = deployed::views(&client, &project, &chosen).await?;
         match args.json {
             true => output::json(&apps.iter().map(json_of).collect::<Vec<_>>())?,
             false => output::line(&listed(&apps))?,

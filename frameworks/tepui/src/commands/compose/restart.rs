@@ -4,9 +4,10 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use services::path::PathId;
-use services::protocol::{List, Restart, RestartAll};
+use services::protocol::{Restart, RestartAll};
 
 use super::project::ProjectFlags;
+use super::{deployed, images};
 use crate::commands;
 use crate::commands::services::{ChangeFlags, Client, finish};
 
@@ -26,15 +27,13 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
-    let (group, mut apps) = flags.paths(&args.services)?;
+    let (project, mut apps) = flags.paths(&args.services)?;
     commands::alone(async {
         let client = Client::new(&args.change.services).await?;
-        if apps.is_empty() {
-            let all = List {
-                group: group.clone(),
-            };
-            let runs = !client.ask(all).await?.is_empty();
-            apps.extend(runs.then_some(group));
+        let views = deployed::views(&client, &project, &apps).await?;
+        images::confirm_losses(&client, &args.change.services, &project, &views).await?;
+        if apps.is_empty() && !views.is_empty() {
+            apps.push(project.group().parse()?);
         }
         if apps.is_empty() {
             return Ok(ExitCode::SUCCESS);

@@ -1,26 +1,29 @@
 //! `tepui compose run`: runs one command in a new container of a service.
 
 use std::io::{self, IsTerminal as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::FileTypeExt as _;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail};
 use libproc::env;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rand::Rng as _;
 use sdk::{Command, Volume};
 use services::app::{App, read_app};
 use services::compose::Project;
 use services::path::PathId;
-use services::protocol::List;
-use types::{FrameworkCapability, FrameworkInfo};
+use types::{FrameworkCapability, FrameworkInfo, Role};
 
 use super::project::{ProjectFlags, target, warn};
-use super::{secrets, up};
+use super::users::RunAsFlag;
+use super::{deployed, secrets, up, volumes};
 use crate::client::{Client as Master, MASTER_LOST, MasterFlag};
 use crate::commands;
 use crate::commands::run::FAILOVER;
 use crate::commands::services::{Client, ServicesFlag, ready};
 use crate::desk::DeskFlag as _;
-use crate::run::feeding::Feeding;
+use crate::run::feeding::{Feeding, holding};
 use crate::run::printer::Style;
 use crate::run::runner::Work;
 use crate::run::session::Session;
@@ -29,8 +32,8 @@ use crate::{exit, relay};
 
 /// Runs a command in a new container with the image, variables and files of a service, and exits with its exit code.
 ///
-/// The services that it depends on are started first. The ports of the service are not published. The command reads
-/// standard input only from a terminal: send data to a running instance with `tepui compose exec -iT`.
+/// The services that it depends on are started first. The ports of the service are not published. The command gets
+/// standard input, which requires /bin/sh in the image, unless that input is /dev/null.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -56,6 +59,8 @@ pub(super) struct Args {
     /// User of the image to run as [default: that of the service]
     #[arg(long, short, value_name = "USER[:GROUP]")]
     user: Option<String>,
+    #[command(flatten)]
+    run_as: RunAsFlag,
     /// Directory in which the command starts [default: that of the service]
     #[arg(long, short, value_name = "PATH")]
     workdir: Option<String>,
@@ -76,19 +81,40 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
     exit::of_command(commands::alone(async {
         let master = Master::patient(args.scheduler.master(), MASTER_LOST).await?;
         let service = std::slice::from_ref(&args.service);
-        let (project, converted) = flags.convert(service, true, target(&master).await?)?;
+        let target = target(&master).await?;
+        let (project, mut converted) = flags.convert(service, true, target)?;
         warn(&converted, false)?;
-        let app = up::apps(&converted.group).into_iter().next();
+        // A command that needs no other service also works on a cluster without a scheduler.
+        let client = Client::new(&args.scheduler).await;
+        let (state, role) = match &client {
+            Err(_) if deployed::schedulers(&master).await? == 0 => {
+                (deployed::State::default(), Role::any())
+            }
+            Err(error) => bail!("{error:#}"),
+            Ok(client) => (
+                deployed::State::read(client, &project).await?,
+                deployed::role(client, &master).await?,
+            ),
+        };
+        converted.store_in(&role);
+        // The command does not get the persistent ones.
+        converted.volumes.retain(|it| it.directory.is_some());
+        volumes::check(&project, &converted, &state, target)?;
+        let mut apps = up::apps(&converted.group);
+        args.run_as.apply(&mut apps, &state, &project);
+        let app = apps.into_iter().next();
         let app = app.context("the file has no such service")?;
         let app = read_app(app, &PathId::root())?;
         let feeding = args.feeding();
         let work = work(&args, &app, &feeding)?;
-        if !args.no_deps {
-            start_needed(flags, &args, &project).await?;
+        let needs = unready_needs(&args, &project, &state);
+        if !needs.is_empty() && !args.no_deps {
+            let options = (&args.scheduler, &args.run_as);
+            up::up_services(&client?, flags, needs, options).await?;
         }
-        up::make_directories(&converted)?;
+        volumes::make_directories(&converted)?;
         secrets::store(&master, &converted.files).await?;
-        start(master, args.scheduler.master(), work, feeding).await
+        start(master, args.scheduler.master(), role, work, feeding).await
     }))
 }
 
@@ -98,14 +124,26 @@ impl Args {
         let terminal = is_terminal && !self.no_tty;
         Feeding {
             files: Vec::new(),
-            input: terminal,
+            input: has_input(),
             terminal,
         }
     }
 }
 
-/// Starts the services that a service depends on, unless they are ready.
-async fn start_needed(flags: &ProjectFlags, args: &Args, project: &Project) -> Result<()> {
+/// Returns whether standard input can have data: it is neither /dev/null nor an empty pipe without a writer.
+fn has_input() -> bool {
+    let stdin = io::stdin();
+    let file = stdin.as_fd().try_clone_to_owned().map(std::fs::File::from);
+    let about = file.and_then(|file| file.metadata());
+    let is_stream = about.is_ok_and(|about| !about.file_type().is_char_device());
+    let mut polled = [PollFd::new(stdin.as_fd(), PollFlags::POLLIN)];
+    let is_polled = poll(&mut polled, PollTimeout::ZERO).is_ok();
+    let has_ended = is_polled && polled[0].revents() == Some(PollFlags::POLLHUP);
+    stdin.is_terminal() || is_stream && !has_ended
+}
+
+/// Returns the services that a service depends on, or none if all of them are ready.
+fn unready_needs(args: &Args, project: &Project, state: &deployed::State) -> Vec<String> {
     let mut services = project
         .services()
         .filter(|(name, _)| **name == args.service);
@@ -114,21 +152,18 @@ async fn start_needed(flags: &ProjectFlags, args: &Args, project: &Project) -> R
         .into_iter()
         .flat_map(|it| it.keys().cloned())
         .collect();
-    if needs.is_empty() {
-        return Ok(());
-    }
-    let client = Client::new(&args.scheduler).await?;
-    let group = project.group().parse()?;
-    let views = client.ask(List { group }).await?;
     let is_ready = |need: &String| {
         let app = project.app_of(need);
-        let mut views = views.iter().filter(|view| view.app.id.as_str() == app);
+        let mut views = state
+            .views
+            .iter()
+            .filter(|view| view.app.id.as_str() == app);
         views.any(|view| view.app.instances > 0 && ready(view) >= view.app.instances as usize)
     };
-    if !needs.iter().all(is_ready) {
-        up::up_services(&client, flags, needs, &args.scheduler).await?;
+    match needs.iter().all(is_ready) {
+        true => Vec::new(),
+        false => needs,
     }
-    Ok(())
 }
 
 /// Describes the task.
@@ -150,7 +185,8 @@ fn work(args: &Args, app: &App, feeding: &Feeding) -> Result<Work> {
     let directories = volumes.filter_map(|volume| {
         // The others are persistent volumes and secrets.
         let path = volume.host_path.as_ref()?;
-        path.starts_with('/').then(|| Volume {
+        let is_persistent = app.data_volumes().iter().any(|it| it.name == *path);
+        (!is_persistent).then(|| Volume {
             container_path: volume.container_path.clone(),
             host_path: path.clone(),
             read_only: volume.mode == "RO",
@@ -181,7 +217,10 @@ fn work(args: &Args, app: &App, feeding: &Feeding) -> Result<Work> {
     Ok(Work {
         name: format!("{}-run", args.service),
         spec,
-        command: feeding.awaited(command.clone()),
+        command: match feeding.is_nothing() {
+            true => command.clone(),
+            false => holding(),
+        },
         uses_entrypoint: matches!(&command, Command::Image(words) if !words.is_empty()),
         wanted: command,
         typed: (args.command.clone(), Vec::new()),
@@ -197,17 +236,18 @@ fn work(args: &Args, app: &App, feeding: &Feeding) -> Result<Work> {
 async fn start(
     client: Master,
     flag: &MasterFlag,
+    role: Role,
     work: Work,
     feeding: Feeding,
 ) -> Result<ExitCode> {
-    let mut info = FrameworkInfo::new(format!("run {}", work.name));
-    info.user = sdk::submitter();
+    let mut info = FrameworkInfo::new(format!("run {}", work.name)).role(role);
+    info.user = work.spec.run_as.clone().or_else(sdk::submitter);
     info.failover_timeout = FAILOVER;
     if !work.spec.need.total_gpus().is_zero() {
         info.capabilities.insert(FrameworkCapability::GpuResources);
     }
     if let Some(relay) = relay::current() {
-        info.user = None; // the master determines it
+        info.user.clone_from(&work.spec.run_as); // by default, the master determines it
         info.principal = relay.client();
     }
     let master = match relay::current() {

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result, anyhow};
 use api::master::{GetSecrets, RemoveSecret};
 use api::secrets::SecretValue;
-use services::compose::{StoredFile, is_stored_by};
+use services::compose::{StoredFile, is_stored_by, is_stored_in};
+use types::Role;
 
 use crate::client::Client;
 use crate::commands::secrets;
+use crate::output;
 
 /// Stores files that the cluster does not have. A name contains a hash of the content, so existing ones are the same.
 ///
@@ -27,17 +29,28 @@ pub(super) async fn store(client: &Client, files: &[StoredFile]) -> Result<()> {
     Ok(())
 }
 
-/// Removes all files of a project.
+/// Removes all files of a project in a role, also those that earlier versions have stored without a role.
 ///
 /// # Errors
 /// Fails if the master does not answer, or refuses.
-pub(super) async fn remove(client: &Client, project: &str) -> Result<()> {
+pub(super) async fn remove(client: &Client, role: &Role, project: &str) -> Result<()> {
     // The master returns an error only if it has no secrets and cannot store any. Then there is nothing to remove.
     let secrets = client.ask(GetSecrets {}).await?.unwrap_or_default();
-    let names = secrets.into_iter().map(|secret| secret.name);
-    for name in names.filter(|name| is_stored_by(project, name)) {
-        let removed = client.ask(RemoveSecret { name }).await?;
-        removed.map_err(|why| anyhow!(why))?;
+    for secret in secrets {
+        let name = secret.name;
+        if is_stored_in(role, project, &name) {
+            let removed = client.ask(RemoveSecret { name }).await?;
+            removed.map_err(|why| anyhow!(why))?;
+        } else if is_stored_by(project, &name) && secret.used_by.is_empty() {
+            // The name does not tell the role. Tasks that still use it belong to another one.
+            let removed = client.ask(RemoveSecret { name: name.clone() }).await;
+            if !matches!(removed, Ok(Ok(()))) {
+                output::note(&format!(
+                    "warning: the secret {name} has no role, and was kept. If it belongs to this project, an operator can \
+                     run `tepui secrets remove {name}`"
+                ));
+            }
+        }
     }
     Ok(())
 }

@@ -6,12 +6,13 @@ use std::process::ExitCode;
 use anyhow::Result;
 use services::compose::SERVICE;
 use services::path::PathId;
-use services::protocol::{List, Scale};
+use services::protocol::Scale;
 use services::view::AppView;
 
 use super::down::wait_for;
 use super::project::ProjectFlags;
-use super::up;
+use super::users::RunAsFlag;
+use super::{deployed, images, up};
 use crate::commands::services::{Client, ServicesFlag};
 use crate::{commands, output};
 
@@ -43,12 +44,14 @@ pub(super) struct StartArgs {
 pub(super) fn stop(flags: &ProjectFlags, args: &StopArgs) -> Result<ExitCode> {
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
-        let mut views = views(&client, flags, &args.services).await?;
+        let (project, chosen) = flags.paths(&args.services)?;
+        let mut views = deployed::views(&client, &project, &chosen).await?;
         // Complete services would run again when the project starts.
         views.retain(|view| view.app.instances > view.complete);
         if views.is_empty() {
             output::note("no service is running");
         }
+        images::confirm_losses(&client, &args.scheduler, &project, &views).await?;
         let print = |view: &AppView| output::line(&format!("{} has ended", name(view)));
         end(&client, views, print).await?;
         Ok(ExitCode::SUCCESS)
@@ -100,28 +103,27 @@ fn not_needed(views: Vec<AppView>) -> (Vec<AppView>, Vec<AppView>) {
 pub(super) fn start(flags: &ProjectFlags, args: &StartArgs) -> Result<ExitCode> {
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
-        let mut views = views(&client, flags, &args.services).await?;
+        let (project, chosen) = flags.paths(&args.services)?;
+        let mut views = deployed::views(&client, &project, &chosen).await?;
         views.retain(|view| view.app.instances == 0);
         if views.is_empty() {
             output::note("no service was ended: `tepui compose up` starts those that do not exist");
             return Ok(ExitCode::SUCCESS);
         }
         let services = views.iter().map(name).collect();
-        up::up_services(&client, flags, services, &args.scheduler).await?;
+        up::up_services(
+            &client,
+            flags,
+            services,
+            (&args.scheduler, &RunAsFlag::default()),
+        )
+        .await?;
         Ok(ExitCode::SUCCESS)
     })
 }
 
-/// Returns the services of the project, or some of them.
-async fn views(client: &Client, flags: &ProjectFlags, services: &[String]) -> Result<Vec<AppView>> {
-    let (group, chosen) = flags.paths(services)?;
-    let mut views = client.ask(List { group }).await?;
-    views.retain(|view| chosen.is_empty() || chosen.contains(&view.app.id));
-    Ok(views)
-}
-
 /// Returns the name of a service in the file.
-fn name(view: &AppView) -> String {
+pub(super) fn name(view: &AppView) -> String {
     let name = view.app.labels.get(SERVICE).cloned();
     name.unwrap_or_else(|| view.app.id.to_string())
 }

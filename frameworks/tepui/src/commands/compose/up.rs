@@ -8,14 +8,16 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail};
 use libproc::env::Instant;
 use serde_json::{Value, json};
-use services::compose::Converted;
+use services::compose::Project;
 use services::path::PathId;
 use services::protocol::{Apply, Deployments, Foresee, List, Recreate, Remove};
 use services::scheduler::{Deployed, Impossibles, LeftVolumes};
 use services::view::AppView;
 
+use super::images::{self, Pull};
 use super::project::{ProjectFlags, target, warn};
-use super::secrets;
+use super::users::{self, RunAsFlag};
+use super::{deployed, secrets, volumes};
 use crate::client::Client as Master;
 use crate::commands::services::{
     ChangeFlags, Client, Observer, Outcome, ServicesFlag, closed, finish, for_submitter,
@@ -47,6 +49,7 @@ Examples:
   tepui compose up -d                 # returns at once
   tepui compose up web                # and the services that it depends on
   tepui compose up --scale=worker=5
+  tepui compose up --pull=always web  # after a new image was pushed under the same tag
   tepui compose up --dry-run          # what would change, field by field
 ")]
 pub(super) struct Args {
@@ -65,6 +68,12 @@ pub(super) struct Args {
     /// Replace all instances, also of services that have not changed
     #[arg(long)]
     force_recreate: bool,
+    /// When agents pull images. The choice holds for these services until their `image` changes, or until `down` [default:
+    /// the `pull_policy` of each]
+    #[arg(long, value_name = "WHEN")]
+    pull: Option<Pull>,
+    #[command(flatten)]
+    run_as: RunAsFlag,
     /// End services that the file no longer contains
     #[arg(long)]
     remove_orphans: bool,
@@ -86,6 +95,9 @@ pub(super) struct Args {
     /// Has no effect, as this is the default
     #[arg(long, hide = true, conflicts_with = "detach")]
     wait: bool,
+    /// True if another command starts the services, which is no reason to pull their images again.
+    #[arg(skip)]
+    is_indirect: bool,
     #[command(flatten)]
     scheduler: ServicesFlag,
 }
@@ -99,13 +111,13 @@ fn scale(text: &str) -> Result<(String, u32), String> {
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     if args.build {
         bail!(
-            "agents do not build images: run `docker compose build --push`, and then this command without --build"
+            "agents do not build images: run `docker compose build --push`, and then this command with --pull=always instead of --build"
         );
     }
-    commands::alone(async {
+    args.with_exit_code(commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
         up(&client, flags, args).await
-    })
+    }))
 }
 
 /// Applies a Compose file for `tepui services apply`.
@@ -128,16 +140,24 @@ pub(in crate::commands) fn apply(
         remove_orphans,
         ..Args::with(&change.services)
     };
-    commands::alone(async {
+    args.with_exit_code(commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
         match start(&client, &flags, &args).await? {
             Started::Preview(code) => Ok(code),
             Started::Deployment(started) => finish(&client, started.last, change).await,
         }
-    })
+    }))
 }
 
 impl Args {
+    /// Gives the errors of a dry run another exit code than its changes.
+    fn with_exit_code(&self, result: Result<ExitCode>) -> Result<ExitCode> {
+        match self.dry_run {
+            true => exit::of_comparison(result),
+            false => result,
+        }
+    }
+
     /// Returns the defaults for a scheduler.
     fn with(scheduler: &ServicesFlag) -> Args {
         Args {
@@ -146,6 +166,8 @@ impl Args {
             scale: Vec::new(),
             no_deps: false,
             force_recreate: false,
+            pull: None,
+            run_as: RunAsFlag::default(),
             remove_orphans: false,
             strict: false,
             dry_run: false,
@@ -153,6 +175,7 @@ impl Args {
             build: false,
             no_build: false,
             wait: false,
+            is_indirect: false,
             scheduler: scheduler.clone(),
         }
     }
@@ -167,6 +190,8 @@ enum Started {
 
 /// The last deployment of a change, and the apps that it contains.
 struct Deploying {
+    project: Box<Project>,
+    master: Box<Master>,
     group: PathId,
     apps: BTreeSet<String>,
     last: Deployed,
@@ -180,28 +205,18 @@ pub(super) async fn up_services(
     client: &Client,
     flags: &ProjectFlags,
     services: Vec<String>,
-    scheduler: &ServicesFlag,
+    (scheduler, run_as): (&ServicesFlag, &RunAsFlag),
 ) -> Result<()> {
     let args = Args {
         services,
+        run_as: run_as.clone(),
+        is_indirect: true,
         ..Args::with(scheduler)
     };
     match start(client, flags, &args).await? {
         Started::Preview(_) => Ok(()),
         Started::Deployment(started) => wait(client, &started).await,
     }
-}
-
-/// Creates the directories of this machine that services mount.
-///
-/// # Errors
-/// Fails if a directory cannot be created.
-pub(super) fn make_directories(converted: &Converted) -> Result<()> {
-    for directory in &converted.directories {
-        let made = std::fs::create_dir_all(directory);
-        made.with_context(|| format!("could not create {}", directory.display()))?;
-    }
-    Ok(())
 }
 
 async fn up(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
@@ -215,6 +230,9 @@ async fn up(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<ExitCo
         return Ok(ExitCode::SUCCESS);
     }
     wait(client, &started).await?;
+    let mut views = deployed::views(client, &started.project, &[]).await?;
+    views.retain(|view| started.apps.contains(view.app.id.as_str()));
+    images::warn_about_instances(client, &started.master, &views).await?;
     if output::is_terminal() {
         output::note(
             "`tepui compose logs -f` follows the output, and `tepui compose down` ends the services",
@@ -227,38 +245,60 @@ async fn up(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<ExitCo
 async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Started> {
     let master = Master::new(args.scheduler.master()).await?;
     let target = target(&master).await?;
-    let (project, converted) = flags.convert(&args.services, args.no_deps, target)?;
+    let (project, mut converted) = flags.convert(&args.services, args.no_deps, target)?;
     warn(&converted, args.strict)?;
+    let state = deployed::State::read(client, &project).await?;
+    volumes::check(&project, &converted, &state, target)?;
+    if !converted.files.is_empty() {
+        converted.store_in(&deployed::role(client, &master).await?);
+    }
     let mut apps = apps(&converted.group);
+    args.run_as.apply(&mut apps, &state, &project);
+    let not_pulled = images::choose(&mut apps, &state.views, args.pull, !args.is_indirect);
     for (name, instances) in &args.scale {
         let id = json!(project.app_of(name));
         let app = apps.iter_mut().find(|app| app["id"] == id);
         let app = app.with_context(|| format!("--scale={name}: there is no such service"))?;
+        let mut volumes = converted.volumes.iter();
+        let own = volumes.find(|it| it.service == *name && it.directory.is_none());
+        if let Some(volume) = own.filter(|_| *instances > 1) {
+            output::note(&format!(
+                "warning: --scale={name}: each instance has a volume {} of its own, instead of a common one",
+                volume.key
+            ));
+        }
         app["instances"] = json!(instances);
     }
     let ids = apps.iter().filter_map(|app| app["id"].as_str());
     let ids: BTreeSet<String> = ids.map(str::to_owned).collect();
     let group: PathId = project.group().parse()?;
     if args.no_deps {
-        let all = List {
-            group: group.clone(),
-        };
-        let known = client.ask(all).await?.into_iter();
+        let known = state.views.iter();
         let known = known.map(|view| view.app.id.to_string());
         forget_missing(&mut apps, &known.chain(ids.clone()).collect());
     }
     let json = for_submitter(client, json!(apps).to_string()).await;
     let (force, impossible) = (true, Impossibles::Refused); // the last `up` counts
+    let foresee = Foresee {
+        json: json.clone(),
+        force,
+        impossible,
+    };
     if args.dry_run {
-        let foresee = Foresee {
-            json,
-            force,
-            impossible,
-        };
         let printed = print_preview(client, foresee, args.json).await;
-        return exit::of_comparison(printed).map(Started::Preview);
+        return printed.map(Started::Preview);
     }
-    make_directories(&converted)?;
+    // A change that the scheduler refuses must leave no directories or secrets behind.
+    let preview = client.ask(foresee).await?;
+    let is_replaced = |view: &&AppView| {
+        let mut changes = preview.apps.iter();
+        let is_ended = changes.any(|it| it.app == view.app.id && it.ended > 0);
+        is_ended || args.force_recreate && ids.contains(view.app.id.as_str())
+    };
+    let replaced: Vec<AppView> = state.views.iter().filter(is_replaced).cloned().collect();
+    images::warn_about_losses(client, &master, &project, &replaced).await?;
+    volumes::warn_if_temporary(&master, &converted).await?;
+    volumes::make_directories(&converted)?;
     secrets::store(&master, &converted.files).await?;
     let last = match args.force_recreate {
         true => client.ask(Recreate { json, force }).await?,
@@ -271,17 +311,20 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
             client.ask(apply).await?
         }
     };
+    let views = deployed::views(client, &project, &[]).await?;
+    let applied = views.iter().filter(|it| ids.contains(it.app.id.as_str()));
+    users::warn(applied);
+    if !args.is_indirect {
+        images::note_not_pulled(&not_pulled);
+    }
     if args.services.is_empty() {
-        let all = client
-            .ask(List {
-                group: group.clone(),
-            })
-            .await?;
-        let all = all.into_iter().map(|view| view.app.id);
+        let all = views.into_iter().map(|view| view.app.id);
         let orphans = all.filter(|id| !project.has_app(id.as_str()));
         remove_orphans(client, orphans.collect(), args.remove_orphans).await?;
     }
     Ok(Started::Deployment(Deploying {
+        project: Box::new(project),
+        master: Box::new(master),
         group,
         apps: ids,
         last,
@@ -336,7 +379,9 @@ async fn remove_orphans(client: &Client, orphans: Vec<PathId>, is_asked: bool) -
 
 /// Waits until all services work, and prints each one when it does.
 async fn wait(client: &Client, started: &Deploying) -> Result<()> {
-    let Deploying { group, apps, last } = started;
+    let Deploying {
+        group, apps, last, ..
+    } = started;
     let (since, mut observer) = (Instant::now(), Observer::default());
     let (mut printed, mut told) = (BTreeSet::new(), BTreeSet::new());
     let names = apps.iter().map(|id| short(id, group).len());

@@ -1,0 +1,363 @@
+//! Decides whether the named volumes of a file are those that have the data of its project. Pure.
+//!
+//! In the file, a volume belongs to the project. On the cluster, it is a persistent volume of one app, or a directory of
+//! this machine. So some changes of the file would start a service with an empty volume, or with that of another name.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::converting::id_of;
+use super::{PROJECT, VOLUMES};
+use crate::path::PathId;
+
+/// A named volume as one service mounts it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NamedVolume {
+    /// Key in `volumes` of the file.
+    pub key: String,
+    /// Its `name`, by default `PROJECT_KEY`. Identifies the data, as in Docker.
+    pub name: String,
+    /// Name of the service.
+    pub service: String,
+    /// Its directory on this machine. `None`: it is a persistent volume of the app.
+    pub directory: Option<PathBuf>,
+}
+
+/// The volumes that exist for all projects.
+#[derive(Debug, Clone, Default)]
+pub struct Existing {
+    volumes: Vec<Persistent>,
+    /// Directories of volumes on this machine, with their names. `None`: an earlier version has created it.
+    directories: BTreeMap<PathBuf, Option<String>>,
+    /// Paths that the present apps of the project mount.
+    mounted: Vec<PathBuf>,
+}
+
+/// A persistent volume of an app.
+#[derive(Debug, Clone)]
+struct Persistent {
+    id: String,
+    app: PathId,
+    /// Its key, as [`plain`] simplifies it.
+    plain: String,
+    /// Its key and its name. `None`: an earlier version has created it, or its app is forgotten.
+    recorded: Option<(String, String)>,
+    project: Option<String>,
+}
+
+/// The reason why a file cannot be applied.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum VolumeConflict {
+    /// The volume has another `name` than before.
+    #[error(
+        "the volume {key} has the data of {before}, and cannot change to {now}: set `name: {before}` to keep using it, start \
+         another project with -p for {now}, or delete the data with `tepui compose down -v`"
+    )]
+    OtherName {
+        /// Key of the volume.
+        key: String,
+        /// Name of the existing data.
+        before: String,
+        /// Name in the file.
+        now: String,
+    },
+    /// The data of this name has another key.
+    #[error("the data of the volume {name} has the key {before}: call it that instead of {key}")]
+    OtherKey {
+        /// Name of the volume.
+        name: String,
+        /// Key of the existing data.
+        before: String,
+        /// Key in the file.
+        key: String,
+    },
+    /// Another project has a volume of this name.
+    #[error(
+        "the volume {name} belongs to the project {project}, and projects cannot share volumes: give {key} another `name`, \
+         and copy the files with `tepui compose cp`"
+    )]
+    OtherProject {
+        /// Key of the volume.
+        key: String,
+        /// Its name.
+        name: String,
+        /// The project that has it.
+        project: String,
+    },
+    /// Another app has the data, such as that of a renamed service.
+    #[error(
+        "{service} would start with an empty volume {key}, because its data belongs to {owner}. If {owner} still exists, end it \
+         with `tepui services remove {owner} --keep-volumes`. Then give its volumes to {service} with {}, or delete them with \
+         `tepui services remove {owner} --delete-volumes`",
+        reattaching(.ids, .app)
+    )]
+    OtherService {
+        /// Key of the volume.
+        key: String,
+        /// The service that mounts it.
+        service: String,
+        /// Id of its app.
+        app: String,
+        /// The app that has the data.
+        owner: PathId,
+        /// Ids of the volume, one for each instance.
+        ids: Vec<String>,
+    },
+    /// A persistent volume has the data, and the file needs a directory.
+    #[error(
+        "the volume {key} has its data in a volume of {owner} alone, and would become the directory {}, because several \
+         services mount it or one of them is awaited to end. To keep the data, undo that change. To move it, run the former \
+         file, save the files with `tepui compose cp`, delete all volumes of {owner} with `tepui services remove {owner} \
+         --delete-volumes`, and copy the files back after `up`. If that directory is left from another cluster, remove it",
+        directory.display()
+    )]
+    BecomesDirectory {
+        /// Key of the volume.
+        key: String,
+        /// The app that has the data.
+        owner: PathId,
+        /// The directory that the file needs.
+        directory: PathBuf,
+    },
+    /// Running services have the data in the home directory of another user.
+    #[error(
+        "the data of the volume {key} is in {}, and this command would use another place: run it as the user who started the \
+         project, with the same HOME and XDG_DATA_HOME",
+        directory.display()
+    )]
+    OtherDirectory {
+        /// Key of the volume.
+        key: String,
+        /// The directory with the data.
+        directory: PathBuf,
+    },
+}
+
+fn reattaching(ids: &[String], app: &str) -> String {
+    let command = |id| format!("`tepui services reattach {id} --to={app}`");
+    ids.iter().map(command).collect::<Vec<_>>().join(" and ")
+}
+
+/// Returns the key of a volume as the name of a directory. Several keys can have the same.
+pub(super) fn plain(key: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
+    key.replace(|c| !is_plain(c), "_")
+}
+
+/// Returns the last component of a path.
+fn last(path: &Path) -> String {
+    let last = path.file_name().unwrap_or_default();
+    last.to_string_lossy().into_owned()
+}
+
+impl Existing {
+    /// Adds a persistent volume that an app uses, or would use again. `labels`: those of the last definition of the app.
+    pub fn add_volume(&mut self, id: &str, app: &PathId, labels: &BTreeMap<String, String>) {
+        // An id ends with `.KEY-MARK`, also after the volume was given to another app.
+        let end = id.rsplit_once('.').map_or(id, |(_, end)| end);
+        let key = end.rsplit_once('-').map_or(end, |(key, _)| key);
+        let names = labels.get(VOLUMES);
+        let names = names.and_then(|it| serde_json::from_str::<BTreeMap<String, String>>(it).ok());
+        self.volumes.push(Persistent {
+            id: id.to_owned(),
+            app: app.clone(),
+            plain: key.to_owned(),
+            recorded: names.into_iter().flatten().find(|it| plain(&it.0) == key),
+            project: labels.get(PROJECT).cloned(),
+        });
+    }
+
+    /// Adds the directory of a volume on this machine. `name`: the name of the volume, if it was recorded.
+    pub fn add_directory(&mut self, path: PathBuf, name: Option<String>) {
+        self.directories.insert(path, name);
+    }
+
+    /// Adds a path that a present app of the project mounts.
+    pub fn add_mounted(&mut self, path: PathBuf) {
+        self.mounted.push(path);
+    }
+
+    /// Checks that a volume of a project gets the data that exists for it, and no other.
+    ///
+    /// # Errors
+    /// Fails if the service would start with an empty volume although it has data, or with the data of another name.
+    pub fn check(&self, project: &str, wanted: &NamedVolume) -> Result<(), VolumeConflict> {
+        let group = format!("/{}", id_of(project));
+        let app = format!("{group}/{}", id_of(&wanted.service));
+        let (key, own) = (wanted.key.clone(), plain(&wanted.key));
+        let volumes = self.volumes.iter();
+        let (ours, others): (Vec<_>, Vec<_>) =
+            volumes.partition(|it| it.app.parent().as_str() == group);
+        let is_own = |it: &&&Persistent| it.app.as_str() == app && it.plain == own;
+        let persistent = ours.iter().find(is_own);
+        // The outer `None`: the volume is new.
+        let present = match &wanted.directory {
+            Some(path) => self.directories.get(path).cloned(),
+            None => persistent.map(|it| it.recorded.clone().map(|(_, name)| name)),
+        };
+        let is_new = present.is_none();
+        if let Some(before) = present.flatten().filter(|name| *name != wanted.name) {
+            let now = wanted.name.clone();
+            return Err(VolumeConflict::OtherName { key, before, now });
+        }
+        if !is_new && wanted.directory.is_none() {
+            return Ok(());
+        }
+        let has_name = |it: &Persistent| it.recorded.as_ref().map(|it| it.1 == wanted.name);
+        let is_same = |it: &&&Persistent| has_name(it).unwrap_or(it.plain == own);
+        if let Some(found) = ours.iter().find(is_same).or(persistent) {
+            let owner = found.app.clone();
+            return Err(match (&wanted.directory, found.recorded.clone()) {
+                (Some(directory), _) => VolumeConflict::BecomesDirectory {
+                    key,
+                    owner,
+                    directory: directory.clone(),
+                },
+                (None, Some((before, name))) if found.plain != own => {
+                    VolumeConflict::OtherKey { name, before, key }
+                }
+                (None, _) => {
+                    let all = ours.iter().filter(is_same).filter(|it| it.app == owner);
+                    VolumeConflict::OtherService {
+                        key,
+                        service: wanted.service.clone(),
+                        app,
+                        ids: all.map(|it| it.id.clone()).collect(),
+                        owner,
+                    }
+                }
+            });
+        }
+        let end = Path::new("tepui/compose").join(project).join(&own);
+        let mut mounted = self.mounted.iter();
+        let is_other =
+            |path: &&PathBuf| path.ends_with(&end) && wanted.directory.as_ref() != Some(*path);
+        if let Some(directory) = mounted.find(is_other).cloned() {
+            return Err(VolumeConflict::OtherDirectory { key, directory });
+        }
+        if !is_new {
+            return Ok(());
+        }
+        let name = wanted.name.clone();
+        let mut directories = self.directories.iter();
+        let directory = directories.find(|(_, it)| it.as_ref() == Some(&name));
+        let other = match directory {
+            Some((path, _)) if path.parent().is_some_and(|it| last(it) == project) => {
+                let before = last(path);
+                return Err(VolumeConflict::OtherKey { name, before, key });
+            }
+            Some((path, _)) => path.parent().map(last),
+            None => {
+                let found = others.iter().find(|it| has_name(it) == Some(true));
+                found.and_then(|it| it.project.clone())
+            }
+        };
+        match other {
+            Some(project) => Err(VolumeConflict::OtherProject { key, name, project }),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const HOME: &str = "/home/a/tepui/compose";
+
+    /// Returns the volume `data` of an app. `name`: `None` for one of an earlier version.
+    fn persistent(app: &str, name: Option<&str>) -> Existing {
+        let app: PathId = app.parse().unwrap();
+        let mut labels = BTreeMap::from([(PROJECT.to_owned(), app.parent().joined(""))]);
+        labels.extend(name.map(|name| (VOLUMES.to_owned(), json!({"data": name}).to_string())));
+        let mut existing = Existing::default();
+        for slot in 1..=2 {
+            let id = format!("{}.{slot}.data-6b2c", app.joined("_"));
+            existing.add_volume(&id, &app, &labels);
+        }
+        existing
+    }
+
+    fn directory(below: &str, name: Option<&str>) -> Existing {
+        let mut existing = Existing::default();
+        existing.add_directory(Path::new(HOME).join(below), name.map(str::to_owned));
+        existing
+    }
+
+    /// Checks a volume of the project shop, given as service, key and name. Returns the error, or an empty text.
+    fn check(existing: &Existing, [service, key, name]: [&str; 3], is_directory: bool) -> String {
+        let wanted = NamedVolume {
+            key: key.to_owned(),
+            name: name.to_owned(),
+            service: service.to_owned(),
+            directory: is_directory.then(|| Path::new(HOME).join("shop").join(plain(key))),
+        };
+        let error = existing.check("shop", &wanted).err();
+        error.map(|error| error.to_string()).unwrap_or_default()
+    }
+
+    #[test]
+    fn volumes_get_their_own_data_or_are_refused() {
+        let db = persistent("/shop/db", Some("x"));
+        let earlier = persistent("/shop/db", None);
+        let blog = persistent("/blog/db", Some("x"));
+        let common = directory("shop/data", Some("x"));
+        let mut elsewhere = Existing::default();
+        elsewhere.add_mounted("/home/b/tepui/compose/shop/data".into());
+        let both = "reattach shop_db.1.data-6b2c --to=/shop/my-sql` and `tepui services reattach shop_db.2";
+        for (existing, wanted, is_directory, expected) in [
+            (&db, ["db", "data", "x"], false, ""),
+            (&db, ["DB", "data", "x"], false, ""),
+            (&db, ["db", "data", "y"], false, "set `name: x`"),
+            (&db, ["db", "files", "x"], false, "has the key data"),
+            (&db, ["my_sql", "data", "x"], false, both),
+            (&db, ["my_sql", "files", "x"], false, "has the key data"),
+            (&db, ["my_sql", "data", "y"], false, ""),
+            (&db, ["web", "files", "y"], false, ""),
+            (&db, ["db", "data", "x"], true, "/shop/db alone"),
+            (&db, ["backup", "data", "x"], true, "/shop/db alone"),
+            (&earlier, ["db", "data", "y"], false, ""),
+            (&earlier, ["my_sql", "data", "y"], false, both),
+            (&earlier, ["db", "data", "y"], true, "/shop/db alone"),
+            (&blog, ["db", "data", "y"], false, ""),
+            (&blog, ["db", "data", "x"], false, "the project blog"),
+            (&blog, ["db", "data", "x"], true, "the project blog"),
+            (&common, ["web", "data", "x"], true, ""),
+            (&common, ["web", "data", "y"], true, "set `name: x`"),
+            (&common, ["web", "files", "x"], true, "has the key data"),
+            (&common, ["web", "files", "x"], false, "has the key data"),
+            (
+                &directory("shop/data", None),
+                ["web", "data", "y"],
+                true,
+                "",
+            ),
+            (
+                &directory("blog/a", Some("x")),
+                ["web", "data", "x"],
+                false,
+                "the project blog",
+            ),
+            (&elsewhere, ["web", "data", "x"], true, "/home/b/"),
+            (&elsewhere, ["web", "data", "x"], false, "/home/b/"),
+        ] {
+            let error = check(existing, wanted, is_directory);
+            let is_right = error.contains(expected) && error.is_empty() == expected.is_empty();
+            assert!(is_right, "{wanted:?}, {is_directory}: {error:?}");
+        }
+    }
+
+    #[test]
+    fn reattached_volume_belongs_to_its_new_app() {
+        let mut existing = Existing::default();
+        let app = "/shop/postgres".parse().unwrap();
+        existing.add_volume("shop_db.v2.1.pg-data-6b2c", &app, &BTreeMap::new());
+        assert_eq!(check(&existing, ["postgres", "pg-data", "x"], false), "");
+        let error = check(&existing, ["db.v2", "pg-data", "x"], false);
+        assert!(error.contains("belongs to /shop/postgres"), "{error}");
+    }
+}
