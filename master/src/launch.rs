@@ -300,6 +300,7 @@ impl MasterProcess {
             let entry = Task::staging_under(id, task, framework_id, role.clone(), user);
             self.write_down(entry);
         }
+        self.send_routes_before_task(agent_id, ctx);
         if let Some(agent) = self.cluster.agent(agent_id) {
             let run = RunGroup {
                 framework: info,
@@ -338,6 +339,7 @@ impl MasterProcess {
         let user = user.or_else(|| info.user.clone());
         let entry = Task::staging(&task, framework_id.clone(), role.clone(), user);
         self.write_down(entry);
+        self.send_routes_before_task(agent_id, ctx);
         if let Some(agent) = self.cluster.agent(agent_id) {
             let run = RunTask {
                 framework: info,

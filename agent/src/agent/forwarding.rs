@@ -4,7 +4,7 @@
 //! The forwarder is started when there is a service or a published port for the first time. It is a process of its own, which
 //! continues while the agent restarts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use api::agent::{ChangeRoutes, KillTask, SetRoutes, TaskOf};
 use api::master::{AgentProblem, ReportRoutes};
-use api::services::{Changes, Place, Routes, Service};
+use api::services::{Changes, HeldRoutes, Place, Routes, Scopes, Service};
 use forwarder::{Command, Event, Forwarder, Instance, Published};
 use libproc::prelude::*;
 use networks::ServiceRange;
@@ -50,6 +50,9 @@ pub(crate) struct Forwarding {
     /// Address for other forwarders. `None`: not known yet.
     address: Option<SocketAddr>,
     routes: Routes,
+    scopes: Scopes,
+    /// Published TCP ports that a daemon on this machine needs.
+    withheld: BTreeSet<u16>,
     /// Published ports that the forwarder was told to open.
     ports: Vec<Published>,
     /// States of these ports.
@@ -79,6 +82,10 @@ struct Opening {
 struct Saved {
     services: Vec<Service>,
     places: Vec<Place>,
+    #[serde(default)]
+    scopes: Scopes,
+    #[serde(default)]
+    withheld: BTreeSet<u16>,
 }
 
 impl Agent {
@@ -90,8 +97,10 @@ impl Agent {
         self.replace_names_file();
         if let Ok(text) = fs::read(self.routes_file()) {
             match serde_json::from_slice::<Saved>(&text) {
-                Ok(Saved { services, places }) => {
-                    self.forwarding.routes = Routes::new(services, places);
+                Ok(saved) => {
+                    self.forwarding.routes = Routes::new(saved.services, saved.places);
+                    self.forwarding.scopes = saved.scopes;
+                    self.forwarding.withheld = saved.withheld;
                 }
                 Err(error) => {
                     tracing::warn!(%error, "ignoring the damaged file with the routes of services: the master sends them again");
@@ -219,10 +228,17 @@ impl Agent {
         self.forwarding.routes.services().values()
     }
 
+    /// Returns the scopes of the services.
+    pub(crate) fn scopes(&self) -> &Scopes {
+        &self.forwarding.scopes
+    }
+
     /// Returns the ports of this machine that the forwarder has to open.
     fn all_ports(&self) -> Vec<Published> {
         let ip = self.options.listen_ip(self.at);
         let mut ports = published(&self.forwarding.routes, ip);
+        let withheld = &self.forwarding.withheld;
+        ports.retain(|it| it.protocol != forwarder::Protocol::Tcp || !withheld.contains(&it.port));
         let containers = self.state.living().filter_map(Executor::publishing);
         ports.extend(containers.flat_map(published_by));
         ports.extend(self.name_relay_ports());
@@ -344,16 +360,25 @@ impl Agent {
             agent_id,
             forwarder: self.forwarding.address,
             digest: self.forwarding.routes.digest(),
+            held: Some(HeldRoutes::new(
+                &self.forwarding.routes,
+                &self.forwarding.scopes,
+                &self.forwarding.withheld,
+            )),
             ports: self.forwarding.states.iter().filter_map(report).collect(),
         };
         ctx.tell(&self.options.master, message);
     }
 
-    fn change_routes(&mut self, changes: Changes, ctx: &mut Context<Self>) {
+    /// Applies changes of the routes. `scopes` replace the previous ones.
+    fn change_routes(&mut self, changes: Changes, mut scopes: Scopes, ctx: &mut Context<Self>) {
         let added = changes.added.iter().map(place).collect();
         let removed = changes.removed.iter().map(place).collect();
         let has_services = !changes.services.is_empty();
         self.forwarding.routes.apply(changes);
+        scopes.retain(|number, _| self.forwarding.routes.services().contains_key(number));
+        let has_services = has_services || scopes != self.forwarding.scopes;
+        self.forwarding.scopes = scopes;
         self.tell_forwarder(Command::ChangePlaces { added, removed });
         self.update_ports(ctx);
         if has_services {
@@ -370,6 +395,8 @@ impl Agent {
         let saved = Saved {
             services: routes.services().values().cloned().collect(),
             places: routes.places().iter().cloned().collect(),
+            scopes: self.forwarding.scopes.clone(),
+            withheld: self.forwarding.withheld.clone(),
         };
         let file = self.routes_file();
         let saving = libproc::blocking(move || {
@@ -433,12 +460,23 @@ impl Handler<SetRoutes> for Agent {
         if !self.obeys(ctx) {
             return;
         }
-        let SetRoutes { services, places } = message;
-        let changes = self
-            .forwarding
-            .routes
-            .changes_to(&Routes::new(services, places));
-        self.change_routes(changes, ctx);
+        let SetRoutes {
+            services,
+            places,
+            mut scopes,
+            terms,
+        } = message;
+        let held = &self.forwarding.routes;
+        let next = Routes::new(services, places).keeping(held, &terms);
+        for (number, scope) in &self.forwarding.scopes {
+            let service = next.services().get(number);
+            if service.is_some_and(|it| terms.kept_frameworks.contains(&it.framework_id)) {
+                scopes.insert(*number, scope.clone());
+            }
+        }
+        let changes = held.changes_to(&next);
+        self.forwarding.withheld = terms.withheld;
+        self.change_routes(changes, scopes, ctx);
     }
 }
 
@@ -452,12 +490,18 @@ impl Handler<ChangeRoutes> for Agent {
             services,
             added,
             removed,
+            scopes: changed,
         } = message;
+        let mut scopes = self.forwarding.scopes.clone();
+        for service in &services {
+            scopes.remove(&service.number);
+        }
+        scopes.extend(changed);
         let changes = Changes {
             services,
             added,
             removed,
         };
-        self.change_routes(changes, ctx);
+        self.change_routes(changes, scopes, ctx);
     }
 }

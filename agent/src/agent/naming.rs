@@ -1,8 +1,10 @@
 //! Names of services: tells programs in containers, and on the machine if an operator wants that, at which addresses they
 //! find them.
 //!
-//! Each container has a file of its own for `/etc/hosts`, which the agent updates when services are added or removed.
+//! Each container has a file of its own for `/etc/hosts`, which the agent creates before the launch, and updates when
+//! services are added or removed.
 
+use std::cell::Cell;
 use std::fs::{self, DirBuilder};
 use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt as _, symlink};
@@ -10,8 +12,8 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use api::services::SERVICE;
-use containers::HostsFile;
+use api::services::{APP, SERVICE};
+use containers::{HostsFile, Place};
 use libproc::Context;
 use networks::{Names, Network, ServiceRange, ServiceRanges, update_machine, update_services};
 use types::{ContainerId, ExecutorKind, FrameworkId};
@@ -35,8 +37,8 @@ pub(crate) struct Naming {
     local: OnceLock<Option<(ServiceRange, UnixListener)>>,
     /// True while files are being updated.
     is_updating: bool,
-    /// True if services have changed meanwhile.
-    is_outdated: bool,
+    /// True if services have changed meanwhile, or a file was created.
+    is_outdated: Cell<bool>,
 }
 
 impl Agent {
@@ -76,7 +78,7 @@ impl Agent {
     }
 
     /// Returns the file with the services for a container that is being launched. `None`: it does not get one. Commands
-    /// without a container get one if they belong to a service.
+    /// without a container get one if they belong to an app.
     pub(crate) fn new_hosts_file(
         &self,
         framework_id: &FrameworkId,
@@ -85,7 +87,7 @@ impl Agent {
         let is_isolated = executor.network.is_some()
             || executor.requirement_at_launch() == Requirement::Isolation;
         let is_wanted = match executor.info.kind {
-            ExecutorKind::Command => is_isolated || service_of(executor).is_some(),
+            ExecutorKind::Command => is_isolated || app_of(executor).is_some(),
             ExecutorKind::Custom => is_isolated,
             ExecutorKind::Default => false,
         };
@@ -94,8 +96,23 @@ impl Agent {
         }
         let services = self.service_lines(framework_id, executor)?;
         let path = self.hosts_path(&executor.container_id);
-        self.make_directory(); // if this fails, the container reports the reason
         Some(HostsFile { path, services })
+    }
+
+    /// Writes the file of a container that is being launched, so that it gets all later updates, also while its image is pulled.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub(crate) fn create_hosts_file(&self, place: &Place) -> Result<(), String> {
+        let container = match place {
+            Place::New(container) if container.hosts.is_some() => container,
+            Place::New(_) | Place::Here | Place::Inside(_) => return Ok(()),
+        };
+        self.make_directory(); // if this fails, writing reports the reason
+        // A running update may have lines from before the container had a network.
+        self.naming.is_outdated.set(self.naming.is_updating);
+        let created = container.create_hosts_file();
+        created.map_err(|error| format!("could not write the names of services: {error}"))
     }
 
     fn make_directory(&self) {
@@ -121,10 +138,11 @@ impl Agent {
     fn service_lines(&self, framework_id: &FrameworkId, executor: &Executor) -> Option<String> {
         let range = self.services_for(executor.network.as_ref())?;
         let viewer = Viewer {
-            framework_id: Some(framework_id),
-            service: service_of(executor),
+            framework_id,
+            role: &executor.role(),
+            app: app_of(executor),
         };
-        Some(lines(self.services(), viewer, range))
+        Some(lines(self.services(), self.scopes(), Some(viewer), range))
     }
 
     /// Updates the files of all containers, and that of the machine, after a change of services.
@@ -133,12 +151,12 @@ impl Agent {
             return;
         };
         if self.naming.is_updating {
-            self.naming.is_outdated = true;
+            self.naming.is_outdated.set(true);
             return;
         }
         let of_machine = options.machine_names.clone();
         let of_machine = of_machine.zip(self.local_services()).map(|(path, range)| {
-            let lines = lines(self.services(), Viewer::default(), range);
+            let lines = lines(self.services(), self.scopes(), None, range);
             (path, lines, Some(range))
         });
         let of_containers = self.state.living().filter_map(|executor| {
@@ -160,7 +178,7 @@ impl Agent {
                     None => update_services(&path, &lines),
                 };
                 match updated {
-                    // Containers that are still starting, or have no file.
+                    // Containers that have no file, or are not launched yet.
                     Err(error) if error.kind() == ErrorKind::NotFound => {}
                     Err(error) => {
                         tracing::warn!(path = %path.display(), %error, "could not update the names of services");
@@ -171,7 +189,7 @@ impl Agent {
         });
         ctx.defer(updating, |agent, (), ctx| {
             agent.naming.is_updating = false;
-            if std::mem::take(&mut agent.naming.is_outdated) {
+            if agent.naming.is_outdated.take() {
                 agent.update_names(ctx);
             }
         });
@@ -222,7 +240,16 @@ impl Agent {
 
 /// Returns the service of a command. `None`: it belongs to none.
 pub(crate) fn service_of(executor: &Executor) -> Option<&str> {
+    label(executor, SERVICE)
+}
+
+/// Returns the app of a command, whether that is a service or not. `None`: it belongs to none.
+fn app_of(executor: &Executor) -> Option<&str> {
+    service_of(executor).or_else(|| label(executor, APP))
+}
+
+fn label<'a>(executor: &'a Executor, name: &str) -> Option<&'a str> {
     let tasks = executor.tasks.values();
     let mut discoveries = tasks.filter_map(|task| task.discovery.as_ref());
-    discoveries.find_map(|discovery| discovery.labels.get(SERVICE))
+    discoveries.find_map(|discovery| discovery.labels.get(name))
 }

@@ -109,6 +109,7 @@ impl Agent {
             volumes,
             hosts: self.new_hosts_file(framework_id, executor),
         })?;
+        self.create_hosts_file(&place)?;
         let grace = match &what {
             What::Task(_) => {
                 let policy = task.kill_policy;

@@ -44,6 +44,9 @@ fn request_with(
         volumes: Vec::new(),
         hosts,
     });
+    if let Ok(Place::New(container)) = &place {
+        container.create_hosts_file().unwrap();
+    }
     LaunchRequest {
         container_id: id.to_owned(),
         sandbox: sandbox.to_owned(),

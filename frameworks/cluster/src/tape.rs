@@ -232,6 +232,11 @@ impl<F: Framework> Framework for Taped<F> {
         self.note_calls(calls);
     }
 
+    fn on_taken_ports(&mut self, ports: api::services::TakenPorts, calls: &mut Calls) {
+        self.framework.on_taken_ports(ports, calls);
+        self.note_calls(calls);
+    }
+
     fn watches_agents(&self) -> Option<Duration> {
         self.framework.watches_agents()
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::master::AgentSummary;
-use api::services::{ServiceInfo, ServiceSummary};
+use api::services::{ServiceInfo, ServiceSummary, TakenPorts};
 use types::{Offer, OfferId, OperationStatus, TaskRequest, TaskStatus};
 
 use crate::calls::Calls;
@@ -73,6 +73,10 @@ pub trait Framework: Send + Unpin + 'static {
 
     /// Receives the published ports of the framework, and which machines listen on them, every two seconds.
     fn on_services(&mut self, _services: Vec<ServiceSummary>, _calls: &mut Calls) {}
+
+    /// Receives the ports that the master would refuse to the [services](Framework::services), after each subscription and
+    /// whenever they change.
+    fn on_taken_ports(&mut self, _ports: TakenPorts, _calls: &mut Calls) {}
 
     /// Returns whether [`on_failed`](Framework::on_failed) is called.
     fn explains_failures(&self) -> bool {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::master::{GetServices, SetServices};
-use api::services::ServiceInfo;
+use api::master::{GetServices, SetServices, WatchPorts};
+use api::services::{ServiceInfo, TakenPorts};
 use libproc::env::Instant;
 use libproc::prelude::*;
 
@@ -21,6 +21,8 @@ const PAUSE_FACTOR: u32 = 10;
 /// Maximum number of machines that are listed for each port and state. Each takes about 100 bytes, and an answer with more
 /// than 16 MiB does not arrive.
 const MACHINES_MAX: u32 = 50;
+/// Maximum time for the master to report the taken ports. Without a change, it answers after 30 s.
+const WATCH: Duration = Duration::from_secs(45);
 /// Pause before the services are sent again after an error.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -45,12 +47,18 @@ pub(crate) struct Publishing {
     is_asking: bool,
     /// True while the states of the published ports are requested regularly.
     is_watching: bool,
+    /// Incremented when a subscription begins or ends. Answers for earlier ones are ignored.
+    subscription: u64,
+    /// True if the taken ports were requested in this subscription.
+    has_asked_for_taken: bool,
 }
 
 impl Publishing {
     /// Forgets what the last master knew.
     pub(crate) fn forget(&mut self) {
         self.answered = None;
+        self.subscription += 1;
+        self.has_asked_for_taken = false;
     }
 }
 
@@ -75,8 +83,15 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         };
         self.publishing.is_asking = true;
         let asked = ctx.ask_within(&master, message, ANSWER);
+        let subscription = self.publishing.subscription;
+        if !std::mem::replace(&mut self.publishing.has_asked_for_taken, true) {
+            self.watch_taken_ports(subscription, None, ctx);
+        }
         ctx.defer(asked, move |this, answer, ctx| {
             this.publishing.is_asking = false;
+            if subscription != this.publishing.subscription {
+                return this.publish(ctx);
+            }
             let published = match answer {
                 Ok(answer) => answer.map_err(NotPublished::Refused),
                 Err(AskError::NotAccepted) => Err(NotPublished::Unsupported),
@@ -93,6 +108,50 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
             );
             if has_ports && !std::mem::replace(&mut this.publishing.is_watching, true) {
                 this.watch_ports(ctx);
+            }
+        });
+    }
+
+    /// Passes each new list of taken ports to the framework, until the subscription ends. `version`: that of the last list.
+    fn watch_taken_ports(
+        &mut self,
+        subscription: u64,
+        version: Option<u64>,
+        ctx: &mut Context<Self>,
+    ) {
+        let master = self.line.pid().cloned();
+        let master = master.filter(|_| subscription == self.publishing.subscription);
+        let Some((master, framework_id)) = master.zip(self.calls.framework_id()) else {
+            return;
+        };
+        let message = WatchPorts {
+            framework_id,
+            version,
+        };
+        let asked = ctx.ask_within(&master, message, WATCH);
+        ctx.defer(asked, move |this, answer, ctx| match answer {
+            _ if subscription != this.publishing.subscription => {}
+            Ok(Some(ports)) => {
+                this.watch_taken_ports(subscription, Some(ports.version), ctx);
+                if version != Some(ports.version) {
+                    this.visit(
+                        |framework, calls| framework.on_taken_ports(ports, calls),
+                        ctx,
+                    );
+                }
+            }
+            // A master of an earlier version reports conflicts only after `SetServices`.
+            Err(AskError::NotAccepted) => {
+                let none = TakenPorts::default();
+                this.visit(
+                    |framework, calls| framework.on_taken_ports(none, calls),
+                    ctx,
+                );
+            }
+            Ok(None) | Err(_) => {
+                ctx.after(RETRY, move |this, ctx| {
+                    this.watch_taken_ports(subscription, None, ctx)
+                });
             }
         });
     }

@@ -186,11 +186,22 @@ impl TaskSpec {
 
     /// Returns a task that uses these resources of an offer.
     pub fn task(&self, command: &Command, files: &[Uri], used: &Resources) -> Task {
+        let task = self.task_without_port_variables(command, files, used);
+        task.port_variables(&self.port_names)
+    }
+
+    /// Like [`task`](TaskSpec::task), but without `PORT` and similar variables, which would override those of an image.
+    pub fn task_without_port_variables(
+        &self,
+        command: &Command,
+        files: &[Uri],
+        used: &Resources,
+    ) -> Task {
         // All fields are listed, so that a new one cannot be forgotten here.
         let TaskSpec {
             need: _,
             ports: _,
-            port_names,
+            port_names: _,
             publish,
             image,
             force_pull,
@@ -233,7 +244,7 @@ impl TaskSpec {
                 ..ContainerInfo::in_image(image, !force_pull)
             });
         }
-        task.port_variables(port_names).publish(publish)
+        task.publish(publish)
     }
 
     /// Returns the approximate size of the description in bytes, without command and files.

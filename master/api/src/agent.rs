@@ -15,7 +15,7 @@ use types::{
 
 use crate::access::Rules;
 use crate::executor::Executing;
-use crate::services::{Place, Service};
+use crate::services::{Place, Scopes, Service, Terms};
 use crate::session::{Attached, Attending, FileCopy, SessionError, Sessioning, Window};
 
 protocol! {
@@ -90,11 +90,24 @@ protocol! {
         message TellAgain { framework_id: FrameworkId };
         /// Replaces the rules for what each client may do. Only sent to agents that apply them.
         message SetAccess { rules: Rules };
-        /// Replaces the services whose ports the agent publishes, and the tasks that serve them.
-        message SetRoutes { services: Vec<Service>, places: Vec<Place> };
+        /// Replaces the services whose ports the agent publishes, and the tasks that serve them, except as `terms` say.
+        message SetRoutes {
+            services: Vec<Service>,
+            places: Vec<Place>,
+            #[serde(default)]
+            scopes: Scopes,
+            #[serde(default)]
+            terms: Terms,
+        };
         /// Changes the services whose ports the agent publishes, and the tasks that serve them. A service without ports is
-        /// removed.
-        message ChangeRoutes { services: Vec<Service>, added: Vec<Place>, removed: Vec<Place> };
+        /// removed. `scopes`: those of `services`.
+        message ChangeRoutes {
+            services: Vec<Service>,
+            added: Vec<Place>,
+            removed: Vec<Place>,
+            #[serde(default)]
+            scopes: Scopes,
+        };
         /// Returns the completed tasks that the agent still remembers, oldest first.
         message GetEnded {} -> Vec<Task>;
         /// Shuts down all executors of a framework that was removed.

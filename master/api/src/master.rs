@@ -17,7 +17,7 @@ use crate::explain::{ExplainQuery, Explanation};
 use crate::plan::TaskPlan;
 use crate::scheduler::Scheduling;
 use crate::secrets::Sealed;
-use crate::services::{PortReport, ServiceInfo, ServiceSummary};
+use crate::services::{HeldRoutes, PortReport, ServiceInfo, ServiceSummary, TakenPorts};
 
 protocol! {
     /// Messages to a master.
@@ -106,6 +106,9 @@ protocol! {
         /// `complete`: all services that are not in the list are removed, too. Returns why this is not possible.
         message SetServices { framework_id: FrameworkId, services: Vec<ServiceInfo>, complete: bool }
             -> Result<(), String>;
+        /// Returns the ports that the framework cannot publish, as soon as they differ from `version`, or after 30 s. `None`:
+        /// the framework is not subscribed.
+        message WatchPorts { framework_id: FrameworkId, version: Option<u64> } -> Option<TakenPorts>;
 
         // Sent by agents.
 
@@ -161,12 +164,14 @@ protocol! {
         };
         /// Reports the address of an agent's forwarder (`None`: it is not running), the [digest](crate::services::Routes::digest) of its routes, and
         /// the states of all published ports: after each registration, after changes, and once a minute. If the routes
-        /// are outdated, the master replies with `SetRoutes`.
+        /// are outdated, the master replies with `SetRoutes`. `held` is missing in earlier versions.
         message ReportRoutes {
             agent_id: AgentId,
             forwarder: Option<SocketAddr>,
             digest: u64,
             ports: Vec<PortReport>,
+            #[serde(default)]
+            held: Option<HeldRoutes>,
         };
         /// Sends a message from an executor to its framework.
         message ToFramework {

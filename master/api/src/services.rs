@@ -3,6 +3,8 @@
 //! Schedulers describe their services to the master, which numbers them and sends the routes to all agents. A task belongs to
 //! a service if its discovery information says so: see [`SERVICE`].
 
+mod terms;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
@@ -13,8 +15,13 @@ use types::{AgentId, FrameworkId, Labels, Port};
 
 use crate::agent::TaskOf;
 
+pub use terms::{HeldRoutes, Scope, Scopes, Terms, scopes_digest};
+
 /// Label in the discovery information of a task: the id of its service.
 pub const SERVICE: &str = "tepui.service";
+/// Label in the discovery information of a task without [`SERVICE`]: the id of its app, such as `/shop/worker`. The task finds
+/// the services of that group by their short names.
+pub const APP: &str = "tepui.app";
 /// Label of a port in the discovery information of a task: the port of the service that it serves, such as 80.
 pub const TARGET: &str = "tepui.port";
 /// Label in the discovery information of a task: status codes of its check that mean that it is ready, separated by commas.
@@ -102,6 +109,68 @@ impl fmt::Display for PortOfMachines {
     }
 }
 
+/// The reason why a service cannot publish a port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum PortUser {
+    /// A master listens on it.
+    Master,
+    /// An agent listens on it.
+    Agent,
+    /// Forwarders listen on it.
+    Forwarder,
+    /// A scheduler listens on it.
+    Scheduler,
+    /// A service of another framework publishes it.
+    Service,
+    /// A service of another role has published it recently.
+    FormerService,
+}
+
+impl PortUser {
+    /// Returns the reason and the next step for users, to follow the name of the port.
+    pub fn refusal(self) -> String {
+        let (why, or) = match self {
+            PortUser::Master => ("belongs to the masters", ""),
+            PortUser::Agent => ("belongs to an agent", ""),
+            PortUser::Forwarder => ("belongs to the forwarders of the agents", ""),
+            PortUser::Scheduler => (
+                "belongs to a scheduler",
+                ", or start that scheduler with another --port",
+            ),
+            PortUser::Service => ("is published by an app of another scheduler", ""),
+            PortUser::FormerService => (
+                "is kept for another role, which has published it recently",
+                ", or try again in an hour",
+            ),
+        };
+        format!("{why}: choose another port{or}")
+    }
+}
+
+/// Ports that the services of a framework cannot begin to publish.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TakenPorts {
+    /// Version of the list at this master.
+    pub version: u64,
+    /// The ports, each with the reason.
+    pub ports: Vec<(PortOfMachines, PortUser)>,
+}
+
+impl TakenPorts {
+    /// Creates a list.
+    pub fn new(version: u64, ports: Vec<(PortOfMachines, PortUser)>) -> TakenPorts {
+        TakenPorts { version, ports }
+    }
+
+    /// Returns why a port is taken. `None`: it is free.
+    pub fn user_of(&self, port: PortOfMachines) -> Option<PortUser> {
+        let found = self.ports.iter().find(|(taken, _)| *taken == port);
+        found.map(|(_, user)| *user)
+    }
+}
+
 /// Addresses of a machine on which it listens.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ListenOn {
@@ -168,8 +237,11 @@ pub struct ServiceSummary {
 pub struct PublishedSummary {
     /// The published port.
     pub port: PortOfMachines,
-    /// Id of the service that had published the port before. `None`: there is no conflict.
+    /// Id of the service that had published the port before, or `a daemon`. `None`: there is no conflict.
     pub taken_by: Option<String>,
+    /// Kind of the conflict. `None`: there is none, or the master has an earlier version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub used_by: Option<PortUser>,
     /// State of the port on each machine, or on some of them: see `others`.
     pub machines: Vec<MachinePort>,
     /// Number of machines that are not listed in `machines`.
@@ -313,7 +385,7 @@ mod tests {
 
     use super::*;
 
-    fn service(number: u16, published: u16) -> Service {
+    pub(super) fn service(number: u16, published: u16) -> Service {
         Service {
             number,
             framework_id: FrameworkId::new("f").unwrap(),
@@ -330,7 +402,7 @@ mod tests {
         }
     }
 
-    fn place(service: u16, task: u8) -> Place {
+    pub(super) fn place(service: u16, task: u8) -> Place {
         let framework_id = FrameworkId::new("f").unwrap();
         Place {
             service,

@@ -40,7 +40,7 @@ pub(crate) use framework::{Executor, Framework, OfferTerms, TaskEntry};
 pub(crate) use offers::NoRoom;
 pub(crate) use readmission::{Readmission, Report};
 pub(crate) use rendered::{Derived, Form, Rendered};
-pub(crate) use services::{ServiceChanges, ServiceRecord, Services};
+pub(crate) use services::{PortClaim, ServiceChanges, ServiceRecord, Services};
 pub(crate) use snapshot_map::{History, Record, SnapshotMap};
 pub(crate) use tasks::Change;
 pub(crate) use workload::ServiceMembers;

@@ -2,12 +2,12 @@
 
 use std::net::SocketAddr;
 
-use api::agent::{ChangeRoutes, RunTask};
+use api::agent::{ChangeRoutes, RunTask, SetRoutes};
 use api::master::{GetServices, ReportRoutes, SetServices, Teardown};
 use api::scheduler::{Offers, Update};
 use api::services::{
-    ListenOn, PortOfMachines, PortReport, PortState, Protocol, SERVICE, ServiceInfo, ServicePort,
-    ServiceSummary,
+    HeldRoutes, ListenOn, PortOfMachines, PortReport, PortState, Protocol, Routes, SERVICE, Scopes,
+    ServiceInfo, ServicePort, ServiceSummary,
 };
 use state::{MemoryStorage, State};
 use types::{AgentId, DiscoveryInfo, FrameworkId, Labels, TaskState, Visibility};
@@ -43,6 +43,7 @@ fn report(agent_id: &AgentId, ports: Vec<PortReport>) -> ReportRoutes {
         agent_id: agent_id.clone(),
         forwarder: Some(FORWARDER),
         digest: 0,
+        held: None,
         ports,
     }
 }
@@ -268,5 +269,147 @@ fn second_service_gets_the_port_when_the_first_one_ends() {
         tokio::time::sleep(SECOND).await;
         assert!(summary(&world, &one).await.is_empty());
         assert_eq!(summary(&world, &two).await[0].ports[0].taken_by, None);
+    });
+}
+
+/// Returns the report of an agent that has these routes.
+fn report_of(agent_id: &AgentId, routes: &Routes) -> ReportRoutes {
+    ReportRoutes {
+        digest: routes.digest(),
+        held: Some(HeldRoutes::new(routes, &Scopes::new(), &[].into())),
+        ..report(agent_id, Vec::new())
+    }
+}
+
+/// Waits for complete routes, and returns those that an agent with `held` has afterwards.
+async fn next_routes(agent: &mut Agent, held: &Routes) -> Routes {
+    let set = agent.skip_to::<SetRoutes>().await;
+    Routes::new(set.services, set.places).keeping(held, &set.terms)
+}
+
+/// Starts a service with one task. Returns the routes of its agent.
+async fn running_service(world: &World) -> (Running, Routes) {
+    let (mut agent, agent_id) = world.agent("agent").await;
+    let (mut scheduler, framework_id) = world.scheduler("framework").await;
+    agent.say(&world.master, report(&agent_id, Vec::new()));
+    agent.said().await;
+    let offers = scheduler.expect::<Offers>().await.offers;
+    let mut web = task("t", &offers[0]);
+    web.discovery = Some(serving("/web"));
+    scheduler.say(&world.master, services(&framework_id, "/web", 8000));
+    world.accept(&scheduler, &framework_id, &[&offers[0]], vec![web]);
+    // The name arrives before the task.
+    let services = agent.expect::<ChangeRoutes>().await.services;
+    let task = agent.expect::<RunTask>().await.task;
+    let routes = Routes::new(services, agent.expect::<ChangeRoutes>().await.added);
+    assert_eq!((routes.services().len(), routes.places().len()), (1, 1));
+    let running = Running {
+        agent,
+        agent_id,
+        scheduler,
+        framework_id,
+        task,
+    };
+    (running, routes)
+}
+
+#[test]
+fn master_without_its_registry_keeps_ports_open_while_their_tasks_run() {
+    world(|mut world| async move {
+        let (running, routes) = running_service(&world).await;
+        let known = running.report(framework_info("framework"), TaskState::Running);
+        running.agent.end().await;
+        running.scheduler.end().await;
+        let empty = State::new(MemoryStorage::default());
+        world.master_from(&empty, options()).await;
+        let (mut agent, id) = (
+            AgentStand::start(&world.node, "agent", Mute::No).await,
+            running.agent_id,
+        );
+        world.reregister(&agent, &id, known);
+        agent.expect::<api::agent::Reregistered>().await;
+        for _ in 0..2 {
+            agent.say(&world.master, report_of(&id, &routes));
+            assert_eq!(next_routes(&mut agent, &routes).await, routes);
+            tokio::time::sleep(options().agent_reregister_timeout + SECOND).await;
+        }
+        world.update(
+            &agent,
+            &id,
+            (&running.framework_id, "t"),
+            TaskState::Finished,
+        );
+        assert_eq!(next_routes(&mut agent, &routes).await, Routes::default());
+    });
+}
+
+#[test]
+fn returning_agent_gets_current_services_at_once_and_all_tasks_when_the_others_are_back() {
+    world(|mut world| async move {
+        let state = State::new(MemoryStorage::default());
+        world.master_from(&state, options()).await;
+        let (running, routes) = running_service(&world).await;
+        let (late, late_id) = world.agent("late").await;
+        let mut service = routes.services()[&1].clone();
+        let mut ended = routes.places().first().unwrap().clone();
+        ended.task.task_id = "ended".parse().unwrap();
+        let places = routes.places().iter().cloned().chain([ended]);
+        let with_ended = Routes::new([service.clone()], places.clone());
+        service.number = 7; // an earlier service with the same port
+        let stale = Routes::new([routes.services()[&1].clone(), service], places);
+        let known = running.report(framework_info("framework"), TaskState::Running);
+        // The master ends first, so that it does not store the loss of the others.
+        world.master_from(&state, options()).await;
+        let (mut agent, id) = (running.agent, running.agent_id);
+        world.reregister(&agent, &id, known);
+        agent.skip_to::<api::agent::Reregistered>().await;
+        agent.say(&world.master, report_of(&id, &stale));
+        assert_eq!(next_routes(&mut agent, &stale).await, with_ended);
+        let nothing = Report {
+            frameworks: Vec::new(),
+            executors: Vec::new(),
+            tasks: Vec::new(),
+        };
+        world.reregister(&late, &late_id, nothing);
+        assert_eq!(next_routes(&mut agent, &with_ended).await, routes);
+    });
+}
+
+#[test]
+fn port_that_a_scheduler_needs_later_is_withheld_only_where_it_is_not_open() {
+    world(|world| async move {
+        let (mut running, routes) = running_service(&world).await;
+        let (other, other_id) = world.agent("other").await;
+        let (number, protocol, state) = (8000, Protocol::Tcp, PortState::Open);
+        let port = PortOfMachines { number, protocol };
+        let ports = vec![PortReport { port, state }];
+        other.say(
+            &world.master,
+            ReportRoutes {
+                ports,
+                ..report_of(&other_id, &routes)
+            },
+        );
+        running
+            .agent
+            .say(&world.master, report_of(&running.agent_id, &routes));
+        let info = types::FrameworkInfo {
+            webui_url: Some("http://127.0.0.1:8000/".to_owned()),
+            ..framework_info("late")
+        };
+        let _late = world.scheduler_of("late", info).await;
+        while !running
+            .agent
+            .skip_to::<SetRoutes>()
+            .await
+            .terms
+            .withheld
+            .contains(&8000)
+        {}
+        let summary = summary(&world, &running.framework_id).await;
+        for machine in &summary[0].ports[0].machines {
+            let is_open = machine.state == Some(PortState::Open);
+            assert_eq!(is_open, machine.agent_id == other_id, "{machine:?}");
+        }
     });
 }

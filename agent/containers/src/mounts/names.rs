@@ -6,7 +6,7 @@ use std::{
     fs::{self, File},
     io::{self, Write as _},
     net::{IpAddr, Ipv4Addr},
-    os::fd::OwnedFd,
+    os::{fd::OwnedFd, unix::fs::PermissionsExt as _},
     path::Path,
 };
 
@@ -37,20 +37,38 @@ pub(super) struct NameFiles {
     hosts: Option<OwnedFd>,
 }
 
+impl Container {
+    /// Creates the [file for `/etc/hosts`](Container::hosts), if the container has one. Call this before the launch: the
+    /// container only mounts the file, so it cannot overwrite a later update.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn create_hosts_file(&self) -> io::Result<()> {
+        let Some(HostsFile { path, services }) = &self.hosts else {
+            return Ok(());
+        };
+        let files = NameFiles::contents(self).into_iter();
+        let own = files.filter(|(name, _)| *name == "hosts");
+        let own: String = own.map(|(_, text)| text).collect();
+        // An update in another thread must not read a part of the file.
+        let new = path.with_extension("new");
+        fs::write(&new, with_services(own.as_bytes(), services))?;
+        fs::set_permissions(&new, fs::Permissions::from_mode(0o644))?;
+        fs::rename(new, path)
+    }
+}
+
 impl NameFiles {
     /// Determines the content, which must be done while the files of the machine are visible.
     ///
     /// # Errors
-    /// The file that the agent updates cannot be written.
+    /// The file that the agent has written cannot be opened.
     pub(super) fn of(container: &Container) -> Result<NameFiles, String> {
         let mut written = NameFiles::contents(container);
         let mut hosts = None;
-        if let Some(HostsFile { path, services }) = &container.hosts {
-            let own = written.extract_if(.., |(name, _)| *name == "hosts");
-            let own: String = own.map(|(_, text)| text).collect();
-            fs::write(path, with_services(own.as_bytes(), services))
-                .map_err(|error| format!("could not write the names of services: {error}"))?;
-            hosts = Some(hold(path)?);
+        if let Some(file) = &container.hosts {
+            written.retain(|(name, _)| *name != "hosts");
+            hosts = Some(hold(&file.path)?);
         }
         Ok(NameFiles { written, hosts })
     }
@@ -60,8 +78,11 @@ impl NameFiles {
             true => None,
             false => read_text(path).ok(),
         };
-        let hostname = gethostname().unwrap_or_default();
-        let hostname = hostname.to_string_lossy();
+        let own = container.hostname.clone();
+        let hostname = own.filter(|_| container.namespaces.uts).unwrap_or_else(|| {
+            let of_machine = gethostname().unwrap_or_default();
+            of_machine.to_string_lossy().into_owned()
+        });
         let added = added_hosts(container);
         if let Some(network) = &container.network {
             let mut files = network.files(&hostname);
@@ -229,6 +250,27 @@ mod tests {
             ..Network::default()
         });
         assert_eq!(address(&container), subnet.gateway().to_string());
+    }
+
+    #[test]
+    fn container_keeps_services_that_were_added_while_it_started() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, services) = (directory.path().join("c.hosts"), String::new());
+        let mut container = Container {
+            hosts: Some(HostsFile {
+                path: path.clone(),
+                services,
+            }),
+            hostname: Some("web".to_owned()),
+            network: Some(Network::default()),
+            ..Container::default()
+        };
+        container.namespaces.uts = true;
+        container.create_hosts_file().unwrap();
+        networks::update_services(&path, "198.18.0.1\tdb\n").unwrap();
+        assert!(NameFiles::of(&container).unwrap().hosts.is_some());
+        let text = fs::read_to_string(path).unwrap();
+        assert!(text.contains("\tweb\n198.18.0.1\tdb "), "{text}");
     }
 
     #[test]

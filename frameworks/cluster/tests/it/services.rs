@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
+use api::master::GetServices;
 use cluster_sim::{Cluster, Scheduler, Shape, faults, seeds, simulate};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use sdk::prelude::*;
 use serde_json::json;
 use services::app::read_app;
@@ -144,6 +146,95 @@ fn requested_instances_run_despite_random_faults() {
             want(&cluster, &services, 7, 2).await;
             cluster.heal().await;
             restored(&cluster, &services, 7).await;
+        });
+    }
+}
+
+/// Starts the scheduler of a team.
+fn start_team(cluster: &Cluster, team: &str) -> Scheduler<ServiceScheduler> {
+    let role = Role::new(team).unwrap();
+    let info = FrameworkInfo::new(team).role(role.clone());
+    cluster.start_stored(team, info, move || ServiceScheduler::new(role.clone()))
+}
+
+/// Lets a team's app publish a port, or removes the app. Returns whether the scheduler has accepted that.
+async fn publish(team: &Scheduler<ServiceScheduler>, port: Option<u16>) -> bool {
+    let app = port.map(|port| {
+        let ports = json!([{"labels": {"tepui.publish": port.to_string()}}]);
+        let json = json!({"id": "/web", "cmd": "x", "instances": 0, "portDefinitions": ports});
+        read_app(json, &PathId::root()).unwrap()
+    });
+    let change = Change {
+        apps: [("/web".parse().unwrap(), app)].into(),
+        force: true,
+        ..Change::default()
+    };
+    let asked = team.ask(move |scheduler, calls| scheduler.change(change, calls).is_ok());
+    asked.await.unwrap()
+}
+
+/// Returns the ports that the master publishes for a team.
+async fn published(cluster: &Cluster, team: &Scheduler<ServiceScheduler>) -> Vec<u16> {
+    let id = team.ask(|scheduler, _| scheduler.framework_id().cloned());
+    let message = GetServices {
+        framework_id: id.await.flatten().unwrap(),
+        machines_max: None,
+    };
+    let services = cluster.ask(message).await.unwrap();
+    let ports = services.iter().flat_map(|service| &service.ports);
+    let ports = ports.filter(|port| port.taken_by.is_none());
+    ports.map(|port| port.port.number).collect()
+}
+
+/// The run is shorter than the time for which a role keeps a port.
+#[test]
+fn port_belongs_to_the_first_role_and_never_to_a_daemon() {
+    const OF_DAEMONS: [u16; 3] = [api::MASTER_PORT, api::AGENT_PORT, api::FORWARDER_PORT];
+    for seed in seeds(3) {
+        let shape = Shape {
+            masters: 3,
+            ..Shape::default()
+        };
+        simulate(seed, shape, async move |cluster| {
+            let mut random = StdRng::seed_from_u64(seed);
+            let names = ["shop", "data"];
+            let teams = names.map(|team| start_team(&cluster, team));
+            let mut owners = std::collections::BTreeMap::new();
+            let mut ports: [Option<u16>; 2] = [None; 2];
+            cluster.sleep(20 * SECOND).await;
+            for _ in 0..30 {
+                let team = random.random_range(0..2);
+                let port = match random.random_range(0..10) {
+                    0 => {
+                        let leader = cluster.leading_host().unwrap();
+                        let host =
+                            [leader.as_str(), names[team], "agent-1"][random.random_range(0..3)];
+                        cluster.crash(host).await;
+                        cluster.sleep(SECOND).await;
+                        cluster.restart(host).await;
+                        cluster.sleep(20 * SECOND).await;
+                        continue;
+                    }
+                    1 | 2 if ports[team].is_some() => None,
+                    3 | 4 => Some(OF_DAEMONS[random.random_range(0..3)]),
+                    _ => Some(random.random_range(8000..8003)),
+                };
+                let is_free = port.is_none_or(|port| {
+                    !OF_DAEMONS.contains(&port) && *owners.entry(port).or_insert(team) == team
+                });
+                assert_eq!(
+                    publish(&teams[team], port).await,
+                    is_free,
+                    "{port:?}, {owners:?}"
+                );
+                if is_free {
+                    ports[team] = port;
+                }
+                cluster.sleep(SECOND / 2).await;
+                for (team, port) in teams.iter().zip(ports) {
+                    assert_eq!(published(&cluster, team).await, Vec::from_iter(port));
+                }
+            }
         });
     }
 }

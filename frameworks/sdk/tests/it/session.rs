@@ -399,6 +399,7 @@ fn states_of_published_ports_may_take_some_seconds() {
         let mut stage = Stage::subscribed(framework).await;
         let services = stage.master().receive::<SetServices>().await;
         services.answer(Ok(()));
+        let _watching = stage.master().receive::<api::master::WatchPorts>().await;
         let asked = stage.master().receive::<GetServices>().await;
         tokio::time::sleep(Duration::from_secs(5)).await;
         asked.answer(Vec::new());

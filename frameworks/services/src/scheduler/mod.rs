@@ -251,6 +251,10 @@ impl Framework for ServiceScheduler {
         self.published.reported(services);
     }
 
+    fn on_taken_ports(&mut self, ports: api::services::TakenPorts, _: &mut Calls) {
+        self.published.set_taken(ports);
+    }
+
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
         self.fill(offers, calls);
     }

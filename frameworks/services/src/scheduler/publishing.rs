@@ -1,15 +1,16 @@
-//! Apps with names and published ports: tells the master about them, and refuses a port that another app has.
+//! Apps with names and published ports: tells the master about them, and refuses a port that is in use.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::services::{
     OtherMachines, PortOfMachines, PublishedSummary, ServiceInfo, ServicePort, ServiceSummary,
+    TakenPorts,
 };
 use sdk::NotPublished;
 
 use super::{Refused, ServiceScheduler};
-use crate::app::App;
+use crate::app::{App, Flaw, Flaws};
 use crate::path::{PathId, entries_in};
 
 /// Apps with names or published ports.
@@ -20,6 +21,8 @@ pub(super) struct PublishedApps {
     list: Arc<[ServiceInfo]>,
     /// Why the master does not publish ports. `None`: it does, or has not answered yet.
     refused: Option<NotPublished>,
+    /// Ports that daemons and other schedulers have.
+    taken: TakenPorts,
     /// Latest reports of the master.
     summaries: BTreeMap<String, ServiceSummary>,
 }
@@ -48,6 +51,22 @@ impl PublishedApps {
         self.refused = answer.err();
     }
 
+    /// Records the ports that the master would refuse.
+    pub(super) fn set_taken(&mut self, ports: TakenPorts) {
+        self.taken = ports;
+    }
+
+    /// Checks a port of an app against the rest of the cluster. A port that the app has already prevents no change.
+    fn check_free(&self, path: &PathId, port: PortOfMachines) -> Result<(), Flaws> {
+        let mut had = self.apps.get(path).into_iter().flat_map(|it| &it.ports);
+        match self.taken.user_of(port) {
+            Some(user) if !had.any(|it| it.on_machines() == Some(port)) => {
+                Err(Flaw::new("/", format!("port {port} of {path} {}", user.refusal())).into())
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
     /// Records the reports of the master.
     pub(super) fn reported(&mut self, services: Vec<ServiceSummary>) {
         let services = services.into_iter();
@@ -66,6 +85,7 @@ impl PublishedApps {
             reported.unwrap_or(PublishedSummary {
                 port,
                 taken_by: None,
+                used_by: None,
                 machines: Vec::new(),
                 others: OtherMachines::default(),
             })
@@ -109,6 +129,7 @@ impl ServiceScheduler {
                 return Err(Refused::NotPublished(path.clone(), why));
             }
             for port in service.ports.iter().filter_map(ServicePort::on_machines) {
+                self.published.check_free(path, port)?;
                 if let Some(app) = taken.insert(port, path).filter(|app| *app != path) {
                     let app = app.clone();
                     return Err(Refused::PortTaken { port, app });

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::services::{DRAIN, READY, SERVICE, TARGET};
+use api::services::{APP, DRAIN, READY, SERVICE, TARGET};
 use mesos_api::{
     CheckInfo, CheckType, CommandInfo, HealthCheck as Checked, HealthCheckType, HttpCheck,
     HttpHealthCheck, TcpHealthCheck,
@@ -13,8 +13,11 @@ use types::{DiscoveryInfo, Labels, Port, Priority, Resources, Role, Visibility};
 
 use super::container;
 use crate::app::{App, HealthCheck, HealthProtocol, NeededPort, ReadinessCheck};
+use crate::compose::PROJECT;
 use crate::instance::{Instance, InstanceId};
 
+/// Label of an app that is not a service: its plain commands use `/etc/hosts` of the machine, and so need no namespaces.
+const MACHINE_HOSTS: &str = "tepui.machine-hosts";
 /// Limit on failures for health checks that never end an instance.
 const NEVER: u32 = u32::MAX;
 /// Maximum time to wait for open connections before the only instance of an app with persistent volumes is stopped. Short,
@@ -80,28 +83,23 @@ pub(super) fn describe(app: &App, id: InstanceId, instance: &Instance, used: &Re
     };
     let name = app.id.reversed(".");
     let task_id = id.task_id(&app.id);
-    let given = [
-        ("MARATHON_APP_ID", app.id.to_string()),
-        ("MARATHON_APP_VERSION", instance.config.to_string()),
-        ("MARATHON_APP_RESOURCE_CPUS", app.cpus.to_string()),
-        ("MARATHON_APP_RESOURCE_MEM", app.mem.to_string()),
-        ("MARATHON_APP_RESOURCE_DISK", app.disk.to_string()),
-        ("MARATHON_APP_RESOURCE_GPUS", app.gpus.to_string()),
-        ("MESOS_TASK_ID", task_id.to_string()),
-        ("HOST", instance.place.hostname.clone()),
-    ];
-    let image = spec.image.iter();
-    let image = image.map(|image| ("MARATHON_APP_DOCKER_IMAGE", image.clone()));
-    let number = instance
-        .slot
-        .map(|slot| ("TEPUI_INSTANCE", slot.to_string()));
-    let given = given.into_iter().chain(image).chain(number);
-    let given = given.map(|(name, value)| (name.to_owned(), value));
-    let given = given.chain(port_variables(app, &instance.ports));
-    let given = given.chain(label_variables(app)).collect();
-    let own = std::mem::replace(&mut spec.env, given);
+    // Images of Compose projects have their own PORT and HOST.
+    let is_in_project = app.labels.contains_key(PROJECT);
+    let mut given = match is_in_project {
+        true => Vec::new(),
+        false => marathon_variables(app, task_id.as_str(), instance, spec.image.as_ref()),
+    };
+    given.extend(
+        instance
+            .slot
+            .map(|slot| ("TEPUI_INSTANCE".to_owned(), slot.to_string())),
+    );
+    let own = std::mem::replace(&mut spec.env, given.into_iter().collect());
     spec.env.extend(own);
-    let mut task = spec.task(&command, &app.files(), used);
+    let mut task = match is_in_project {
+        true => spec.task_without_port_variables(&command, &app.files(), used),
+        false => spec.task(&command, &app.files(), used),
+    };
     // Programs have no names such as `--port`: these are options for the program of the image. Without an entrypoint, the
     // first word is the program.
     if let Command::Image(words) = &command
@@ -129,6 +127,30 @@ pub(super) fn describe(app: &App, id: InstanceId, instance: &Instance, used: &Re
     task.limits(app.task_limits())
         .labels(task_labels(app))
         .discovery(discovery(app, name, &instance.ports))
+}
+
+/// Returns the variables that Marathon sets for an instance.
+fn marathon_variables(
+    app: &App,
+    task_id: &str,
+    instance: &Instance,
+    image: Option<&String>,
+) -> Vec<(String, String)> {
+    let given = [
+        ("MARATHON_APP_ID", app.id.to_string()),
+        ("MARATHON_APP_VERSION", instance.config.to_string()),
+        ("MARATHON_APP_RESOURCE_CPUS", app.cpus.to_string()),
+        ("MARATHON_APP_RESOURCE_MEM", app.mem.to_string()),
+        ("MARATHON_APP_RESOURCE_DISK", app.disk.to_string()),
+        ("MARATHON_APP_RESOURCE_GPUS", app.gpus.to_string()),
+        ("MESOS_TASK_ID", task_id.to_owned()),
+        ("HOST", instance.place.hostname.clone()),
+    ];
+    let image = image.map(|image| ("MARATHON_APP_DOCKER_IMAGE", image.clone()));
+    let given = given.into_iter().chain(image);
+    let given = given.map(|(name, value)| (name.to_owned(), value));
+    let given = given.chain(port_variables(app, &instance.ports));
+    given.chain(label_variables(app)).collect()
 }
 
 /// Returns `PORT`, `PORTS`, and for each port `PORT0`, `PORT_NAME` and `PORT_` with the service
@@ -305,6 +327,8 @@ fn discovery(app: &App, name: String, ports: &[u16]) -> DiscoveryInfo {
             let codes: Vec<String> = codes.map(ToString::to_string).collect();
             own = own.with(READY, codes.join(","));
         }
+    } else if !app.labels.contains_key(MACHINE_HOSTS) {
+        own = own.with(APP, app.id.to_string());
     }
     DiscoveryInfo {
         visibility: Visibility::Framework,
@@ -368,7 +392,8 @@ mod tests {
             preemptible: false,
             slot: None,
         };
-        let task = describe(&app, InstanceId(1), &instance, &Resources::new());
+        let used = Resources::new().ports(31_000..=31_000);
+        let task = describe(&app, InstanceId(1), &instance, &used);
         let offer = sdk::testing::offer("agent", Resources::new());
         sdk::Calls::default().describe(task, &offer)
     }
@@ -489,6 +514,24 @@ mod tests {
         assert_eq!(longer.as_deref(), Some("30s"));
         assert_eq!(drain(json!({"instances": 2})), None);
         assert_eq!(drain(json!({"container": {"type": "MESOS"}})), None);
+    }
+
+    #[test]
+    fn service_of_a_project_gets_only_its_own_variables() {
+        let app = json!({"cmd": "x", "env": {"A": "1"}, "labels": {PROJECT: "shop"}});
+        let names: Vec<String> = command(app).environment.0.into_keys().collect();
+        assert_eq!(names, ["A"]);
+    }
+
+    #[test]
+    fn task_without_a_port_carries_its_app() {
+        let label = |labels: Value, name: &str| {
+            let discovery = described(json!({"cmd": "x", "labels": labels})).discovery;
+            discovery.unwrap().labels.get(name).map(str::to_owned)
+        };
+        assert_eq!(label(json!({}), APP).as_deref(), Some("/a"));
+        assert_eq!(label(json!({}), SERVICE), None);
+        assert_eq!(label(json!({MACHINE_HOSTS: ""}), APP), None);
     }
 
     #[test]

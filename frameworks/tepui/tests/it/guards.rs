@@ -46,7 +46,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
         "master",
         Node,
         "Teardown Accept Decline AnswerInverseOffers Revive Suppress SetRequests Wait Kill ShutdownExecutor Acknowledge Reconcile \
-         ReconcileOperations ToExecutor SetServices Reregister Converted ReportHoldings Unregister UpdateStatus ExecutorExited ReportHealth ReportRoutes ToFramework FetchSecrets ReportChanges",
+         ReconcileOperations ToExecutor SetServices WatchPorts Reregister Converted ReportHoldings Unregister UpdateStatus ExecutorExited ReportHealth ReportRoutes ToFramework FetchSecrets ReportChanges",
     ),
     ("allocator", Operator, "GetRounds GetRoles GetTakingOffers"),
     (

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use api::services::{MachinePort, PortOfMachines, PortState, Protocol, PublishedSummary};
+use api::services::{MachinePort, PortOfMachines, PortState, PortUser, Protocol, PublishedSummary};
 use libproc::env::Instant;
 use services::path::PathId;
 use services::protocol::List;
@@ -45,6 +45,9 @@ fn count_open(port: &PublishedSummary) -> usize {
 /// Describes a published port, and which machines do not listen.
 pub(super) fn described(port: &PublishedSummary) -> String {
     let number = port.port;
+    if let Some(user) = port.used_by.filter(|user| *user != PortUser::Service) {
+        return format!("{number} {}", user.refusal());
+    }
     if let Some(other) = &port.taken_by {
         return format!(
             "{number} is published by {other} of another scheduler: choose another port"
@@ -168,7 +171,7 @@ fn address(view: &AppView) -> Option<String> {
 /// Waits until a machine listens for each app of a change, and prints the addresses.
 ///
 /// # Errors
-/// Fails if another scheduler has published a port, or no machine listens in time.
+/// Fails if a daemon or another scheduler has a port, or no machine listens in time.
 pub(super) async fn print_addresses(client: &Client, version: Version) -> Result<()> {
     let since = Instant::now();
     loop {
@@ -211,6 +214,7 @@ mod tests {
                 protocol: Protocol::Tcp,
             },
             taken_by: None,
+            used_by: None,
             machines: (1..).zip(states).map(machine).collect(),
             others: OtherMachines::default(),
         }
