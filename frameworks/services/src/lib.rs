@@ -42,6 +42,9 @@ pub mod protocol;
 pub mod scheduler;
 pub mod version;
 pub mod view;
+mod yaml_options;
+
+pub use yaml_options::yaml_options;
 
 /// Former names of [`scheduler`] and its main type.
 #[deprecated = "renamed to `scheduler`"]

@@ -132,8 +132,7 @@ impl<'de> Visitor<'de> for UniqueVisitor {
 }
 
 fn yaml(text: &str) -> Result<Value> {
-    // Without this option, `off` and `no` are false, also where a text is expected.
-    let options = serde_saphyr::options! { strict_booleans: true };
+    let options = services::yaml_options(text);
     let documents = serde_saphyr::from_multiple_with_options(text, options);
     let documents: Vec<Value> =
         documents.map_err(|error| anyhow::anyhow!("invalid YAML: {}", error.without_snippet()))?;
