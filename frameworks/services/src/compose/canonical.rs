@@ -1,13 +1,34 @@
 //! Converts the short forms of a Compose file to the long ones, and relative paths to absolute ones, so that files can be
 //! merged.
 
+mod words;
+
 use std::path::{Component, Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use super::merging::unique;
 use super::ports;
 use super::values::{Fields, flag, named, object, pairs, text, texts};
 use crate::app::Flaw;
+
+/// Lists of a service in which a later item replaces an earlier one, also within one file.
+const UNIQUE: [&str; 14] = [
+    "cap_add",
+    "cap_drop",
+    "configs",
+    "dns",
+    "dns_opt",
+    "dns_search",
+    "env_file",
+    "expose",
+    "links",
+    "ports",
+    "profiles",
+    "secrets",
+    "tmpfs",
+    "volumes",
+];
 
 /// Where relative paths start.
 #[derive(Debug, Clone, Copy)]
@@ -87,7 +108,7 @@ impl Base<'_> {
 
     /// Converts a field of a service.
     fn of_service(&self, key: &str, value: Value, at: &str) -> Result<Value, Flaw> {
-        Ok(match key {
+        let long = match key {
             "command" | "entrypoint" => json!(words(&value, at)?),
             "environment" => pairs(value, &Value::Null, at)?,
             "labels" | "annotations" | "sysctls" => pairs(value, &json!(""), at)?,
@@ -98,7 +119,13 @@ impl Base<'_> {
             "env_file" | "label_file" => self.files(&value, at)?,
             "depends_on" => {
                 let usual = json!({"condition": "service_started", "required": true});
-                named(value, &usual, at)?
+                let mut needs = named(value, &usual, at)?;
+                for (name, need) in needs.as_object_mut().into_iter().flatten() {
+                    if let Some(required) = need.get_mut("required").filter(|it| !it.is_null()) {
+                        *required = json!(flag(required, &format!("{at}/{name}/required"))?);
+                    }
+                }
+                needs
             }
             "networks" | "models" => named(value, &Value::Null, at)?,
             "configs" | "secrets" => sources(&value, at)?,
@@ -132,6 +159,10 @@ impl Base<'_> {
                 deploy.into()
             }
             _ => value,
+        };
+        Ok(match long {
+            Value::Array(items) if UNIQUE.contains(&key) => unique(key, items.into_iter()),
+            long => long,
         })
     }
 
@@ -208,6 +239,10 @@ impl Base<'_> {
             if let Some(read_only) = mount.get_mut("read_only") {
                 *read_only = json!(flag(read_only, &format!("{at}/read_only"))?);
             }
+            let mode = mount.get_mut("tmpfs").and_then(|it| it.get_mut("mode"));
+            if let Some(mode) = mode.filter(|mode| mode.is_string()) {
+                *mode = json!(file_mode(mode, &format!("{at}/tmpfs/mode"))?);
+            }
             let target = mount.get("target").and_then(Value::as_str);
             let Some(target) = target.filter(|path| path.starts_with('/')) else {
                 let text = "expected an absolute path in the container";
@@ -219,6 +254,14 @@ impl Base<'_> {
         };
         items.iter().enumerate().map(mount).collect()
     }
+}
+
+/// Parses permissions that are written as a text, as those from a variable are. A leading zero means octal, as in YAML.
+fn file_mode(value: &Value, at: &str) -> Result<u32, Flaw> {
+    let text = text(value, at)?;
+    let radix = if text.starts_with('0') { 8 } else { 10 };
+    u32::from_str_radix(&text, radix)
+        .map_err(|_| Flaw::new(at, "expected permissions such as 0755"))
 }
 
 /// Parses `[SOURCE:]TARGET[:OPTIONS]`. `None`: it has another form.
@@ -242,6 +285,7 @@ fn short_mount(text: &str) -> Option<Fields> {
     for option in options.split(',') {
         match option {
             "ro" => drop(mount.insert("read_only".to_owned(), json!(true))),
+            "rw" => drop(mount.remove("read_only")),
             "nocopy" => drop(mount.insert("volume".to_owned(), json!({"nocopy": true}))),
             // Labels of SELinux and the propagation of mounts, which containers here do not share.
             _ => {}
@@ -250,11 +294,11 @@ fn short_mount(text: &str) -> Option<Fields> {
     Some(mount)
 }
 
-/// Returns a command as words. A text is split as by a shell, but not run by one.
+/// Returns a command as words. A text is split, but not run by a shell.
 fn words(value: &Value, at: &str) -> Result<Vec<String>, Flaw> {
     match value {
         Value::String(line) => {
-            shlex::split(line).ok_or_else(|| Flaw::new(at, "a quote is not closed"))
+            words::split(line).ok_or_else(|| Flaw::new(at, "a quote is not closed"))
         }
         value => texts(value, at),
     }

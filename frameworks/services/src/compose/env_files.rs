@@ -120,6 +120,12 @@ fn quoted(text: &str, quote: char) -> Result<(String, &str), String> {
             c if c == quote => return Ok((value, &text[place + 1..])),
             '\\' => match chars.next() {
                 Some((_, next)) if next == quote => value.push(next),
+                Some((_, '0')) if quote == '"' => {
+                    let after = chars.as_str();
+                    let count = after.bytes().take(3).take_while(u8::is_ascii_digit).count();
+                    octal(&after[..count], &mut value);
+                    chars.by_ref().take(count).for_each(drop);
+                }
                 Some((_, next)) if quote == '"' => escaped(next, &mut value),
                 Some((_, next)) => value.extend(['\\', next]),
                 None => value.push('\\'),
@@ -144,6 +150,14 @@ fn escaped(c: char, value: &mut String) {
         '\\' => value.push('\\'),
         '$' => value.push_str("$$"),
         other => value.extend(['\\', other]),
+    }
+}
+
+/// Adds the character that `\0` with three octal digits stands for. Before other digits, Docker Compose drops the zero.
+fn octal(digits: &str, value: &mut String) {
+    match u8::from_str_radix(digits, 8) {
+        Ok(code) if digits.len() == 3 => value.push(code.into()),
+        Ok(_) | Err(_) => value.extend(["\\", digits]),
     }
 }
 
@@ -177,6 +191,7 @@ mod tests {
             ("VAR=\"some\\tvalue\"", "some\tvalue"),
             ("VAR='some\\tvalue'", "some\\tvalue"),
             ("VAR=some\\tvalue", "some\\tvalue"),
+            ("VAR=\"\\01012\"", "A2"),
             ("VAR=", ""),
             ("export VAR = a b ", "a b"),
             ("VAR: yaml", "yaml"),

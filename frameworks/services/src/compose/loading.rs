@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use super::canonical::Base;
+use super::findings::ignored;
 use super::interpolation::interpolate;
 use super::merging::{merge, remove};
 use super::values::{Fields, texts};
@@ -19,6 +20,9 @@ const DEPTH_MAX: usize = 32;
 const SECTIONS: [&str; 6] = [
     "services", "volumes", "networks", "secrets", "configs", "models",
 ];
+
+/// Key of a secret or config from an included project: the value that its `environment` has in that project.
+pub(super) const VALUE: &str = "x-value";
 
 /// Access to the files that a project refers to.
 pub trait Files {
@@ -57,6 +61,8 @@ pub(super) struct Loader<'a> {
     pub(super) files: &'a dyn Files,
     /// Variables that were used, but are not set.
     pub(super) unset: BTreeSet<String>,
+    /// Keys without effect that are not part of the loaded content.
+    pub(super) warnings: Vec<Flaw>,
 }
 
 /// Where the paths and variables of files come from.
@@ -72,6 +78,24 @@ struct Part {
     context: Context,
     fields: Fields,
     replaced: Vec<Vec<String>>,
+}
+
+impl Part {
+    /// Merges the content of this document into earlier content, from which its tags remove values first. Only tags at a
+    /// depth of at least `depth_min` count: 1 is that of sections, such as `services`.
+    fn over(&self, mut earlier: Fields, own: Fields, depth_min: usize) -> Result<Fields, Flaw> {
+        for place in self
+            .replaced
+            .iter()
+            .filter(|place| place.len() >= depth_min)
+        {
+            remove(&mut earlier, place);
+        }
+        let merged = merge(earlier.into(), own.into(), &mut Vec::new());
+        merged
+            .map(fields_of)
+            .map_err(|flaw| in_file(&self.path, flaw))
+    }
 }
 
 impl Loader<'_> {
@@ -97,39 +121,49 @@ impl Loader<'_> {
                     Flaw::new("/include", "the file includes itself"),
                 ));
             }
-            for part in self.parts(path, context)? {
+            for mut part in self.parts(path, context)? {
+                including.push(path.clone());
+                self.include_all(&mut part, including)?;
+                including.pop();
                 let extended = self.extend_all(&part);
                 let fields = extended.map_err(|flaw| in_file(path, flaw))?;
-                part.replaced
-                    .iter()
-                    .for_each(|place| remove(&mut all, place));
-                let merged = merge(all.into(), fields.into(), &mut Vec::new());
-                all = fields_of(merged.map_err(|flaw| in_file(path, flaw))?);
+                all = part.over(all, fields, 1)?;
             }
         }
-        let Some(Value::Array(includes)) = all.remove("include") else {
-            return Ok(all);
-        };
-        let depth = including.len();
-        including.extend(paths.iter().cloned());
-        for include in &includes {
-            let context = self.context_of(include, context)?;
-            let paths = paths_of(include, "path");
-            let mut other = self.load_inner(&paths, &context, including)?;
-            for section in SECTIONS {
-                let (theirs, ours) = (other.remove(section), all.remove(section));
-                let merged = merge(
-                    theirs.unwrap_or_default(),
-                    ours.unwrap_or_default(),
-                    &mut vec![section.to_owned()],
-                )?;
-                if !merged.is_null() {
-                    all.insert(section.to_owned(), merged);
-                }
-            }
-        }
-        including.truncate(depth);
         Ok(all)
+    }
+
+    /// Replaces `include` in a document by the content of the included projects. The document overrides them, and earlier
+    /// projects override later ones.
+    fn include_all(&mut self, part: &mut Part, including: &mut Vec<PathBuf>) -> Result<(), Flaw> {
+        if part.replaced.iter().any(|place| place == &["include"]) {
+            let text = "each file includes its own projects: put the tag on their services";
+            self.warnings.push(ignored("/include", text));
+        }
+        let Some(Value::Array(includes)) = part.fields.remove("include") else {
+            return Ok(());
+        };
+        for (place, include) in includes.iter().enumerate() {
+            let keys = ["path", "env_file", "project_directory"];
+            self.check_keys(include, &keys, &format!("/include({place})"));
+            let context = self.context_of(include, &part.context)?;
+            let mut other = self.load_inner(&paths_of(include, "path"), &context, including)?;
+            other.retain(|section, _| SECTIONS.contains(&section.as_str()));
+            resolve_named_variables(&mut other, &context.variables);
+            let ours = std::mem::take(&mut part.fields);
+            // A tag on a whole section replaces that of earlier files, not what this file includes.
+            part.fields = part.over(other, ours, 2)?;
+        }
+        Ok(())
+    }
+
+    /// Warns about unknown keys of `include` or `extends`, which the check of the loaded content does not see.
+    fn check_keys(&mut self, value: &Value, known: &[&str], at: &str) {
+        let keys = value.as_object().into_iter().flat_map(Fields::keys);
+        for key in keys.filter(|key| !known.contains(&key.as_str()) && !key.starts_with("x-")) {
+            let text = format!("unknown key: expected one of {}", known.join(", "));
+            self.warnings.push(ignored(&format!("{at}/{key}"), &text));
+        }
     }
 
     /// Returns the directory and the variables of an included project. Our variables take precedence.
@@ -142,33 +176,43 @@ impl Loader<'_> {
         let directory = directory.ok_or_else(missing)?;
         let mut env_files = paths_of(include, "env_file");
         if env_files.is_empty() {
-            let usual = directory.join(".env");
-            env_files.extend(self.files.read(&usual).is_ok().then_some(usual));
+            env_files.extend(self.usual_env_file(&directory));
         }
+        env_files.retain(|path| path != Path::new("/dev/null"));
         let mut variables = ours.variables.clone();
-        for path in env_files
-            .iter()
-            .filter(|path| *path != Path::new("/dev/null"))
-        {
-            let found = self.variables(path, &variables);
-            for (name, value) in found.map_err(|error| Flaw::new("/include", error))? {
-                variables.entry(name).or_insert(value);
-            }
-        }
+        let added = self.add_variables(&env_files, &mut variables);
+        added.map_err(|error| Flaw::new("/include", error))?;
         Ok(Context {
             directory,
             variables,
         })
     }
 
-    /// Reads a file with variables.
+    /// Returns the path of the file `.env` in a directory. `None`: there is no such file.
+    pub(super) fn usual_env_file(&self, directory: &Path) -> Option<PathBuf> {
+        let path = directory.join(".env");
+        (self.files.exists(&path) && !self.files.is_directory(&path)).then_some(path)
+    }
+
+    /// Adds the variables of files, unless they are set already. Among the files, the last one wins.
     ///
     /// # Errors
-    /// Fails if the file cannot be read, or is invalid. The error names the file.
-    pub(super) fn variables(&self, path: &Path, outer: &Variables) -> Result<Variables, String> {
-        let text = read_text(self.files, path)?;
-        let values = env_files::parse(&text, &|name| outer.get(name).cloned());
-        values.map_err(|error| format!("{}: {error}", path.display()))
+    /// Fails if a file cannot be read, or is invalid. The error names the file.
+    pub(super) fn add_variables(
+        &self,
+        paths: &[PathBuf],
+        variables: &mut Variables,
+    ) -> Result<(), String> {
+        let mut found = Variables::new();
+        for path in paths {
+            let text = read_text(self.files, path)?;
+            let parsed =
+                env_files::parse_into(&text, &|name| variables.get(name).cloned(), &mut found);
+            parsed.map_err(|error| format!("{}: {error}", path.display()))?;
+        }
+        found.append(variables);
+        *variables = found;
+        Ok(())
     }
 
     /// Reads the documents of a file, and replaces variables and short forms.
@@ -233,6 +277,9 @@ impl Loader<'_> {
         if chain.contains(&id) || chain.len() > DEPTH_MAX {
             return Err(Flaw::new(at, "the service extends itself"));
         }
+        if chain.is_empty() {
+            self.check_keys(&extends, &["service", "file"], &at);
+        }
         chain.push(id);
         let Some(base) = extends["service"].as_str() else {
             return Err(Flaw::new(at, "expected the name of a service"));
@@ -264,6 +311,31 @@ impl Loader<'_> {
         }
         let mut place = vec!["services".to_owned(), name.to_owned()];
         merge(earlier.into(), service, &mut place)
+    }
+}
+
+/// Gives values to the variables that an included project only names, since the including one does not read its `.env`.
+fn resolve_named_variables(project: &mut Fields, variables: &Variables) {
+    for (section, items) in project {
+        for item in items
+            .as_object_mut()
+            .into_iter()
+            .flat_map(Fields::values_mut)
+        {
+            match item.get_mut("environment") {
+                Some(Value::Object(pairs)) => {
+                    for (name, value) in pairs.iter_mut().filter(|(_, value)| value.is_null()) {
+                        *value = variables.get(name).cloned().into();
+                    }
+                }
+                Some(Value::String(name)) if section != "services" => {
+                    if let Some(value) = variables.get(name.as_str()) {
+                        item[VALUE] = value.as_str().into();
+                    }
+                }
+                Some(_) | None => {}
+            }
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Merges Compose files, and services with those that they extend. All values are in their long forms.
 
+use std::collections::HashMap;
+
 use serde_json::Value;
 
 use super::values::{Fields, text_of};
@@ -43,15 +45,7 @@ pub(super) fn merge(earlier: Value, later: Value, place: &mut Vec<String>) -> Re
         }
         (Value::Array(earlier), Value::Array(later)) => {
             let key = of_service.unwrap_or_default();
-            let mut all: Vec<(String, Value)> = Vec::new();
-            for item in earlier.into_iter().chain(later) {
-                let id = identity(&key, &item);
-                match all.iter_mut().find(|(other, _)| *other == id) {
-                    Some((_, earlier)) => *earlier = item,
-                    None => all.push((id, item)),
-                }
-            }
-            Ok(all.into_iter().map(|(_, item)| item).collect())
+            Ok(unique(&key, earlier.into_iter().chain(later)))
         }
         (Value::Null, later) => Ok(later),
         (Value::Array(_) | Value::Object(_), _) | (_, Value::Array(_) | Value::Object(_)) => {
@@ -61,6 +55,19 @@ pub(super) fn merge(earlier: Value, later: Value, place: &mut Vec<String>) -> Re
         }
         (_, later) => Ok(later),
     }
+}
+
+/// Returns the items of a service's list `key` without repetitions. A later item takes the place of the one that it repeats.
+pub(super) fn unique(key: &str, items: impl Iterator<Item = Value>) -> Value {
+    let (mut all, mut places) = (Vec::new(), HashMap::new());
+    for item in items {
+        let place = *places.entry(identity(key, &item)).or_insert(all.len());
+        match all.get_mut(place) {
+            Some(earlier) => *earlier = item,
+            None => all.push(item),
+        }
+    }
+    Value::Array(all)
 }
 
 fn has_other_driver(earlier: &Value, later: &Value) -> bool {
@@ -74,13 +81,22 @@ fn identity(key: &str, item: &Value) -> String {
     match key {
         "volumes" | "devices" if item.is_object() => text("target"),
         "env_file" | "label_file" => text("path"),
-        "configs" | "secrets" => match text("target") {
-            target if target.is_empty() => text("source"),
-            target => target.trim_start_matches("/run/secrets/").to_owned(),
-        },
-        "ports" => ["host_ip", "published", "target", "protocol"]
-            .map(text)
-            .join(" "),
+        "configs" | "secrets" => {
+            let target = Some(text("target")).filter(|target| !target.is_empty());
+            let target = target.unwrap_or_else(|| text("source"));
+            let directory = if key == "secrets" {
+                "/run/secrets/"
+            } else {
+                "/"
+            };
+            target.strip_prefix(directory).unwrap_or(&target).to_owned()
+        }
+        "ports" => {
+            // A port for all addresses is published for IPv4 and IPv6 at once.
+            let ip = Some(text("host_ip")).filter(|ip| !["0.0.0.0", "::"].contains(&ip.as_str()));
+            let port = ["published", "target", "protocol"].map(text).join(" ");
+            format!("{} {port}", ip.unwrap_or_default())
+        }
         _ => item.to_string(),
     }
 }

@@ -10,6 +10,9 @@ use crate::app::Flaw;
 const EXPECTED: &str =
     "expected a port such as \"8000:80\", \"127.0.0.1:8000:80\", \"80\" or \"53:53/udp\"";
 
+/// Published ports that stand for any free one.
+const ANY: [&str; 2] = ["", "0"];
+
 /// Ports of servers that clients often use without naming them, by the name of the image.
 const USUAL: [(&str, u16); 12] = [
     ("elasticsearch", 9200),
@@ -65,11 +68,10 @@ fn completed(fields: &Fields, at: &str) -> Result<Fields, Flaw> {
     let target = target.filter(|port| *port > 0);
     let missing = || Flaw::new(format!("{at}/target"), "expected the port in the container");
     fields.insert("target".to_owned(), json!(target.ok_or_else(missing)?));
-    if let Some(published) = fields.get("published").and_then(text_of) {
+    let published = fields.remove("published").and_then(|it| text_of(&it));
+    if let Some(published) = published.filter(|text| !ANY.contains(&text.as_str())) {
         let wrong = || Flaw::new(format!("{at}/published"), "expected a port such as 8000");
-        if !published.is_empty() {
-            range(&published).ok_or_else(wrong)?;
-        }
+        range(&published).ok_or_else(wrong)?;
         fields.insert("published".to_owned(), json!(published));
     }
     let protocol = fields.entry("protocol").or_insert(json!("tcp"));
@@ -82,6 +84,7 @@ fn completed(fields: &Fields, at: &str) -> Result<Fields, Flaw> {
 /// Parses `[[IP:][PORT[-PORT]]:]PORT[-PORT][/PROTOCOL]`. `None`: it has another form.
 fn short_form(text: &str) -> Option<Vec<Value>> {
     let (ports, protocol) = text.rsplit_once('/').unwrap_or((text, "tcp"));
+    let protocol = if protocol.is_empty() { "tcp" } else { protocol };
     let (host, container) = match ports.rsplit_once(':') {
         Some((host, container)) => (Some(host), container),
         None => (None, ports),
@@ -92,10 +95,11 @@ fn short_form(text: &str) -> Option<Vec<Value>> {
         Some((_, Some((ip, published)))) => (Some(ip), Some(published)),
     };
     let ip = ip.map(|ip| ip.trim_start_matches('[').trim_end_matches(']'));
+    let ip = ip.filter(|ip| !ip.is_empty());
     if let Some(ip) = ip {
         ip.parse::<std::net::IpAddr>().ok()?;
     }
-    let published = published.filter(|ports| !ports.is_empty());
+    let published = published.filter(|ports| !ANY.contains(ports));
     let targets = range(container)?;
     let count = targets.len();
     let published = match published.map(|ports| Some((ports, range(ports)?))) {
@@ -157,6 +161,8 @@ mod tests {
             ("8000-9000:80", " 8000-9000 80 tcp"),
             ("127.0.0.1:8001:8001", "127.0.0.1 8001 8001 tcp"),
             ("127.0.0.1::80", "127.0.0.1  80 tcp"),
+            (":8000:80", " 8000 80 tcp"),
+            ("127.0.0.1:0:80", "127.0.0.1  80 tcp"),
             ("::1:6000:6000", "::1 6000 6000 tcp"),
             ("[::1]:6001:6001", "::1 6001 6001 tcp"),
             ("6060:6060/udp", " 6060 6060 udp"),

@@ -1,6 +1,9 @@
 //! Finds the files of a project, its name and its variables, and selects its services.
 
+mod consistency;
 mod environment;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::interpolation::substitute;
 use super::loading::{Context, Files, Loader, Variables, read_text};
-use super::values::{Fields, texts};
+use super::values::{Fields, flag, texts};
 use super::yaml;
 use crate::app::Flaw;
 
@@ -35,7 +38,7 @@ pub struct Request {
     pub files: Vec<PathBuf>,
     /// Directory where relative paths start. `None`: that of the first file.
     pub directory: Option<PathBuf>,
-    /// Files with variables, in place of `.env`.
+    /// Files with variables, the later ones over the earlier ones. If empty: those of `COMPOSE_ENV_FILES`, or `.env`.
     pub env_files: Vec<PathBuf>,
     /// Name of the project.
     pub name: Option<String>,
@@ -74,6 +77,7 @@ impl Project {
         let mut loader = Loader {
             files,
             unset: BTreeSet::new(),
+            warnings: Vec::new(),
         };
         let mut variables = request.variables.clone();
         let here = |path: &PathBuf| request.here.join(path);
@@ -81,15 +85,15 @@ impl Project {
         let directory = request.directory.as_ref().map(here);
         let first = directory.clone().or_else(|| parent(named.first()?));
         let first = first.unwrap_or_else(|| request.here.clone());
-        for path in &request.env_files {
-            add(&loader, &here(path), &mut variables)?;
-        }
-        let add_usual = |directory: &Path, variables: &mut Variables| {
-            let path = directory.join(".env");
-            match request.env_files.is_empty() && files.read(&path).is_ok() {
-                true => add(&loader, &path, variables),
-                false => Ok(()),
-            }
+        let add = |paths: &[PathBuf], variables: &mut Variables| {
+            let added = loader.add_variables(paths, variables);
+            added.map_err(|error| Flaw::new("/", error))
+        };
+        let env_files = env_files(request)?;
+        add(env_files.as_deref().unwrap_or_default(), &mut variables)?;
+        let add_usual = |directory: &Path, variables: &mut Variables| match env_files {
+            None => add(loader.usual_env_file(directory).as_slice(), variables),
+            Some(_) => Ok(()),
         };
         add_usual(&first, &mut variables)?;
         let paths = match named.is_empty() {
@@ -135,7 +139,7 @@ impl Project {
             directory,
             all,
             content,
-            warnings: unset.collect(),
+            warnings: unset.chain(loader.warnings).collect(),
             variables: context.variables,
             profiles,
         })
@@ -166,6 +170,11 @@ impl Project {
         Some(data?.join("tepui/compose").join(&self.name))
     }
 
+    /// Returns the warnings from reading the files. A conversion repeats them.
+    pub fn warnings(&self) -> &[Flaw] {
+        &self.warnings
+    }
+
     /// Returns the services with their fields.
     pub fn services(&self) -> impl Iterator<Item = (&String, &Value)> {
         let services = self.content.get("services").and_then(Value::as_object);
@@ -176,8 +185,15 @@ impl Project {
     /// on are left, and their profiles are active. `alone`: keeps only the chosen services.
     ///
     /// # Errors
-    /// Fails if a service does not exist, or depends on one that does not exist or is not active.
+    /// Fails if the file is empty, if a service does not exist, or if it depends on itself or on one that does not exist or
+    /// is not active.
     pub fn select(&mut self, chosen: &[String], alone: bool) -> Result<(), Flaw> {
+        if self.content.is_empty() {
+            return Err(Flaw::new(
+                "/",
+                "the Compose file is empty: expected `services:` with their names",
+            ));
+        }
         let all: Fields = self
             .services()
             .map(|(name, it)| (name.clone(), it.clone()))
@@ -241,8 +257,11 @@ impl Project {
             if let Some(needs) = needs {
                 needs.retain(|need, _| !optional.contains(need));
             }
+            self.warnings
+                .extend(consistency::without_effect(&name, &service));
             selected.insert(name, service);
         }
+        consistency::check_order(&selected)?;
         self.content.insert("services".to_owned(), selected.into());
         Ok(())
     }
@@ -271,13 +290,20 @@ fn parent(path: &Path) -> Option<PathBuf> {
     path.parent().map(Path::to_owned)
 }
 
-/// Adds the variables of a file that are not set.
-fn add(loader: &Loader<'_>, path: &Path, variables: &mut Variables) -> Result<(), Flaw> {
-    let found = loader.variables(path, variables);
-    for (name, value) in found.map_err(|error| Flaw::new("/", error))? {
-        variables.entry(name).or_insert(value);
+/// Returns the files with variables that the user has chosen. `None`: `.env` is read, if it exists.
+fn env_files(request: &Request) -> Result<Option<Vec<PathBuf>>, Flaw> {
+    let variable = |name: &str| request.variables.get(name).map_or("", String::as_str);
+    let mut paths = request.env_files.clone();
+    if paths.is_empty() {
+        let named = variable("COMPOSE_ENV_FILES").split(',');
+        paths.extend(named.filter(|path| !path.is_empty()).map(PathBuf::from));
     }
-    Ok(())
+    let name = "COMPOSE_DISABLE_ENV_FILE";
+    let is_disabled = flag(&variable(name).into(), "/");
+    let is_disabled =
+        is_disabled.map_err(|flaw| Flaw::new("/", format!("{name}: {}", flaw.error)))?;
+    let is_chosen = is_disabled || !paths.is_empty();
+    Ok(is_chosen.then(|| paths.iter().map(|path| request.here.join(path)).collect()))
 }
 
 /// Returns the files that a variable names, or the usual ones in the working directory or the next one above with a file.
@@ -335,7 +361,8 @@ fn name(
         let documents = yaml::parse(&text).unwrap_or_default();
         let mut names = documents
             .iter()
-            .filter_map(|it| it.value.get("name")?.as_str());
+            .filter_map(|it| it.value.get("name")?.as_str())
+            .filter(|name| !name.is_empty());
         found = names.next_back().map(str::to_owned).or(found);
     }
     let known = |name: &str| variables.get(name).cloned();

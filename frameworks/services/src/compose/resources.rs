@@ -12,9 +12,13 @@ const USUAL: [f64; 2] = [0.1, 128.0];
 /// Returns the requested resources and their limits, as fields of an app.
 pub(super) fn resources(service: Service<'_>) -> Result<Vec<(&'static str, Value)>, Flaw> {
     let limit = |keys: [&[&str]; 2], read: fn(&Value, &str) -> Result<f64, Flaw>| {
+        let read = |value: &Value, at: &str| match *value == -1 || value == "-1" {
+            true => Ok(0.0),
+            false => read(value, at),
+        };
         let found = service.read(keys[0], read)?;
         let found = found.or(service.read(keys[1], read)?);
-        Ok::<_, Flaw>(found.filter(|limit| *limit > 0.0)) // 0 means unlimited
+        Ok::<_, Flaw>(found.filter(|limit| *limit > 0.0)) // 0 and -1 mean unlimited
     };
     let limits = [
         limit(

@@ -7,6 +7,9 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 use serde_saphyr::Tagged;
 
+/// Maximum number of comments in a file that get a missing space. The file is parsed again for each.
+const REPAIRS_MAX: usize = 100;
+
 /// A document of a file.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Document {
@@ -28,12 +31,7 @@ enum Content {
 /// # Errors
 /// Returns the first error with its line.
 pub(super) fn parse(text: &str) -> Result<Vec<Document>, String> {
-    // As in Docker Compose, `on` and `yes` are texts, and 0440 is octal.
-    let options = serde_saphyr::options! { strict_booleans: true, legacy_octal_numbers: true };
-    let text = text.trim_start_matches('\u{feff}');
-    let documents: Vec<Tagged<Content>> =
-        serde_saphyr::from_multiple_with_options(text, options)
-            .map_err(|error| format!("invalid YAML: {}", error.without_snippet()))?;
+    let documents = tagged(text.trim_start_matches('\u{feff}'))?;
     let document = |content| {
         let (mut place, mut replaced) = (Vec::new(), Vec::new());
         let value = plain(content, &mut place, &mut replaced).unwrap_or_default();
@@ -41,6 +39,39 @@ pub(super) fn parse(text: &str) -> Result<Vec<Document>, String> {
     };
     let documents = documents.into_iter().map(document);
     Ok(documents.filter(|it| !it.value.is_null()).collect())
+}
+
+/// Parses the documents of a file with their tags.
+fn tagged(text: &str) -> Result<Vec<Tagged<Content>>, String> {
+    let (mut text, mut repairs) = (text.to_owned(), 0);
+    loop {
+        let mut options = crate::yaml_options(&text);
+        options.legacy_octal_numbers = true; // as in Docker Compose, 0440 is octal
+        let error = match serde_saphyr::from_multiple_with_options(&text, options) {
+            Ok(documents) => return Ok(documents),
+            Err(error) => error,
+        };
+        // YAML requires a space before a comment, but Docker Compose accepts `"text"# comment`.
+        let location = error.location().filter(|_| repairs < REPAIRS_MAX);
+        match location.and_then(|at| attached_comment(&text, at.line(), at.column())) {
+            Some(offset) => text.insert(offset, ' '),
+            None => return Err(format!("invalid YAML: {}", error.without_snippet())),
+        }
+        repairs += 1;
+    }
+}
+
+/// Returns the offset of a `#` that directly follows a quote or bracket, if one is at this line and column (from 1).
+fn attached_comment(text: &str, line: u64, column: u64) -> Option<usize> {
+    let earlier = text
+        .split_inclusive('\n')
+        .take(line.checked_sub(1)? as usize);
+    let start: usize = earlier.map(str::len).sum();
+    let (offset, _) = text[start..]
+        .char_indices()
+        .nth(column.checked_sub(1)? as usize)?;
+    let (before, after) = text.split_at(start + offset);
+    (before.ends_with(['"', '\'', ']', '}']) && after.starts_with('#')).then_some(before.len())
 }
 
 /// Removes the tags from a value. `None`: it has the tag `!reset`.
@@ -105,6 +136,15 @@ impl<'de> Visitor<'de> for ContentVisitor {
 
     fn visit_u64<E>(self, value: u64) -> Result<Content, E> {
         Ok(Content::Plain(value.into()))
+    }
+
+    // JSON has no numbers of this size, and a float would lose digits.
+    fn visit_i128<E>(self, value: i128) -> Result<Content, E> {
+        Ok(Content::Plain(value.to_string().into()))
+    }
+
+    fn visit_u128<E>(self, value: u128) -> Result<Content, E> {
+        Ok(Content::Plain(value.to_string().into()))
     }
 
     fn visit_f64<E>(self, value: f64) -> Result<Content, E> {
@@ -213,6 +253,9 @@ services:
             "8080:80"
         ]);
         assert_eq!(one(text), expected);
+        let long = "123456789012345678901234";
+        assert_eq!(one(&format!("a: {long}")), json!({"a": long}));
+        assert_eq!(one("é: 'a'# b\nc: [d]#"), json!({"é": "a", "c": ["d"]}));
         assert_eq!(one("8080: a\n"), json!({"8080": "a"}));
         assert_eq!(parse("# nothing\n"), Ok(Vec::new()));
         assert_eq!(parse("a: 1\n---\nb: 2\n").unwrap().len(), 2);

@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::super::env_files;
-use super::super::loading::{Files, Variables, read_text};
+use super::super::loading::{Files, VALUE, Variables, read_text};
 use super::super::values::{Fields, flag, text_of};
 use super::Project;
 use crate::app::Flaw;
@@ -32,7 +32,7 @@ impl Project {
             "env_file",
             files,
             &mut |file, text| match file.get("format").and_then(Value::as_str) {
-                None | Some("") => env_files::parse_into(text, &known, &mut all),
+                None | Some("" | "dotenv") => env_files::parse_into(text, &known, &mut all),
                 Some("raw") => env_files::parse_raw(text, &known).map(|found| all.extend(found)),
                 Some(other) => Err(format!("unknown format {other}: expected raw, or none")),
             },
@@ -90,6 +90,13 @@ impl Project {
             service.remove("env_file");
             service.remove("label_file");
             content["services"][name] = service.into();
+        }
+        for section in ["secrets", "configs"] {
+            let items = content.get_mut(section).and_then(Value::as_object_mut);
+            let items = items.into_iter().flat_map(Fields::values_mut);
+            for item in items.filter_map(Value::as_object_mut) {
+                item.remove(VALUE);
+            }
         }
         Ok(content)
     }

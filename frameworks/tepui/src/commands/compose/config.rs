@@ -5,9 +5,10 @@ use std::process::ExitCode;
 
 use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
-use services::compose::Target;
+use services::app::{Flaw, Flaws};
+use services::compose::{Converted, Target};
 
-use super::project::{ProjectFlags, warn};
+use super::project::{Disk, ProjectFlags, warn};
 use crate::output;
 
 /// Prints the file with all variables, merges and short forms resolved, or checks it.
@@ -22,7 +23,7 @@ pub(super) struct Args {
     /// Services to print, with those that they depend on [default: all]
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
-    /// Print only errors and warnings. This checks whether the project can run on a cluster of several machines
+    /// Print only errors and warnings. A project that needs all agents to run on this machine gets a warning
     #[arg(long, short)]
     quiet: bool,
     /// Print JSON
@@ -46,7 +47,7 @@ pub(super) struct Args {
     /// Print the group of apps that the project becomes, as JSON
     #[arg(long)]
     apps: bool,
-    /// Refuse a file with keys that have no effect here
+    /// Refuse a file that gets warnings, such as for keys that have no effect here
     #[arg(long)]
     strict: bool,
 }
@@ -60,7 +61,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         return lines(profiles.collect());
     }
     if args.quiet || args.apps || args.strict {
-        let (_, converted) = flags.convert(&args.services, false, Target::default())?;
+        let converted = convert(flags, args)?;
         warn(&converted, args.strict)?;
         if args.apps {
             output::json(&converted.group)?;
@@ -71,7 +72,13 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     }
     let mut project = flags.load()?;
     let selected = project.select(&args.services, false);
-    selected.map_err(|flaw| anyhow!(services::app::Flaws(vec![flaw])))?;
+    let failed = |flaw| anyhow!(Flaws(vec![flaw]));
+    selected.map_err(failed)?;
+    let read = Converted {
+        warnings: project.warnings().to_vec(),
+        ..Converted::default()
+    };
+    warn(&read, false)?;
     let services = project.services();
     if args.names {
         return lines(services.map(|(name, _)| name.clone()).collect());
@@ -92,13 +99,33 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
                 .collect(),
         );
     }
-    let mut content = json!(project.content);
-    content["name"] = json!(project.name);
+    let content = project.resolved(&Disk).map_err(failed)?;
     match args.json || args.format.as_deref() == Some("json") {
         true => output::json(&content)?,
         false => output::line(yaml(&content, 0).trim())?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Converts the project for a cluster of several machines. If it can only run on this machine, that is a warning, except
+/// with `--apps`, whose output may be applied to any cluster.
+fn convert(flags: &ProjectFlags, args: &Args) -> Result<Converted> {
+    let mut project = flags.load()?;
+    let selected = project.select(&args.services, false);
+    selected.map_err(|flaw| anyhow!(Flaws(vec![flaw])))?;
+    let Flaws(reasons) = match project.convert(Target::default(), &Disk) {
+        Ok(converted) => return Ok(converted),
+        Err(reasons) => reasons,
+    };
+    let target = Target {
+        is_local: !args.apps,
+    };
+    let (_, mut converted) = flags.convert(&args.services, false, target)?;
+    converted.warnings.extend(reasons.into_iter().map(|reason| {
+        let error = format!("needs all agents to run on this machine. {}", reason.error);
+        Flaw { error, ..reason }
+    }));
+    Ok(converted)
 }
 
 fn lines(names: BTreeSet<String>) -> Result<ExitCode> {
