@@ -1,9 +1,12 @@
 //! Decision for each key of a Compose file: carried out, ignored with a warning, or refused with the way out.
 
+#[cfg(test)]
+mod tests;
+
 /// What happens to the value of a key.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Decision {
-    /// It is carried out.
+    /// It is carried out. The key needs a line in `keys/effects.txt`, with which a test shows its effect.
     Used,
     /// It has no effect, which a warning reports with this text.
     Ignored(&'static str),
@@ -33,6 +36,8 @@ const CPU: Decision = Ignored("use `cpus`, or `deploy.resources`");
 const MEMORY: Decision = Ignored("use `mem_limit`, or `deploy.resources`");
 const METADATA: Decision = Ignored("only services have labels");
 const OWNER: Decision = Ignored("the user of the container can read the file");
+const OTHER_PROJECTS: Decision =
+    Ignored("other projects are found by their name, such as db.shop.tepui");
 const DRIVER: Decision = Refused("drivers of Docker are not supported: use `file`");
 
 /// Keys of a file.
@@ -100,10 +105,7 @@ const SERVICE: &[Key] = &[
     ("environment", Used),
     ("expose", Used),
     ("extends", Used),
-    (
-        "external_links",
-        Ignored("other projects are found by their name, such as db.shop.tepui"),
-    ),
+    ("external_links", OTHER_PROJECTS),
     ("extra_hosts", Used),
     ("gpus", Each(&Decision::Fields(DEVICES))),
     ("group_add", NOT_SUPPORTED),
@@ -380,17 +382,14 @@ const NETWORK: &[Key] = &[
     ("driver_opts", ADDRESSES),
     ("enable_ipv4", ADDRESSES),
     ("enable_ipv6", ADDRESSES),
-    (
-        "external",
-        Ignored("other projects are found by their name, such as db.shop.tepui"),
-    ),
+    ("external", OTHER_PROJECTS),
     (
         "internal",
         Ignored("containers can reach all networks: block connections in the firewall"),
     ),
     ("ipam", ADDRESSES),
     ("labels", METADATA),
-    ("name", Used),
+    ("name", OTHER_PROJECTS),
 ];
 
 const VOLUME: &[Key] = &[
