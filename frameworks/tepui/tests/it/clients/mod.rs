@@ -1,4 +1,4 @@
-//! Third-party clients of Apache Mesos, unmodified, against a cluster of this build.
+//! Third-party clients of Apache Mesos, unmodified, against a cluster of this build, and a comparison with Docker Compose.
 //!
 //! Clients are installed below the build directory, and only on request. `TEPUI_TEST_CLIENTS` says
 //! what a test does whose client is missing:
@@ -11,6 +11,7 @@
 //! | `none` | prints NOT TRIED even if the client is installed |
 
 mod chronos;
+mod compose;
 mod dpark;
 mod golang;
 mod marathon;
