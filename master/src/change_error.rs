@@ -3,6 +3,7 @@
 use types::{AgentId, Role};
 
 use crate::conversion::ConversionError;
+use crate::holdings::OverLimit;
 use crate::quota::QuotaError;
 use crate::registrar::RegistrarError;
 use crate::registry::{MachineFault, RegistryError};
@@ -47,6 +48,9 @@ pub(crate) enum ChangeError {
     /// Tasks use the resources, or the agent does not have them.
     #[error(transparent)]
     NotFree(ConversionError),
+    /// The reservation would take a role above the limit of its quota.
+    #[error(transparent)]
+    OverLimit(OverLimit),
     /// The agent could not change its reservations or volumes.
     #[error("the agent could not apply the operation: {0}")]
     NotConverted(String),

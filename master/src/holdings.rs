@@ -1,11 +1,14 @@
 //! Reservations and volumes for operators: lists them, and changes them.
 
+mod limits;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::master::{AgentHoldings, GetHoldings, GetHoldingsPage, HeldResources};
 use libproc::Soon;
 use libproc::prelude::*;
 use types::{AgentId, Conversion, Holding, OfferId, Operation, Resource, Resources, Task, TaskId};
+use types::{Quota, ResourceQuantities, Role};
 
 use crate::audit::Done;
 use crate::change_error::ChangeError;
@@ -17,11 +20,15 @@ use crate::queries::page;
 use crate::recovered::agent_of;
 use crate::snapshot::Snapshot;
 
+pub(crate) use limits::OverLimit;
+
 /// Valid operations of an operator.
 struct Planned {
     steps: Vec<(Operation, Conversion)>,
     /// Offers that have to be rescinded before.
     offers: BTreeSet<OfferId>,
+    /// Roles with a limit that use more afterwards.
+    raised: Vec<Role>,
 }
 
 impl MasterProcess {
@@ -36,7 +43,11 @@ impl MasterProcess {
         ctx: &Context<Self>,
     ) {
         let planned = self.plan_conversions(agent_id, operations, principal);
-        let Planned { steps, offers } = match planned {
+        let Planned {
+            steps,
+            offers,
+            raised,
+        } = match planned {
             Ok(planned) => planned,
             Err(error) => return done.finish(Err(error)),
         };
@@ -56,6 +67,15 @@ impl MasterProcess {
         }
         // Replaces what the allocator knows of the agent, and makes allocations void that are under way.
         self.announce_agent(agent_id);
+        // Open offers, also of other agents, were made for the room that these roles had before.
+        for role in raised {
+            let limits = self.quotas.get(&role).map(|quota| quota.limits.clone());
+            let quota = Quota {
+                limits: limits.unwrap_or_default(),
+                ..Quota::default()
+            };
+            self.make_room(&role, &quota, ctx);
+        }
         self.debug_check_invariants();
     }
 
@@ -106,7 +126,24 @@ impl MasterProcess {
             };
             ChangeError::NotFree(error)
         })?;
-        Ok(Planned { steps, offers })
+        let conversions: Vec<&Conversion> = steps.iter().map(|(_, it)| it).collect();
+        let raised = limits::admit(&self.quotas, &conversions, |role| self.used_by(role));
+        let raised = raised.map_err(ChangeError::OverLimit)?;
+        Ok(Planned {
+            steps,
+            offers,
+            raised,
+        })
+    }
+
+    /// Returns what counts for the quota of a role, including its reservations on agents that a new master still awaits.
+    fn used_by(&self, role: &Role) -> ResourceQuantities {
+        let known = self.whole_snapshot().known_roles();
+        let mut used = known.get(role).map(|it| it.consumed()).unwrap_or_default();
+        for (_, record) in self.recovered.iter() {
+            used += &limits::reserved_for(role, &record.info.resources);
+        }
+        used
     }
 }
 

@@ -136,7 +136,7 @@ impl MasterProcess {
 
     /// Rescinds offers that take a role above its limit, and offers to others that the guarantee
     /// lacks. Tasks continue, so the guarantee may only be satisfied later.
-    fn make_room(&mut self, role: &Role, quota: &Quota, ctx: &Context<Self>) {
+    pub(crate) fn make_room(&mut self, role: &Role, quota: &Quota, ctx: &Context<Self>) {
         let known = self.whole_snapshot().known_roles();
         let known = known.get(role);
         let mut has = known.map(|role| role.consumed()).unwrap_or_default();

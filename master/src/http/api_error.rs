@@ -89,6 +89,7 @@ impl From<ChangeError> for ApiError {
             ChangeError::BecomesGone
             | ChangeError::AgentRemoved
             | ChangeError::NotFree(_)
+            | ChangeError::OverLimit(_)
             | ChangeError::Overcommitted(_) => StatusCode::CONFLICT,
             ChangeError::NotConverted(_) => StatusCode::INTERNAL_SERVER_ERROR,
             ChangeError::AlreadyBecomesGone(_)

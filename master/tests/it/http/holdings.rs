@@ -195,3 +195,52 @@ fn offers_are_rescinded_for_operators() {
         );
     });
 }
+
+#[test]
+fn limit_of_a_role_applies_to_reservations_volumes_and_open_offers() {
+    http(|world, address| async move {
+        let (mut agent, agent_id) = world.agent_of("agent", with_disk()).await;
+        let limits = json!({"cpus": {"value": 2}, "disk": {"value": 8}});
+        let quotas = json!({"quota_configs": [{"role": "db", "limits": limits}]});
+        let call = json!({"type": "UPDATE_QUOTA", "update_quota": quotas});
+        assert_eq!(call_at(address, "/api/v1", &call).await.status, 200);
+        let mut total = with_disk().resources;
+        let mut accepted = async |kind: &str, field: &str, resource: Value| {
+            let answered = change(address, &agent_id, kind, (field, json!([resource])));
+            let confirmed = async {
+                let convert = agent.expect::<Convert>().await;
+                let converted = answer(&agent_id, &convert, &mut total);
+                agent.say(&world.master, converted);
+            };
+            let (answer, ()) = tokio::join!(answered, confirmed);
+            assert_eq!(answer.status, 202, "{}", answer.text());
+        };
+        accepted("RESERVE_RESOURCES", "resources", reserved("disk", 6.0)).await;
+        accepted("CREATE_VOLUMES", "volumes", volume("data", 6.0)).await;
+        let more = json!([reserved("disk", 3.0)]);
+        for (kind, body) in [
+            ("RESERVE_RESOURCES", ("resources", more.clone())),
+            ("GROW_VOLUME", ("addition", reserved("disk", 3.0))),
+        ] {
+            let refused = change(address, &agent_id, kind, body).await;
+            assert_eq!(refused.status, 409, "{kind}");
+            assert!(
+                refused
+                    .text()
+                    .starts_with("the role db has a limit of disk:8"),
+                "{}",
+                refused.text()
+            );
+        }
+        let form = format!("slaveId={agent_id}&resources={more}");
+        let refused = request(address, "POST /master/reserve", &[], form.as_bytes()).await;
+        assert_eq!(refused.status, 409);
+
+        // The offer has all CPUs that the role may use. The reservation takes others, which are free.
+        let info = types::FrameworkInfo::new("db").role("db".parse().unwrap());
+        let (mut scheduler, _) = world.scheduler_of("db", info).await;
+        scheduler.expect::<Offers>().await;
+        accepted("RESERVE_RESOURCES", "resources", reserved("cpus", 2.0)).await;
+        scheduler.expect::<Rescind>().await;
+    });
+}
