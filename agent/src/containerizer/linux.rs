@@ -16,6 +16,7 @@ use sha2::{Digest as _, Sha256};
 use types::Scalar;
 
 use super::NetworkOptions;
+use super::cluster_state;
 use super::cores::Cores;
 use super::isolation::Isolator;
 use super::processes::{GENERATIONS, descendants, process_inside};
@@ -68,7 +69,7 @@ pub struct LinuxOptions {
     /// Maximum capabilities that tasks can request. `None`: the default ones.
     pub bounding_capabilities: Option<Capabilities>,
     /// Files of the machine that are hidden in containers, such as secrets of the cluster. Other
-    /// sandboxes are always hidden.
+    /// sandboxes, and the state of masters and schedulers, are always hidden.
     pub hidden: Vec<PathBuf>,
     /// Addresses of the bridge and its containers. `None`: a range to which the machine has no
     /// route.
@@ -111,6 +112,7 @@ impl Default for LinuxOptions {
 #[derive(Clone, Debug)]
 pub struct Linux {
     options: LinuxOptions,
+    work_dir: PathBuf,
     /// Parent of the control groups of all containers. `None`: no controllers are used.
     group: Option<Cgroup>,
     /// User namespace of containers. `None`: the agent runs as root, and they need none.
@@ -178,6 +180,7 @@ impl Linux {
             devices,
             device_files,
             options,
+            work_dir,
             group,
             user_namespace,
         })
@@ -263,8 +266,9 @@ impl Linux {
         let request = asked.request.cloned().unwrap_or_default();
         if let (Some(user), Some(own)) = (&request.changes.user, asked.user) {
             return Err(format!(
-                "the task runs as {own}, and cannot become the user {user} of the image: let it run as the user of the \
-                 agent, usually with --run-as=root"
+                "the task runs as {own}, and cannot become the user {user} of the image: leave out -u, or `user` in a \
+                 Compose file, and give {own} the directories that it writes to as volumes, or temporary ones with \
+                 --tmpfs. Or, if you may run tasks as the user of the agent, add --run-as=root"
             ));
         }
         let mut namespaces = self.namespaces(&request);
@@ -295,7 +299,11 @@ impl Linux {
             program_is_first: false,
             changes: request.changes,
             sandbox: asked.sandbox.to_owned(),
-            hidden: self.options.hidden.clone(),
+            hidden: [
+                self.options.hidden.clone(),
+                cluster_state::find(&self.work_dir),
+            ]
+            .concat(),
             volumes: [asked.volumes.clone(), volumes].concat(),
             user: asked.user.map(str::to_owned),
             privileges,

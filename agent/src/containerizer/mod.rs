@@ -5,6 +5,7 @@
 //! [`Linux`] uses control groups, namespaces and privileges, as configured by [`Isolation`], and
 //! requires root. By default, it isolates only tasks that request it: see [`Requirement`].
 
+mod cluster_state;
 mod cores;
 mod demand;
 mod isolation;
