@@ -22,7 +22,8 @@ import { byName, plain } from './words.js';
  *   missing_agents: Missing[], agents_aside: Aside[], taking_offers: {framework_id: string, roles: string[]}[], last_change?: number,
  *   waiting: {framework_id: string, reasons: string[], requests?: {name: string, waits_for?: string | null}[]}[], read_only: boolean, masters: string[], security?: 'none' | 'secret' | 'certificates',
  *   offers: {framework_id: string, agent_id: string, role: string, resources: Record<string, any>}[],
- *   agent_problems?: {id: string, problems: {code: string, text: string, blocks_tasks: boolean}[]}[]}} Facts
+ *   used?: {total: Amounts, agents: Record<string, Amounts>},
+ *   agent_problems?: {id: string, problems: {code: string, text: string, blocks_tasks: boolean}[]}[]}} Facts `used`: only for users who may not see all tasks.
  * @typedef {{at: number, total: Amounts, framework: Record<string, Amounts>, role: Record<string, Amounts>, running: number, failed: number, live?: boolean}} Sample
  */
 
@@ -376,6 +377,11 @@ export function tally() {
     if (framework) add(framework.used, task.resources);
     const role = all.byRole.get(task.role) ?? {};
     all.byRole.set(task.role, add(role, task.resources));
+  }
+  // The tasks of other teams are hidden, but fill the same machines.
+  if (facts?.used) {
+    all.used = facts.used.total;
+    for (const [id, agent] of all.byAgent) agent.used = facts.used.agents[id] ?? agents.get(id)?.used ?? agent.used;
   }
   internal.tally = all;
   return all;

@@ -145,7 +145,8 @@ function signIn({ how, wrong, why }) {
   }, h('h1', {}, 'Sign in'),
   wrong ? h('p.problem', { role: 'alert' }, byName ? 'The name or the secret is wrong.' : how ? 'The token is wrong.' : why) : null,
   byName ? [h('p', {}, 'This master requires authentication.'), field('name', 'Name', 'text'), field('secret', 'Secret', 'password')]
-    : [...(how ? [h('p', {}, 'This cluster has a secret. To print the token, run this on a machine that has the secret file:'), h('pre.command', {}, 'tepui keygen --http-token cluster.key')] : []), field('token', 'Token', 'password')],
+    : [...(how ? [h('p', {}, 'Enter your access token, or the ID token of your login provider. An operator issues access tokens with:'), h('pre.command', {}, 'tepui admin token NAME'),
+      h('p.quiet.small', {}, 'The token of the secret allows everything. Operators print it with ', h('code', {}, 'tepui keygen --http-token cluster.key'), '.')] : []), field('token', 'Token', 'password')],
   h('button.main', { type: 'submit' }, 'Sign in'), h('p.quiet.small', {}, 'You stay signed in until this tab is closed.')));
   signOut();
   show(main, form);

@@ -3,7 +3,8 @@
 import { json } from './api.js';
 import { facts, frameworks, link, onChange } from './cluster.js';
 
-/** @typedef {{who: string | null, everything: boolean, operator: boolean, grants: {role: string, may: string, users: string[]}[]}} Rights */
+/** @typedef {{role: string, level: 'view' | 'run' | 'manage' | 'admin', users: string[]}} Grant */
+/** @typedef {{who: string | null, everything: boolean, operator: boolean, grants: Grant[]}} Rights */
 
 const access = {
   /** `null`: unknown, or the master is of an earlier release. Then all buttons are shown. @type {Rights | null} */
@@ -28,17 +29,26 @@ onChange(() => {
 });
 addEventListener('refused', readRights);
 
-/** Levels of grants with which a user may change the work of others. */
-const MANAGING = new Set(['manage', 'admin']);
-
 /** Returns whether the user may change machines, quotas and alerts. */
 export const mayOperate = () => !facts?.read_only && (!access.rights || access.rights.everything || access.rights.operator);
 
-/** Returns whether the user may change the work of a framework. @param {string} framework @param {string} [user] The user that it runs as, if it is another one. @param {string} [role] */
-export function mayChange(framework, user, role) {
+/** Returns whether a grant allows running tasks as a user. @param {Grant} grant @param {string} user */
+const grantsUser = ({ level, users }, user) => level === 'admin' || (level !== 'view' && (users.includes('*') || users.includes(user)));
+
+/**
+ * Returns whether a grant in a role of a framework is sufficient.
+ * @param {string} framework @param {string | undefined} role Undefined: any role of the framework.
+ * @param {(grant: Grant, owner: string) => boolean} suffices Gets the user of the framework.
+ */
+function isGranted(framework, role, suffices) {
   const { rights } = access;
   const { roles = ['*'], user: owner = '' } = frameworks.get(framework) ?? {};
-  return !facts?.read_only && (!rights || rights.everything || rights.grants.some(({ role: granted, may, users }) =>
-    (role ? [role] : roles).some((one) => granted === '*' || one === granted || one.startsWith(`${granted}/`)) &&
-    (MANAGING.has(may) || (may === 'run' && (users.includes('*') || users.includes(user || owner))))));
+  const covers = (/** @type {Grant} */ grant) => (role ? [role] : roles).some((one) => grant.role === '*' || one === grant.role || one.startsWith(`${grant.role}/`));
+  return !facts?.read_only && (!rights || rights.everything || rights.grants.some((grant) => covers(grant) && suffices(grant, owner || 'root')));
 }
+
+/** Returns whether the user may change the work of a framework. @param {string} framework @param {string} [user] The user that it runs as, if it is another one. @param {string} [role] */
+export const mayChange = (framework, user, role) => isGranted(framework, role, (grant, owner) => grant.level === 'manage' || grantsUser(grant, user || owner));
+
+/** Returns whether the user may open a terminal in a task. Managers, too, only act as the users of their grant. @param {string} framework @param {string} user @param {string} role */
+export const mayEnter = (framework, user, role) => isGranted(framework, role, (grant, owner) => grantsUser(grant, user || owner));

@@ -7,7 +7,7 @@ import { addresses } from './item.js';
 import { age, frameworkLink, machineLink, pill, taskLink } from './links.js';
 import { Log, outputOf } from './logs.js';
 import { itemPath } from './problems.js';
-import { mayChange } from './rights.js';
+import { mayChange, mayEnter } from './rights.js';
 import { itemOf } from './schedulers.js';
 import { hasFailed, isLive, isThere, isUnhealthy, reasonWords, stateLook, stateWord, why } from './states.js';
 import { Terminal } from './terminal.js';
@@ -160,7 +160,7 @@ export function task([framework, id], redraw, query) {
   const said = why(task);
   const item = itemOf(task, redraw);
   const about = h('div.two', { 'data-key': 'about' }, h('section', {}, h('h2', {}, 'Details'), details(task, item)), h('section', {}, h('h2', {}, 'Events'), timeline(task)));
-  const output = [tabs(task, sits || file === TERMINAL), pane?.element];
+  const output = [tabs(task, (isThere(task) && mayEnter(framework, task.user, task.role)) || file === TERMINAL), pane?.element];
   const trouble = failed || isUnhealthy(task) || task.state === 'TASK_UNREACHABLE';
   return [
     h('p.path', {}, h('a', { href: path('work') }, 'Work'), ' / ', item ? h('a', { href: itemPath(item) }, bdi(item.name)) : frameworkLink(framework), ' /'),

@@ -13,7 +13,7 @@ use libproc::http::{Answer, Request, Response, accepts_gzip};
 use libproc::prelude::{Context, Later, Pid};
 use mesos_api::Encoding;
 use serde_json::{Value, json};
-use types::{FrameworkId, Role};
+use types::{FrameworkId, ResourceQuantities, Role, Scalar};
 
 use super::overview;
 use crate::allocator_process::{Allocating, GetTakingOffers};
@@ -157,6 +157,25 @@ impl MasterProcess {
         });
     }
 
+    /// Returns the resources that tasks use in the cluster and on each agent. A console that does not see all tasks cannot add
+    /// them up itself.
+    fn used_of_agents(&self) -> Value {
+        let numbers = |amounts: &ResourceQuantities| -> Value {
+            let number = |amount: Scalar| amount.thousandths() as f64 / 1_000.0;
+            let all = amounts.iter();
+            all.map(|(name, amount)| (name.to_string(), number(amount)))
+                .collect()
+        };
+        let (mut total, mut agents) = (ResourceQuantities::new(), serde_json::Map::new());
+        for agent in self.cluster.agents() {
+            total += agent.used();
+            if agents.len() < LISTED {
+                agents.insert(agent.id.to_string(), numbers(&agent.used().into()));
+            }
+        }
+        json!({"total": numbers(&total), "agents": agents})
+    }
+
     /// Returns the data that a client may see.
     fn facts_for(&self, viewer: &Requester, taking: &TakingOffers, ctx: &Context<Self>) -> Value {
         let taking = taking.iter().filter_map(|(id, roles)| {
@@ -167,6 +186,9 @@ impl MasterProcess {
             (!seen.is_empty()).then(|| json!({"framework_id": id, "roles": seen}))
         });
         let mut facts = self.snapshot_for(viewer.clone()).outline().facts();
+        if !viewer.sees_all() {
+            facts["used"] = self.used_of_agents();
+        }
         facts["last_change"] = self.last_change().into();
         facts["taking_offers"] = taking.collect();
         facts["read_only"] = self.options.console_read_only.into();

@@ -1,5 +1,6 @@
 // Tests the console of a master in a real browser: node journeys.mjs JOURNEY ADDRESS [WORD…]
 // Prints its progress on stdout. Where it waits for a change of the cluster, it reads a line from stdin.
+// With the variables MEMBER and TOKEN, the user is a member of a team with this name and access token, and no operator.
 import readline from 'node:readline';
 import puppeteer from 'puppeteer-core';
 import { pretend } from './pretended.mjs';
@@ -13,6 +14,9 @@ const browser = await puppeteer.launch({ executablePath: process.env.BROWSER, ar
 const page = await browser.newPage();
 page.setDefaultTimeout(PATIENCE);
 await page.setViewport(WIDE);
+/** @type {{MEMBER?: string, TOKEN?: string}} */
+const { MEMBER: member, TOKEN: token } = process.env;
+if (member) await page.evaluateOnNewDocument((token) => location.host && sessionStorage.setItem('tepui.authorization', `Bearer ${token}`), token);
 const errors = [];
 page.on('pageerror', (error) => errors.push(error.stack));
 
@@ -29,6 +33,8 @@ async function sees(...texts) {
     });
   }
 }
+/** Waits until the page has no button with this text. @param {string} text */
+const lacks = (text) => page.waitForFunction((text) => ![...document.querySelectorAll('button')].some((one) => one.textContent === text), {}, text);
 /** Clicks the last visible element with this text. Without a text, clicks the first one of its kind. */
 const press = async (text, kind = 'a, button, summary') => {
   for (;;) {
@@ -121,6 +127,7 @@ const journeys = {
     await sees('which other machines cannot reach');
     await press('', '.machines a');
     await page.waitForFunction(() => document.activeElement?.matches('h1'));
+    if (member) return lacks('Drain…');
     await press('Drain…');
     await sees('It gets no new tasks until it is reactivated');
     await page.$$eval('dialog [name=deadline]', ([input]) => input && (input.value = '0'));
@@ -141,7 +148,7 @@ const journeys = {
     await press('Scale', 'dialog button');
     await sees('running, 3 of 3');
     await press('Changes');
-    await sees('Today', 'root scaled shop/front 2 → 3 instances', 'joined');
+    await sees('Today', `${member ?? 'root'} scaled shop/front 2 → 3 instances`, ...(member ? [] : ['joined']));
     await press('shop/front');
     await press('Definition');
     await sees('echo tick', 'Health checks');
@@ -158,16 +165,21 @@ const journeys = {
     await press('Run', 'dialog button');
     await sees('1 succeeded');
     await press('Pause schedule');
-    await sees('paused', 'Paused by root');
+    await sees('paused', `Paused by ${member ?? 'root'}`);
     await press('Resume schedule');
-    await page.waitForFunction(() => !document.body.innerText.includes('Paused by root'));
+    await page.waitForFunction(() => !document.body.innerText.includes('Paused by'));
     await go();
-    await press('Mute…');
-    await press('Mute', 'dialog button');
-    await sees('1 muted');
-    await press('', '.folded summary');
-    await press('Unmute');
-    await page.waitForFunction(() => document.querySelector('.problems') && !document.body.innerText.includes('1 muted'));
+    if (member) {
+      await page.waitForSelector('.problems');
+      await lacks('Mute…');
+    } else {
+      await press('Mute…');
+      await press('Mute', 'dialog button');
+      await sees('1 muted');
+      await press('', '.folded summary');
+      await press('Unmute');
+      await page.waitForFunction(() => document.querySelector('.problems') && !document.body.innerText.includes('1 muted'));
+    }
     await page.keyboard.press('/');
     await page.keyboard.type('front');
     await page.waitForFunction(() => document.querySelector('#hits [aria-selected=true] span')?.textContent.startsWith('service'));

@@ -489,3 +489,10 @@ test('colors of both themes have the contrast of WCAG AA', () => {
     check(['done', 'good', 'bad', 'warn', 'busy'], ['ground', 'card', 'track'], 3); // bars and dots
   }
 });
+
+test('machines are as full for a member as the master says, including hidden tasks', () => {
+  const machine = { agent_info: { id: { value: 'm' }, hostname: 'm' }, total_resources: [{ name: 'cpus', scalar: { value: 4 } }] };
+  apply({ type: 'SUBSCRIBED', subscribed: { get_state: { get_tasks: {}, get_frameworks: {}, get_agents: { agents: [machine] } } } });
+  apply({ type: 'FACTS', facts: { missing_agents: [], used: { total: { cpus: 3.5 }, agents: { m: { cpus: 3.5 } } } } });
+  assert.deepEqual([tally().used, tally().byAgent.get('m').used], [{ cpus: 3.5 }, { cpus: 3.5 }]);
+});

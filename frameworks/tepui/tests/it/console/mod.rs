@@ -71,6 +71,16 @@ impl Journey {
     /// Starts a browser test with the console of this master. Returns `None` if there is no
     /// browser.
     fn begin(name: &str, address: &str, words: &[&str]) -> Option<Journey> {
+        Journey::begin_with(name, address, words, &[])
+    }
+
+    /// [`begin`](Journey::begin) with variables for the script.
+    fn begin_with(
+        name: &str,
+        address: &str,
+        words: &[&str],
+        variables: &[(&str, &str)],
+    ) -> Option<Journey> {
         let directory = get("the console in a browser", install)?;
         let mut node = Command::new("node");
         node.arg(directory.join("journeys.mjs"))
@@ -78,6 +88,8 @@ impl Journey {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let browser = std::env::split_paths(&path).map(|path| path.join(BROWSER));
         node.args(words)
+            .env_remove("MEMBER")
+            .envs(variables.iter().copied())
             .env("BROWSER", browser.into_iter().find(|path| path.is_file())?)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
@@ -150,17 +162,18 @@ fn console_scripts_pass_type_checks_lints_and_tests() {
     assert_eq!(done.code, Some(0), "{}{}", done.text(), done.stderr);
 }
 
-/// Starts a cluster with all schedulers and some tasks.
-fn busy() -> (Cluster, tempfile::TempDir) {
+/// Starts a cluster with two agents.
+fn two_machines(flags: &[&str]) -> (Cluster, tempfile::TempDir) {
     let agent = "--agent-resources=cpus:4;mem:2048;ports:[21000-22000]";
     let place = tempfile::tempdir().unwrap();
     // An empty home directory: start files of the user's shell would interfere.
     let home = ("HOME", place.path().as_os_str());
-    let cluster = Cluster::start_with(&["--agents=2", "--schedulers", agent], &[home]);
-    let (cron, services) = (
-        cluster.variables["TEPUI_CRON"].clone(),
-        cluster.variables["TEPUI_SERVICES"].clone(),
-    );
+    let flags = [&["--agents=2", agent], flags].concat();
+    (Cluster::start_with(&flags, &[home]), place)
+}
+
+/// Adds services and a scheduled job, by commands with these variables.
+fn add_work(cluster: &Cluster, folder: &Path, variables: &[(&str, &str)]) {
     let tick = "i=0; while true; do i=$((i + 1)); echo tick $i; sleep 0.3; done";
     let rows = "for i in $(seq 30); do echo row $i; done";
     let fails = format!(
@@ -175,8 +188,7 @@ fn busy() -> (Cluster, tempfile::TempDir) {
     };
     let run = |words: &[&str]| {
         let mut command = cluster.command(words);
-        command.env("TEPUI_SERVICES", &services);
-        command.env("TEPUI_CRON", &cron);
+        command.envs(variables.iter().copied());
         let done = finish(command);
         assert_eq!(done.code, Some(0), "{}", done.stderr);
     };
@@ -191,12 +203,11 @@ fn busy() -> (Cluster, tempfile::TempDir) {
             json!({"cmd": "sleep 100", "cpus": 3.95, "instances": 2}),
         ),
     ] {
-        let file = place.path().join("app.json");
+        let file = folder.join("app.json");
         fs::write(&file, app(id, more).to_string()).unwrap();
         run(&["services", "apply", &file.display().to_string()]);
     }
     run(&["cron", "add", "nightly", "--schedule=@yearly", "true"]);
-    (cluster, place)
 }
 
 #[test]
@@ -204,11 +215,40 @@ fn console_explains_failures_runs_commands_and_drains_machines() {
     if get("the console in a browser", install).is_none() {
         return;
     }
-    let (cluster, _place) = busy();
+    let (cluster, place) = two_machines(&["--schedulers"]);
+    let schedulers = ["TEPUI_SERVICES", "TEPUI_CRON"].map(|name| (name, &*cluster.variables[name]));
+    add_work(&cluster, place.path(), &schedulers);
     for journey in ["work", "night"] {
         Journey::begin(journey, &cluster.master, &[])
             .unwrap()
             .arrive();
+    }
+}
+
+#[test]
+fn console_gives_a_member_the_buttons_of_its_grant() {
+    if get("the console in a browser", install).is_none() {
+        return;
+    }
+    let (cluster, place) = two_machines(&[]);
+    let _schedulers = ["services", "cron"].map(|kind| {
+        let words = [kind, "start", "--role=shop", "--port=0", "--state=memory"];
+        let scheduler = cluster.start_program(&words);
+        scheduler.line(|line| line.contains('@'));
+        scheduler
+    });
+    let grant = "admin access grant alice --role=shop --may=run --as=nobody";
+    let grant: Vec<&str> = grant.split(' ').collect();
+    assert_eq!(cluster.run(&grant).code, Some(0));
+    let token = cluster.run(&["admin", "token", "alice"]).text();
+    let file = place.path().join("token");
+    fs::write(&file, &token).unwrap();
+    let variable = ("TEPUI_TOKEN_FILE", file.to_str().unwrap());
+    add_work(&cluster, place.path(), &[variable]);
+    let member = [("MEMBER", "alice"), ("TOKEN", token.trim())];
+    for journey in ["work", "night"] {
+        let journey = Journey::begin_with(journey, &cluster.master, &[], &member);
+        journey.unwrap().arrive();
     }
 }
 
