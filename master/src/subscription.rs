@@ -169,7 +169,11 @@ impl MasterProcess {
             .as_framework(info.principal.clone());
         check_roles(&requester, &info)?;
         // Tasks without a user run as the user of the agent, which is usually root.
-        let may_be_root = || requester.login().is_none() && requester.check(Some(ROOT)).is_ok();
+        // Clients with grants have to ask for that.
+        let may_be_root = || {
+            let has_grants = requester.is_ruled() && !requester.has_acls();
+            !has_grants && requester.login().is_none() && requester.check(Some(ROOT)).is_ok()
+        };
         if info.user.as_deref().is_none_or(str::is_empty) && !may_be_root() {
             info.user = requester.default_user().or(info.user);
         }

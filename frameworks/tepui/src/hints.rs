@@ -42,6 +42,18 @@ pub(crate) fn warn_image_user(user: &str, master: Option<LocalUser>) {
     }
 }
 
+/// Prints as whom the own program of an image runs for a client with a token, with the remedies that its grants allow.
+pub(crate) fn warn_granted_user(may_be_root: bool) {
+    let root = match may_be_root {
+        true => ", or add --run-as=root",
+        false => "",
+    };
+    output::note(&format!(
+        "tepui: the program runs as the user of your grant, not as the user of its image: if it lacks permissions, give it \
+         the directories that it writes to with --volume, or temporary ones with --tmpfs{root}"
+    ));
+}
+
 fn image_user(user: &str, master: Option<LocalUser>, own: LocalUser) -> Option<String> {
     let remedy = match master {
         _ if user == "root" => return None,

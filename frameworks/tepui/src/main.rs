@@ -49,6 +49,7 @@ mod package;
 mod problems;
 mod published;
 mod relay;
+mod rights;
 mod run;
 #[cfg(test)]
 mod same_task;

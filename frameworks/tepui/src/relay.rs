@@ -7,8 +7,8 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use api::access::Jws;
-use api::master::{GetMaster, MasterSummary};
+use api::access::{AccessSummary, Jws};
+use api::master::{GetAccess, GetMaster, MasterSummary};
 use api::web_session::PROTOCOL;
 use election::{Detector, Leader, NO_LEADER};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -72,6 +72,8 @@ pub(crate) struct Relay {
     elected: Option<Detector>,
     security: Security,
     token: String,
+    /// The master's answer about the name and the grants that belong to the token.
+    access: OnceLock<AccessSummary>,
     /// Status and text of the last refused request.
     refusal: Mutex<Option<(StatusCode, String)>>,
     /// Why the last request has not reached a leading master. `None`: it has reached one, or no master answers.
@@ -121,6 +123,7 @@ impl Relay {
             elected,
             security,
             token,
+            access: OnceLock::new(),
             refusal: Mutex::default(),
             missing_leader: Mutex::default(),
         });
@@ -146,12 +149,16 @@ impl Relay {
         masters
     }
 
-    /// Finds the leading master and the others.
+    /// Finds the leading master and the others. The first call also asks for the name and the grants of the client.
     ///
     /// # Errors
     /// Fails if no master leads in time, or it refuses the token.
     pub(crate) async fn find_masters(&self, within: Duration) -> Result<MasterSummary, AskError> {
         let master = self.ask(To::Master, &GetMaster {}, within).await?;
+        if self.access.get().is_none() {
+            let access = self.ask(To::Master, &GetAccess {}, within).await?;
+            self.access.get_or_init(|| access);
+        }
         let mut masters = self.masters.lock().unwrap_or_else(PoisonError::into_inner);
         masters.extend(&master.masters);
         masters.sort();
@@ -225,9 +232,15 @@ impl Relay {
         *self.master.lock().unwrap_or_else(PoisonError::into_inner) = address;
     }
 
-    /// Returns the name of the client in the token.
+    /// Returns the rules as the client sees them. `None`: no master has answered yet.
+    pub(crate) fn access(&self) -> Option<&AccessSummary> {
+        self.access.get()
+    }
+
+    /// Returns the name by which the master knows the client. `None`: the master has an earlier version, and sets the principal
+    /// of a framework itself.
     pub(crate) fn client(&self) -> Option<String> {
-        Jws::parse(&self.token)?.unverified("sub")
+        self.access()?.client.as_ref()?.who.clone()
     }
 
     /// Returns the value of the `Authorization` header.

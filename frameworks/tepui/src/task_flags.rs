@@ -115,7 +115,7 @@ pub(crate) struct TaskFlags {
     /// needed
     #[arg(long)]
     preemptible: bool,
-    /// Operating system user to run as [default: you]
+    /// Operating system user to run as [default: you, or with an access token the user of your grant]
     #[arg(long, value_name = "USER")]
     pub(crate) run_as: Option<String>,
 }

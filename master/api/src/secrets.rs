@@ -60,6 +60,31 @@ impl SecretName {
         Role::new(role).ok() // checked before
     }
 
+    /// Returns the name as that of a secret of a role. A name that has a role keeps it, and the role `*` adds none.
+    #[must_use]
+    pub fn within(&self, role: &Role) -> SecretName {
+        if role.is_any() || self.role().is_some() {
+            return self.clone();
+        }
+        SecretName(format!("{role}/{self}"))
+    }
+
+    /// Returns the secrets that a task of a role can mean by this name. It gets the first one that exists: that with exactly this
+    /// name, or else that of its own role, or of a role above.
+    pub fn meanings(&self, role: &Role) -> Vec<SecretName> {
+        let roles = std::iter::once(role.clone()).chain(role.ancestors());
+        let mut names = vec![self.clone()];
+        names.extend(roles.map(|role| self.within(&role)));
+        names.dedup();
+        names
+    }
+
+    /// Returns whether the secret is a file of a Compose project, which all clients that run tasks in its role may change.
+    pub fn is_of_compose(&self) -> bool {
+        let own = self.0.rsplit('/').next();
+        own.is_some_and(|own| own.starts_with("compose."))
+    }
+
     /// Returns whether tasks of this role may use the secret.
     pub fn is_for(&self, role: &Role) -> bool {
         self.role().is_none_or(|owner| role.is_within(&owner))
@@ -284,6 +309,24 @@ mod tests {
         let web = name("shop/web/api-key");
         assert_eq!(web.role(), Some(role("shop/web")));
         assert!(!web.is_for(&role("shop")));
+    }
+
+    #[test]
+    fn name_without_a_role_can_mean_a_secret_of_the_task_s_role() {
+        let meanings = |text: &str, of: &str| -> Vec<String> {
+            let all = text.parse::<SecretName>().unwrap().meanings(&role(of));
+            all.into_iter().map(String::from).collect()
+        };
+        assert_eq!(meanings("db", "shop/web"), ["db", "shop/web/db", "shop/db"]);
+        assert_eq!(meanings("db", "*"), ["db"]);
+        assert_eq!(meanings("ads/db", "shop/web"), ["ads/db"]);
+    }
+
+    #[test]
+    fn only_the_last_component_marks_secrets_of_compose() {
+        let is = |text: &str| text.parse::<SecretName>().unwrap().is_of_compose();
+        assert!(is("shop/compose.store.pw.1") && is("compose.store.pw.1"));
+        assert!(!is("compose.a/key") && !is("shop/composer") && !is("shop/my.compose.a"));
     }
 
     #[test]

@@ -116,7 +116,18 @@ impl MasterProcess {
         let action = Action::ChangeAccess(change.clone());
         let AccessChange::Grant(grant) = change else {
             let permitted = self.permit(client, action);
-            return permitted.map_err(|refused| refused.to_string());
+            return permitted.map_err(|refused| {
+                let grants = client.rights().grants;
+                let managed = grants.iter().find(|it| it.level == Level::Manage);
+                match (change, managed) {
+                    (AccessChange::Revoke { who, role: None }, Some(grant)) => format!(
+                        "{} may only remove the grants of {who} in its own roles: add --role='{}'",
+                        client.name().unwrap_or("this client"),
+                        grant.role
+                    ),
+                    _ => refused.to_string(),
+                }
+            });
         };
         let granting = client.granting(grant);
         let needs = self.needs(&action);
@@ -149,6 +160,7 @@ impl MasterProcess {
             mode: rules.mode,
             has_acls: rules.acls.is_some(),
             grants: grants.cloned().collect(),
+            client: Some(client.rights()),
         }
     }
 
@@ -180,6 +192,12 @@ impl MasterProcess {
                 }
             }
             AccessChange::RevokeTokens { who } => {
+                check_client(&who).map_err(|error| error.to_string())?;
+                if who == EVERYONE || who.contains(GROUP) {
+                    return Err(format!(
+                        "tokens belong to single clients: name each one, or remove the grants with `tepui admin access revoke '{who}'`"
+                    ));
+                }
                 record.revoke_tokens(who, unix_ms());
             }
             AccessChange::Enforce(true) => {

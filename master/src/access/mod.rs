@@ -71,7 +71,7 @@ impl MasterProcess {
         };
         Rules {
             mode: self.options.access.unwrap_or(mode),
-            tokens: stored.token_keys(),
+            tokens: stored.token_keys().with_revoked(stored.revoked),
             grants: stored.grants,
             acls,
         }

@@ -41,8 +41,13 @@ impl MasterProcess {
                 self.of_task(&needed, framework, task)
             }
             Action::SetSecret(name) | Action::RemoveSecret(name) => {
-                let role = name.parse::<SecretName>().ok().and_then(|name| name.role());
-                vec![Need::within(Permission::SetSecrets, role)]
+                let name = name.parse::<SecretName>().ok();
+                let permission = if name.as_ref().is_some_and(SecretName::is_of_compose) {
+                    Permission::SetComposeSecrets
+                } else {
+                    Permission::SetSecrets
+                };
+                vec![Need::within(permission, name.and_then(|name| name.role()))]
             }
             Action::ReencryptSecrets | Action::MuteAlert { .. } => cluster(Permission::Operate),
             Action::SetLogLevel(_) => cluster(Permission::SetLogLevel),

@@ -96,9 +96,11 @@ fn by_token(
         match oidc.and_then(|issuer| issuer.user(shown, unix_ms())) {
             Some(Ok(user)) => {
                 let lifetime = TokenLifetime {
-                    issued: None,
+                    issued: Some(user.issued),
                     expires: user.expires,
                 };
+                let checked = rules.tokens.check(&user.name, lifetime, unix_ms());
+                checked.map_err(|ended| invalid_token(&ended.to_string()))?;
                 let groups = user.groups;
                 return Ok(Some((Principal(user.name), Token { groups, lifetime })));
             }

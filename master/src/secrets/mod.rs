@@ -117,6 +117,14 @@ impl MasterProcess {
         Some(self.values(names, &task.role))
     }
 
+    /// Returns the secret that a task of a role gets for a name. `None`: there is none.
+    fn secret_meant(&self, name: &SecretName, role: &Role) -> Option<&SecretRecord> {
+        let secrets = self.registrar.registry().secrets();
+        name.meanings(role)
+            .iter()
+            .find_map(|name| secrets.get(name))
+    }
+
     fn values(&self, names: &[String], role: &Role) -> Result<SecretValues, SecretError> {
         let keys = self.options.secrets.keys()?;
         let mut values = BTreeMap::new();
@@ -129,10 +137,10 @@ impl MasterProcess {
                     name,
                 });
             }
-            let record = self.registrar.registry().secrets().get(&name);
-            let Some(record) = record else {
-                return Err(SecretError::Unknown(name));
+            let Some(record) = self.secret_meant(&name, role) else {
+                return Err(SecretError::Unknown(name.within(role)));
             };
+            let name = record.name.clone();
             let value = keys.decrypt(&name, &record.encrypted);
             values.insert(text.clone(), value.ok_or(SecretError::OtherKey(name))?);
         }
@@ -258,8 +266,12 @@ impl MasterProcess {
         let active = tasks.filter(|entry| !entry.task.state.is_terminal());
         for entry in active.filter(|entry| !entry.task.opaque.is_empty()) {
             for name in UsedSecrets::of_task(&entry.task.opaque).names() {
-                let users = users.entry(name.to_owned()).or_default();
-                users.push(entry.task.task_id.clone());
+                let name = name.parse::<SecretName>().ok();
+                let meant = name.and_then(|name| self.secret_meant(&name, &entry.task.role));
+                if let Some(record) = meant {
+                    let users = users.entry(record.name.to_string()).or_default();
+                    users.push(entry.task.task_id.clone());
+                }
             }
         }
         let summary = |record: &SecretRecord| SecretSummary {

@@ -17,6 +17,7 @@ use types::{FrameworkCapability, FrameworkInfo, Resources, Role, TaskRequest, Ur
 use crate::client::{Client, MASTER_LOST, MasterFlag};
 use crate::commands::script;
 use crate::flags;
+use crate::rights::{self, ClientRights};
 use crate::run::container_flags::ContainerFlags;
 use crate::run::feeding::Feeding;
 use crate::run::printer::{Printer, Style};
@@ -88,9 +89,9 @@ pub(crate) struct Args {
     /// Name of the tasks [default: the program]
     #[arg(long)]
     name: Option<String>,
-    /// Role whose share of the cluster the tasks use
-    #[arg(long, default_value = "*", value_parser = flags::value::<Role>)]
-    role: Role,
+    /// Role whose share of the cluster the tasks use [default: the one role that your grants allow, or *]
+    #[arg(long, env = rights::ROLE, value_parser = flags::value::<Role>)]
+    role: Option<Role>,
     /// Run a single word as a program, not as a line for `sh -c`
     #[arg(long)]
     argv: bool,
@@ -158,12 +159,11 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
             colours: output::has_colours(),
         },
     };
-    let mut info = FrameworkInfo::new(format!("run {}", work.name)).role(args.role.clone());
+    let mut info = FrameworkInfo::new(format!("run {}", work.name));
     info.user = args.task.run_as.clone().or_else(sdk::submitter);
     let is_own_program =
         args.task.image.is_some() && (args.command.is_empty() || uses_entrypoint(&args));
-    let submitter = info.user.clone();
-    let submitter = submitter.filter(|_| is_own_program && args.task.run_as.is_none());
+    let wants_image_user = is_own_program && args.task.run_as.is_none();
     // Agents with shared GPUs often have other GPUs too.
     if !args.task.gpus.is_zero() || !args.resources.is_empty() {
         info.capabilities.insert(FrameworkCapability::GpuResources);
@@ -173,15 +173,20 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
     let json = args.json;
     let ran = exit::of_command(super::alone(async {
         let client = Client::patient(&args.master, MASTER_LOST).await?;
+        let rights = ClientRights::of(&client).await?;
+        let role = rights.role(args.role.as_ref())?;
         if let Some(relay) = relay::current() {
             // The master determines the user: that of this machine has no meaning there.
             info.user = args.task.run_as.clone();
             info.principal = relay.client();
-        }
-        if let Some(user) = submitter {
+            if wants_image_user && !rights.is_only_root(&role) {
+                hints::warn_granted_user(rights.may_be_root(&role) == Some(true));
+            }
+        } else if let Some(user) = info.user.as_ref().filter(|_| wants_image_user) {
             let master = LocalUser::listening_at(client.master.upid().address());
-            hints::warn_image_user(&user, master);
+            hints::warn_image_user(user, master);
         }
+        let info = info.role(role);
         let master = match args.http || relay::current().is_some() {
             true => client.http_line(&args.master.load_security()?).await?,
             false => client.line(),
@@ -199,12 +204,12 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
 /// Prints where the tasks would start.
 fn plan(args: &Args, work: &Work) -> Result<ExitCode> {
     let count = u32::try_from(work.instances)?;
-    let request = TaskRequest {
-        role: args.role.clone(),
-        ..work.spec.request(format!("run {}", work.name), count)
-    };
     super::alone(async {
         let client = Client::new(&args.master).await?;
+        let request = TaskRequest {
+            role: ClientRights::of(&client).await?.role(args.role.as_ref())?,
+            ..work.spec.request(format!("run {}", work.name), count)
+        };
         let plan = match client.try_ask(PlanTasks { request }).await {
             Ok(plan) => plan.map_err(|error| anyhow!(error))?,
             Err(AskError::NotAccepted) => bail!(

@@ -12,9 +12,11 @@ use api::secrets::{MAX_SECRET_BYTES, Sealed, SecretName, SecretValue};
 use archives::{Access, Shown};
 use libproc::env::unix_ms;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
+use types::Role;
 
 use crate::client::{Client, MasterFlag};
 use crate::output::Existing;
+use crate::rights::{self, ClientRights};
 use crate::security::new_key;
 use crate::{flags, format, output, table, text_file};
 
@@ -25,7 +27,7 @@ const KEY_FILE_MAX: u64 = 64 << 10;
 ///
 /// Tasks name the secrets that they need: --secret=VARIABLE=NAME for an environment variable, and
 /// --secret=PATH=NAME for a file. The part of a name before the last `/` is the role that may use the secret.
-/// Values cannot be read back.
+/// If your grants are for one role, names without a role are in that one. Values cannot be read back.
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
 #[command(after_help = "\
@@ -46,6 +48,25 @@ pub(crate) struct Args {
     master: MasterFlag,
 }
 
+/// The role of secrets whose names have none.
+#[derive(Debug, clap::Args)]
+struct RoleFlag {
+    /// Role for names without one, or * for a secret of all roles [default: the one role that your grants allow, or *]
+    #[arg(long, env = rights::ROLE, value_parser = flags::value::<Role>)]
+    role: Option<Role>,
+}
+
+impl RoleFlag {
+    /// Returns the full name of a secret.
+    async fn full_name(&self, client: &Client, name: &SecretName) -> Result<SecretName> {
+        if name.role().is_some() {
+            return Ok(name.clone());
+        }
+        let role = ClientRights::of(client).await?.role(self.role.as_ref())?;
+        Ok(name.within(&role))
+    }
+}
+
 /// Changes of secrets.
 #[derive(Debug, clap::Subcommand)]
 enum What {
@@ -59,6 +80,8 @@ enum What {
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
         #[command(flatten)]
+        role: RoleFlag,
+        #[command(flatten)]
         master: MasterFlag,
     },
     /// Remove secrets. Running tasks keep the values that they have received
@@ -67,6 +90,8 @@ enum What {
         /// Names of the secrets
         #[arg(required = true, value_name = "NAME", value_parser = flags::value::<SecretName>)]
         names: Vec<SecretName>,
+        #[command(flatten)]
+        role: RoleFlag,
         #[command(flatten)]
         master: MasterFlag,
     },
@@ -90,20 +115,31 @@ enum What {
 pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     match &args.what {
         None => list(args)?,
-        Some(What::Set { name, file, master }) => {
-            set(name, value(file.as_deref())?, master)?;
+        Some(What::Set {
+            name,
+            file,
+            role,
+            master,
+        }) => {
+            let name = set(name, role, value(file.as_deref())?, master)?;
             tell(args, &[name.as_str()], &format!("{name} is set"))?;
         }
-        Some(What::Remove { names, master }) => {
+        Some(What::Remove {
+            names,
+            role,
+            master,
+        }) => {
+            let mut removed = Vec::new();
             super::alone(async {
                 let client = Client::new(master).await?;
                 for name in names {
-                    let name = name.to_string();
+                    let name = role.full_name(&client, name).await?.to_string();
+                    removed.push(name.clone());
                     refused(client.ask(RemoveSecret { name }).await?)?;
                 }
                 Ok(())
             })?;
-            let names: Vec<&str> = names.iter().map(SecretName::as_str).collect();
+            let names: Vec<&str> = removed.iter().map(String::as_str).collect();
             let are = if names.len() == 1 { "is" } else { "are" };
             tell(args, &names, &format!("{} {are} removed", names.join(", ")))?;
         }
@@ -163,11 +199,23 @@ fn listed(secrets: &[SecretSummary], now_ms: u64) -> String {
     table::text(&table)
 }
 
-/// Stores the value of a secret.
-fn set(name: &SecretName, value: SecretValue, master: &MasterFlag) -> Result<()> {
+/// Stores the value of a secret. Returns its full name.
+fn set(
+    name: &SecretName,
+    role: &RoleFlag,
+    value: SecretValue,
+    master: &MasterFlag,
+) -> Result<SecretName> {
     super::alone(async {
         let client = Client::new(master).await?;
-        store(&client, name.as_str(), &value).await
+        let full = role.full_name(&client, name).await?;
+        store(&client, full.as_str(), &value).await?;
+        if full != *name {
+            output::note(&format!(
+                "tepui: tasks of the role can call it {name}, unless a secret for all roles has that name"
+            ));
+        }
+        Ok(full)
     })
 }
 

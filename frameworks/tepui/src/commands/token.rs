@@ -6,12 +6,15 @@ use std::os::fd::AsFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, bail};
 use api::access::AccessChange;
 use api::master::{ChangeAccess, IssueToken};
 
 use crate::client::Client;
 use crate::{flags, output};
+
+/// Default prefix of the users of an OpenID Connect provider.
+const OIDC: &str = "oidc:";
 
 /// Print an access token, with which a client proves its name
 ///
@@ -21,7 +24,7 @@ use crate::{flags, output};
 #[command(after_help = "\
 Examples:
   tepui admin token shop-ci --for=90days > shop-ci.token
-  TEPUI_TOKEN_FILE=shop-ci.token tepui run --role=shop true
+  TEPUI_TOKEN_FILE=shop-ci.token tepui run true
   tepui admin token shop-ci --revoke         # makes all its tokens invalid
 ")]
 pub(super) struct Args {
@@ -30,7 +33,7 @@ pub(super) struct Args {
     /// Time until the token expires
     #[arg(long = "for", value_name = "DURATION", default_value = "30days", value_parser = flags::duration)]
     lifetime: Duration,
-    /// Make all tokens invalid that were issued to the client so far
+    /// Make all tokens invalid that were issued to the client so far, also the ID tokens of a user such as oidc:alice
     #[arg(long, conflicts_with = "lifetime")]
     revoke: bool,
 }
@@ -47,9 +50,21 @@ pub(super) async fn run(args: Args, client: &Client) -> Result<()> {
     } = args;
     if revoke {
         let said = format!("The tokens of {who} are invalid.");
-        let change = AccessChange::RevokeTokens { who };
+        let change = AccessChange::RevokeTokens { who: who.clone() };
         let revoked = client.ask(ChangeAccess { change }).await?;
-        revoked.map_err(|error| anyhow!(error))?;
+        let access = revoked.map_err(|error| anyhow!(error))?;
+        if who.starts_with(OIDC) {
+            // Masters that do not name the client are of a version that ignores revocations of ID tokens.
+            if access.client.is_none() {
+                bail!(
+                    "the master has an earlier version, which cannot revoke ID tokens: upgrade the masters, or remove the \
+                     grants with `tepui admin access revoke {who}`"
+                );
+            }
+            output::note(&format!(
+                "tepui: {who} gets a valid token by logging in again, until you disable the account at the provider"
+            ));
+        }
         return output::line(&said);
     }
     let token = client.ask(IssueToken { who, lifetime }).await?;

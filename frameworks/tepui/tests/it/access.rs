@@ -1,5 +1,7 @@
 //! Grants and access tokens: what a client may do, and what it sees.
 
+mod tokens;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -10,7 +12,32 @@ use nix::sys::signal::Signal;
 use serde_json::{Value as Json, json};
 
 use crate::daemons::{master, stop};
-use crate::support::{Cluster, Done, Place, Program, finish, http};
+use crate::support::{Cluster, Done, Place, Program, eventually, finish, http};
+use tokens::Tokens;
+
+/// Declares a test twice: with access tokens, and with ID tokens.
+macro_rules! with_both_tokens {
+    ($($test:ident),*) => {$(
+        mod $test {
+            #[test]
+            fn access_token() {
+                super::$test(&super::Tokens::Access);
+            }
+
+            #[test]
+            fn id_token() {
+                super::$test(&super::Tokens::of_provider());
+            }
+        }
+    )*};
+}
+
+with_both_tokens!(
+    team_with_a_token_has_only_its_role,
+    client_with_a_token_uses_its_tasks_and_sees_no_others,
+    nobody_can_grant_more_than_they_have,
+    grants_give_the_defaults_for_tasks_and_secrets
+);
 
 /// Creates the volume `shop/db/data` in the name of `ops`.
 fn create_volume(cluster: &Cluster) {
@@ -62,14 +89,20 @@ fn type_example(cluster: &Cluster, folder: &Path) {
     }
 }
 
-#[test]
-fn team_with_a_token_has_only_its_role() {
-    let cluster = Cluster::start(&["--agents=1", "--agent-resources=cpus:4;mem:1024;disk:1024"]);
-    create_volume(&cluster);
+fn team_with_a_token_has_only_its_role(tokens: &Tokens) {
+    let cluster = tokens.cluster(
+        &["--agents=1", "--agent-resources=cpus:4;mem:1024;disk:1024"],
+        &[],
+    );
     let folder = tempfile::tempdir().unwrap();
-    type_example(&cluster, folder.path());
+    let (who, token) = (tokens.name("shop-ci"), folder.path().join("shop-ci.token"));
+    if let Tokens::Access = tokens {
+        create_volume(&cluster);
+        type_example(&cluster, folder.path());
+    } else {
+        fs::write(&token, tokens.issue(&cluster, "shop-ci")).unwrap();
+    }
 
-    let token = folder.path().join("shop-ci.token");
     let team = |words: &[&str]| -> Done {
         let mut command = cluster.command(words);
         command.env("TEPUI_TOKEN_FILE", &token);
@@ -87,7 +120,7 @@ fn team_with_a_token_has_only_its_role() {
         "admin",
         "access",
         "grant",
-        "shop-ci",
+        &who,
         "--role=shop",
         "--may=run",
         "--as=nobody",
@@ -110,7 +143,7 @@ fn team_with_a_token_has_only_its_role() {
         "{}",
         refused.stderr
     );
-    let refused = team(&["admin", "access", "grant", "shop-ci", "--may=admin"]);
+    let refused = team(&["admin", "access", "grant", &who, "--may=admin"]);
     assert!(
         refused
             .stderr
@@ -135,7 +168,7 @@ fn team_with_a_token_has_only_its_role() {
     assert!(first.ends_with(b" 200"));
 
     assert_eq!(
-        cluster.run(&["admin", "token", "shop-ci", "--revoke"]).code,
+        cluster.run(&["admin", "token", &who, "--revoke"]).code,
         Some(0)
     );
     events.read_to_end(&mut Vec::new()).unwrap();
@@ -149,9 +182,116 @@ fn team_with_a_token_has_only_its_role() {
         "{}",
         revoked.stderr
     );
-    let renewed = cluster.run(&["admin", "token", "shop-ci"]).text();
-    fs::write(&token, renewed).unwrap();
-    assert_eq!(team(&["ps"]).code, Some(0));
+    // ID tokens from the second of the revocation are revoked, too.
+    eventually("a later token is accepted", || {
+        fs::write(&token, tokens.issue(&cluster, "shop-ci")).unwrap();
+        let is_accepted = team(&["ps"]).code == Some(0);
+        assert!(is_accepted || matches!(tokens, Tokens::Id(_)));
+        is_accepted
+    });
+    for group in ["*", "oidc:group:dev"] {
+        let refused = cluster.run(&["admin", "token", group, "--revoke"]).stderr;
+        assert!(
+            refused.contains("tokens belong to single clients"),
+            "{refused}"
+        );
+    }
+}
+
+fn grants_give_the_defaults_for_tasks_and_secrets(tokens: &Tokens) {
+    let cluster = tokens.cluster(&["--agents=1"], &[]);
+    let folder = tempfile::tempdir().unwrap();
+    let grant = |user: &str, flags: &str| {
+        let who = tokens.name(user);
+        let words = ["admin", "access", "grant", &who]
+            .into_iter()
+            .chain(flags.split(' '));
+        assert_eq!(cluster.run(&words.collect::<Vec<_>>()).code, Some(0));
+        fs::write(folder.path().join(user), tokens.issue(&cluster, user)).unwrap();
+    };
+    let run = |user: &str, line: &str| {
+        let mut shell = cluster.shell(folder.path(), line);
+        shell.env("TEPUI_TOKEN_FILE", user);
+        finish(shell)
+    };
+    let prints = |user: &str, line: &str, expected: &str| {
+        let done = run(user, line);
+        assert_eq!(done.text().trim(), expected, "{line}: {}", done.stderr);
+    };
+    let fails = |user: &str, line: &str, expected: &str| {
+        let done = run(user, line);
+        assert!(
+            done.code != Some(0) && done.stderr.contains(expected),
+            "{line}: {}",
+            done.stderr
+        );
+    };
+    grant("sam", "--role=shop --may=manage --as=root,sys");
+    grant("alice", "--role=shop --may=run --as=nobody");
+    grant("dave", "--role=data --may=run --as=nobody");
+    grant("ops", "--may=admin");
+    prints("sam", "tepui run id -un", "sys");
+    prints("sam", "tepui run --run-as=root id -un", "root");
+    prints("ops", "tepui run id -un", "nobody");
+
+    prints("sam", "echo pw | tepui secrets set db", "shop/db is set");
+    prints("alice", "tepui run --secret=P=db 'echo $P'", "pw");
+    fails(
+        "dave",
+        "tepui run --secret=P=db true",
+        "tepui secrets set data/db",
+    );
+    fails(
+        "sam",
+        "echo pw | tepui secrets set --role='*' db",
+        "as in shop/NAME",
+    );
+    fails(
+        "alice",
+        "echo pw | tepui secrets set db",
+        "\"manage\" would allow it",
+    );
+    fails("sam", "tepui admin access revoke bob", "add --role='shop'");
+
+    let file = "shop/compose.store.pw";
+    prints(
+        "alice",
+        &format!("echo pw | tepui secrets set {file}"),
+        &format!("{file} is set"),
+    );
+    assert!(run("alice", "tepui secrets").text().contains(file));
+    fails(
+        "dave",
+        &format!("tepui run --secret=P={file} true"),
+        "may not use the secret",
+    );
+    fails(
+        "dave",
+        &format!("tepui secrets remove {file}"),
+        "only in data",
+    );
+    fails(
+        "alice",
+        "echo pw | tepui secrets set --role='*' compose.a.b",
+        "in all roles",
+    );
+    prints(
+        "alice",
+        &format!("tepui secrets remove {file}"),
+        &format!("{file} is removed"),
+    );
+
+    grant("alice", "--role=data --may=run --as=nobody");
+    fails(
+        "alice",
+        "tepui run true",
+        "data, shop: choose one with --role or TEPUI_ROLE",
+    );
+    prints(
+        "alice",
+        "TEPUI_ROLE=shop tepui run --secret=P=db 'echo $P'",
+        "pw",
+    );
 }
 
 /// Requests a page of the cluster with a token.
@@ -174,23 +314,25 @@ fn page(cluster: &Cluster, token: &Path, path: &str) -> String {
     answer
 }
 
-#[test]
-fn client_with_a_token_uses_its_tasks_and_sees_no_others() {
+fn client_with_a_token_uses_its_tasks_and_sees_no_others(tokens: &Tokens) {
     let folder = tempfile::tempdir().unwrap();
     let (log, token) = (folder.path().join("audit.log"), folder.path().join("token"));
-    let cluster = Cluster::start_with(&["--agents=1"], &[("TEPUI_AUDIT_LOG", log.as_os_str())]);
+    let cluster = tokens.cluster(&["--agents=1"], &[("TEPUI_AUDIT_LOG", log.as_os_str())]);
+    let who = tokens.name("ci");
     let grant = [
         "admin",
         "access",
         "grant",
-        "ci",
+        &who,
         "--role=shop",
         "--may=run",
         "--as=nobody",
     ];
     assert_eq!(cluster.run(&grant).code, Some(0));
+    // Makes the file private, which commands check.
     let issued = finish(cluster.shell(folder.path(), "tepui admin token ci > token"));
     assert_eq!(issued.code, Some(0), "{}", issued.stderr);
+    fs::write(&token, tokens.issue(&cluster, "ci")).unwrap();
     let command = |words: &[&str]| {
         let mut command = cluster.command(words);
         command.env("TEPUI_TOKEN_FILE", &token);
@@ -243,7 +385,7 @@ fn client_with_a_token_uses_its_tasks_and_sees_no_others() {
     }
     let refused = ci(&["top", "--once", agent]).stderr;
     assert!(refused.contains("ci may not read the page"), "{refused}");
-    let grant = ["admin", "access", "grant", "ci", "--may=view"];
+    let grant = ["admin", "access", "grant", &who, "--may=view"];
     assert_eq!(cluster.run(&grant).code, Some(0));
     for words in [&["top", "--once", agent][..], &["top", "--once"]] {
         let done = ci(words);
@@ -269,7 +411,7 @@ fn client_with_a_token_uses_its_tasks_and_sees_no_others() {
         .lines()
         .map(|line| serde_json::from_str::<Json>(line).unwrap());
     let own =
-        entries.filter(|it| it["who"] == "ci" && it["by"] == "token" && it["program"] == "agent");
+        entries.filter(|it| it["who"] == who && it["by"] == "token" && it["program"] == "agent");
     let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
     let actions = own.map(|it| format!("{} {}", text(&it["action"]), text(&it["detail"])));
     let actions: BTreeSet<String> = actions.collect();
@@ -286,20 +428,17 @@ fn client_with_a_token_uses_its_tasks_and_sees_no_others() {
     }
 }
 
-#[test]
-fn nobody_can_grant_more_than_they_have() {
-    let cluster = Cluster::start(&["--agents=1"]);
+fn nobody_can_grant_more_than_they_have(tokens: &Tokens) {
+    fn grant<'a>(words: &[&'a str]) -> Vec<&'a str> {
+        [&["admin", "access", "grant"], words].concat()
+    }
+    let cluster = tokens.cluster(&["--agents=1"], &[]);
+    let who = &*tokens.name("lead");
     let folder = tempfile::tempdir().unwrap();
-    let grant = |words: &[&'static str]| [&["admin", "access", "grant"], words].concat();
-    let given = cluster.run(&grant(&[
-        "lead",
-        "--role=shop",
-        "--may=manage",
-        "--as=nobody",
-    ]));
+    let given = cluster.run(&grant(&[who, "--role=shop", "--may=manage", "--as=nobody"]));
     assert_eq!(given.code, Some(0), "{}", given.stderr);
     let token = folder.path().join("token");
-    fs::write(&token, cluster.run(&["admin", "token", "lead"]).text()).unwrap();
+    fs::write(&token, tokens.issue(&cluster, "lead")).unwrap();
     let lead = |words: &[&str]| {
         let mut command = cluster.command(words);
         command.env("TEPUI_TOKEN_FILE", &token);
@@ -307,13 +446,13 @@ fn nobody_can_grant_more_than_they_have() {
     };
     let only = "only as the user nobody";
     for (words, why) in [
-        (&["lead", "--role=shop", "--may=run"][..], only),
-        (&["lead", "--role=shop/web", "--may=run", "--as=root"], only),
+        (&[who, "--role=shop", "--may=run"][..], only),
+        (&[who, "--role=shop/web", "--may=run", "--as=root"], only),
         (&["*", "--role=shop", "--may=run"], only),
         (&["oidc:group:dev", "--role=shop", "--may=run"], only),
-        (&["lead", "--role=ads", "--may=view"], "only in shop"),
-        (&["lead", "--may=view"], "lead may not change grants"),
-        (&["lead", "--may=admin"], "lead may not operate the cluster"),
+        (&[who, "--role=ads", "--may=view"], "only in shop"),
+        (&[who, "--may=view"], "lead may not change grants"),
+        (&[who, "--may=admin"], "lead may not operate the cluster"),
     ] {
         let refused = lead(&grant(words));
         assert!(

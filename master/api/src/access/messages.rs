@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use types::Role;
 
 use super::{Grant, Mode};
+use crate::authority::Rights;
 
 /// A change of the rules.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -35,6 +36,9 @@ pub struct AccessSummary {
     pub has_acls: bool,
     /// The grants.
     pub grants: Vec<Grant>,
+    /// Name and grants of the client that asks. `None`: the master is of an earlier version.
+    #[serde(default)]
+    pub client: Option<Rights>,
 }
 
 /// A question whether a client may do something.

@@ -12,6 +12,9 @@ use super::{GROUP, Jws, JwsKey, check_client};
 /// Maximum difference between the clocks of the issuer and a master, in seconds.
 const CLOCKS_APART_SECS: u64 = 60;
 
+/// Claims that say whether the address in `email` is verified: that of the standard, and that of Microsoft Entra ID.
+const VERIFIED: [&str; 2] = ["email_verified", "xms_edov"];
+
 /// Settings for an issuer of OpenID Connect.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -56,6 +59,8 @@ pub struct OidcUser {
     pub name: String,
     /// Groups, with the prefix and [`GROUP`].
     pub groups: Vec<String>,
+    /// When the token was issued, in seconds since 1970. 0 if the token does not say, so that any revocation applies to it.
+    pub issued: u64,
     /// When the token expires, in seconds since 1970.
     pub expires: u64,
 }
@@ -131,7 +136,9 @@ impl OidcIssuer {
         };
         let expires = time("exp").filter(|end| *end > now);
         let expires = expires.ok_or_else(|| "it has expired".to_owned())?;
-        if time("nbf").is_some_and(|start| start > now + CLOCKS_APART_SECS) {
+        // A token from the future would outlive a revocation.
+        let issued = time("iat").unwrap_or(0);
+        if issued.max(time("nbf").unwrap_or(0)) > now + CLOCKS_APART_SECS {
             return Err("it is not valid yet".to_owned());
         }
         if !texts(claims.get("aud")).contains(&audience.as_str()) {
@@ -140,7 +147,8 @@ impl OidcIssuer {
         let name = claims.get(claim).and_then(Value::as_str);
         let name = name.ok_or_else(|| format!("it has no claim `{claim}` with a name"))?;
         // Users can often enter any address, which the issuer then verifies.
-        if claim == "email" && claims.get("email_verified") == Some(&Value::Bool(false)) {
+        let is_unverified = |name: &&str| claims.get(*name).is_some_and(is_denial);
+        if claim == "email" && VERIFIED.iter().any(is_unverified) {
             return Err(format!("the issuer has not verified the address {name}"));
         }
         if name.starts_with(GROUP) {
@@ -154,6 +162,7 @@ impl OidcIssuer {
             groups: groups
                 .map(|group| format!("{prefix}{GROUP}{group}"))
                 .collect(),
+            issued,
             expires,
         })
     }
@@ -179,6 +188,15 @@ impl OidcIssuer {
 
     fn known(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns whether a claim has a value other than true. Some issuers write booleans as texts or numbers.
+fn is_denial(claim: &Value) -> bool {
+    match claim {
+        Value::Null | Value::Bool(true) => false,
+        Value::String(text) => !text.eq_ignore_ascii_case("true") && text != "1",
+        other => other.as_u64() != Some(1),
     }
 }
 
@@ -237,14 +255,17 @@ mod tests {
         let alice = OidcUser {
             name: "oidc:alice".to_owned(),
             groups: vec!["oidc:group:dev".to_owned()],
+            issued: 0,
             expires: 1_000,
         };
+        assert_eq!(user(json!({"iat": 960})).unwrap().unwrap().issued, 960);
         assert_eq!(user(json!({})), Some(Ok(alice)));
         assert_eq!(user(json!({"iss": "https://other"})), None);
         for (changed, why) in [
             (json!({"exp": 900}), "it has expired"),
             (json!({"exp": null}), "it has expired"),
             (json!({"nbf": 961.5}), "it is not valid yet"),
+            (json!({"iat": 961}), "it is not valid yet"),
             (json!({"aud": "other"}), "it is not for the audience tepui"),
             (json!({"sub": 7}), "it has no claim `sub` with a name"),
             (json!({"sub": "a b"}), "`oidc:a b` cannot be the name"),
@@ -279,6 +300,17 @@ mod tests {
             (known.name.as_str(), &known.groups[..]),
             ("a@b", &["group:dev".to_owned()][..])
         );
-        assert!(user(json!(false)).unwrap_err().contains("has not verified"));
+        assert!(user(json!("true")).is_ok() && user(Value::Null).is_ok());
+        for denial in [
+            json!(false),
+            json!("false"),
+            json!("False"),
+            json!(0),
+            json!(""),
+        ] {
+            assert!(user(denial).unwrap_err().contains("has not verified"));
+        }
+        let entra = json!({"iss": "i", "aud": "a", "exp": 9, "email": "a@b", "xms_edov": false});
+        assert!(issuer.user(&shown(1, &entra), 0).unwrap().is_err());
     }
 }

@@ -133,6 +133,7 @@ permissions! {
     ChangeWork = change_work (-) Owner "change what runs";
     UseSchedulers = use_schedulers (-) Owner "use schedulers";
     SetSecrets = set_secrets (-) Manage "change secrets";
+    SetComposeSecrets = set_compose_secrets (-) Run "change secrets of Compose projects";
     GrantAccess = grant_access (-) Manage "change grants";
     IssueTokens = issue_tokens (-) Admin "issue tokens";
     Operate = operate (-) Admin "operate the cluster";

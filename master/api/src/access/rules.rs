@@ -123,12 +123,12 @@ impl Grant {
     }
 
     /// Returns whether the grant is valid in a role. `None`: in the whole cluster.
-    fn covers(&self, role: Option<&Role>) -> bool {
+    pub(crate) fn covers(&self, role: Option<&Role>) -> bool {
         self.role.is_any() || role.is_some_and(|role| role.is_within(&self.role))
     }
 
     /// Returns whether a client with these names may run tasks as a user.
-    fn includes_user(&self, names: &[&str], user: &str) -> bool {
+    pub(crate) fn includes_user(&self, names: &[&str], user: &str) -> bool {
         let is_own = || names.contains(&user) || user == NOBODY;
         self.level == Level::Admin
             || self.users.contains(EVERYONE)
@@ -422,6 +422,12 @@ fn refusal(
         .filter(|grant| grant.level >= needed && !grant.role.is_any())
         .map(|grant| grant.role.to_string())
         .collect();
+    // The role for which a grant would be sufficient. `None`: only one for all roles is.
+    let scope = object
+        .role
+        .filter(|role| !role.is_any() && needed < Level::Admin);
+    let of_roles = own.iter().filter(|grant| !grant.role.is_any());
+    let of_role = of_roles.max_by_key(|grant| grant.level);
     match nearest {
         Some((Lack::User, grant)) => {
             let user = match object.user.unwrap_or_default() {
@@ -440,21 +446,44 @@ fn refusal(
             what: format!("{what}, only in {}", roles.join(", ")),
             why: None,
         },
+        // A grant that would allow it reaches beyond the roles of the client, so no command is recommended.
+        _ if scope.is_none()
+            && let Some(grant) = of_role =>
+        {
+            let instead = match permission {
+                Permission::SetSecrets | Permission::SetComposeSecrets => {
+                    format!("Begin the name with the role, as in {}/NAME", grant.role)
+                }
+                _ => "Ask an operator to do it".to_owned(),
+            };
+            because(format!(
+                "this needs \"{needed}\" in all roles, and {}. {instead}",
+                grant.text()
+            ))
+        }
         Some((Lack::Level, grant)) => {
             let maker = object.principal.filter(|_| permission.is_for_owners());
             let maker = maker.map(|it| format!("{it} created this {}, and ", permission.thing()));
+            let place = match scope {
+                Some(role) if grant.role.is_any() => format!(" in {role}"),
+                Some(_) => String::new(),
+                None => " in all roles".to_owned(),
+            };
             because(format!(
-                "{}{}. \"{needed}\" would allow it",
+                "{}{}. \"{needed}\"{place} would allow it",
                 maker.unwrap_or_default(),
                 grant.text()
             ))
         }
         Some((Lack::Role, _)) | None => {
-            let role = object.role.filter(|role| !role.is_any());
-            let role = role.map_or_else(String::new, |role| format!(" --role={role}"));
             let name = names.first().copied().unwrap_or(EVERYONE);
+            let has = of_role.map_or_else(String::new, |grant| format!("{}, and ", grant.text()));
+            let (role, reach) = match scope {
+                Some(role) => (format!(" --role={role}"), ""),
+                None => (String::new(), ", which applies to all roles"),
+            };
             because(format!(
-                "an operator can allow it with `tepui admin access grant {name}{role} --may={needed}`"
+                "{has}an operator can allow it with `tepui admin access grant {name}{role} --may={needed}`{reach}"
             ))
         }
     }
@@ -505,7 +534,7 @@ mod tests {
         let others = check(&grants, "bob", Permission::RunTasks, Object::of(&ads));
         assert_eq!(
             others.unwrap_err(),
-            "bob may not run tasks in the role ads: every client has \"view\" in all roles. \"run\" would allow it"
+            "bob may not run tasks in the role ads: every client has \"view\" in all roles. \"run\" in ads would allow it"
         );
         assert_eq!(
             run("shop", Some("root")).unwrap_err(),
@@ -542,7 +571,11 @@ mod tests {
         ];
         let drain = |who| check(&grants, who, Permission::DrainAgents, Object::default());
         assert!(drain("ops").is_ok() && drain("lead ops").is_ok());
-        assert!(drain("lead").unwrap_err().contains("--may=admin"));
+        assert_eq!(
+            drain("lead").unwrap_err(),
+            "lead may not drain agents: this needs \"admin\" in all roles, and lead has \"manage\" in shop. \
+             Ask an operator to do it"
+        );
         let unnamed = drain("").unwrap_err();
         assert!(
             unnamed.starts_with("an unnamed client may not drain agents"),
@@ -584,5 +617,42 @@ mod tests {
         ] {
             assert!(grant(who, role, level, &[]).validate().is_err(), "{who}");
         }
+    }
+
+    #[test]
+    fn advice_names_the_role_of_a_member_and_says_when_it_reaches_further() {
+        let roles: Vec<Role> = ["*", "shop", "shop/web", "ads"]
+            .map(|it| it.parse().unwrap())
+            .into();
+        for level in [Level::View, Level::Run, Level::Manage] {
+            let grants = [
+                grant("sam", "shop", level, &["shop"]),
+                grant("*", "*", Level::View, &[]),
+            ];
+            for grants in [&grants[..1], &grants[..]] {
+                for permission in Permission::ALL {
+                    for role in roles.iter().map(Some).chain([None]) {
+                        let object = Object {
+                            role,
+                            ..Object::default()
+                        };
+                        let Err(text) = check(grants, "sam", *permission, object) else {
+                            continue;
+                        };
+                        let is_other_team = role.is_some_and(|role| role.as_str() == "ads");
+                        assert!(text.contains("shop") || is_other_team, "{text}");
+                        assert!(
+                            !text.contains("access grant") || text.contains("--role=ads"),
+                            "{text}"
+                        );
+                        assert!(!text.contains("in all roles would allow"), "{text}");
+                    }
+                }
+            }
+        }
+        let grants = [grant("sam", "shop", Level::Manage, &[])];
+        let set = |who| check(&grants, who, Permission::SetSecrets, Object::default()).unwrap_err();
+        assert!(set("sam").ends_with("as in shop/NAME"));
+        assert!(set("eve").ends_with("--may=manage`, which applies to all roles"));
     }
 }

@@ -41,7 +41,7 @@ struct Claims {
 /// Validity period of a token, in seconds since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenLifetime {
-    /// When the token was issued. `None`: it is from an OpenID Connect provider, so the masters cannot revoke it.
+    /// When the token was issued. `None`: a master of an earlier version has checked this ID token, which cannot be revoked.
     pub issued: Option<u64>,
     /// When the token expires.
     pub expires: u64,
@@ -109,6 +109,13 @@ impl TokenIssuer {
 }
 
 impl TokenKeys {
+    /// Sets the time until which the tokens of each client are revoked, in seconds since 1970. This also applies to ID tokens,
+    /// so it does not depend on a key.
+    #[must_use]
+    pub fn with_revoked(self, revoked: BTreeMap<String, u64>) -> TokenKeys {
+        TokenKeys { revoked, ..self }
+    }
+
     /// Returns whether an `Authorization` header contains something like an access token, and there are any.
     pub fn could_issue(&self, authorization: &str) -> bool {
         self.token(authorization).is_some()

@@ -95,7 +95,7 @@ struct RunArgs {
     #[arg(long)]
     name: Option<String>,
     /// Role whose share of the cluster the ranks use
-    #[arg(long, default_value = "*", value_parser = flags::value::<Role>)]
+    #[arg(long, env = crate::rights::ROLE, default_value = "*", value_parser = flags::value::<Role>)]
     role: Role,
     /// Operating system user to run as [default: you]
     #[arg(long)]

@@ -128,17 +128,37 @@ impl Requester {
 
     /// Returns the user for commands that do not specify one. `None`: the user running this
     /// program. For a remote caller, it is the local user with the name in its certificate or
-    /// credentials, or else `nobody`. Running as root must be requested explicitly.
+    /// credentials, or else `nobody`. A client with grants gets root only if they allow no other user.
     pub fn default_user(&self) -> Option<String> {
-        let rules = self.grants.rules();
-        if self.is_subject_to(&rules) {
-            let client = self.client.as_deref().unwrap_or(self);
-            let names = client.known_as(&rules).unwrap_or_default();
-            let users = rules.users(&names, self.role.as_ref().unwrap_or(&Role::any()));
-            if let Some(user) = users.first() {
-                return Some(user.clone());
-            }
+        let (rules, usual) = (self.grants.rules(), self.default_without_rules());
+        if !self.is_subject_to(&rules) {
+            return usual;
         }
+        let any = Role::any();
+        let role = self.role.as_ref().unwrap_or(&any);
+        let names = self.client.as_deref().unwrap_or(self).known_as(&rules);
+        let granted = rules.users(names.as_deref().unwrap_or_default(), role);
+        let own = names
+            .as_ref()
+            .filter(|_| rules.acls.is_none())
+            .map(|names| {
+                let name = names.first().copied();
+                let name = name.filter(|name| LocalUser::named(name).is_some());
+                name.into_iter().chain([NOBODY])
+            });
+        let is_allowed = |user: &&str| {
+            let object = Object::of(role).run_by(Some(user));
+            self.decide(&rules, Permission::RunTasks, &object).is_ok()
+        };
+        let known = granted.iter().chain(&usual).map(String::as_str);
+        let chosen = own.and_then(|own| {
+            let mut users = known.chain(own).filter(|user| !is_root(user));
+            users.find(is_allowed).map(str::to_owned)
+        });
+        chosen.or(granted.into_iter().next()).or(usual)
+    }
+
+    fn default_without_rules(&self) -> Option<String> {
         let client = self.client.as_ref().and_then(|it| it.default_user());
         let client = client.filter(|user| self.may_act_as(user));
         client.or_else(|| self.default_without_client())

@@ -1,6 +1,6 @@
 //! What a client may see, and its rights for display.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use types::{ExecutorInfo, FrameworkInfo, Resource, Resources, Role, Task};
 
 use super::Requester;
@@ -8,8 +8,8 @@ use super::acting::{NOBODY, ROOT};
 use crate::access::{Grant, Level, Mode, Object, Permission};
 use crate::authority::users::ANY;
 
-/// What a client may do, for display.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+/// What a client may do, as the master tells it. Commands derive their defaults from it, and the console its buttons.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Rights {
     /// Name of the client. `None`: unknown.
     pub who: Option<String>,
@@ -19,6 +19,29 @@ pub struct Rights {
     pub operator: bool,
     /// What it may do in roles.
     pub grants: Vec<Grant>,
+}
+
+impl Rights {
+    /// Returns the roles in which the client may run tasks, sorted, and without those that are below another one.
+    pub fn roles(&self) -> Vec<Role> {
+        if self.everything {
+            return vec![Role::any()];
+        }
+        let runs = || self.grants.iter().filter(|it| it.level >= Level::Run);
+        let is_top = |role: &Role| !runs().any(|it| it.role != *role && it.covers(Some(role)));
+        let mut roles: Vec<Role> = runs().map(|it| it.role.clone()).filter(is_top).collect();
+        roles.sort();
+        roles.dedup();
+        roles
+    }
+
+    /// Returns whether the client may run tasks as a user in a role.
+    pub fn may_run_as(&self, role: &Role, user: &str) -> bool {
+        let allows = |grant: &Grant| {
+            grant.level >= Level::Run && grant.covers(Some(role)) && grant.includes_user(&[], user)
+        };
+        self.everything || self.grants.iter().any(allows)
+    }
 }
 
 /// Returns the user that a framework belongs to. Tasks without a user run as the user of the agent, which is usually root.

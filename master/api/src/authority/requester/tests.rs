@@ -360,3 +360,83 @@ fn default_user_is_the_caller_and_never_root_for_remote_ones() {
     assert_eq!(alice.default_user().as_deref(), Some("alice"));
     assert_eq!(requester(Origin::Own, &[], "").default_user(), None);
 }
+
+/// Returns a client with a token, and these grants: role, level and users.
+fn member(origin: Origin, grants: &[(&str, Level, &[&str])]) -> Requester {
+    let grant = |(role, level, users): &(&str, Level, &[&str])| Grant {
+        who: "ci".to_owned(),
+        role: role.parse().unwrap(),
+        level: *level,
+        users: users.iter().map(|user| (*user).to_owned()).collect(),
+    };
+    let client = Requester {
+        has_principal: true,
+        has_token: true,
+        ..requester(origin, &["ci"], "")
+    };
+    client.grants.set_rules(Rules {
+        grants: grants.iter().map(grant).collect(),
+        ..Rules::default()
+    });
+    client
+}
+
+#[test]
+fn default_user_is_root_only_if_the_grants_allow_no_other() {
+    let cases: [(&[(&str, Level, &[&str])], &str); 8] = [
+        (&[("shop", Level::Run, &["root", "shop"])], "shop"),
+        (&[("shop", Level::Run, &["0", "www"])], "www"),
+        (&[("shop", Level::Run, &["root", "*"])], "nobody"),
+        (
+            &[("shop", Level::Run, &["root"]), ("*", Level::Run, &[])],
+            "nobody",
+        ),
+        (
+            &[
+                ("shop", Level::Run, &["root"]),
+                ("ads", Level::Run, &["ads"]),
+            ],
+            "root",
+        ),
+        (&[("shop", Level::Run, &["root"])], "root"),
+        (&[("shop", Level::Run, &[])], "nobody"),
+        (&[("*", Level::Admin, &[])], "nobody"),
+    ];
+    let shop: Role = "shop".parse().unwrap();
+    for (grants, expected) in cases {
+        for origin in [Origin::Own, Origin::Elsewhere] {
+            let client = member(origin, grants);
+            let proxy = requester(Origin::Own, &[], "");
+            proxy.grants.set_rules(client.grants.rules());
+            let forwarded = proxy.on_behalf_of(&client.forwarded().unwrap());
+            for client in [client, forwarded] {
+                let user = client.in_role(Some(shop.clone())).default_user();
+                assert_eq!(user.as_deref(), Some(expected), "{grants:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn rights_name_the_highest_roles_for_tasks() {
+    let roles = |grants: &[(&str, Level)]| -> Vec<String> {
+        let grants: Vec<_> = grants
+            .iter()
+            .map(|(role, level)| (*role, *level, &[][..]))
+            .collect();
+        let roles = member(Origin::Elsewhere, &grants).rights().roles();
+        roles.iter().map(Role::to_string).collect()
+    };
+    let shop = ("shop", Level::Run);
+    assert_eq!(
+        roles(&[shop, ("*", Level::View), ("ads", Level::View)]),
+        ["shop"]
+    );
+    assert_eq!(roles(&[("shop/web", Level::Manage), shop, shop]), ["shop"]);
+    assert_eq!(
+        roles(&[shop, ("shopping", Level::Run)]),
+        ["shop", "shopping"]
+    );
+    assert_eq!(roles(&[shop, ("*", Level::Admin)]), ["*"]);
+    assert!(roles(&[("*", Level::View)]).is_empty());
+}

@@ -1,0 +1,122 @@
+//! The name and the grants of this client as the master tells them, and the defaults that follow from them.
+
+use anyhow::Result;
+use api::authority::Rights;
+use api::master::GetAccess;
+use libproc::AskError;
+use types::Role;
+
+use crate::client::Client;
+use crate::{exit, relay};
+
+/// Variable with the role for tasks and secrets.
+pub(crate) const ROLE: &str = "TEPUI_ROLE";
+
+/// What this client may do. `None`: unknown, because the master has an earlier version, or ACLs in place of grants.
+#[derive(Debug, Clone)]
+pub(crate) struct ClientRights(Option<Rights>);
+
+impl ClientRights {
+    /// Asks the master.
+    ///
+    /// # Errors
+    /// Fails if the master does not answer.
+    pub(crate) async fn of(client: &Client) -> Result<ClientRights> {
+        let access = match relay::current().and_then(relay::Relay::access) {
+            Some(access) => access.clone(),
+            None => match client.try_ask(GetAccess {}).await {
+                Ok(access) => access,
+                Err(AskError::NotAccepted) => return Ok(ClientRights(None)),
+                Err(error) => return Err(client.explain(&error)),
+            },
+        };
+        Ok(ClientRights(access.client.filter(|_| !access.has_acls)))
+    }
+
+    /// Returns the role that the user has chosen, or else the only one in which the client may run tasks. Without any, it is `*`,
+    /// and the master explains what the client lacks.
+    ///
+    /// # Errors
+    /// Fails if the user has to choose between several roles.
+    pub(crate) fn role(&self, chosen: Option<&Role>) -> Result<Role> {
+        let roles = self.0.as_ref().map(Rights::roles).unwrap_or_default();
+        match (chosen, &roles[..]) {
+            (Some(role), _) | (None, [role]) => Ok(role.clone()),
+            (None, []) => Ok(Role::any()),
+            (None, several) => {
+                let names: Vec<&str> = several.iter().map(Role::as_str).collect();
+                let names = names.join(", ");
+                let text = format!(
+                    "you have grants in the roles {names}: choose one with --role or {ROLE}"
+                );
+                Err(exit::error(exit::USAGE, text))
+            }
+        }
+    }
+
+    /// Returns whether the client may run tasks as root in a role. `None`: unknown.
+    pub(crate) fn may_be_root(&self, role: &Role) -> Option<bool> {
+        Some(self.0.as_ref()?.may_run_as(role, "root"))
+    }
+
+    /// Returns whether a grant in a role lets the client run tasks as root, and as no other user.
+    pub(crate) fn is_only_root(&self, role: &Role) -> bool {
+        let Some(rights) = &self.0 else { return false };
+        let named = rights.grants.iter().flat_map(|grant| &grant.users);
+        let mut others = named.filter(|user| *user != "root");
+        rights.may_run_as(role, "root") && !others.any(|user| rights.may_run_as(role, user))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::access::{Grant, Level};
+
+    use super::*;
+
+    fn rights(grants: &[(&str, &[&str])]) -> ClientRights {
+        let grant = |(role, users): &(&str, &[&str])| Grant {
+            who: "ci".to_owned(),
+            role: role.parse().unwrap(),
+            level: Level::Run,
+            users: users.iter().map(|user| (*user).to_owned()).collect(),
+        };
+        ClientRights(Some(Rights {
+            who: Some("ci".to_owned()),
+            everything: false,
+            operator: false,
+            grants: grants.iter().map(grant).collect(),
+        }))
+    }
+
+    #[test]
+    fn only_role_is_the_default() {
+        let shop: Role = "shop".parse().unwrap();
+        assert_eq!(rights(&[("shop", &[])]).role(None).unwrap(), shop);
+        assert!(rights(&[]).role(None).unwrap().is_any());
+        assert!(ClientRights(None).role(None).unwrap().is_any());
+        let both = rights(&[("shop", &[]), ("ads", &[])]);
+        assert_eq!(both.role(Some(&shop)).unwrap(), shop);
+        let error = both.role(None).unwrap_err().to_string();
+        assert!(
+            error.ends_with("ads, shop: choose one with --role or TEPUI_ROLE"),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn root_depends_on_the_grants_in_the_role() {
+        let rights = rights(&[("a", &["root"]), ("b", &["root", "www"]), ("c", &["www"])]);
+        let root = |role: &str| {
+            let role = role.parse().unwrap();
+            (
+                rights.may_be_root(&role).unwrap(),
+                rights.is_only_root(&role),
+            )
+        };
+        assert_eq!(
+            [root("a"), root("b"), root("c")],
+            [(true, true), (true, false), (false, false)]
+        );
+    }
+}
