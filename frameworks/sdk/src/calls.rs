@@ -66,6 +66,8 @@ pub struct Calls {
     framework_id: Option<FrameworkId>,
     /// The master while the framework is subscribed, if it explains why tasks wait.
     explaining_master: Option<Pid<Mastering>>,
+    /// True if the framework has requested a new list of agents in this turn.
+    pub(crate) lists_agents: bool,
 }
 
 /// A value that `Debug` prints as its type only.
@@ -107,6 +109,7 @@ impl Calls {
             node: None,
             framework_id: None,
             explaining_master: None,
+            lists_agents: false,
         }
     }
 
@@ -272,6 +275,11 @@ impl Calls {
     pub fn reconcile_on(&mut self, tasks: impl IntoIterator<Item = (TaskId, AgentId)>) {
         let tasks = tasks.into_iter().collect();
         self.list.push(Call::ReconcileOn { tasks });
+    }
+
+    /// Requests the next call of [`on_agents`](crate::Framework::on_agents) now, instead of at the end of its interval.
+    pub fn list_agents(&mut self) {
+        self.lists_agents = true;
     }
 }
 

@@ -270,6 +270,9 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
             }
         }
         self.publish(ctx);
+        if std::mem::take(&mut self.calls.lists_agents) {
+            self.survey(ctx);
+        }
         if self.calls.has_changes() {
             self.report_changes(ctx);
         }

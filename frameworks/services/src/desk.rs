@@ -197,7 +197,8 @@ impl Answers<ReattachVolume> for ServiceScheduler {
         message: ReattachVolume,
         calls: &mut Calls,
     ) -> TextResult<(String, String)> {
-        let home = in_words(self.reattach(&message.volume, calls))?;
+        let (to, host) = (message.to.as_ref(), message.host.as_deref());
+        let home = in_words(self.reattach_to(&message.volume, to, host, calls))?;
         Ok((home.name(), home.hostname))
     }
 }

@@ -54,9 +54,16 @@ protocol! {
         } -> Result<Deployed, String>;
         /// Starts a slot without its data, on any machine. Its volumes stay where they are.
         message AbandonSlot { app: PathId, slot: u32 } -> Result<(), String>;
-        /// Starts a slot again with a volume that it has abandoned. Returns the name of the slot and the machine with the
-        /// volume.
-        message ReattachVolume { volume: String } -> Result<(String, String), String>;
+        /// Starts a slot with a volume that no instance uses, or decides that it keeps its present one. `to`: the app that gets
+        /// the volume, if not the one that had it. `host`: host name or ID of the agent, if several have a copy. Schedulers
+        /// whose [`Volumes`] have no `agent_id` ignore both. Returns the name of the slot and the machine with the volume.
+        message ReattachVolume {
+            volume: String,
+            #[serde(default)]
+            to: Option<PathId>,
+            #[serde(default)]
+            host: Option<String>,
+        } -> Result<(String, String), String>;
         /// Returns the deployments in progress.
         message Deployments {} -> Result<Vec<DeploymentView>, String>;
         /// Stops a deployment and restores the definitions from before it. Returns the deployment

@@ -34,6 +34,11 @@ impl From<Refused> for Refusal {
             Refused::Exists(_)
             | Refused::GroupExists(_)
             | Refused::SlotInUse(..)
+            | Refused::Undecided(_)
+            | Refused::WhichCopy(..)
+            | Refused::VolumeInUse(..)
+            | Refused::NoRoom(..)
+            | Refused::Excluded { .. }
             | Refused::HomeAway(..) => StatusCode::CONFLICT,
             Refused::NotAllowed(_) | Refused::LeftByOther(..) => StatusCode::FORBIDDEN,
             Refused::Locked { deployments, .. } => {

@@ -24,6 +24,7 @@ impl ServiceScheduler {
             .deployment("deployment_info", &deployment, calls.now_ms());
         let apps: Vec<PathId> = deployment.before.keys().cloned().collect();
         self.deployments.insert(id, deployment);
+        self.refresh_machines(apps.iter(), calls);
         for app in apps {
             self.reconcile(&app, calls);
         }

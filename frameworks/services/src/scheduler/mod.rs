@@ -39,7 +39,7 @@ mod updates;
 mod vacating;
 mod why;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ use sdk::attempt::take_back;
 use sdk::placement::Survey;
 use sdk::work::Timers;
 use sdk::{Calls, FailedTask, Framework, Kept, NotPublished, Subscribed, TaskUpdate};
-use types::{FrameworkId, Offer, Role, TaskId, TaskRequest};
+use types::{AgentId, FrameworkId, Offer, Role, TaskId, TaskRequest};
 
 use self::publishing::PublishedApps;
 use self::removed::RemovedApps;
@@ -96,6 +96,8 @@ pub struct ServiceScheduler {
     survey: Survey,
     /// Agents with instances that the master does not reach.
     missing: Missing,
+    /// Agents that were connected when the master listed them last.
+    connected: HashSet<AgentId>,
     /// Latest offer of each agent while some app waits, without the resources that were used.
     offered: LastOffers,
     /// Homes of instances with persistent volumes.
@@ -135,6 +137,7 @@ impl ServiceScheduler {
             due: 0,
             survey: Survey::default(),
             missing: Missing::default(),
+            connected: HashSet::new(),
             offered: LastOffers::default(),
             slots: Slots::default(),
             timers: Timers::default(),
@@ -278,6 +281,8 @@ impl Framework for ServiceScheduler {
     fn on_agents(&mut self, agents: Vec<AgentSummary>, calls: &mut Calls) {
         self.leave_drained(&agents, calls);
         self.see_homes(&agents, calls);
+        self.reconcile_absent(&agents, calls);
+        self.reconcile_returned(&agents, calls);
         self.survey = Survey::of(agents);
     }
 

@@ -15,7 +15,7 @@ use crate::path::PathId;
 use crate::version::Version;
 
 impl ServiceScheduler {
-    /// Changes the number of instances of an app.
+    /// Changes the number of instances of an app. As for a removal, 0 instances stop a deployment of only this app.
     ///
     /// # Errors
     /// See [`ServiceScheduler::change`].
@@ -26,6 +26,7 @@ impl ServiceScheduler {
         force: bool,
         calls: &mut Calls,
     ) -> Result<Deployed, Refused> {
+        let force = force || instances == 0 && self.changes_only(&[app].into());
         let app = App {
             instances,
             ..self.wanted(app)?

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use sdk::{Calls, Kept};
 
+use super::ServiceScheduler;
 use super::service::Service;
-use super::{Home, ServiceScheduler};
 use crate::app::App;
 use crate::deployment::{Definition, Deployment, Group};
 use crate::instance::{Instance, InstanceId};
@@ -60,9 +60,7 @@ impl ServiceScheduler {
             self.service_mut(&instance.app).members.insert(id);
             self.instances.insert(id, instance);
         }
-        for (_, home) in kept.take_all::<Home>("slot/")? {
-            self.slots.restore(home);
-        }
+        self.slots.restore(&mut kept)?;
         for (_, mut deployment) in kept.take_all::<Deployment>("deployment/")? {
             for step in &mut deployment.steps {
                 step.sort_by(|a, b| a.app.cmp(&b.app));

@@ -125,11 +125,43 @@ pub enum Refused {
         /// Names of the slots that exist.
         known: Vec<String>,
     },
-    /// No app has abandoned the volume.
+    /// The volume does not exist, or its instance has it already.
     #[error(
-        "no service has abandoned the volume {0}: `tepui volumes` lists those that can be reattached"
+        "no service has left a volume {0} unused: `tepui volumes` lists those that can be reattached"
     )]
     NotAbandoned(String),
+    /// An agent has volumes for a new instance, of which the scheduler has no record. Contains the description of the choice.
+    #[error("{0}")]
+    Undecided(String),
+    /// The request does not select exactly one copy of the volume. Contains the flags that do.
+    #[error("could not tell which machine's volume {0} is meant: add {flags}", flags = .1.join(" or "))]
+    WhichCopy(String, Vec<String>),
+    /// Another app uses the volume.
+    #[error(
+        "{1} still uses the volume {0}: remove it first with `tepui services remove {1} --keep-volumes --wait`"
+    )]
+    VolumeInUse(String, PathId),
+    /// The machine with the volume lacks resources for the instance.
+    #[error(
+        "the volume {0} is on {1}, which needs {2} free for the instance: make room there first"
+    )]
+    NoRoom(String, String, String),
+    /// A new constraint excludes the machine with the data of an instance.
+    #[error(
+        "the constraint {constraint} excludes {hostname}, which has the data of {slot}, and volumes do not move. Copy the \
+         data with `tepui cp`, and leave the machine with `tepui services scale --wait {app} 0` and `tepui services abandon \
+         {slot}` before this change"
+    )]
+    Excluded {
+        /// ID of the app.
+        app: PathId,
+        /// Name of the slot.
+        slot: String,
+        /// Machine with the data.
+        hostname: String,
+        /// The constraint.
+        constraint: String,
+    },
     /// The machine with an abandoned volume cannot run the instance.
     #[error(
         "the volume {0} is on {1}, which takes no tasks now: reattach it when `tepui agents` lists {1} as active"

@@ -146,6 +146,10 @@ pub(super) mod variable {
         format!("slot/{}/{slot}", plain(path))
     }
 
+    pub(in crate::scheduler) fn found(path: &PathId, slot: u32) -> String {
+        format!("found/{}/{slot}", plain(path))
+    }
+
     pub(in crate::scheduler) fn group(path: &PathId) -> String {
         format!("group/{}", plain(path))
     }

@@ -3,12 +3,17 @@
 //! A slot starts when its last instance has ended, and only at its home: the agent with its volumes. The reservations and
 //! volumes of a home follow from what its agent offers, so a crash between two steps needs no repair.
 
+mod choice;
+mod constraints;
 mod fitting;
 mod home;
+mod listing;
 mod machines;
 mod moves;
+mod obstacle;
 mod owners;
 mod pool;
+mod records;
 mod release;
 mod requests;
 mod start;
@@ -17,18 +22,19 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use api::master::AgentState;
-use sdk::Calls;
 use sdk::placement::Constraint;
+use sdk::{Calls, Kept};
 use types::{AgentId, Offer, Resources, Role, Scalar};
 
 use super::launch::{Batch, Room};
 use super::service::variable;
 use super::{ServiceScheduler, task};
 use crate::deployment::Definition;
-use crate::instance::{Instance, InstanceId};
+use crate::instance::{Instance, InstanceId, Place};
 use crate::path::PathId;
 
 pub use home::{Fate, Home};
+pub(super) use listing::is_connected;
 use machines::Machine;
 pub(super) use moves::{Occupant, is_reached, moves};
 pub use owners::{AppVolume, Unused};
@@ -46,12 +52,22 @@ pub const SLOT_ROLE: &str = "services";
 pub(super) struct Slots {
     /// Homes by the variables that store them.
     homes: BTreeMap<String, Home>,
+    /// Homes that agents have and `homes` does not account for, by the variables that store them.
+    found: BTreeMap<String, Home>,
+    /// Time since which each deleted home has not been listed, by the steady clock.
+    deleted_ms: BTreeMap<String, u64>,
     /// What the master has listed for the agents of homes.
     machines: BTreeMap<AgentId, Machine>,
     /// Agents with free space on additional disks, each as an offer of all that no task uses.
     disks: Vec<Offer>,
     /// Number of times that the master has listed its agents.
     surveys: usize,
+    /// Time of the first of these lists, by the steady clock.
+    first_survey_ms: Option<u64>,
+    /// True once the stored homes have been compared with the volumes of the agents. No slot starts before.
+    pub(super) knows_disks: bool,
+    /// True if a deployment of an app with slots has begun since the last list.
+    is_stale: bool,
     /// True if the master has an earlier version, which ignores reservations and volumes.
     pub(super) lacks_master: bool,
 }
@@ -65,9 +81,14 @@ struct Found {
 }
 
 impl Slots {
-    /// Adds a home that an earlier scheduler has stored.
-    pub(super) fn restore(&mut self, home: Home) {
-        self.homes.insert(variable_of(&home), home);
+    /// Reads the homes that an earlier scheduler has stored.
+    ///
+    /// # Errors
+    /// Fails if one cannot be decoded.
+    pub(super) fn restore(&mut self, kept: &mut Kept) -> Result<(), state::Error> {
+        self.homes.extend(kept.take_all::<Home>("slot/")?);
+        self.found.extend(kept.take_all::<Home>("found/")?);
+        Ok(())
     }
 
     fn home(&self, app: &PathId, slot: u32) -> Option<&Home> {
@@ -80,10 +101,15 @@ impl Slots {
         homes.filter(move |home| home.app == *app && home.fate == Fate::Kept)
     }
 
-    fn put(&mut self, home: Home, calls: &mut Calls) {
-        let name = variable_of(&home);
-        calls.store(&name, &home);
-        self.homes.insert(name, home);
+    /// Returns a mark that no other home of a slot has: usually the time in seconds.
+    fn new_mark(&self, app: &PathId, slot: u32, now_ms: u64) -> String {
+        let name = format!("{}.{slot}", app.joined("_"));
+        let is_taken = |mark: &String| {
+            let mut same = self.records().filter(|(_, it)| it.mark == *mark);
+            same.any(|(_, it)| it.name() == name || it.origin.as_ref() == Some(&name))
+        };
+        let mut marks = (now_ms / 1_000..).map(|seconds| format!("{seconds:x}"));
+        marks.find(|mark| !is_taken(mark)).unwrap_or_default()
     }
 
     /// Returns what the agent of a home has reserved for it, and its volumes.
@@ -107,13 +133,20 @@ impl Slots {
     }
 
     /// Notes what a start reserves and creates. The next list of the master has it, too.
-    fn started(&mut self, home: &Home, used: &Resources, since_ms: u64) {
+    fn started(&mut self, home: &Home, offer: &Offer, used: &Resources, since_ms: u64) {
         let agent = self.machines.entry(home.agent_id.clone());
         let machine = agent.or_insert_with(|| Machine {
             state: AgentState::Active,
             since_ms,
             holdings: Resources::new(),
             free: Resources::new(),
+            blocked: None,
+            place: Place {
+                agent_id: offer.agent_id.clone(),
+                hostname: offer.hostname.clone(),
+                address: offer.agent_address.clone(),
+                attributes: offer.attributes.clone(),
+            },
             is_listed: false,
         });
         let (before, now) = (
@@ -127,11 +160,7 @@ impl Slots {
 
     /// Takes the home of a slot away, so that the slot starts elsewhere.
     fn part(&mut self, app: &PathId, slot: u32, fate: Fate, calls: &mut Calls) {
-        let name = variable::slot(app, slot);
-        if let Some(home) = self.homes.remove(&name) {
-            self.put(Home { fate, ..home }, calls);
-            calls.expunge(name);
-        }
+        self.retire(&variable::slot(app, slot), fate, calls);
     }
 
     /// Notes that a task has run at the home of a slot.
@@ -150,15 +179,6 @@ fn at(agent_id: &AgentId) -> Constraint {
     constraint.expect("a field, an operator and a value")
 }
 
-/// Returns the name of the variable that stores a home. Those of abandoned slots do not replace the current one.
-fn variable_of(home: &Home) -> String {
-    let name = variable::slot(&home.app, home.slot);
-    match home.fate {
-        Fate::Kept => name,
-        Fate::Abandoned | Fate::Deleted => format!("{name}-{}", home.mark),
-    }
-}
-
 impl ServiceScheduler {
     /// Returns the instances of an app with slots. `replaces`: those of earlier versions are outdated.
     pub(super) fn occupants(
@@ -175,7 +195,7 @@ impl ServiceScheduler {
                 slot: instance.slot,
                 ready: instance.is_ready() && !self.is_missing(instance),
                 outdated,
-                stuck: outdated && self.lacks_room(instance, &definition.app).is_some(),
+                stuck: outdated && self.obstacle_after(instance, &definition.app).is_some(),
                 leaving: instance.leaving,
                 ending: instance.killing,
             })
@@ -219,7 +239,8 @@ impl ServiceScheduler {
                 start,
                 ports,
             } = found;
-            self.slots.started(&home, &start.used, calls.steady_ms());
+            self.slots
+                .started(&home, &rooms[room].offer, &start.used, calls.steady_ms());
             let known = self.slots.home(&path, slot);
             if known.is_some_and(|known| known.mark != home.mark) {
                 // The earlier home has never had a task.
@@ -242,6 +263,9 @@ impl ServiceScheduler {
 
     /// Returns the best place for a slot. One with data only has its home.
     fn find(&self, batch: &Batch, slot: u32, rooms: &[Room], now_ms: u64) -> Option<Found> {
+        if self.slots.doubt(&batch.app.id, slot).is_some() {
+            return None;
+        }
         let (known, role) = (self.slots.home(&batch.app.id, slot), self.slot_role());
         let is_home = |room: &Room| known.is_some_and(|it| it.agent_id == room.offer.agent_id);
         let is_bound = known.is_some_and(|home| home.has_data);
@@ -273,7 +297,10 @@ impl ServiceScheduler {
                     user: batch.app.user.clone(),
                     ..home.clone()
                 },
-                None => Home::new(&batch.app, slot, offer, now_ms),
+                None => {
+                    let mark = self.slots.new_mark(&batch.app.id, slot, now_ms);
+                    Home::new(&batch.app, slot, offer, mark)
+                }
             };
             let start = start(&home, needs, (&offer.role, &offer.resources), None).ok()?;
             let ports = match batch.portless {

@@ -1,10 +1,14 @@
 //! Handling of task status updates.
 
+use std::collections::HashMap;
+
+use api::master::{AgentState, AgentSummary};
 use sdk::{Calls, FailedTask, TaskUpdate};
-use types::{Reason, TaskState};
+use types::{AgentId, Reason, TaskState};
 
 use super::ServiceScheduler;
 use super::service::{Failure, variable};
+use super::slots::is_connected;
 use crate::instance::{Instance, InstanceId};
 
 impl ServiceScheduler {
@@ -86,6 +90,35 @@ impl ServiceScheduler {
             self.journal.health(id, &after, now_ms);
         }
         self.touch(&app, calls);
+    }
+
+    /// Requests the states of instances that contradict those of their agents. A master sends no updates for tasks that
+    /// were unreachable before it began to lead, neither when their agent returns nor when it is removed.
+    pub(super) fn reconcile_absent(&self, agents: &[AgentSummary], calls: &mut Calls) {
+        let states = agents.iter().map(|it| (&it.agent_id, it.state));
+        let states: HashMap<&AgentId, AgentState> = states.collect();
+        let contradicts = |instance: &Instance| match states.get(&instance.place.agent_id) {
+            None => true,
+            Some(AgentState::Unreachable) => instance.unseen_ms.is_none(),
+            Some(state) => is_connected(*state) && instance.unseen_ms.is_some(),
+        };
+        let tasks = self.task_ids().filter(|(_, it)| contradicts(it));
+        let tasks = tasks.map(|(task_id, it)| (task_id, it.place.agent_id.clone()));
+        let tasks: Vec<_> = tasks.collect();
+        if !tasks.is_empty() {
+            calls.reconcile_on(tasks);
+        }
+    }
+
+    /// Requests the states of all tasks if an agent with tasks has connected. After a restore it can have tasks that the
+    /// scheduler does not know, which would keep their volumes and ports.
+    pub(super) fn reconcile_returned(&mut self, agents: &[AgentSummary], calls: &mut Calls) {
+        let mut connected = agents.iter().filter(|it| is_connected(it.state));
+        let ids = connected.clone().map(|it| it.agent_id.clone()).collect();
+        let before = std::mem::replace(&mut self.connected, ids);
+        if connected.any(|it| it.tasks > 0 && !before.contains(&it.agent_id)) {
+            calls.reconcile([]);
+        }
     }
 
     /// Adds the last output of a failed instance to the reason.

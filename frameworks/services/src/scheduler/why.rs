@@ -145,6 +145,8 @@ impl ServiceScheduler {
             };
             reasons.push(format!("waits for {instances} to {end}"));
         }
+        let wanted = service.wanted.iter();
+        reasons.extend(wanted.flat_map(|it| self.unmet_constraints(&it.app)));
         reasons
     }
 

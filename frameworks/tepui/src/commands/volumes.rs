@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use services::protocol::Volumes;
 use services::scheduler::{AppVolume, Unused};
-use types::{Holding, Resource, Role, Scalar, VolumeFiles};
+use types::{AgentId, Holding, Resource, Role, Scalar, VolumeFiles};
 
 use super::drain::ask_services;
 use crate::client::{Client, MasterFlag};
@@ -38,7 +38,7 @@ OWNER is the app of `tepui services`, or the framework that created the volume. 
 have left behind, with what you can do with them.
 
 USED is the size of the files. It says `no files` before the first task has used the volume, and `missing` if the files
-are gone or their disk is not mounted: no task can use the volume then.
+are gone or their disk is not mounted: no task can use the volume then. It says `unknown` if the agent has not reported them.
 ")]
 pub(crate) struct Args {
     /// Only volumes with this id
@@ -74,7 +74,7 @@ struct VolumeView {
     size_mib: f64,
     /// Root directory of the disk. `None`: the work directory of the agent.
     disk: Option<String>,
-    /// `unused`, `present` or `missing`.
+    /// `unused`, `present`, `missing` or `unknown`.
     files: &'static str,
     /// Size of the files. `None`: unknown.
     used_bytes: Option<u64>,
@@ -90,6 +90,8 @@ struct VolumeView {
     user: Option<String>,
     /// Why no instance of the app uses the volume: `removed`, `surplus` or `abandoned`. `None`: one does, or will.
     unused: Option<Unused>,
+    /// True if the instance does not start until a user chooses between this volume and others.
+    undecided: bool,
     /// The task that uses the volume.
     task: Option<String>,
     since_ms: Option<u64>,
@@ -115,16 +117,16 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         }
         agents.retain(|agent| !agent.holdings.is_empty());
         let apps = match agents.is_empty() {
-            true => Apps::new(),
+            true => Apps::default(),
             false => apps(&client).await?,
         };
         if args.destroy || args.size.is_some() {
             let operator = Operator::new(&client, args.master.load_security()?).await?;
-            let id = match args.size {
+            let (id, agent_id) = match args.size {
                 Some(size) => resize(&agents, &apps, size, &operator).await?,
                 None => destroy(&agents, &apps, &operator).await?,
             };
-            await_schedulers(&client, &id, args.size).await?;
+            await_schedulers(&client, &id, &agent_id, args.size).await?;
             return Ok(ExitCode::SUCCESS);
         }
         if args.json {
@@ -143,22 +145,50 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     })
 }
 
-/// The volumes of apps, by ID.
-type Apps = BTreeMap<String, AppVolume>;
+/// The volumes of apps, by ID. There are several with one ID if a disk was copied.
+#[derive(Default)]
+struct Apps(BTreeMap<String, Vec<AppVolume>>);
+
+impl Apps {
+    fn of(volumes: impl IntoIterator<Item = AppVolume>) -> Apps {
+        let mut apps = Apps::default();
+        for volume in volumes {
+            apps.0.entry(volume.id.clone()).or_default().push(volume);
+        }
+        apps
+    }
+
+    /// Returns all volumes with an ID.
+    fn copies(&self, id: &str) -> &[AppVolume] {
+        self.0.get(id).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the volume on an agent, or else any with this ID: the agent may have a new ID.
+    fn get(&self, id: &str, agent_id: &AgentId) -> Option<&AppVolume> {
+        let copies = self.copies(id);
+        let is_there = |it: &&AppVolume| it.agent_id.as_ref() == Some(agent_id);
+        copies.iter().find(is_there).or(copies.first())
+    }
+}
 
 /// Asks all schedulers of services for the volumes of their apps.
 async fn apps(client: &Client) -> Result<Apps> {
     let volumes = ask_services(client, Volumes {}).await?;
-    let volumes = volumes.into_iter().flatten();
-    Ok(volumes.map(|volume| (volume.id.clone(), volume)).collect())
+    Ok(Apps::of(volumes.into_iter().flatten()))
 }
 
 /// Waits until the scheduler of an app knows the new size of a volume, or that it was destroyed. It refuses definitions that
 /// do not fit the volumes that it knows.
-async fn await_schedulers(client: &Client, id: &str, size: Option<Scalar>) -> Result<()> {
+async fn await_schedulers(
+    client: &Client,
+    id: &str,
+    agent_id: &AgentId,
+    size: Option<Scalar>,
+) -> Result<()> {
     let until = Instant::now() + LISTED_WITHIN;
     let is_known = |apps: &Apps| {
-        let volume = apps.get(id);
+        let volume = apps.get(id, agent_id);
+        let volume = volume.filter(|it| it.agent_id.as_ref().is_none_or(|it| it == agent_id));
         volume.is_none_or(|volume| volume.size_mib == size.map(Scalar::units))
     };
     while !is_known(&apps(client).await?) && Instant::now() < until {
@@ -171,9 +201,14 @@ async fn await_schedulers(client: &Client, id: &str, size: Option<Scalar>) -> Re
 fn left_behind(agents: &[AgentHoldings], apps: &Apps) -> BTreeSet<String> {
     let held = agents.iter().flat_map(|agent| &agent.holdings);
     let ids = held.filter_map(|held| held.holding.volume()?.persistence_id());
-    let unused = ids.filter_map(|id| {
-        let AppVolume { app, unused, .. } = apps.get(id)?;
-        Some(match (*unused)? {
+    let unused = ids.flat_map(|id| apps.copies(id)).filter_map(|volume| {
+        let AppVolume { id, app, .. } = volume;
+        let host = match apps.copies(id).len() > 1 {
+            true => format!(" --host={}", volume.hostname),
+            false => String::new(),
+        };
+        Some(match volume.unused? {
+            _ if volume.undecided => volume.choice.clone(),
             Unused::Removed => format!(
                 "{app} was removed, and the next app with this ID gets its volumes. `tepui services remove {app} \
                  --delete-volumes` deletes them"
@@ -182,8 +217,8 @@ fn left_behind(agents: &[AgentHoldings], apps: &Apps) -> BTreeSet<String> {
                 "{app} has fewer instances than volumes: `tepui services scale {app} NUMBER` adds some, which use the others again"
             ),
             Unused::Abandoned => format!(
-                "{app} has abandoned the volume {id}: `tepui services reattach {id}` uses it again, in place of the present one, \
-                 and `tepui volumes {id} --destroy` deletes it"
+                "{app} has abandoned the volume {id}: `tepui services reattach {id}{host}` uses it again, in place of the present one, \
+                 and `tepui volumes {id}{host} --destroy` deletes it"
             ),
         })
     });
@@ -193,7 +228,7 @@ fn left_behind(agents: &[AgentHoldings], apps: &Apps) -> BTreeSet<String> {
 /// Returns the app or framework that a volume belongs to.
 fn owner(held: &HeldResources, apps: &Apps) -> String {
     let id = held.holding.volume().and_then(Resource::persistence_id);
-    if let Some(volume) = id.and_then(|id| apps.get(id)) {
+    if let Some(volume) = id.and_then(|id| apps.copies(id).first()) {
         let user = volume.user.as_ref().map(|user| format!(" of {user}"));
         return format!("{}{}", volume.app, user.unwrap_or_default());
     }
@@ -216,11 +251,12 @@ impl VolumeView {
         let disk = volume.disk.as_ref()?;
         let persistence = disk.persistence.as_ref()?;
         let (files, used_bytes) = match holding.files {
+            _ if is_unknown(agent, holding) => ("unknown", None),
             VolumeFiles::Unused => ("unused", None),
             VolumeFiles::Present(bytes) => ("present", bytes),
             VolumeFiles::Missing => ("missing", None),
         };
-        let of_app = apps.get(&persistence.id);
+        let of_app = apps.get(&persistence.id, &agent.agent_id);
         Some(VolumeView {
             id: persistence.id.clone(),
             role: volume.reservation_role()?.to_string(),
@@ -238,6 +274,7 @@ impl VolumeView {
             app: of_app.map(|volume| volume.app.to_string()),
             user: of_app.and_then(|volume| volume.user.clone()),
             unused: of_app.and_then(|volume| volume.unused),
+            undecided: of_app.is_some_and(|volume| volume.undecided),
             task: held.tasks.first().map(ToString::to_string),
             since_ms: holding.since_ms,
             used_ms: holding.used_ms,
@@ -254,15 +291,22 @@ fn size(mib: Scalar) -> String {
     let thousandths = mib.thousandths();
     match thousandths > 0 && thousandths.is_multiple_of(1_024_000) {
         true => format!("{} GiB", thousandths / 1_024_000),
-        false => format!("{} MiB", format::amount(mib)),
+        false => format!("{mib} MiB"),
     }
 }
 
-fn used(holding: &Holding) -> String {
+/// Returns whether a volume may have files although the master knows of none. A new master has no report of agents that are
+/// away.
+fn is_unknown(agent: &AgentHoldings, holding: &Holding) -> bool {
+    agent.away_since_ms.is_some() && holding.files == VolumeFiles::Unused
+}
+
+fn used(agent: &AgentHoldings, holding: &Holding) -> String {
     match holding.files {
+        _ if is_unknown(agent, holding) => "unknown".to_owned(),
         VolumeFiles::Unused => "no files".to_owned(),
         VolumeFiles::Present(Some(bytes)) => size(Scalar::from_units(bytes.div_ceil(MIB))),
-        VolumeFiles::Present(None) => format::NOTHING.to_owned(),
+        VolumeFiles::Present(None) => "unknown".to_owned(),
         VolumeFiles::Missing => "missing".to_owned(),
     }
 }
@@ -293,7 +337,7 @@ fn listed(agents: &[AgentHoldings], apps: &Apps, now_ms: u64) -> String {
                 owner(held, apps),
                 host,
                 size(mib_of(volume)),
-                used(&held.holding),
+                used(agent, &held.holding),
                 or_nothing(task),
                 or_nothing(since),
             ]);
@@ -344,7 +388,7 @@ fn only<'a>(
     };
     if let Some(task) = held.tasks.first() {
         let id = volume.persistence_id().unwrap_or_default();
-        let step = next_step(apps.get(id), mib_of(volume), size);
+        let step = next_step(apps.get(id, &agent.agent_id), mib_of(volume), size);
         bail!(
             "the volume {id} on {} is in use by {task}: {step}",
             agent.hostname
@@ -353,8 +397,12 @@ fn only<'a>(
     Ok((agent, volume))
 }
 
-/// Destroys the selected volume after a confirmation, and returns its id.
-async fn destroy(agents: &[AgentHoldings], apps: &Apps, operator: &Operator) -> Result<String> {
+/// Destroys the selected volume after a confirmation, and returns its id and agent.
+async fn destroy(
+    agents: &[AgentHoldings],
+    apps: &Apps,
+    operator: &Operator,
+) -> Result<(String, AgentId)> {
     let (agent, volume) = only(agents, apps, None)?;
     let (id, host) = (volume.persistence_id().unwrap_or_default(), &agent.hostname);
     let question = format!("This deletes the volume {id} on {host} and its files for good.");
@@ -367,16 +415,16 @@ async fn destroy(agents: &[AgentHoldings], apps: &Apps, operator: &Operator) -> 
     });
     operator.call("DESTROY_VOLUMES", call).await?;
     output::line(&format!("destroyed the volume {id} on {host}"))?;
-    Ok(id.to_owned())
+    Ok((id.to_owned(), agent.agent_id.clone()))
 }
 
-/// Changes the size of the selected volume, and returns its id.
+/// Changes the size of the selected volume, and returns its id and agent.
 async fn resize(
     agents: &[AgentHoldings],
     apps: &Apps,
     new: Scalar,
     operator: &Operator,
-) -> Result<String> {
+) -> Result<(String, AgentId)> {
     let (agent, volume) = only(agents, apps, Some(new))?;
     let (id, before) = (volume.persistence_id().unwrap_or_default(), mib_of(volume));
     let agent_id = json!({"value": agent.agent_id.as_str()});
@@ -392,7 +440,7 @@ async fn resize(
     }
     let (new, host) = (size(new), &agent.hostname);
     output::line(&format!("the volume {id} on {host} has {new}"))?;
-    Ok(id.to_owned())
+    Ok((id.to_owned(), agent.agent_id.clone()))
 }
 
 /// Returns a resource in the format of the API.
@@ -429,20 +477,9 @@ mod tests {
                 held(VolumeFiles::Missing, &[]),
             ],
         };
-        let apps = |unused| {
-            let (id, app) = ("data".to_owned(), "/shop".parse().unwrap());
-            let size_mib = None;
-            Apps::from([(
-                id.clone(),
-                AppVolume {
-                    id,
-                    app,
-                    user: Some("ann".to_owned()),
-                    size_mib,
-                    unused,
-                    labels: BTreeMap::new(),
-                },
-            )])
+        let apps = |unused: Option<Unused>| {
+            let volume = json!({"id": "data", "app": "/shop", "user": "ann", "unused": unused});
+            Apps::of([serde_json::from_value::<AppVolume>(volume).unwrap()])
         };
         let table = listed(std::slice::from_ref(&agent), &apps(None), 121_000);
         let rows: Vec<String> = table
@@ -472,10 +509,18 @@ mod tests {
         let removed = notes(Some(Unused::Removed));
         assert!(removed.len() == 1 && removed.first().unwrap().starts_with("/shop was removed"));
         let (apps, [small, large]) = (apps(None), [1, 2].map(Scalar::from_units));
-        let step = |id: &str, before, size| next_step(apps.get(id), before, size);
+        let step = |id: &str, before, size| next_step(apps.copies(id).first(), before, size);
         assert!(step("data", small, Some(large)).contains("services edit /shop"));
         assert!(step("data", large, Some(small)).contains("services scale /shop 0"));
         assert!(step("data", large, None).contains("services scale /shop 0"));
         assert_eq!(step("other", small, Some(large)), "end the task first");
+        let away = AgentHoldings {
+            away_since_ms: Some(1),
+            ..agent.clone()
+        };
+        let shown = |agent, files| used(agent, &held(files, &[]).holding);
+        assert_eq!(shown(&agent, VolumeFiles::Unused), "no files");
+        assert_eq!(shown(&away, VolumeFiles::Unused), "unknown");
+        assert_eq!(shown(&agent, VolumeFiles::Present(Some(0))), "0 MiB");
     }
 }

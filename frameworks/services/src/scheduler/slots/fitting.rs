@@ -2,7 +2,7 @@
 
 use sdk::Calls;
 
-use super::Home;
+use super::{Fate, Home};
 use crate::app::{App, DataVolume, DiskKind};
 use crate::path::PathId;
 use crate::scheduler::{Refused, ServiceScheduler};
@@ -11,8 +11,12 @@ impl ServiceScheduler {
     /// Checks that an app can use the volumes that exist for its ID.
     ///
     /// # Errors
-    /// Fails if the app needs other or smaller volumes.
+    /// Fails if the app needs other or smaller volumes, excludes their machine, or needs a choice between volumes.
     pub(in crate::scheduler) fn check_volumes(&self, app: &App) -> Result<(), Refused> {
+        self.check_found(app)?;
+        if app.keeps_data() {
+            self.check_constraints(app)?;
+        }
         // The present definition can have other volumes than its instances, because an update was undone. That must not
         // prevent other changes.
         let wanted = self.wanted(&app.id);
@@ -20,7 +24,7 @@ impl ServiceScheduler {
             return Ok(());
         }
         let mut homes = self.slots.of_app(&app.id);
-        if !homes.all(|home| app.continues_volumes(&self.present_volumes(home))) {
+        if !homes.all(|home| app.continues_volumes(&self.present_volumes(home, app))) {
             return Err(Refused::OtherVolumes(app.id.clone()));
         }
         let mut pairs = app
@@ -42,16 +46,15 @@ impl ServiceScheduler {
         }
     }
 
-    /// Checks that an app, if it exists, can use volumes that it has abandoned.
+    /// Checks that an app, if it exists, can use a home that it would get.
     ///
     /// # Errors
-    /// Fails if its definition has other volumes now.
-    pub(super) fn check_home(&self, abandoned: &Home) -> Result<(), Refused> {
-        let wanted = self.wanted(&abandoned.app).ok();
-        let present = self.present_volumes(abandoned);
-        match wanted.is_none_or(|app| app.continues_volumes(&present)) {
+    /// Fails if its definition has other volumes.
+    pub(super) fn check_home(&self, home: &Home) -> Result<(), Refused> {
+        let wanted = self.wanted(&home.app).ok();
+        match wanted.is_none_or(|app| app.continues_volumes(&self.present_volumes(home, &app))) {
             true => Ok(()),
-            false => Err(Refused::OtherVolumes(abandoned.app.clone())),
+            false => Err(Refused::OtherVolumes(home.app.clone())),
         }
     }
 
@@ -67,7 +70,7 @@ impl ServiceScheduler {
     ) -> Result<(), Refused> {
         let homes = self.slots.homes.values();
         let left = homes.filter(|it| it.app.is_in(path) && self.service(&it.app).is_none());
-        for home in left {
+        for home in left.filter(|it| it.fate != Fate::Deleted) {
             let checked = calls.check_owner(home.user.as_deref());
             checked.map_err(|why| Refused::LeftByOther(home.app.clone(), why))?;
         }
@@ -92,7 +95,7 @@ impl ServiceScheduler {
         let homes = homes.filter(|home| is_used(home) || !has_used);
         let mut smallest: Vec<(&Home, DataVolume)> = Vec::new();
         for home in homes {
-            for (place, volume) in self.present_volumes(home).into_iter().enumerate() {
+            for (place, volume) in self.present_volumes(home, app).into_iter().enumerate() {
                 match smallest.get_mut(place) {
                     Some(known) if known.1.size_mib <= volume.size_mib => {}
                     Some(known) => *known = (home, volume),
@@ -103,15 +106,29 @@ impl ServiceScheduler {
         smallest
     }
 
-    /// Returns the volumes of a home with the sizes of their last definition, or less if an operator has shrunk them.
-    fn present_volumes(&self, home: &Home) -> Vec<DataVolume> {
+    /// Returns the volumes of a home in the order of a definition. They have the sizes of their last definition, or less if
+    /// an operator has shrunk them.
+    fn present_volumes(&self, home: &Home, app: &App) -> Vec<DataVolume> {
+        let wanted = app.data_volumes();
         let present = home.volumes.iter().map(|volume| {
             let size_mib = self.slots.size_of(home, &volume.name);
-            DataVolume {
+            let mut present = DataVolume {
                 size_mib: volume.size_mib.min(size_mib.unwrap_or(u64::MAX)),
                 ..volume.clone()
+            };
+            // Agents do not know by which rules the disk of a volume was chosen.
+            let mut wanted = wanted.iter().filter(|_| volume.path.is_empty());
+            let same = wanted.find(|it| it.name == volume.name && it.disk.kind == volume.disk.kind);
+            if let Some(same) = same {
+                present.disk = same.disk.clone();
+                if same.disk.kind == DiskKind::Mount {
+                    present.size_mib = present.size_mib.min(same.size_mib);
+                }
             }
+            present
         });
-        present.collect()
+        let mut present: Vec<DataVolume> = present.collect();
+        present.sort_by_key(|volume| wanted.iter().position(|it| it.name == volume.name));
+        present
     }
 }

@@ -12,7 +12,7 @@ pub(in crate::scheduler) struct Occupant<I> {
     pub(in crate::scheduler) ready: bool,
     /// True if it runs an old version, which is to be replaced now.
     pub(in crate::scheduler) outdated: bool,
-    /// True if its machine has no room for the current version yet.
+    /// True if its successor could not start now.
     pub(in crate::scheduler) stuck: bool,
     /// True if it must leave its agent, which is being drained.
     pub(in crate::scheduler) leaving: bool,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use types::AgentId;
 
 use super::{Fate, Home};
 use crate::path::PathId;
@@ -24,6 +25,21 @@ pub struct AppVolume {
     /// Labels of the app, or of its last definition if it was removed. Empty: unknown.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
+    /// Name of the volume in the app. Empty from schedulers of earlier versions.
+    #[serde(default)]
+    pub name: String,
+    /// Agent with the volume. Copies on other agents have the same ID. `None` from schedulers of earlier versions.
+    #[serde(default)]
+    pub agent_id: Option<AgentId>,
+    /// Host name of the agent. Empty from schedulers of earlier versions.
+    #[serde(default)]
+    pub hostname: String,
+    /// True if the scheduler had no record of the volume on this agent. Its instance does not start until a user chooses.
+    #[serde(default)]
+    pub undecided: bool,
+    /// Description of this choice for people, with its commands. Empty unless `undecided`.
+    #[serde(default)]
+    pub choice: String,
 }
 
 /// The reason why no instance uses a volume.
@@ -42,10 +58,14 @@ pub enum Unused {
 impl ServiceScheduler {
     /// Returns the persistent volumes of all apps, without those that are being deleted.
     pub(crate) fn volumes(&self) -> Vec<AppVolume> {
-        let homes = self.slots.homes.values();
-        let homes = homes.filter(|home| home.fate != Fate::Deleted);
-        let of_home = |home: &Home| {
+        let homes = self.slots.records();
+        let homes = homes.filter(|(_, home)| home.fate != Fate::Deleted);
+        let of_home = |(variable, home): (&String, &Home)| {
+            let undecided = self.slots.found.contains_key(variable);
+            let choice = self.slots.choice(&home.app, home.slot);
+            let choice = choice.filter(|_| undecided).unwrap_or_default();
             let unused = match home.fate {
+                _ if undecided && self.service(&home.app).is_none() => Some(Unused::Removed),
                 Fate::Kept if self.is_in_use(home) => None,
                 Fate::Kept if self.service(&home.app).is_some() => Some(Unused::Surplus),
                 Fate::Kept => Some(Unused::Removed),
@@ -53,6 +73,11 @@ impl ServiceScheduler {
             };
             let wanted = self.service(&home.app).and_then(|it| it.wanted.as_ref());
             let app = wanted.map(|it| &it.app).or(self.removed.last(&home.app));
+            // Until its new app exists, a volume keeps the labels of the app that it was made for.
+            let app = app.or_else(|| {
+                let (name, _slot) = home.origin.as_ref()?.rsplit_once('.')?;
+                self.removed.last(&name.replace('_', "/").parse().ok()?)
+            });
             let volume = |name: &str| AppVolume {
                 labels: app.map(|app| app.labels.clone()).unwrap_or_default(),
                 id: home.volume_id(name),
@@ -60,6 +85,11 @@ impl ServiceScheduler {
                 user: home.user.clone(),
                 size_mib: self.slots.size_of(home, name),
                 unused,
+                name: name.to_owned(),
+                agent_id: Some(home.agent_id.clone()),
+                hostname: home.hostname.clone(),
+                undecided,
+                choice: choice.clone(),
             };
             let volumes = home.volumes.iter();
             volumes.map(|it| volume(&it.name)).collect::<Vec<_>>()

@@ -1,15 +1,14 @@
-//! How slots give up their homes: when an app gets smaller or is removed, and when a user abandons a machine.
+//! How slots give up their homes: when an app gets smaller or is removed.
 
 use sdk::Calls;
 use sdk::desk::Action;
 use types::{Resource, TaskRequest};
 
 use super::start::release;
-use super::{Fate, Home, at, variable_of};
+use super::{Fate, Home, at};
 use crate::instance::InstanceId;
 use crate::path::PathId;
 use crate::scheduler::launch::Room;
-use crate::scheduler::service::variable;
 use crate::scheduler::{Change, Deployed, Refused, ServiceScheduler};
 
 /// What happens to the persistent volumes of a removed app.
@@ -60,7 +59,9 @@ impl ServiceScheduler {
             .values()
             .filter(|home| !self.is_in_use(home))
         {
-            for room in rooms.iter_mut() {
+            // Other agents can have copies of the volumes.
+            let rooms = rooms.iter_mut();
+            for room in rooms.filter(|it| it.offer.agent_id == home.agent_id) {
                 let operations = release(home, &room.offer, home.fate == Fate::Deleted);
                 if !operations.is_empty() {
                     room.operations.extend(operations);
@@ -68,100 +69,6 @@ impl ServiceScheduler {
                 }
             }
         }
-    }
-
-    /// Starts a slot without its data, on any machine. The volumes stay where they are.
-    ///
-    /// # Errors
-    /// Fails if the slot has no data, or its instance runs.
-    pub fn abandon_slot(
-        &mut self,
-        app: &PathId,
-        slot: u32,
-        calls: &mut Calls,
-    ) -> Result<(), Refused> {
-        let name = format!("{}.{slot}", app.joined("_"));
-        calls.audit([Action::change("abandon_instance", name)]);
-        self.check_owners([app], calls)?;
-        self.check_left_volumes(app, calls)?;
-        let home = self.slots.home(app, slot);
-        let home = home
-            .ok_or_else(|| Refused::NoSuchSlot {
-                app: app.clone(),
-                slot,
-                known: self.slots.of_app(app).map(Home::name).collect(),
-            })?
-            .clone();
-        let runs = |id: &InstanceId| {
-            let instance = self.instances.get(id);
-            instance.is_some_and(|it| it.unseen_ms.is_none() && !self.is_missing(it))
-        };
-        if self.occupants_of(app, slot).iter().any(runs) {
-            return Err(Refused::SlotInUse(home.name(), home.hostname));
-        }
-        self.abandon_volumes(app, slot, calls);
-        self.touch(app, calls);
-        Ok(())
-    }
-
-    /// Starts a slot again with a volume that it has abandoned, on the machine that has it. The slot abandons its present
-    /// volumes. Returns the home.
-    ///
-    /// # Errors
-    /// Fails if the volume was not abandoned, does not fit the present definition of its app, or is on a machine that takes no
-    /// tasks. Then the present instance continues.
-    pub fn reattach(&mut self, volume: &str, calls: &mut Calls) -> Result<Home, Refused> {
-        calls.audit([Action::change("reattach_volume", volume)]);
-        let has_volume = |home: &&Home| {
-            let mut volumes = home.volumes.iter();
-            home.fate == Fate::Abandoned && volumes.any(|it| home.volume_id(&it.name) == volume)
-        };
-        let home = self.slots.homes.values().find(has_volume).cloned();
-        let abandoned = home.ok_or_else(|| Refused::NotAbandoned(volume.to_owned()))?;
-        let (app, slot) = (&abandoned.app, abandoned.slot);
-        self.check_owners([app], calls)?;
-        self.check_left_volumes(app, calls)?;
-        // A present app with this id can belong to another user than the one that abandoned the volume.
-        let owned = calls.check_owner(abandoned.user.as_deref());
-        owned.map_err(|why| Refused::LeftByOther(app.clone(), why))?;
-        self.check_home(&abandoned)?;
-        if self.is_away(&abandoned) {
-            return Err(Refused::HomeAway(volume.to_owned(), abandoned.hostname));
-        }
-        self.abandon_volumes(app, slot, calls);
-        let name = variable_of(&abandoned);
-        self.slots.homes.remove(&name);
-        calls.expunge(name);
-        let home = Home {
-            fate: Fate::Kept,
-            ..abandoned
-        };
-        self.slots.put(home.clone(), calls);
-        self.touch(&home.app, calls);
-        Ok(home)
-    }
-
-    /// Returns the instance in a slot, if there is one.
-    fn occupants_of(&self, app: &PathId, slot: u32) -> Vec<InstanceId> {
-        let members = self.services.get(app).map(|service| &service.members);
-        let is_in_slot = |id: &&InstanceId| {
-            let instance = self.instances.get(*id);
-            instance.is_some_and(|it| it.slot == Some(slot))
-        };
-        let members = members.into_iter().flatten();
-        members.filter(is_in_slot).copied().collect()
-    }
-
-    /// Lets a slot abandon its volumes. Its instance ends, at the latest when its agent returns.
-    fn abandon_volumes(&mut self, app: &PathId, slot: u32, calls: &mut Calls) {
-        for id in self.occupants_of(app, slot) {
-            if let Some(instance) = self.instances.get_mut(&id) {
-                instance.slot = None;
-                calls.store(variable::instance(id), &*instance);
-            }
-            self.end(id, calls);
-        }
-        self.slots.part(app, slot, Fate::Abandoned, calls);
     }
 
     /// Deletes the volumes of instances when they have ended. Their slots start without data.

@@ -27,6 +27,9 @@ impl ServiceScheduler {
         request.constraints.push(SUPPORTS_VOLUMES.clone());
         let (mut requests, mut new) = (Vec::new(), 0);
         for slot in moves(app.instances, 0, &self.occupants(definition, false)).start {
+            if self.slots.doubt(&app.id, slot).is_some() {
+                continue;
+            }
             let home = self.slots.home(&app.id, slot);
             let is_made = |it: &&Home| it.has_data || it.is_complete(&self.slots.held_by(it));
             match home.filter(is_made) {

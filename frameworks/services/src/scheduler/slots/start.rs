@@ -187,6 +187,7 @@ mod tests {
             user: None,
             has_data: false,
             fate: Fate::Kept,
+            origin: None,
         }
     }
 

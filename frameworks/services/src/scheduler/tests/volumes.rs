@@ -17,7 +17,12 @@ fn stage_with_disks(seed: u64) -> Stage<ServiceScheduler> {
         let all = Resources::new().cpus(4.0).mem_mib(1_024).disk_mib(1_000);
         all.ports(31_000..=31_009)
     };
-    let stage = Stage::new(seed, || ServiceScheduler::new(slots())).role(slots());
+    let scheduler = || {
+        let mut scheduler = ServiceScheduler::new(slots());
+        scheduler.slots.knows_disks = true; // the stage does not list its agents
+        scheduler
+    };
+    let stage = Stage::new(seed, scheduler).role(slots());
     let stage = stage.agent("agent-1", all()).agent("agent-2", all());
     stage.script(|_, _| Played {
         after: Duration::from_secs(1 << 30),
@@ -282,6 +287,25 @@ fn app_can_be_changed_after_its_first_volume_was_undone() {
     });
     scaled.unwrap();
     run_until(&mut stage, |stage| is_calm(stage.framework()));
+}
+
+#[test]
+fn excluding_constraint_is_refused_directly_after_the_first_start() {
+    let mut stage = stage_with_disks(1);
+    apply(&mut stage, db(1, 1.0)).unwrap();
+    run_until(&mut stage, |stage| is_calm(stage.framework()));
+    let elsewhere = json!({"constraints": [["hostname", "IS", "other"]]});
+    let refused = apply(&mut stage, with(db(1, 1.0), elsewhere));
+    assert!(matches!(refused, Err(Refused::Excluded { .. })));
+}
+
+#[test]
+fn app_that_is_never_ready_can_be_scaled_to_zero() {
+    let mut stage = stage_with_disks(1);
+    apply(&mut stage, with(db(1, 1.0), unhealthy())).unwrap();
+    let mut scale = |count| stage.visit(|it, calls| it.scale(&path("/db"), count, false, calls));
+    assert!(matches!(scale(2), Err(Refused::Locked { .. })));
+    scale(0).unwrap();
 }
 
 #[test]

@@ -10,7 +10,7 @@ use serde_json::json;
 use services::deployment::DeploymentId;
 use services::path::PathId;
 use services::protocol::{Abandon, AbandonSlot, Deployments, List, ReattachVolume, Remove};
-use services::protocol::{Restart, RollBack, Scale, Show, Undo};
+use services::protocol::{Restart, RollBack, Scale, Show, Undo, Volumes};
 use services::scheduler::{Deployed, LeftVolumes};
 use services::version::Version;
 
@@ -129,20 +129,28 @@ pub(super) struct AbandonArgs {
     services: ServicesFlag,
 }
 
-/// Starts an instance with a volume that it has abandoned, and the data in it.
+/// Starts an instance with a volume that no instance uses, and the data in it.
 ///
-/// The instance starts on the machine that has the volume. If it is running, it is stopped first. It abandons its present
-/// volumes, which you can reattach later.
+/// The instance starts on the machine that has the volume. If it is running, it is stopped first. It abandons its other
+/// volumes, which you can reattach later. If it waits for a choice between volumes, you can also name its present one.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  tepui volumes                                      # also lists abandoned volumes
+  tepui volumes                                                       # also lists unused volumes
   tepui services reattach db.1.data-6b2ce011
+  tepui services reattach db.1.data-6b2ce011 --host=n2                # one of several copies of a disk
+  tepui services reattach shop_db.1.data-6b2ce011 --to=shop/postgres  # the app has another id now
 ")]
 pub(super) struct ReattachArgs {
     /// Id of the volume
     #[arg(value_name = "VOLUME")]
     volume: String,
+    /// App whose instance with the same number gets the volume. It need not exist yet [default: the app that had it]
+    #[arg(long, value_name = "APP", value_parser = flags::value::<PathId>)]
+    to: Option<PathId>,
+    /// Host name or agent id of the machine, if several have a copy of the volume
+    #[arg(long)]
+    host: Option<String>,
     #[command(flatten)]
     services: ServicesFlag,
 }
@@ -163,7 +171,10 @@ pub(super) fn abandon(args: &AbandonArgs) -> Result<ExitCode> {
         let client = Client::new(&args.services).await?;
         let (app, slot) = args.slot.clone();
         let name = format!("{}.{slot}", app.as_str().trim_start_matches('/'));
-        let question = format!("{name} starts with empty volumes, on any machine.");
+        let question = format!(
+            "{name} starts with empty volumes, on any machine. If its machine is only cut off, the former instance runs there \
+             until the connection returns."
+        );
         if !output::confirm(&question)? {
             bail!("nothing was changed: `tepui services show {app}` says what {name} waits for");
         }
@@ -179,9 +190,19 @@ pub(super) fn abandon(args: &AbandonArgs) -> Result<ExitCode> {
 pub(super) fn reattach(args: &ReattachArgs) -> Result<ExitCode> {
     commands::alone(async {
         let client = Client::new(&args.services).await?;
-        let volume = args.volume.clone();
-        let (name, host) = client.ask(ReattachVolume { volume }).await?;
-        output::line(&format!("{name} has this volume again, on {host}"))?;
+        let (volume, to, host) = (args.volume.clone(), args.to.clone(), args.host.clone());
+        if to.as_ref().is_some_and(PathId::is_root) {
+            bail!("--to names an app, such as shop/db");
+        }
+        if to.is_some() || host.is_some() {
+            let volumes = client.ask(Volumes {}).await?;
+            if volumes.iter().any(|it| it.agent_id.is_none()) {
+                bail!("the scheduler of services does not support --to and --host: upgrade it");
+            }
+        }
+        let (name, host) = client.ask(ReattachVolume { volume, to, host }).await?;
+        let again = if args.to.is_some() { "" } else { " again" };
+        output::line(&format!("{name} has this volume{again}, on {host}"))?;
         Ok(ExitCode::SUCCESS)
     })
 }

@@ -1,0 +1,189 @@
+//! Why a slot cannot start. An instance is only replaced if nothing here would stop its successor.
+
+use api::master::AgentState;
+use sdk::Calls;
+use sdk::placement::Unplaced;
+use types::Resources;
+
+use super::start::{Needs, start};
+use super::{Home, Slots, moves};
+use crate::app::App;
+use crate::instance::Instance;
+use crate::path::PathId;
+use crate::scheduler::service::Service;
+use crate::scheduler::{ServiceScheduler, task};
+
+/// The reason why a slot cannot start.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    /// The list of agents is missing, incomplete, or older than the deployment.
+    NoListing,
+    /// Other volumes were found for the slot, and no user has chosen.
+    Undecided,
+    /// The master does not list the agent.
+    NotRegistered,
+    /// The agent is not active. Contains its state, and since when it has had that, by the steady clock.
+    Inactive(AgentState, u64),
+    /// The agent takes no tasks because of this problem.
+    Blocked(String),
+    /// The agent no longer has the volume with this name.
+    Lost(String),
+    /// The agent lacks these resources.
+    Room(String),
+}
+
+impl Slots {
+    /// Returns why it is uncertain which volumes are the newest of a slot. The slot must not start then, whatever is offered.
+    pub(super) fn doubt(&self, app: &PathId, slot: u32) -> Option<Obstacle> {
+        if !self.found_for(app, slot).is_empty() {
+            return Some(Obstacle::Undecided);
+        }
+        (!self.knows_disks).then_some(Obstacle::NoListing)
+    }
+}
+
+impl ServiceScheduler {
+    /// Returns why the agent of a home takes no tasks. `None` until the master has listed its agents.
+    pub(super) fn machine_obstacle(&self, home: &Home) -> Option<Obstacle> {
+        match self.slots.machines.get(&home.agent_id) {
+            None => (self.slots.surveys > 0).then_some(Obstacle::NotRegistered),
+            Some(it) if it.state != AgentState::Active => {
+                Some(Obstacle::Inactive(it.state, it.since_ms))
+            }
+            Some(it) => it.blocked.clone().map(Obstacle::Blocked),
+        }
+    }
+
+    /// Returns what the agent of a home lacks for an instance of `app`. `ports`: those of the predecessor, which become free.
+    pub(super) fn lack(&self, home: &Home, app: &App, ports: &[u16]) -> Option<Obstacle> {
+        let machine = self.slots.machines.get(&home.agent_id);
+        let machine = machine.filter(|it| it.is_listed)?;
+        let held = self.slots.held_by(home);
+        if let Some(lost) = home.missing_volume(&held).filter(|_| home.has_data) {
+            return Some(Obstacle::Lost(lost.name.clone()));
+        }
+        let needs = Needs {
+            plain: &app.task_spec().need,
+            volumes: &app.data_volumes(),
+        };
+        let ports = ports.iter().map(|port| u64::from(*port));
+        let ports: Resources = ports.map(|it| Resources::new().ports(it..=it)).sum();
+        let (role, free) = (self.slot_role(), &machine.free + &held + ports);
+        match start(home, needs, (&role, &free), None) {
+            Err(Unplaced::Resources(what)) => Some(Obstacle::Room(what)),
+            Err(_) => None,
+            Ok(_) if self.runs_without_port(app) => None,
+            Ok(start) => match task::take_ports(app, &start.left, &role) {
+                None => Some(Obstacle::Room("its ports".to_owned())),
+                Some(_) => None,
+            },
+        }
+    }
+
+    /// Returns why a slot could not start with a definition. `ports`: those of its present instance.
+    fn obstacle(&self, app: &App, slot: u32, ports: &[u16]) -> Option<Obstacle> {
+        self.slots.doubt(&app.id, slot).or_else(|| {
+            let home = self.slots.home(&app.id, slot).filter(|it| it.has_data)?;
+            let machine = self.machine_obstacle(home);
+            machine.or_else(|| self.lack(home, app, ports))
+        })
+    }
+
+    /// Returns why an instance must not be ended for another definition of its app.
+    pub(super) fn obstacle_after(&self, instance: &Instance, app: &App) -> Option<Obstacle> {
+        let slot = instance.slot?;
+        match self.slots.is_stale {
+            true => Some(Obstacle::NoListing),
+            false => self.obstacle(app, slot, &instance.ports),
+        }
+    }
+
+    /// Returns why slots of an app do not start, or keep an earlier version.
+    pub(in crate::scheduler) fn slot_waits(&self, service: &Service, calls: &Calls) -> Vec<String> {
+        let aim = self.aim(&service.path);
+        let Some((aim, definition)) = aim.filter(|(_, it)| it.app.keeps_data()) else {
+            return Vec::new();
+        };
+        if service.due > 0 && self.slots.lacks_master {
+            let why = "waits for a master that supports persistent volumes: upgrade the masters";
+            return vec![why.to_owned()];
+        }
+        let (app, path) = (&*definition.app, &service.path);
+        let choices = (1..=aim.instances).filter_map(|slot| self.slots.choice(path, slot));
+        let mut waits: Vec<String> = choices.collect();
+        let occupants = self.occupants(definition, aim.replace);
+        let free = moves(aim.instances, aim.limits.healthy_min, &occupants).start;
+        let free = free.into_iter().filter(|_| service.due > 0);
+        waits.extend(
+            free.filter_map(|slot| match self.obstacle(app, slot, &[])? {
+                Obstacle::NoListing => Some(format!(
+                    "{}.{slot} waits for the agents to report their volumes",
+                    path.joined("_")
+                )),
+                obstacle => waits_for(self.slots.home(path, slot)?, &obstacle, calls.steady_ms()),
+            }),
+        );
+        let stuck = occupants.iter().filter(|it| it.stuck && !it.ending);
+        waits.extend(stuck.filter_map(|occupant| {
+            let instance = self.instances.get(&occupant.id)?;
+            keeps_version(
+                self.home_of(instance)?,
+                &self.obstacle_after(instance, app)?,
+            )
+        }));
+        waits
+    }
+}
+
+/// Describes the state of an agent that is not active.
+fn described(state: AgentState) -> &'static str {
+    match state {
+        AgentState::Draining | AgentState::Drained => "is being drained",
+        AgentState::Deactivated => "is deactivated",
+        AgentState::Active | AgentState::Disconnected | AgentState::Unreachable => "is away",
+    }
+}
+
+/// Describes what a free slot waits for. `None`: this is reported elsewhere.
+fn waits_for(home: &Home, obstacle: &Obstacle, now_ms: u64) -> Option<String> {
+    let (name, host) = (home.name(), &home.hostname);
+    Some(match obstacle {
+        // The master explains missing resources.
+        Obstacle::NoListing | Obstacle::Undecided | Obstacle::Room(_) => return None,
+        Obstacle::NotRegistered => format!(
+            "{name} waits for {host}, which has its data and is not registered. Start its agent again, or start {name} \
+             without data: `tepui services abandon {name}`"
+        ),
+        Obstacle::Inactive(state, since_ms) => format!(
+            "{name} waits for {host}, which has its data and {} for {} min",
+            described(*state),
+            now_ms.saturating_sub(*since_ms) / 60_000
+        ),
+        Obstacle::Blocked(problem) => {
+            format!("{name} waits for {host}, which has its data and takes no new tasks: {problem}")
+        }
+        Obstacle::Lost(volume) => format!(
+            "{name} has lost its data: {host} no longer has its volume {volume:?}. Restore it, or start {name} without data: \
+             `tepui services abandon {name}`"
+        ),
+    })
+}
+
+/// Describes why an instance is not replaced. `None`: this is brief, or reported elsewhere.
+fn keeps_version(home: &Home, obstacle: &Obstacle) -> Option<String> {
+    let (name, host) = (home.name(), &home.hostname);
+    let until = match obstacle {
+        Obstacle::NoListing | Obstacle::Undecided => return None,
+        Obstacle::NotRegistered => "is registered again".to_owned(),
+        Obstacle::Inactive(AgentState::Deactivated, _) => {
+            format!("is active again: `tepui admin activate {host}`")
+        }
+        Obstacle::Inactive(state, _) => format!("is active again: it {}", described(*state)),
+        Obstacle::Blocked(problem) => format!("takes new tasks again: {problem}"),
+        Obstacle::Lost(volume) => format!("has the volume {volume:?} again"),
+        Obstacle::Room(lacks) => format!("has {lacks} free"),
+    };
+    Some(format!(
+        "{name} keeps its former version until {host} {until}"
+    ))
+}
