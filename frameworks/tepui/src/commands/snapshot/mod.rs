@@ -2,6 +2,7 @@
 
 mod apps;
 mod content;
+mod homes;
 mod inspect;
 mod moving;
 mod place;

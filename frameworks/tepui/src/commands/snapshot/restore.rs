@@ -13,6 +13,7 @@ use sdk::KeptIn;
 use state::Entry;
 
 use super::content::{Content, counted, is_of_scheduler};
+use super::homes::keep_present;
 use super::inspect::read;
 use super::place::{PlaceFlags, open_state, registry_of};
 use super::schedules;
@@ -24,7 +25,7 @@ use crate::{format, logging, output};
 /// a stopped scheduler.
 ///
 /// Quotas, weights, apps and jobs that exist there are only replaced with --replace. Without it, the
-/// command shows what would be replaced.
+/// command shows what would be replaced. Instances of services keep the persistent volumes that they use now.
 ///
 /// In a running cluster with several masters, the leading master starts again with the restored
 /// registry. Agents and their tasks continue. A single master must be stopped first.
@@ -140,11 +141,13 @@ async fn into_cluster(args: &Args, entries: Vec<Entry>) -> Result<String> {
     let fetched = state::remote::fetch_snapshot(node, &registry, |_, _| ()).await;
     let (present, _) = fetched.map_err(failed)?;
     check(args, "the cluster", &present, &entries)?;
+    let (entries, notes) = keep_present(&present, &entries).await?;
     let entries = with_history(&present, entries, restoration(args)).await;
     let entries = entries.map_err(failed)?;
     let replaced = state::remote::replace_all(node, &registry, entries, |_| ());
     replaced.await.map_err(failed)?;
-    Ok("The leading master starts again with it. Schedulers that store their state with the masters restart, too.".to_owned())
+    Ok(notes
+        + "The leading master starts again with it. Schedulers that store their state with the masters restart, too.")
 }
 
 async fn into_work_dir(args: &Args, path: &Path, entries: Vec<Entry>) -> Result<String> {
@@ -152,11 +155,11 @@ async fn into_work_dir(args: &Args, path: &Path, entries: Vec<Entry>) -> Result<
     let shown = path.display().to_string();
     let present = directory.entries().await?;
     check(args, &shown, &present, &entries)?;
+    let (entries, mut text) = keep_present(&present, &entries).await?;
     let restoration = restoration(args);
     audit::record(&restoration, Purpose::Change);
     let entries = with_history(&present, entries, restoration).await?;
     let moved = directory.restore(entries, unix_ms()).await?;
-    let mut text = String::new();
     for old in moved {
         text += &format!("The previous state is in {}.\n", old.display());
     }
@@ -177,6 +180,7 @@ async fn into_state(args: &Args, place: &KeptIn, entries: Vec<Entry>) -> Result<
     let failed = || format!("could not restore into {place}");
     let present = state.entries_at_once().await.with_context(failed)?;
     check(args, &place.to_string(), &present, &entries)?;
+    let (entries, notes) = keep_present(&present, &entries).await?;
     if sdk::is_used(&state).await.with_context(failed)? {
         sdk::clear_state(&state).await.with_context(failed)?;
     }
@@ -185,7 +189,7 @@ async fn into_state(args: &Args, place: &KeptIn, entries: Vec<Entry>) -> Result<
         .with_context(failed)?;
     audit::record(&restoration(args), Purpose::Change);
     node.shutdown().await;
-    Ok("Start the scheduler now.".to_owned())
+    Ok(notes + "Start the scheduler now.")
 }
 
 /// Describes the restoration for the audit log.
