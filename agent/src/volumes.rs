@@ -4,12 +4,15 @@
 //! data is lost, or its disk is not mounted. Only [`Volumes::discard`] removes data. It moves the directory away first, so
 //! that the agent can undo it until the removal is recorded.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use containers::UserNamespace;
+use libproc::text::Chain;
 use types::{Holding, Resource, Resources, VolumeFiles};
 
 use crate::sandbox::{self, Sandbox, quota};
@@ -25,6 +28,30 @@ const VOLUMES: &str = "volumes";
 #[derive(Debug, Clone)]
 pub(crate) struct Volumes {
     work_dir: PathBuf,
+    undeleted: Undeleted,
+}
+
+/// Directories that could not be deleted, with the reasons. Shared with the threads that delete.
+#[derive(Debug, Clone, Default)]
+struct Undeleted(Arc<Mutex<BTreeMap<PathBuf, String>>>);
+
+impl Undeleted {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<PathBuf, String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Deletes a directory in the trash, and notes a failure.
+    fn remove(&self, directory: &Path) {
+        if let Err(error) = sandbox::remove(directory) {
+            let error = Chain(&error).to_string();
+            tracing::warn!(
+                ?directory,
+                error,
+                "could not remove the files of a volume: they are removed when the agent starts"
+            );
+            self.all().insert(directory.to_owned(), error);
+        }
+    }
 }
 
 /// A volume that was moved away to be deleted.
@@ -33,6 +60,7 @@ pub(crate) struct Discarded {
     from: PathBuf,
     to: PathBuf,
     label: PathBuf,
+    undeleted: Undeleted,
 }
 
 /// Reason why a volume cannot be used.
@@ -72,6 +100,7 @@ impl Volumes {
     pub(crate) fn of(work_dir: &Path) -> Volumes {
         Volumes {
             work_dir: work_dir.to_owned(),
+            undeleted: Undeleted::default(),
         }
     }
 
@@ -220,8 +249,24 @@ impl Volumes {
         if let Some(above) = to.parent() {
             fs::create_dir_all(above)?;
         }
-        fs::rename(&from, &to)?;
-        Ok(Some(Discarded { from, to, label }))
+        let undeleted = self.undeleted.clone();
+        if let Err(error) = rename(&from, &to) {
+            undeleted.all().insert(from, error.to_string());
+            return Err(error);
+        }
+        Ok(Some(Discarded {
+            from,
+            to,
+            label,
+            undeleted,
+        }))
+    }
+
+    /// Returns the directories of volumes that still exist because their deletion failed, with the reasons.
+    pub(crate) fn undeleted(&self) -> BTreeMap<PathBuf, String> {
+        let mut all = self.undeleted.all();
+        all.retain(|directory, _| directory.exists());
+        all.clone()
     }
 
     /// Moves volumes back whose removal was not recorded, and deletes all others that were moved away. Does not wait for the
@@ -234,7 +279,8 @@ impl Volumes {
         // New directories in the trash are not deleted before the removal of their volumes is recorded.
         let left: Vec<PathBuf> = left.flatten().collect();
         if !left.is_empty() {
-            std::thread::spawn(move || left.iter().for_each(|attempt| remove(attempt)));
+            let undeleted = self.undeleted.clone();
+            std::thread::spawn(move || left.iter().for_each(|it| undeleted.remove(it)));
         }
     }
 
@@ -251,7 +297,7 @@ impl Volumes {
                 if let (Some(to), Some(from)) = (to, from)
                     && from.is_dir()
                     && !to.exists()
-                    && let Err(error) = fs::rename(&from, &to)
+                    && let Err(error) = rename(&from, &to)
                 {
                     tracing::error!(?from, ?to, %error, "could not move a volume back, which stays in the trash");
                     return None;
@@ -282,7 +328,7 @@ fn limit(volume: &Resource, directory: &Path) {
 impl Discarded {
     /// Moves the volume back.
     pub(crate) fn restore(&self) {
-        if let Err(error) = fs::rename(&self.to, &self.from) {
+        if let Err(error) = rename(&self.to, &self.from) {
             tracing::error!(from = ?self.to, to = ?self.from, %error, "could not move a volume back");
         }
         self.leave_trash();
@@ -300,7 +346,7 @@ impl Discarded {
 
     /// Deletes the files.
     pub(crate) fn delete(&self) {
-        remove(&self.to);
+        self.undeleted.remove(&self.to);
         self.leave_trash();
     }
 
@@ -312,9 +358,16 @@ impl Discarded {
     }
 }
 
-fn remove(directory: &Path) {
-    if let Err(error) = sandbox::remove(directory) {
-        tracing::warn!(?directory, %error, "could not remove the files of a volume: they are removed when the agent starts");
+/// Moves the directory of a volume. This needs the permission to write to it, which an agent without root only has in a user
+/// namespace if the directory belongs to another user of a container.
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    match fs::rename(from, to) {
+        Err(denied) if denied.kind() == ErrorKind::PermissionDenied => {
+            let rename = || fs::rename(from, to).map_err(|error| error.to_string());
+            let renamed = UserNamespace::detect().and_then(|it| it.run(rename));
+            renamed.map_err(|_| denied)
+        }
+        renamed => renamed,
     }
 }
 
@@ -401,6 +454,20 @@ mod tests {
             std::thread::sleep(std::time::Duration::from_millis(10));
         }
         panic!("the trash is not emptied");
+    }
+
+    #[test]
+    fn failed_deletion_is_reported_until_the_files_are_removed() {
+        let work_dir = tempfile::tempdir().unwrap();
+        let (volumes, data) = (Volumes::of(work_dir.path()), holding("data"));
+        let directory = volumes.prepare(&data, None).unwrap().unwrap();
+        let occupied = work_dir.path().join("volumes/trash/1/shop db/data/other");
+        fs::create_dir_all(occupied).unwrap();
+        assert!(volumes.discard(data.volume().unwrap(), 1).is_err());
+        assert_eq!(Vec::from_iter(volumes.undeleted().into_keys()), [directory]);
+        let discarded = volumes.discard(data.volume().unwrap(), 2).unwrap();
+        discarded.unwrap().delete();
+        assert!(volumes.undeleted().is_empty());
     }
 
     #[test]

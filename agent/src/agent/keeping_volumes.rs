@@ -118,7 +118,7 @@ impl Agent {
         });
     }
 
-    /// Returns a problem for each disk that is missing, and for each volume whose files are.
+    /// Returns a problem for each disk that is missing, and for each volume that is missing, full, or could not be deleted.
     pub(super) fn volume_problems(&self) -> impl Iterator<Item = AgentProblem> {
         let disks = self.state.total().iter();
         let disks: BTreeSet<PathBuf> = disks
@@ -133,7 +133,17 @@ impl Agent {
             ),
             blocks_tasks: false,
         });
+        let undeleted = self.volumes.undeleted().into_iter();
+        let undeleted = undeleted.map(|(directory, error)| AgentProblem {
+            code: "volume-not-deleted".to_owned(),
+            text: format!(
+                "could not delete the files of a volume: {error}. Remove {} as root",
+                directory.display()
+            ),
+            blocks_tasks: false,
+        });
         missing
+            .chain(undeleted)
             .chain(self.missing_volumes())
             .chain(self.full_volumes())
     }
