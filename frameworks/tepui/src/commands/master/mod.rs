@@ -94,8 +94,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DURATION", env = "MESOS_OFFER_TIMEOUT",
           value_parser = flags::duration)]
     offer_timeout: Option<Duration>,
-    /// Time for which agents are kept for tasks that start together, such as those of an MPI program. It doubles each time
-    /// the tasks have not started within it. 0s to keep none
+    /// Time for which agents are kept for tasks that start together, such as those of an MPI program, or for a large task
+    /// that smaller ones have overtaken. It doubles each time the tasks have not started within it. 0s to keep none
     #[arg(long, value_name = "DURATION", default_value = "30mins", value_parser = flags::duration)]
     gang_hold: Duration,
     /// Interval at which agents are pinged, and maximum time for their answer
