@@ -16,6 +16,7 @@ use types::FrameworkId;
 use super::belonging::{Identity, Listed, Selection, named, select, with_roles};
 use super::{DeskFlag, standby};
 use crate::client::{self, ip_towards, look_up_one, pid_at, resolve};
+use crate::rights::{self, ClientRights};
 use crate::security::SecurityFlags;
 use crate::{output, relay};
 
@@ -118,7 +119,11 @@ async fn by_master<F: DeskFlag>(flag: &F) -> Result<Found, Missing> {
     // Address of a scheduler that is connected to the master, but does not answer here.
     let mut silent = None;
     loop {
-        let patience = match list::<F>(&client, flag.security()).await {
+        let listed = match list::<F>(&client, flag.security()).await {
+            Ok(listed) if listed.len() > 1 => Box::pin(of_own_role(&client, listed)).await,
+            other => other,
+        };
+        let patience = match listed {
             Ok(listed) => match select(&listed, F::Framework::PORT) {
                 Selection::Found(id, address) => {
                     let node = node_for(&client, address, flag.security()).await;
@@ -181,6 +186,27 @@ async fn by_master<F: DeskFlag>(flag: &F) -> Result<Found, Missing> {
         }
         tokio::time::sleep(RETRY).await;
     }
+}
+
+/// Returns the schedulers of the user's role, or all if that role has none. The role is that of the variable, or the
+/// only one in which the user may run tasks.
+async fn of_own_role(client: &client::Client, mut listed: Vec<Listed>) -> Result<Vec<Listed>> {
+    let chosen = std::env::var(rights::ROLE).ok().filter(|it| !it.is_empty());
+    let role = match chosen {
+        Some(role) => role
+            .parse()
+            .with_context(|| format!("invalid {}", rights::ROLE))?,
+        None => match ClientRights::of(client).await?.role(None) {
+            Ok(role) if !role.is_any() => role,
+            _ => return Ok(listed),
+        },
+    };
+    let is_own =
+        |one: &Listed| one.roles.first() == Some(&role) && one.state != FrameworkState::Completed;
+    if listed.iter().any(is_own) {
+        listed.retain(is_own);
+    }
+    Ok(listed)
 }
 
 /// Lists the schedulers of a kind that the master knows. Connected ones are asked for their framework.

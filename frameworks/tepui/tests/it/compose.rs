@@ -10,6 +10,7 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use tar::{Builder, EntryType, Header};
 
+use crate::identity::Identity;
 use crate::ports;
 use crate::support::{Cluster, Done, Place, Program, eventually, finish, http};
 
@@ -97,6 +98,15 @@ fn save_image(directory: &Path, busybox: &[u8]) {
 
 #[test]
 fn project_answers_over_http_and_its_database_keeps_its_data() {
+    use_project(Identity::Root);
+}
+
+#[test]
+fn project_of_a_member_answers_over_http_and_keeps_its_data() {
+    use_project(Identity::Token);
+}
+
+fn use_project(identity: Identity) {
     let (Ok(busybox), true) = (fs::read(BUSYBOX), nix::unistd::geteuid().is_root()) else {
         println!("NOT TRIED: this needs root and {BUSYBOX}");
         return;
@@ -110,7 +120,7 @@ fn project_answers_over_http_and_its_database_keeps_its_data() {
     fs::write(project.join(".env"), format!("PORT={port}\n")).unwrap();
     fs::write(project.join("first.txt"), "created").unwrap();
     let registry = [("MESOS_DOCKER_REGISTRY", folder.path().as_os_str())];
-    let cluster = Cluster::up(&["--agents=1"], &registry);
+    let cluster = Cluster::typed_by(identity, &["--agents=1"], &registry);
     let compose = |words: &str| -> Done {
         let done = finish(cluster.shell(&project, &format!("tepui compose {words}")));
         assert_eq!(
