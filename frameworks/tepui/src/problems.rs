@@ -8,6 +8,7 @@ use api::master::{AgentSummary, FrameworkSummary};
 use api::services::PublishedSummary;
 use election::MasterState;
 use serde::Serialize;
+use services::scheduler::AppVolume;
 
 use crate::format;
 
@@ -74,6 +75,8 @@ pub(crate) struct Facts<'a> {
     /// Expiration of the leader's certificate, in seconds since 1970. `None`: it has none.
     pub(crate) certificate_expires: Option<u64>,
     pub(crate) services: &'a [Service],
+    /// Volumes that may contain other data of an instance than the volume that it uses.
+    pub(crate) undecided: &'a [AppVolume],
     /// Names of connected schedulers that have not listed their services, with the reason.
     pub(crate) unlisted: &'a [(String, Unlisted)],
     pub(crate) now_ms: u64,
@@ -84,6 +87,7 @@ impl Facts<'_> {
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let mut all = self.of_services();
         all.extend(self.of_published_ports());
+        all.extend(self.of_volumes());
         all.extend(self.of_schedulers());
         all.extend(self.of_masters());
         all.extend(self.of_agents());

@@ -64,12 +64,16 @@ async fn list(handle: &FrameworkHandle<ServiceScheduler>, query: Query) -> Page 
         let services = scheduler.services_in(&root);
         let views = services.filter_map(|it| scheduler.view(it, calls));
         let chosen = views.filter(|view| is_chosen(view, &query));
-        chosen
-            .map(|view| embedded(&view, &query, false))
-            .collect::<Vec<Value>>()
+        let apps = chosen.map(|view| embedded(&view, &query, false));
+        let mut json = json!({"apps": apps.collect::<Vec<Value>>()});
+        if embeds(&query, "serving") {
+            let mut volumes = scheduler.volumes();
+            volumes.retain(|volume| volume.undecided);
+            json["undecidedVolumes"] = json!(volumes);
+        }
+        json
     };
-    let apps = handle.ask(list).await?;
-    Ok(ok(&json!({"apps": apps})))
+    Ok(ok(&handle.ask(list).await?))
 }
 
 /// Returns the apps of a group with their tasks, in the field `*` as in Marathon.

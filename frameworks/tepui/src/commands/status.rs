@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use hyper::StatusCode;
 use libproc::env::unix_ms;
 use serde_json::Value;
+use services::scheduler::AppVolume;
 use types::{FrameworkId, ResourceName};
 
 use crate::client::{Client, MasterFlag};
@@ -53,7 +54,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         let agents = client.agents().await?;
         let frameworks = client.frameworks().await?;
         let operator = Operator::new(&client, args.master.load_security()?).await?;
-        let (masters, (services, unlisted)) = tokio::join!(
+        let (masters, listed) = tokio::join!(
             ensemble(&client, &operator),
             services(&operator, &frameworks)
         );
@@ -66,8 +67,9 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             masters: &masters,
             master_started_ms: master.started_ms,
             certificate_expires: master.certificate_expires,
-            services: &services,
-            unlisted: &unlisted,
+            services: &listed.services,
+            undecided: &listed.undecided,
+            unlisted: &listed.unlisted,
             are_masters_unknown,
             now_ms,
         };
@@ -99,11 +101,16 @@ async fn ensemble(client: &Client, operator: &Operator) -> Option<Vec<MasterStat
     serde_json::from_value(operator.page("/console/survey").await.ok()?).ok()
 }
 
-/// Asks all schedulers of services for their services. Also returns the names of those that have not listed them.
-async fn services(
-    operator: &Operator,
-    frameworks: &[FrameworkSummary],
-) -> (Vec<Service>, Vec<(String, Unlisted)>) {
+/// The answers of schedulers of services.
+#[derive(Default)]
+struct Listed {
+    services: Vec<Service>,
+    undecided: Vec<AppVolume>,
+    unlisted: Vec<(String, Unlisted)>,
+}
+
+/// Asks all schedulers of services for their services.
+async fn services(operator: &Operator, frameworks: &[FrameworkSummary]) -> Listed {
     let active = frameworks.iter().filter(|framework| {
         framework.state == FrameworkState::Active && problems::desk(framework) == Some("services")
     });
@@ -111,17 +118,20 @@ async fn services(
         .filter_map(|it| Some((it.info.id.as_ref()?, &it.info.name)))
         .collect();
     let answers = join_all(active.iter().map(|(id, _)| services_of(operator, id))).await;
-    let (mut services, mut unlisted) = (Vec::new(), Vec::new());
+    let mut all = Listed::default();
     for ((_, name), answer) in active.into_iter().zip(answers) {
         match answer {
-            Ok(listed) => services.extend(listed),
-            Err(why) => unlisted.push((name.clone(), why)),
+            Ok(listed) => {
+                all.services.extend(listed.services);
+                all.undecided.extend(listed.undecided);
+            }
+            Err(why) => all.unlisted.push((name.clone(), why)),
         }
     }
-    (services, unlisted)
+    all
 }
 
-async fn services_of(operator: &Operator, id: &FrameworkId) -> Result<Vec<Service>, Unlisted> {
+async fn services_of(operator: &Operator, id: &FrameworkId) -> Result<Listed, Unlisted> {
     let path = format!("/schedulers/{id}/v2/apps?embed=apps.lastTaskFailure&embed=apps.serving");
     let asked = tokio::time::timeout(SCHEDULER, operator.page(&path)).await;
     let answer = asked.map_err(|_| Unlisted::Late)?;
@@ -132,7 +142,12 @@ async fn services_of(operator: &Operator, id: &FrameworkId) -> Result<Vec<Servic
     })?;
     let apps = answer["apps"].as_array();
     let services = apps.and_then(|apps| apps.iter().map(service).collect());
-    services.ok_or_else(|| Unlisted::Failed("the answer is not a list of apps".to_owned()))
+    let unreadable = || Unlisted::Failed("the answer is not a list of apps".to_owned());
+    Ok(Listed {
+        services: services.ok_or_else(unreadable)?,
+        undecided: serde_json::from_value(answer["undecidedVolumes"].clone()).unwrap_or_default(),
+        unlisted: Vec::new(),
+    })
 }
 
 /// Reads an app of Marathon's API.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use api::master::{FrameworkState, FrameworkSummary};
 use api::services::{PortState, PublishedSummary};
+use services::scheduler::{AppVolume, Unused};
 
 use super::{Facts, Problem, Service, Severity, Unlisted, desk, new};
 
@@ -70,6 +71,33 @@ impl Facts<'_> {
             }
         }
         found
+    }
+
+    /// Returns the volumes for which a person has to choose. Their instance does not start again until then.
+    pub(super) fn of_volumes(&self) -> Vec<Problem> {
+        let problem = |volume: &AppVolume| {
+            let AppVolume {
+                id, app, hostname, ..
+            } = volume;
+            let (severity, text) = match volume.unused {
+                Some(Unused::Removed) => (
+                    Severity::Notice,
+                    format!(
+                        "the volume {id} on {hostname} has data of {app}, which does not exist. `tepui volumes` \
+                         says how to use or delete it"
+                    ),
+                ),
+                _ => (
+                    Severity::Problem,
+                    format!(
+                        "service {app} may have other data in the volume {id} on {hostname}, and does not start \
+                         again until you choose. `tepui services show {app}` prints the commands"
+                    ),
+                ),
+            };
+            new("volume-undecided", severity, id, text)
+        };
+        self.undecided.iter().map(problem).collect()
     }
 
     /// Returns problems of this program's schedulers. While one is disconnected, its tasks are not

@@ -160,6 +160,7 @@ fn problems_with_the_largest_impact_come_first() {
         certificate_expires: None,
         services: &services,
         unlisted: &[("marathon".to_owned(), Unlisted::Late)],
+        undecided: &[],
         are_masters_unknown: false,
         now_ms: NOW_MS,
     };
@@ -295,6 +296,7 @@ fn only_served_clients_count_as_no_failure() {
             protocol: api::services::Protocol::Tcp,
         },
         taken_by: None,
+        used_by: None,
         machines: vec![machine(PortState::Open)],
         others: OtherMachines::default(),
     };
@@ -309,4 +311,19 @@ fn only_served_clients_count_as_no_failure() {
         };
         assert!(fails(&[web], &[]));
     }
+}
+
+#[test]
+fn second_copy_of_the_data_of_a_service_is_a_failure() {
+    let fails = |unused: Option<&str>| {
+        let volume = serde_json::json!({"id": "db.1.data", "app": "/db", "unused": unused, "undecided": true});
+        let facts = Facts {
+            undecided: &[serde_json::from_value(volume).unwrap()],
+            ..Facts::default()
+        };
+        assert_eq!(codes(&facts), ["volume-undecided"]);
+        any_failed(&facts.problems())
+    };
+    assert!(fails(None));
+    assert!(!fails(Some("removed")));
 }
