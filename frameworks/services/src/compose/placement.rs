@@ -68,6 +68,13 @@ pub(super) fn constraints(
             .unwrap_or_default();
         let field = spread.strip_prefix("node.labels.").unwrap_or(&spread);
         all.push(json!([field, "GROUP_BY"]));
+        let text = format!(
+            "instances are only balanced among the values of {field} that already have one, so all can get the same \
+             value: use `constraints` or `max_replicas_per_node` to keep them apart"
+        );
+        findings
+            .warnings
+            .push(Flaw::new(format!("{at}/preferences"), text));
     }
     if let Some(most) = placement.get("max_replicas_per_node") {
         let most = whole(most, &format!("{at}/max_replicas_per_node"))?;

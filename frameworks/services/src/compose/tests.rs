@@ -148,7 +148,10 @@ const KINDS: [Kind; 12] = [
         "proxy",
         false,
         3,
-        &["/networks: ignored. api and page can connect, too"],
+        &[
+            "/networks: ignored. api and page can connect, too",
+            "/services/api/deploy/placement/preferences: instances are only balanced",
+        ],
     ),
     kind("stream", false, 3, &[]),
     kind("cloud", true, 4, &[]),

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use sdk::Framework as _;
 use sdk::testing::{Played, Stage};
 use serde_json::{Value, json};
 use types::{Labels, Resources, Role, TaskId, TaskState};
@@ -104,6 +105,8 @@ fn cluster() -> Stage<ServiceScheduler> {
             .agent(name, room.ports(31_000..=32_000))
             .attributes(name, attributes);
     }
+    // Instances with volumes start only after the first list of the agents, which a stage does not send.
+    stage.visit(|scheduler, calls| scheduler.on_agents(Vec::new(), calls));
     stage
 }
 
