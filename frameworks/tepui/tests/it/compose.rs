@@ -164,11 +164,11 @@ fn use_project(identity: Identity) {
     assert_eq!(run.text(), "created\nsecond\n");
 
     // Nothing has changed, so nothing runs again.
-    compose("exec db sh -c ': > /mark'");
+    compose("exec db sh -c ': > /dev/shm/mark'");
     compose("up");
     compose("up db");
     compose("up --no-deps web");
-    compose("exec db cat /mark");
+    compose("exec db cat /dev/shm/mark");
     assert_eq!(ask(""), (200, "created\nsecond\n".to_owned()));
 
     compose("down");

@@ -46,6 +46,10 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
             mut views,
             volumes: before,
         } = deployed::State::read(&client, &project).await?;
+        if args.volumes {
+            let master = Master::new(args.scheduler.master()).await?;
+            volumes::check_machines(&master, &path, &views).await?;
+        }
         let runs = !views.is_empty();
         views.retain(|view| view.app.instances > view.complete);
         // Errors are ignored here: the removal reports them, too.

@@ -11,6 +11,7 @@ use services::compose::{Converted, Existing, Project, Target};
 use services::path::PathId;
 use services::protocol::Volumes;
 use services::scheduler::{AppVolume, Unused};
+use services::view::AppView;
 
 use super::deployed::State;
 use crate::client::Client as Master;
@@ -110,6 +111,29 @@ pub(super) async fn warn_if_temporary(master: &Master, converted: &Converted) ->
             output::note(&format!(
                 "warning: the volume {key} is deleted when this temporary cluster ends: start `tepui up` with --work-dir to keep it"
             ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the instances with volumes can end, so that these can be deleted.
+///
+/// # Errors
+/// Fails if the machine of one of them is away.
+pub(super) async fn check_machines(
+    master: &Master,
+    group: &PathId,
+    views: &[AppView],
+) -> Result<()> {
+    let agents = master.holdings().await?;
+    for agent in agents.iter().filter(|it| it.away_since_ms.is_some()) {
+        let mut tasks = views.iter().flat_map(|view| &view.tasks);
+        if tasks.any(|it| it.agent_id == agent.agent_id.as_str() && !it.volumes.is_empty()) {
+            bail!(
+                "nothing was changed: {} has volumes of {group}, and is away. Repeat this when it has returned, or run `tepui \
+                 services remove {group} --delete-volumes`, which deletes them then",
+                agent.hostname
+            );
         }
     }
     Ok(())
