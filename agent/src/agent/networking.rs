@@ -41,6 +41,8 @@ pub(crate) struct Networking {
     bridge: Option<Bridge>,
     /// Address that was assigned last. `None`: none since the start of the agent.
     last: Option<Ipv4Addr>,
+    /// True if containers of the previous agent were running on the bridge.
+    is_inherited: bool,
     pub(super) firewall: FirewallWatch,
     rules: RuleState,
     /// True if the rules have changed while they were being loaded.
@@ -390,7 +392,7 @@ impl Agent {
         let waiting = std::mem::take(&mut self.networking.waiting);
         let untested = self.networking.firewall.tested.is_none();
         let untested = untested.then(|| bridge.clone());
-        let refuses = !waiting.is_empty();
+        let refuses = !self.networking.is_inherited;
         let loading = libproc::blocking(move || {
             networks::load_rules(&rules)?;
             untested.map(|it| Tested::first(&it, refuses)).transpose()
@@ -448,6 +450,7 @@ impl Agent {
                     tracing::error!(error, "could not restore the network of containers");
                 }
                 self.networking.bridge = Some(bridge);
+                self.networking.is_inherited = true;
                 self.load_rules(ctx);
             }
             None if Bridge::exists(&options.names) => {

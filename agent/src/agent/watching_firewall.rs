@@ -25,8 +25,8 @@ pub(super) struct Tested {
 }
 
 impl Tested {
-    /// Tests a bridge for the first time, which blocks for some seconds if a path fails. `refuses`: a container waits for the
-    /// result. Otherwise the containers of the previous agent run already.
+    /// Tests a bridge for the first time, which blocks for some seconds if a path fails. `refuses` is false if containers of
+    /// the previous agent run already: they keep their rules, and the problem is only reported.
     ///
     /// # Errors
     /// Containers cannot use the bridge. The text contains the reason and the solution.

@@ -343,6 +343,8 @@ pub(crate) fn firewall_that_drops_packets_is_reported() {
         let (_, command) = message.split_once("run: ").expect("a command");
         assert!(command.starts_with("nft insert rule inet guard forward iifname tepui-"));
         assert!(command.contains("inet guard input iifname"), "{command}");
+        cluster.run(server("again"));
+        assert_eq!(cluster.next_update().await.state, TaskState::Failed);
         on_the_machine(command);
         cluster.run(server("open"));
         assert_eq!(cluster.next_update().await.state, TaskState::Running);

@@ -21,12 +21,12 @@ const CLIENT: &str = "mkdir -p www && python3 -c 'import urllib.request as web
 print(web.urlopen(\"http://web:8080/name\").read().decode())' > www/name && exec python3 -m http.server -d www $PORT0";
 
 /// Answers datagrams on `$PORT0` with their content in capitals.
-const DATAGRAM_SERVER: &str = "exec python3 -c 'import os, socket
+const DATAGRAM_SERVER: &str = "exec python3 -c 'import socket, sys
 server = socket.socket(type=socket.SOCK_DGRAM)
-server.bind((\"\", int(os.environ[\"PORT0\"])))
+server.bind((\"\", int(sys.argv[1])))
 while True:
     data, client = server.recvfrom(99)
-    server.sendto(data.upper(), client)'";
+    server.sendto(data.upper(), client)' $PORT0";
 
 /// Answers requests with the answer of the service `stats` to a datagram.
 const DATAGRAM_CLIENT: &str = "mkdir -p www && until python3 -c 'import socket
