@@ -4,7 +4,7 @@ mod limits;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::master::{AgentHoldings, GetHoldings, GetHoldingsPage, HeldResources};
+use api::master::{AgentHoldings, GetHoldings, GetHoldingsPage, GetLimitsLeft, HeldResources};
 use libproc::Soon;
 use libproc::prelude::*;
 use types::{AgentId, Conversion, Holding, OfferId, Operation, Resource, Resources, Task, TaskId};
@@ -200,6 +200,15 @@ fn held_resources(cluster: &ClusterState, holding: Holding, tasks: &[&Task]) -> 
         framework_ended: id.is_some() && here.is_none(),
         tasks,
         holding,
+    }
+}
+
+impl Handler<GetLimitsLeft> for MasterProcess {
+    type Result = libproc::Reply<types::ResourceLimits>;
+    fn handle(&mut self, message: GetLimitsLeft, _: &mut Context<Self>) -> Self::Result {
+        libproc::Reply(limits::left(&self.quotas, &message.role, |role| {
+            self.used_by(role)
+        }))
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::master::AgentSummary;
 use api::services::{ServiceInfo, ServiceSummary, TakenPorts};
-use types::{Offer, OfferId, OperationStatus, TaskRequest, TaskStatus};
+use types::{Offer, OfferId, OperationStatus, ResourceLimits, Role, TaskRequest, TaskStatus};
 
 use crate::calls::Calls;
 use crate::error::ExitCode;
@@ -124,6 +124,16 @@ pub trait Framework: Send + Unpin + 'static {
     /// Receives all agents of the cluster with their resources: after subscribing, and then at the
     /// interval [`watches_agents`](Framework::watches_agents). Not available over HTTP.
     fn on_agents(&mut self, _agents: Vec<AgentSummary>, _calls: &mut Calls) {}
+
+    /// Returns the role for which [`on_limits`](Framework::on_limits) is called before the next
+    /// [`on_agents`](Framework::on_agents). `None`: it is not called.
+    fn watches_limits(&self) -> Option<Role> {
+        None
+    }
+
+    /// Receives the amounts that the role can still get within its quota and those of the roles above it. Masters of
+    /// earlier versions report no limits.
+    fn on_limits(&mut self, _left: ResourceLimits, _calls: &mut Calls) {}
 
     /// An agent or executor was lost. Its tasks have updates of their own.
     fn on_failure(&mut self, _failure: Failure, _calls: &mut Calls) {}

@@ -7,7 +7,9 @@ use libproc::{Pid, protocol};
 use serde::{Deserialize, Serialize};
 use types::{AgentId, AgentInfo, Attributes, ExecutorId, ExecutorInfo, Filters, FrameworkId};
 use types::{FrameworkInfo, Holding, KillPolicy, MasterInfo, OfferId, Operation, OperationId};
-use types::{Resources, Role, Task, TaskId, TaskRequest, TaskState, TaskStatus, UpdateId};
+use types::{
+    ResourceLimits, Resources, Role, Task, TaskId, TaskRequest, TaskState, TaskStatus, UpdateId,
+};
 
 use crate::access::{AccessChange, AccessQuestion, AccessSummary};
 use crate::agent::Agenting;
@@ -215,6 +217,8 @@ protocol! {
         /// Returns the reservations and volumes of up to `limit` agents, sorted by id. `after`: the last agent of the previous
         /// page.
         message GetHoldingsPage { after: Option<AgentId>, limit: usize } -> Vec<AgentHoldings>;
+        /// Returns the amounts that a role can still get within its limit and those of the roles above it.
+        message GetLimitsLeft { role: Role } -> ResourceLimits;
         /// Returns the frameworks, sorted by id. Completed ones are last.
         message GetFrameworks {} -> Vec<FrameworkSummary>;
         /// Returns up to `limit` frameworks, sorted by id. `after`: the last framework of the previous page.

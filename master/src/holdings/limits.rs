@@ -3,7 +3,9 @@
 //! Frameworks reserve and use what they are offered, and the allocator applies the limits to offers. Requests of the operator API
 //! take free resources without an offer, so they are checked here. Volumes consist of reserved disk space.
 
-use types::{Conversion, ResourceName, ResourceQuantities, Resources, Role, Scalar};
+use types::{
+    Conversion, ResourceLimits, ResourceName, ResourceQuantities, Resources, Role, Scalar,
+};
 
 use crate::quota::Quotas;
 
@@ -27,6 +29,27 @@ pub(super) fn reserved_for(role: &Role, resources: &Resources) -> ResourceQuanti
     let reserved =
         resources.filter(|it| it.reservation_role().is_some_and(|of| of.is_within(role)));
     ResourceQuantities::from(&reserved)
+}
+
+/// Returns the amounts that a role can still get. `used` returns what counts for the quota of a role so far.
+pub(super) fn left(
+    quotas: &Quotas,
+    role: &Role,
+    used: impl Fn(&Role) -> ResourceQuantities,
+) -> ResourceLimits {
+    let mut left = ResourceLimits::default();
+    for (above, quota) in quotas {
+        if !role.is_within(above) || quota.limits.is_empty() {
+            continue;
+        }
+        let used = used(above);
+        for (name, limit) in quota.limits.iter() {
+            let free = limit - used.get(name).min(limit);
+            let least = left.get(name).map_or(free, |other| other.min(free));
+            left = left.with(name.clone(), least);
+        }
+    }
+    left
 }
 
 /// Checks conversions that are applied together, and returns the roles with a limit whose use they raise. `used` returns what
@@ -118,5 +141,31 @@ mod tests {
             &[("cpus:1", &["shop"], &["shop", "shop/db"])]
         ));
         assert!(fits("cpus:5", &[("disk:1", &[], &["shop"])]));
+    }
+
+    #[test]
+    fn role_has_left_what_all_roles_above_it_have() {
+        let quota = |role: &str, limits: &str| {
+            let quota = Quota {
+                limits: limits.parse().unwrap(),
+                ..Quota::default()
+            };
+            (role.parse().unwrap(), quota)
+        };
+        let quotas = [
+            quota("shop", "cpus:4;disk:100"),
+            quota("shop/db", "cpus:3;mem:64"),
+            quota("ads", "cpus:1"),
+        ];
+        let used = |role: &Role| match role.as_str() {
+            "shop" => "cpus:3.5;disk:200".parse().unwrap(),
+            _ => "cpus:1;mem:16".parse().unwrap(),
+        };
+        let left = left(
+            &quotas.into_iter().collect(),
+            &"shop/db".parse().unwrap(),
+            used,
+        );
+        assert_eq!(left, "cpus:0.5;disk:0;mem:48".parse().unwrap());
     }
 }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use api::master::{AGENTS_PAGE, AgentSummary, GetAgentPage, GetAgents, Wait};
+use api::master::{AGENTS_PAGE, AgentSummary, GetAgentPage, GetAgents, GetLimitsLeft, Wait};
 use libproc::env::{self, Instant};
 use libproc::prelude::*;
-use types::TaskRequest;
+use types::{ResourceLimits, TaskRequest};
 
 use super::SchedulerProcess;
 use crate::demand::DemandAction;
@@ -135,8 +135,31 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         });
     }
 
-    /// Passes the agents to the framework, and schedules the next request.
+    /// Requests the limits that the framework watches, and then passes them on with the agents.
     fn surveyed(
+        &mut self,
+        survey: Survey,
+        agents: Option<Vec<AgentSummary>>,
+        ctx: &mut Context<Self>,
+    ) {
+        let role = self.framework.watches_limits().filter(|_| agents.is_some());
+        let (Some(role), Some(master)) = (role, self.line.pid().cloned()) else {
+            return self.pass_agents(survey, agents, ctx);
+        };
+        let asked = ctx.ask_within(&master, GetLimitsLeft { role }, survey.every);
+        ctx.defer(asked, move |this, left, ctx| {
+            let left = match left {
+                Ok(left) => left,
+                Err(AskError::NotAccepted) => ResourceLimits::default(),
+                Err(_) => return this.pass_agents(survey, None, ctx),
+            };
+            this.visit(|framework, calls| framework.on_limits(left, calls), ctx);
+            this.pass_agents(survey, agents, ctx);
+        });
+    }
+
+    /// Passes the agents to the framework, and schedules the next request.
+    fn pass_agents(
         &mut self,
         survey: Survey,
         agents: Option<Vec<AgentSummary>>,

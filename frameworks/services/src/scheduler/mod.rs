@@ -278,6 +278,14 @@ impl Framework for ServiceScheduler {
         Some(SURVEY)
     }
 
+    fn watches_limits(&self) -> Option<Role> {
+        self.deployed_with_data().next().map(|_| self.slot_role())
+    }
+
+    fn on_limits(&mut self, left: types::ResourceLimits, _: &mut Calls) {
+        self.slots.limits_left = left;
+    }
+
     fn on_agents(&mut self, agents: Vec<AgentSummary>, calls: &mut Calls) {
         self.leave_drained(&agents, calls);
         self.see_homes(&agents, calls);

@@ -24,7 +24,7 @@ use std::sync::LazyLock;
 use api::master::AgentState;
 use sdk::placement::Constraint;
 use sdk::{Calls, Kept};
-use types::{AgentId, Offer, Resources, Role, Scalar};
+use types::{AgentId, Offer, ResourceLimits, Resources, Role, Scalar};
 
 use super::launch::{Batch, Room};
 use super::service::variable;
@@ -60,6 +60,8 @@ pub(super) struct Slots {
     machines: BTreeMap<AgentId, Machine>,
     /// Agents with free space on additional disks, each as an offer of all that no task uses.
     disks: Vec<Offer>,
+    /// Amounts that the role of slots can still get within its quota. Only current during a deployment of an app with slots.
+    pub(super) limits_left: ResourceLimits,
     /// Number of times that the master has listed its agents.
     surveys: usize,
     /// Time of the first of these lists, by the steady clock.

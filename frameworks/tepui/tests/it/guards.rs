@@ -34,7 +34,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
     (
         "master",
         Anyone,
-        "GetMaster GetAgents GetAgentPage GetHoldings GetHoldingsPage GetFrameworks GetFrameworkPage GetTasks GetServices GetSecrets GetPublicKey GetChanges Explain PlanTasks GetAccess CheckAccess Subscribe Register",
+        "GetMaster GetAgents GetAgentPage GetHoldings GetHoldingsPage GetLimitsLeft GetFrameworks GetFrameworkPage GetTasks GetServices GetSecrets GetPublicKey GetChanges Explain PlanTasks GetAccess CheckAccess Subscribe Register",
     ),
     ("master", Owner, "KillTask TeardownFramework"),
     (

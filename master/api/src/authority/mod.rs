@@ -58,7 +58,8 @@ rights! {
     /// Rights for messages to a master.
     MASTER of Mastering {
         Schedule: Subscribe, Teardown, Accept, Decline, AnswerInverseOffers, Revive, Suppress, SetRequests, Wait,
-            Kill, ShutdownExecutor, Acknowledge, Reconcile, ReconcileOperations, ToExecutor, SetServices, WatchPorts;
+            Kill, ShutdownExecutor, Acknowledge, Reconcile, ReconcileOperations, ToExecutor, SetServices, WatchPorts,
+            GetLimitsLeft;
         Serve: Register, Reregister, Unregister, UpdateStatus, ExecutorExited, ReportHealth, ReportRoutes, Converted,
             ReportHoldings, ToFramework, FetchSecrets, ReportChanges;
         Read: GetMaster, GetAgents, GetAgentPage, GetFrameworks, GetFrameworkPage, GetTasks, GetHoldings,

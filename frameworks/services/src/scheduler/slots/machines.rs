@@ -95,11 +95,15 @@ impl ServiceScheduler {
         };
         self.slots.machines = agents.iter().filter_map(machine).collect();
         // Instances that had to keep their version may be replaced now.
-        let deployed = self.services.values().filter(|it| it.lock.is_some());
-        let deployed = deployed.filter(|it| self.keeps_data(&it.path));
-        for app in deployed.map(|it| it.path.clone()).collect::<Vec<_>>() {
+        for app in self.deployed_with_data().cloned().collect::<Vec<_>>() {
             self.touch(&app, calls);
         }
+    }
+
+    /// Returns the apps with slots that a deployment is changing.
+    pub(in crate::scheduler) fn deployed_with_data(&self) -> impl Iterator<Item = &PathId> {
+        let deployed = self.services.values().filter(|it| it.lock.is_some());
+        deployed.map(|it| &it.path).filter(|it| self.keeps_data(it))
     }
 
     /// Requests a new list of agents before a deployment replaces instances with data. An operator may have deactivated their

@@ -3,7 +3,7 @@
 use api::master::AgentState;
 use sdk::Calls;
 use sdk::placement::Unplaced;
-use types::Resources;
+use types::{ResourceName, ResourceQuantities, Resources, Scalar};
 
 use super::start::{Needs, start};
 use super::{Home, Slots, moves};
@@ -30,6 +30,8 @@ pub(super) enum Obstacle {
     Lost(String),
     /// The agent lacks these resources.
     Room(String),
+    /// The role would exceed the limit of its quota, because the slot needs this much more of a resource.
+    Limit(ResourceName, Scalar),
 }
 
 impl Slots {
@@ -94,8 +96,25 @@ impl ServiceScheduler {
         let slot = instance.slot?;
         match self.slots.is_stale {
             true => Some(Obstacle::NoListing),
-            false => self.obstacle(app, slot, &instance.ports),
+            false => {
+                let obstacle = self.obstacle(app, slot, &instance.ports);
+                obstacle.or_else(|| self.over_limit(self.slots.home(&app.id, slot)?, app))
+            }
         }
+    }
+
+    /// Returns what an instance of `app` needs beyond the resources of a home and beyond the quota of the role.
+    fn over_limit(&self, home: &Home, app: &App) -> Option<Obstacle> {
+        let mut more = ResourceQuantities::from(&app.task_spec().need);
+        for volume in app.data_volumes() {
+            more.add(&ResourceName::DISK, Scalar::from_units(volume.size_mib));
+        }
+        more -= &self.slots.held_by(home);
+        let left = &self.slots.limits_left;
+        let mut more = more.iter();
+        let (name, more) =
+            more.find(|(name, more)| left.get(name).is_some_and(|left| *more > left))?;
+        Some(Obstacle::Limit(name.clone(), more))
     }
 
     /// Returns why slots of an app do not start, or keep an earlier version.
@@ -149,7 +168,9 @@ fn waits_for(home: &Home, obstacle: &Obstacle, now_ms: u64) -> Option<String> {
     let (name, host) = (home.name(), &home.hostname);
     Some(match obstacle {
         // The master explains missing resources.
-        Obstacle::NoListing | Obstacle::Undecided | Obstacle::Room(_) => return None,
+        Obstacle::NoListing | Obstacle::Undecided | Obstacle::Room(_) | Obstacle::Limit(..) => {
+            return None;
+        }
         Obstacle::NotRegistered => format!(
             "{name} waits for {host}, which has its data and is not registered. Start its agent again, or start {name} \
              without data: `tepui services abandon {name}`"
@@ -182,6 +203,12 @@ fn keeps_version(home: &Home, obstacle: &Obstacle) -> Option<String> {
         Obstacle::Blocked(problem) => format!("takes new tasks again: {problem}"),
         Obstacle::Lost(volume) => format!("has the volume {volume:?} again"),
         Obstacle::Room(lacks) => format!("has {lacks} free"),
+        Obstacle::Limit(resource, more) => {
+            return Some(format!(
+                "{name} keeps its former version until the limit of its role allows {resource}:{more} more: see \
+                 `tepui admin quota`"
+            ));
+        }
     };
     Some(format!(
         "{name} keeps its former version until {host} {until}"

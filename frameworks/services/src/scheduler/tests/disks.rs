@@ -241,6 +241,14 @@ impl World {
         self.boot(agent.total, data.into_keys().map(|id| (id, 0)).collect());
     }
 
+    /// Removes the agent of a machine, which then starts a new one on the same disk.
+    fn register_again(&mut self, host: usize) {
+        let Host { agent, data, .. } = self.hosts.remove(host);
+        self.run();
+        self.boot(agent.total, data);
+        self.hosts.last_mut().unwrap().agent.hostname = agent.hostname;
+    }
+
     fn why(&mut self) -> String {
         self.visit(|it, calls| it.why(&path("/db"), calls).join("; "))
     }
@@ -254,6 +262,8 @@ impl World {
         let steps = [
             "copy",
             "move",
+            "register again",
+            "backup",
             "cut",
             "block",
             "deactivate",
@@ -275,9 +285,19 @@ impl World {
         let is_reachable = self.is_reachable(host);
         match step {
             "copy" if self.hosts.len() < 6 => self.copy(host),
-            // The master sends no updates in these three, as after a failover.
+            // The master sends no updates in these four, as after a failover.
             "move" => {
                 let Host { agent, data, .. } = self.hosts.remove(host);
+                self.run();
+                self.boot(agent.total, data);
+            }
+            "register again" => self.register_again(host),
+            // The machine with the newest data is removed, and returns after one that was made from its backup.
+            "backup" if self.hosts.len() < 6 => {
+                let Host { agent, data, .. } = self.hosts.remove(host);
+                self.run();
+                let older = data.keys().map(|id| (id.clone(), 0));
+                self.boot(agent.total.clone(), older.collect());
                 self.run();
                 self.boot(agent.total, data);
             }
@@ -380,12 +400,59 @@ fn database_only_starts_on_its_newest_data_and_recovers() {
 }
 
 #[test]
-fn database_follows_a_moved_disk_but_not_a_copied_one() {
+fn database_follows_a_new_agent_of_its_machine() {
+    let mut world = World::new("registered again");
+    world.register_again(world.newest().0);
+    world.run();
+    assert!(world.runs() && world.why().is_empty());
+}
+
+#[test]
+fn database_keeps_running_while_its_role_has_no_room_for_a_change() {
+    let larger = |path: &str, value: u64| {
+        let mut app = db("/db");
+        *app.pointer_mut(path).unwrap() = value.into();
+        app
+    };
+    let size = "/container/volumes/0/persistent/size";
+    for (app, more) in [
+        (larger("/cpus", 2), "cpus:1"),
+        (larger(size, 300), "disk:200"),
+    ] {
+        let mut world = World::new("limited");
+        let first = world.hosts[world.newest().0].tasks.clone();
+        world.apply(app).unwrap();
+        assert_eq!(world.scheduler.watches_limits(), Some(role()));
+        world.visit(|it, calls| it.on_limits("cpus:0.5;disk:100".parse().unwrap(), calls));
+        world.run();
+        assert_eq!(world.hosts[world.newest().0].tasks, first);
+        assert!(
+            world.why().contains(&format!("allows {more} more")),
+            "{}",
+            world.why()
+        );
+        world.visit(|it, calls| it.on_limits("cpus:1;disk:200".parse().unwrap(), calls));
+        world.run();
+        assert!(world.runs() && world.hosts[world.newest().0].tasks != first);
+    }
+}
+
+#[test]
+fn user_chooses_a_moved_or_copied_disk() {
     let mut world = World::new("moved");
-    let Host { agent, data, .. } = world.hosts.remove(world.newest().0);
+    let (home, volume) = world.newest();
+    let Host { agent, data, .. } = world.hosts.remove(home);
     world.boot(agent.total, data);
     world.run();
-    assert!(world.runs());
+    assert!(
+        !world.runs() && world.why().contains("--host=a3"),
+        "{}",
+        world.why()
+    );
+    let chosen = world.visit(|it, calls| it.reattach_to(&volume, None, Some("a3"), calls));
+    chosen.unwrap();
+    world.run();
+    assert!(world.runs() && world.why().is_empty(), "{}", world.why());
     let (home, volume) = world.newest();
     world.copy(home);
     world.run();
