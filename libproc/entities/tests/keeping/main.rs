@@ -6,6 +6,7 @@ mod awaiting;
 mod gated;
 mod large;
 mod panics;
+mod released;
 mod replies;
 mod serving;
 mod stopping;
