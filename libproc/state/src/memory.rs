@@ -1,11 +1,13 @@
 //! Storage in memory.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, FutureExt as _, ready};
 use parking_lot::Mutex;
 
+use crate::storage::first_name;
 use crate::{Change, Entry, Storage, StorageError};
 
 /// Keeps variables in memory. Clones share the same variables, like processes that share a disk.
@@ -23,6 +25,19 @@ impl Storage for MemoryStorage {
     fn names(&self) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
         let names = self.entries.lock().keys().cloned().collect();
         ready(Ok(names)).boxed()
+    }
+
+    fn names_after(
+        &self,
+        prefix: &str,
+        after: &str,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
+        let entries = self.entries.lock();
+        let from = entries.range::<str, _>((first_name(prefix, after), Bound::Unbounded));
+        let names = from.map(|(name, _)| name);
+        let names = names.take_while(|name| name.starts_with(prefix));
+        ready(Ok(names.take(most).cloned().collect())).boxed()
     }
 
     fn entries(&self) -> BoxFuture<'_, Result<Vec<Entry>, StorageError>> {

@@ -2,6 +2,7 @@
 
 use std::error::Error as StdError;
 use std::io::ErrorKind;
+use std::ops::Bound;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -141,6 +142,14 @@ pub trait Storage: Send + Sync + 'static {
     /// Returns the error because of which a commit is currently waiting, if any.
     fn trouble(&self) -> Option<StorageError> {
         None
+    }
+}
+
+/// Returns the lower bound of the names that [`Storage::names_after`] returns.
+pub(crate) fn first_name<'a>(prefix: &'a str, after: &'a str) -> Bound<&'a str> {
+    match after < prefix {
+        true => Bound::Included(prefix),
+        false => Bound::Excluded(after),
     }
 }
 

@@ -133,6 +133,28 @@ fn names(database: &Database) -> Result<Vec<String>, redb::Error> {
     names.collect()
 }
 
+fn names_after(
+    database: &Database,
+    prefix: &str,
+    after: &str,
+    most: usize,
+) -> Result<Vec<String>, redb::Error> {
+    let table = database.begin_read()?.open_table(ENTRIES)?;
+    let range = (
+        crate::storage::first_name(prefix, after),
+        std::ops::Bound::Unbounded,
+    );
+    let mut names = Vec::new();
+    for found in table.range::<&str>(range)?.take(most) {
+        let (name, _) = found?;
+        if !name.value().starts_with(prefix) {
+            break;
+        }
+        names.push(name.value().to_owned());
+    }
+    Ok(names)
+}
+
 /// Returns the entries whose names start with `prefix`, as of one moment, or the name of one that
 /// cannot be decoded.
 fn entries(database: &Database, prefix: &str) -> Result<Result<Vec<Entry>, String>, redb::Error> {
@@ -243,6 +265,20 @@ impl Storage for FileStorage {
     fn names(&self) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
         let this = self.clone();
         let work = move || this.with(names).map_err(|error| this.error("read", error));
+        aside(work).boxed()
+    }
+
+    fn names_after(
+        &self,
+        prefix: &str,
+        after: &str,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
+        let (this, prefix, after) = (self.clone(), prefix.to_owned(), after.to_owned());
+        let work = move || {
+            let names = this.with(|database| names_after(database, &prefix, &after, most));
+            names.map_err(|error| this.error("read", error))
+        };
         aside(work).boxed()
     }
 

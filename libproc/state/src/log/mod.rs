@@ -211,6 +211,25 @@ impl Storage for LogStorage {
         .boxed()
     }
 
+    fn names_after(
+        &self,
+        prefix: &str,
+        after: &str,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
+        let first = crate::storage::first_name(prefix, after).map(str::to_owned);
+        let (shared, prefix) = (self.shared.clone(), prefix.to_owned());
+        async move {
+            shared.catch_up().await?;
+            let entries = shared.inner.lock().view.entries().clone();
+            let from = entries.range::<_, String>((first, std::ops::Bound::Unbounded));
+            let names = from.map(|(name, _)| name);
+            let names = names.take_while(|name| name.starts_with(&prefix));
+            Ok(names.take(most).cloned().collect())
+        }
+        .boxed()
+    }
+
     fn entries_of(&self, prefix: &str) -> BoxFuture<'_, Result<Vec<Entry>, StorageError>> {
         let prefix = prefix.to_owned();
         async move {
