@@ -124,12 +124,15 @@ impl<A: Actor, P: Bridge<A>> Run for Adapter<A, P> {
     ) -> Opened<'a> {
         turn.take::<P>(slot, mailbox, |_, messages| {
             for _ in 0..TURN_MESSAGES {
-                let (message, reply) = match messages.next()?.open() {
+                let (message, mut reply) = match messages.next()?.open() {
                     Ok((_, message, reply)) => (message, reply),
                     Err(System::Stop(reason)) => return Some((*reason).into()),
                     // System messages are not used by adapters.
                     Err(_) => continue,
                 };
+                if crate::terms::admit(&mut reply, worker.node()).is_none() {
+                    continue;
+                }
                 let owed = reply.map(|reply| Owed::new(worker.node().clone(), reply));
                 P::pass(&self.actor, message, owed);
                 if !self.actor.connected() {

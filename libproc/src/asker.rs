@@ -8,6 +8,7 @@ use crate::ask::AskError;
 use crate::node::Node;
 use crate::raw::HasType;
 use crate::table::Handle;
+use crate::terms::Terms;
 use crate::transport::{PeerReply, Write};
 use crate::waits::WaitId;
 use crate::worker::LocalWorker;
@@ -48,10 +49,17 @@ pub(crate) enum Asker {
         sender: oneshot::Sender<Outcome>,
         wait: WaitId,
     },
+    /// An `async` handler that only waits until the message is handled.
+    HandlerReceipt {
+        sender: oneshot::Sender<Outcome>,
+        wait: WaitId,
+    },
     /// A process or task on another node.
     Peer(PeerReply),
     /// A process of the same node that was compiled with another version of the protocol.
     OtherVersion(Box<OtherVersion>),
+    /// One of the others, whose ask has a deadline or tags and has not reached its handler yet.
+    Terms(Box<Terms>),
 }
 
 /// An asker that uses another version of the protocol than the process that answers.
@@ -82,7 +90,8 @@ impl ReplyTo {
     /// Returns true if the sender only waits until the message is handled.
     pub(crate) fn is_receipt(&self) -> bool {
         match &self.0 {
-            Asker::Receipt(_) => true,
+            Asker::Receipt(_) | Asker::HandlerReceipt { .. } => true,
+            Asker::Terms(terms) => terms.reply.is_receipt(),
             Asker::Peer(peer) => peer.is_receipt(),
             Asker::OtherVersion(asker) => asker.reply.is_receipt(),
             Asker::Process { .. } | Asker::Task(_) | Asker::Handler { .. } => false,
@@ -93,6 +102,7 @@ impl ReplyTo {
     pub(crate) fn is_for_handler(&self) -> bool {
         match &self.0 {
             Asker::Peer(peer) => peer.is_for_handler(),
+            Asker::Terms(terms) => terms.reply.is_for_handler(),
             _ => self.wait().is_some(),
         }
     }
@@ -100,7 +110,8 @@ impl ReplyTo {
     /// Returns the wait of the sender, if it is an `async` handler of this node.
     pub(crate) fn wait(&self) -> Option<WaitId> {
         match &self.0 {
-            Asker::Handler { wait, .. } => Some(*wait),
+            Asker::Handler { wait, .. } | Asker::HandlerReceipt { wait, .. } => Some(*wait),
+            Asker::Terms(terms) => terms.reply.wait(),
             Asker::OtherVersion(asker) => asker.reply.wait(),
             _ => None,
         }
@@ -141,6 +152,7 @@ impl ReplyTo {
                 Ok(value) => asker.send_encoded(Ok(&|body| encode(value, body)), node),
                 Err(error) => asker.send_encoded(Err(error), node),
             },
+            Asker::Terms(terms) => terms.reply.send(outcome, encode, node, worker),
             _ => {
                 let boxed = outcome.map(answer);
                 self.pass(boxed, node, worker);
@@ -153,6 +165,7 @@ impl ReplyTo {
             asker @ (Asker::Peer(_) | Asker::OtherVersion(_)) => {
                 asker.send_encoded(Err(&error), node);
             }
+            Asker::Terms(terms) => terms.reply.fail(error, node),
             _ => self.pass(Err(error), node, None),
         }
     }
@@ -165,7 +178,8 @@ impl ReplyTo {
             }
             // The task may have stopped waiting.
             Asker::Task(sender) | Asker::Receipt(sender) => drop(sender.send(outcome)),
-            Asker::Handler { sender, wait } => {
+            Asker::Terms(terms) => terms.reply.pass(outcome, node, worker),
+            Asker::Handler { sender, wait } | Asker::HandlerReceipt { sender, wait } => {
                 node.waits().end(wait);
                 drop(sender.send(outcome));
             }
@@ -191,7 +205,7 @@ impl Asker {
 #[cold]
 pub(crate) fn dropped() -> AskError {
     match std::thread::panicking() {
-        true => AskError::Panicked,
+        true => crate::refusal::unwinding(),
         false => AskError::Lost,
     }
 }

@@ -2,16 +2,15 @@
 
 use std::future::Future;
 use std::marker::PhantomData;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use actix::ActorContext;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::ask::{AskError, unbox};
 use crate::asker::ReplyTo;
-use crate::async_handler::{is_polled, with_context};
+use crate::async_handler::with_context;
 use crate::context::{Context, due_after};
 use crate::envelope::Sender;
 use crate::local::Local;
@@ -20,34 +19,18 @@ use crate::pid::{Pid, Upid};
 use crate::process::Process;
 use crate::protocol::{Accepts, Wire};
 use crate::security::Caller;
+use crate::terms::Tags;
 use crate::waits::WaitsFor;
 
 /// Default timeout of an ask in an `async` handler. Bounds how long messages wait for it.
 const WITHIN: Duration = Duration::from_secs(30);
-/// Time after which an `async` handler that awaits an answer looks for a deadlock. Most answers arrive earlier.
-const SEARCH_AFTER: Duration = Duration::from_millis(5);
-/// Maximum time until it looks again. Each time takes twice as long as the one before.
-const SEARCH_EVERY: Duration = Duration::from_secs(1);
 
 /// Gives an [`async` handler](crate::AsyncHandler) access to its process and node.
 pub struct AsyncContext<A: Process> {
     node: Node,
     upid: Upid,
     sender: Sender,
-    /// True if the handler has asked another process.
-    has_asked: AtomicBool,
     of: PhantomData<fn(A)>,
-}
-
-impl<A: Process> Drop for AsyncContext<A> {
-    fn drop(&mut self) {
-        // A task may still wait for an answer, but the process does not.
-        if *self.has_asked.get_mut()
-            && let Some(at) = self.upid.handle()
-        {
-            self.node.waits().end_all(at);
-        }
-    }
 }
 
 impl<A: Process> AsyncContext<A> {
@@ -56,7 +39,6 @@ impl<A: Process> AsyncContext<A> {
             node: ctx.node().clone(),
             upid: ctx.upid().clone(),
             sender: ctx.current_sender(),
-            has_asked: AtomicBool::new(false),
             of: PhantomData,
         }
     }
@@ -134,34 +116,14 @@ impl<A: Process> AsyncContext<A> {
         message: M,
         within: Duration,
     ) -> impl Future<Output = Result<M::Result, AskError>> + Send + 'static + use<A, P, M> {
-        let began = Instant::now();
-        let until = due_after(began, within);
+        let until = due_after(Instant::now(), within);
         self.node.asks_within(within);
-        self.has_asked.store(true, Ordering::Relaxed);
         let (node, from) = (&self.node, &self.upid);
-        let waits = WaitsFor::new(node, from, to.upid());
-        let (sender, mut answer) = oneshot::channel();
-        // Two processes that ask each other do not search at the same time, so that only one of them fails.
-        let first = SEARCH_AFTER * if from < to.upid() { 1 } else { 2 };
-        let ask = node.post_from_handler(from, to, message, ReplyTo(waits.asker(sender)));
-        let process = (node.number(), from.handle());
-        async move {
-            let is_awaited = is_polled::<A>(process);
-            let (mut pause, mut search) = (first, until);
-            if is_awaited {
-                waits.begin(ask);
-                search = began + first;
-            }
-            loop {
-                match timeout_at(search.min(until), &mut answer).await {
-                    Ok(answer) => return unbox(&mut answer.unwrap_or(Err(AskError::Lost))),
-                    Err(_) if search >= until => return Err(AskError::Timeout),
-                    Err(_) => waits.search(),
-                }
-                pause = SEARCH_EVERY.min(2 * pause);
-                search = Instant::now() + pause;
-            }
-        }
+        let waits = WaitsFor::new(node, from, to.upid(), M::NAME);
+        let (sender, answer) = oneshot::channel();
+        let reply = ReplyTo(waits.asker(sender, false)).with_terms(within, Tags::NONE);
+        let ask = node.post_from_handler(Some(from), to, message, reply);
+        async move { unbox(&mut waits.outcome(ask, answer, until).await) }
     }
 
     /// Stops the process when the handler completes.

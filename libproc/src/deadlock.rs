@@ -10,6 +10,9 @@
 //! an ask: if all processes were handling the ask of the one before, each would have begun later than that
 //! one. So only processes with an ask of another handler in their mailbox start a search.
 //!
+//! A handler that waits for room in a full mailbox is followed in the same way. Its circle may have no ask in a
+//! mailbox, so it always starts a search, and its own `send` fails.
+//!
 //! An ask is followed only while it waits in a mailbox or is being handled. An answer that was promised with
 //! `as answer` may come from a task or another process, so a circle with such an ask ends with a timeout.
 
@@ -40,12 +43,15 @@ pub(crate) struct Search {
     path: Vec<(Upid, u32)>,
     /// Number of waits that were found twice. `None`: the search has not returned yet.
     confirmed: Option<usize>,
+    /// Id of the next process, if the last one waits for room in its mailbox. `None`: it waits for an answer.
+    #[serde(default)]
+    pub(crate) room_of: Option<Box<str>>,
 }
 
 impl Node {
     /// Starts a search with this wait.
     pub(crate) fn find_deadlock(&self, WaitId(at, number): WaitId) {
-        if !self.is_asked(at) {
+        if !self.is_asked(at) && self.waits().room(WaitId(at, number)).is_none() {
             return;
         }
         let search = Search {
@@ -54,6 +60,7 @@ impl Node {
             left: FRAMES_MAX,
             path: Vec::new(),
             confirmed: None,
+            room_of: None,
         };
         self.follow(&search, at, Some(number));
     }
@@ -96,7 +103,7 @@ impl Node {
         for (last, to, ask) in elsewhere {
             let mut next = self.extended(search, &steps, last);
             next.left = left;
-            self.peer(to.address()).search(ask, &next);
+            self.peer(to.address()).search(to, ask, next);
         }
     }
 
@@ -116,11 +123,16 @@ impl Node {
         for (number, (_, wait)) in (1..).zip(&search.path).skip(count) {
             let wait = WaitId(at, *wait);
             match self.waits().awaited(wait) {
+                Some(Receiver::Here(to))
+                    if self.waits().room(wait).is_some() && self.has_room(to) =>
+                {
+                    return; // the sender is about to continue
+                }
                 Some(Receiver::Here(to)) => (at, last) = (to, Some(wait)),
                 Some(Receiver::Elsewhere(to, ask)) => {
                     let mut next = search.clone();
                     next.confirmed = Some(number);
-                    return self.peer(to.address()).search(ask, &next);
+                    return self.peer(to.address()).search(&to, ask, next);
                 }
                 None => return, // no deadlock
             }
@@ -131,7 +143,7 @@ impl Node {
     }
 
     /// Ends a deadlock: the ask for which `which` returns true fails, if it waits in the mailbox of the process `at` or
-    /// among the messages `held` back for it.
+    /// among the messages `held` back for it. If the search began with a `send` of this process, that fails instead.
     pub(crate) fn end_deadlock(
         &self,
         search: &Search,
@@ -139,6 +151,11 @@ impl Node {
         held: Option<&mut dyn AnyQueue>,
         which: &dyn Fn(&ReplyTo) -> bool,
     ) {
+        let first = search.path.first().map(|(_, wait)| WaitId(at, *wait));
+        if let Some(sender) = first.and_then(|first| self.waits().room(first)) {
+            search.log();
+            return sender.notify_one();
+        }
         let mut refused = Vec::new();
         let mut take = |ask: Refused| refused.push(ask);
         if let Some(slot) = self.table().slot(at.index) {
@@ -159,12 +176,18 @@ impl Node {
             held.refuse_asks(which, &mut take);
         }
         for reply in refused.into_iter().filter_map(|ask| ask.reply) {
-            let path = search.path.iter().chain(search.path.first());
-            let circle: Vec<String> = path.map(|(upid, _)| upid.to_string()).collect();
-            let circle = circle.join(" -> ");
-            tracing::warn!(%circle, "deadlock: each of these processes waits for the next one");
+            search.log();
             reply.fail(AskError::Deadlock, self);
         }
+    }
+
+    /// Returns true if the mailbox of the process `at` accepts a message.
+    fn has_room(&self, at: Handle) -> bool {
+        self.table().slot(at.index).is_none_or(|slot| {
+            let mailbox = slot.0.lock();
+            let capacity = mailbox.kind.map_or(0, |kind| kind.capacity);
+            mailbox.len() < capacity as usize
+        })
     }
 
     /// Returns true if an ask of another handler waits for the process `at`.
@@ -179,6 +202,14 @@ impl Node {
 }
 
 impl Search {
+    /// Logs the circle that this search has found.
+    fn log(&self) {
+        let path = self.path.iter().chain(self.path.first());
+        let circle: Vec<String> = path.map(|(upid, _)| upid.to_string()).collect();
+        let circle = circle.join(" -> ");
+        tracing::warn!(%circle, "deadlock: each of these processes waits for the next one");
+    }
+
     /// Returns the process with which the search began, if it is on this node.
     fn origin(&self, node: &Node) -> Option<Handle> {
         let is_here = self.node == node.incarnation();

@@ -126,11 +126,14 @@ impl<P: MessageTable> Envelope<P> {
     pub(crate) fn asker(&self) -> Option<Handle> {
         match self {
             Envelope::LocalAsk { at, .. } => Some(*at),
-            Envelope::Traced(traced) => match &traced.reply {
-                Some(ReplyTo(Asker::Process { at, .. })) => Some(*at),
-                Some(_) | None => None,
-            },
-            Envelope::Tell { .. } | Envelope::Ask { .. } | Envelope::System(_) => None,
+            Envelope::Traced(_) | Envelope::Ask { .. } => {
+                let reply = self.reply()?;
+                match reply.terms().map_or(reply, |terms| &terms.reply).0 {
+                    Asker::Process { at, .. } => Some(at),
+                    _ => None,
+                }
+            }
+            Envelope::Tell { .. } | Envelope::System(_) => None,
         }
     }
 

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{self, Poll};
 
 use actix::dev::{MessageResponse, OneshotSender};
@@ -43,9 +44,28 @@ impl<A: Actor, M: Message, T: MessageResponse<A, M>> Returned<A, M> for T {}
 pub struct Later<T> {
     pub(crate) answer: oneshot::Receiver<Result<T, AskError>>,
     /// Dropped when the answer was sent or is lost.
-    pub(crate) guard: Option<Arc<()>>,
+    pub(crate) guard: Option<Guard>,
     /// True if the message is still being handled until the answer is sent.
     pub(crate) is_handling: bool,
+}
+
+/// Counter of the changes that an entity has stored, and its value when a message arrived.
+pub(crate) struct Guard(Arc<AtomicU64>, u64);
+
+/// Waits for the answer of a [`Later`]. An error that promises that nothing has changed is replaced if something
+/// has.
+pub(crate) async fn outcome_of<T>(
+    answer: oneshot::Receiver<Result<T, AskError>>,
+    guard: Option<&Guard>,
+) -> Result<T, AskError> {
+    let outcome = answer.await.unwrap_or(Err(AskError::Lost));
+    let has_changed = |Guard(changes, before): &Guard| changes.load(Ordering::Relaxed) != *before;
+    match outcome {
+        Err(AskError::Panicked | AskError::Busy) if guard.is_some_and(has_changed) => {
+            Err(AskError::Interrupted)
+        }
+        outcome => outcome,
+    }
 }
 
 /// Provides the value of a [`Later`]. If it is dropped unused, the ask fails with
@@ -87,13 +107,29 @@ impl<T> Later<T> {
         }
     }
 
-    /// Keeps `guard` until the answer was sent or is lost, so that its owner can count the answers
-    /// that are still pending.
+    /// Keeps `changes` until the answer was sent or is lost, so that its owner can count the answers
+    /// that are still pending. If it differs from `before` by then, a panic is reported as
+    /// [`Interrupted`](AskError::Interrupted).
     #[doc(hidden)]
     #[must_use]
-    pub fn guarded(self, guard: Arc<()>) -> Later<T> {
-        let guard = Some(guard);
+    pub fn guarded(self, changes: Arc<AtomicU64>, before: u64) -> Later<T> {
+        let guard = Some(Guard(changes, before));
         Later { guard, ..self }
+    }
+
+    /// Passes the answer or the error on, when it is available.
+    #[doc(hidden)]
+    pub fn forward(self, to: Answer<T>)
+    where
+        T: 'static,
+    {
+        let Later { answer, guard, .. } = self;
+        spawn_task(async move {
+            match outcome_of(answer, guard.as_ref()).await {
+                Ok(value) => to.send(value),
+                Err(error) => to.fail(error),
+            }
+        });
     }
 }
 

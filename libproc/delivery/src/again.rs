@@ -2,17 +2,19 @@
 
 use std::time::Duration;
 
+use libproc::__private::{Request, Tags};
 use libproc::{Accepts, AskError, Node, Pid, Wire};
 use tokio::time::{Instant, sleep};
 
 /// Initial pause between attempts. It doubles with each attempt, up to `AGAIN_MAX`.
 const AGAIN: Duration = Duration::from_millis(20);
 const AGAIN_MAX: Duration = Duration::from_secs(1);
-/// Timeout of one attempt. The receiver may have been lost without closing the connection.
-const ANSWER: Duration = Duration::from_secs(5);
 
 /// Repeats a request until there is a reply. The message is handled at least once, possibly several
 /// times. If this matters, let the receiver remember its [`Replies`](crate::Replies).
+///
+/// The request is sent again only after an attempt has failed, however long its handler takes. A node that is
+/// lost without closing its connection is noticed after its [`silence`](libproc::NodeBuilder::silence).
 ///
 /// ```
 /// use std::time::Duration;
@@ -49,8 +51,12 @@ pub async fn at_least_once<P: Accepts<M>, M: Wire + Clone>(
     let until = Instant::now() + within;
     let mut pause = AGAIN;
     loop {
-        let left = until.saturating_duration_since(Instant::now());
-        let asked = node.ask_within(to, message.clone(), left.min(ANSWER)).await;
+        let request = Request {
+            from: None,
+            within: until.saturating_duration_since(Instant::now()),
+            tags: Tags::NONE,
+        };
+        let asked = node.request(to, message.clone(), request).await;
         if matches!(&asked, Err(AskError::Panicked)) {
             node.keep_panicked(to.upid(), &message);
         }
@@ -60,6 +66,9 @@ pub async fn at_least_once<P: Accepts<M>, M: Wire + Clone>(
                 | AskError::Undecodable
                 | AskError::TooLarge
                 | AskError::Panicked
+                | AskError::Interrupted
+                | AskError::Expired
+                | AskError::Deadlock
                 | AskError::Denied(_),
             )
             | Ok(_) => return asked,

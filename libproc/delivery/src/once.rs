@@ -2,13 +2,23 @@
 
 use std::collections::VecDeque;
 
+use libproc::AskError;
+use libproc::env::SteadyClock;
 use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of replies that a receiver remembers. Requests are repeated within seconds.
 const REPLIES_MAX: usize = 1000;
+/// Maximum number of earlier requests whose ids it remembers, and their maximum age in milliseconds.
+const EARLIER_MAX: usize = 100_000;
+const EARLIER_MS: u64 = 600_000;
+/// First 32 bits of an id that contains its time. Ids of earlier releases are random.
+const DATED: u64 = 0x7265_7131;
+/// Number of random bits of an id. The other 42 are the milliseconds since 1970.
+const RANDOM_BITS: u32 = 54;
 
-/// Identifies a request, however often it is sent.
+/// Identifies a request, however often it is sent. It contains the time of its creation, so that a receiver can
+/// refuse a repeat that is too old to be recognized. Create it when the request is first sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RequestId(u64, u64);
 
@@ -17,13 +27,45 @@ impl RequestId {
     #[must_use]
     #[allow(clippy::new_without_default, reason = "each id is different")]
     pub fn new() -> RequestId {
-        let (high, low) = libproc::env::rng().random();
-        RequestId(high, low)
+        RequestId::issued_at(SteadyClock::start().now_ms())
+    }
+
+    /// Returns a new id with this time, in milliseconds since 1970.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn issued_at(ms: u64) -> RequestId {
+        let random = libproc::env::rng().random::<u64>() >> (64 - RANDOM_BITS);
+        let ms = u128::from(ms) % (1 << (96 - RANDOM_BITS));
+        RequestId::from_bits(u128::from(DATED) << 96 | ms << RANDOM_BITS | u128::from(random))
+    }
+
+    /// Returns when the id was created, in milliseconds since 1970. `None` for an id of an earlier release.
+    #[must_use]
+    pub fn issued_ms(self) -> Option<u64> {
+        let ms = (self.to_bits() % (1 << 96)) >> RANDOM_BITS;
+        (self.0 >> 32 == DATED).then_some(ms as u64)
+    }
+
+    /// Returns the id as a number. Later ids are larger.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn to_bits(self) -> u128 {
+        u128::from(self.0) << 64 | u128::from(self.1)
+    }
+
+    /// Reverses [`to_bits`](RequestId::to_bits).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn from_bits(bits: u128) -> RequestId {
+        RequestId((bits >> 64) as u64, bits as u64)
     }
 }
 
 /// The replies to the latest 1,000 requests. With them, a repeated request gets the same reply, and is
 /// not handled again.
+///
+/// A repeat of an earlier request is refused: its handler ends as with an early `return`, and the ask fails with
+/// [`AskError::Expired`]. So does a new request whose id is ten minutes, or 100,000 requests, older than those.
 ///
 /// Send the request with [`at_least_once`](crate::at_least_once), and give it a [`RequestId`]:
 ///
@@ -58,35 +100,68 @@ impl RequestId {
 /// # Ok(()) }).unwrap();
 /// ```
 ///
-/// The replies of a process are lost with its node. An entity can make them a part of its state: call
-/// [`insert`](Replies::insert) when it applies an event with the id, and [`get`](Replies::get) before
-/// it handles a request.
+/// The replies of a process are lost with its node. Entities store theirs: see `Entities::ask_once` in the
+/// crate `entities`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replies<R> {
     latest: VecDeque<(RequestId, R)>,
+    /// Requests that were handled before the latest ones, sorted by the time of their ids.
+    #[serde(default)]
+    earlier: VecDeque<RequestId>,
+    /// Time of the newest id that was removed from `earlier`. `None`: no id was.
+    #[serde(default)]
+    forgotten_ms: Option<u64>,
 }
 
 impl<R> Default for Replies<R> {
     fn default() -> Self {
-        let latest = VecDeque::new();
-        Replies { latest }
+        Replies {
+            latest: VecDeque::new(),
+            earlier: VecDeque::new(),
+            forgotten_ms: None,
+        }
     }
 }
 
 impl<R> Replies<R> {
-    /// Returns the reply to a request, if it was handled.
+    /// Returns the reply to a request, if it was handled. Call it in a handler, which ends here if the
+    /// request may have been handled and its reply is forgotten.
     #[must_use]
     pub fn get(&self, request: RequestId) -> Option<&R> {
         let mut latest = self.latest.iter().rev();
-        latest.find_map(|(id, reply)| (*id == request).then_some(reply))
+        let reply = latest.find_map(|(id, reply)| (*id == request).then_some(reply));
+        let is_forgotten =
+            |issued_ms| Some(issued_ms) <= self.forgotten_ms || self.position(request).is_ok();
+        if reply.is_none() && request.issued_ms().is_some_and(is_forgotten) {
+            libproc::__private::refuse(AskError::Expired);
+        }
+        reply
+    }
+
+    /// Returns where a request is in `earlier`, or where it belongs.
+    fn position(&self, request: RequestId) -> Result<usize, usize> {
+        self.earlier
+            .binary_search_by_key(&request.to_bits(), |id| id.to_bits())
     }
 
     /// Remembers the reply to a request.
     pub fn insert(&mut self, request: RequestId, reply: R) {
-        if self.latest.len() == REPLIES_MAX {
-            self.latest.pop_front();
-        }
         self.latest.push_back((request, reply));
+        // Reads no clock, because entities call this when they replay their events.
+        if self.latest.len() > REPLIES_MAX
+            && let Some((oldest, _)) = self.latest.pop_front()
+            && let Some(issued_ms) = oldest.issued_ms()
+        {
+            if let Err(position) = self.position(oldest) {
+                self.earlier.insert(position, oldest);
+            }
+            while let Some(first_ms) = self.earlier.front().and_then(|first| first.issued_ms())
+                && (self.earlier.len() > EARLIER_MAX || first_ms + EARLIER_MS < issued_ms)
+            {
+                self.forgotten_ms = self.forgotten_ms.max(Some(first_ms));
+                self.earlier.pop_front();
+            }
+        }
     }
 
     /// Returns the reply to a request. Calls `handle` only if the request was not handled before.

@@ -1,6 +1,8 @@
 //! Parcels: data of any size, which the receiver fetches in pieces.
 
 use std::collections::VecDeque;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +10,7 @@ use futures_util::future::BoxFuture;
 use libproc::Blob;
 use libproc::prelude::*;
 use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
 
 /// Size of a piece in bytes. Other messages can be sent between two pieces.
 pub const PIECE: usize = 1 << 20;
@@ -27,7 +30,8 @@ protocol! {
 
 /// A field of a message that refers to data of any size, for one receiver.
 ///
-/// The data remains with the sender until it is fetched, which must start within a minute. Messages
+/// The data remains with the sender while its program has the parcel or a clone, as it does while it repeats a
+/// request. After that, it remains until it is fetched, which must start within a minute. Messages
 /// are limited to 16 MiB, while the size of a parcel is only limited by memory. A parcel does not
 /// delay subsequent messages.
 ///
@@ -59,11 +63,22 @@ protocol! {
 /// # there.shutdown().await;
 /// # Ok(()) }).unwrap();
 /// ```
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Parcel {
     carrier: Upid,
     length: u64,
+    /// Keeps the data until the last clone is dropped. `None` in a parcel that was decoded.
+    #[serde(skip)]
+    _held: Option<Arc<AssertUnwindSafe<oneshot::Sender<()>>>>,
 }
+
+impl PartialEq for Parcel {
+    fn eq(&self, other: &Parcel) -> bool {
+        (&self.carrier, self.length) == (&other.carrier, other.length)
+    }
+}
+
+impl Eq for Parcel {}
 
 impl Parcel {
     /// Creates a parcel. `node` keeps the data until it is fetched.
@@ -71,12 +86,20 @@ impl Parcel {
     pub fn new(node: &Node, bytes: impl Into<Bytes>) -> Parcel {
         let bytes = bytes.into();
         let length = bytes.len() as u64;
+        let (held, released) = oneshot::channel();
         let carrier = Carrier {
             bytes,
+            released: Some(released),
+            is_held: true,
+            was_received: false,
             was_asked: true,
         };
         let carrier = node.spawn_anonymous(carrier).upid().clone();
-        Parcel { carrier, length }
+        Parcel {
+            carrier,
+            length,
+            _held: Some(Arc::new(AssertUnwindSafe(held))),
+        }
     }
 
     /// Returns the size in bytes, as announced by the sender.
@@ -162,12 +185,17 @@ impl Pieces {
 /// Process that keeps the data of a parcel.
 struct Carrier {
     bytes: Bytes,
+    /// Completes when the sender has dropped all clones of the parcel. `None` once the process has started.
+    released: Option<oneshot::Receiver<()>>,
+    is_held: bool,
+    /// True if the last receiver has fetched all pieces.
+    was_received: bool,
     was_asked: bool,
 }
 
 impl Carrier {
     fn exit_if_idle(&mut self, ctx: &mut Context<Self>) {
-        if !std::mem::take(&mut self.was_asked) {
+        if self.was_received || !std::mem::take(&mut self.was_asked) {
             return ctx.terminate();
         }
         ctx.after(IDLE, Self::exit_if_idle);
@@ -177,7 +205,13 @@ impl Carrier {
 impl Actor for Carrier {
     type Context = Context<Self>;
     fn started(&mut self, ctx: &mut Context<Self>) {
-        self.exit_if_idle(ctx);
+        let Some(released) = self.released.take() else {
+            return;
+        };
+        ctx.defer(released, |carrier, _, ctx| {
+            (carrier.is_held, carrier.was_asked) = (false, true);
+            carrier.exit_if_idle(ctx);
+        });
     }
 }
 
@@ -188,7 +222,7 @@ impl Process for Carrier {
 impl Handler<Fetch> for Carrier {
     type Result = Reply<Blob>;
     fn handle(&mut self, Fetch { from }: Fetch, _: &mut Context<Self>) -> Reply<Blob> {
-        self.was_asked = true;
+        (self.was_asked, self.was_received) = (true, false);
         let length = self.bytes.len();
         let from = usize::try_from(from).map_or(length, |from| from.min(length));
         let to = from.saturating_add(PIECE).min(length);
@@ -199,6 +233,9 @@ impl Handler<Fetch> for Carrier {
 impl Handler<Received> for Carrier {
     type Result = ();
     fn handle(&mut self, _: Received, ctx: &mut Context<Self>) {
-        ctx.terminate();
+        self.was_received = true;
+        if !self.is_held {
+            ctx.terminate();
+        }
     }
 }

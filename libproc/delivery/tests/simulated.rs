@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use delivery::{Interest, PIECE, Parcel, ask_while_wanted, at_least_once};
+use delivery::{Interest, PIECE, Parcel, Replies, RequestId, ask_while_wanted, at_least_once};
 use libproc::prelude::*;
 use libproc::sim;
 
@@ -140,4 +140,93 @@ fn parcel_arrives_completely_within_size_limit() {
         world.sleep(Duration::from_secs(130)).await;
         assert_eq!(client.process_count(), 0);
     });
+}
+
+#[derive(Default)]
+struct Account {
+    total: u64,
+    replies: Replies<u64>,
+}
+
+process! {
+    protocol Banking for Account {
+        fn Deposit(&mut self, request: RequestId) -> u64 {
+            self.replies.once(request, || { self.total += 1; self.total })
+        }
+        async fn DepositSlowly(&mut self, request: RequestId, seconds: u32) -> u64 {
+            tokio::time::sleep(SECOND * seconds).await;
+            self.replies.once(request, || { self.total += 1; self.total })
+        }
+        async fn DepositTwice(&mut self, seconds: u32) -> u64 {
+            self.total += 2;
+            tokio::time::sleep(SECOND * seconds).await;
+            self.total
+        }
+    }
+}
+
+#[test]
+fn slow_handler_is_not_repeated() {
+    sim::check(sim::seeds(2), |seed| {
+        sim::run(seed, async |world| {
+            let (client, server) = (world.here().await, world.start("server").await);
+            let account = server.spawn("account", Account::default());
+            let deposit =
+                |seconds| at_least_once(&client, &account, DepositTwice { seconds }, 8 * SECOND);
+            assert_eq!(deposit(7).await, Ok(2));
+            assert_eq!(deposit(9).await, Err(AskError::Timeout));
+            assert_eq!(deposit(0).await, Ok(6));
+        });
+    });
+}
+
+#[test]
+fn repeat_is_refused_once_its_reply_is_forgotten() {
+    sim::run(3, async |world| {
+        let (client, server) = (world.here().await, world.start("server").await);
+        let account = server.spawn("account", Account::default());
+        let deposit = |request| at_least_once(&client, &account, Deposit { request }, SECOND);
+        let deposit_many = async |count, issued_ms| {
+            let deposits = (0..count).map(|_| deposit(RequestId::issued_at(issued_ms)));
+            futures_util::future::try_join_all(deposits).await.unwrap();
+        };
+        let [first, delayed, too_late] = [1000; 3].map(RequestId::issued_at);
+        assert_eq!(deposit(first).await, Ok(1));
+        deposit_many(999, 2000).await;
+        assert_eq!(deposit(first).await, Ok(1));
+        deposit_many(1, 2000).await;
+        assert_eq!(deposit(first).await, Err(AskError::Expired));
+        let (request, seconds) = (first, 1);
+        let slowly = client.ask(&account, DepositSlowly { request, seconds });
+        assert_eq!(slowly.await, Err(AskError::Expired));
+        assert_eq!(
+            deposit(delayed).await,
+            Ok(1002),
+            "the process has kept its state"
+        );
+
+        deposit_many(1001, 602_000).await;
+        for request in [first, too_late] {
+            assert_eq!(deposit(request).await, Err(AskError::Expired));
+        }
+    });
+}
+
+#[test]
+fn parcel_can_be_fetched_again_while_its_sender_has_it() {
+    sim::Simulation::new(4)
+        .step(SECOND / 50)
+        .run(async |world| {
+            let (client, server) = (world.start("client").await, world.start("server").await);
+            let worker = server.spawn("worker", Worker::default());
+            let load = Parcel::new(&client, vec![1; 1000]);
+            for pause in [0, 1, 130] {
+                world.sleep(SECOND * pause).await;
+                let load = load.clone();
+                assert_eq!(client.ask(&worker, Weigh { load }).await, Ok(Ok(1000)));
+            }
+            drop(load);
+            world.sleep(SECOND).await;
+            assert_eq!(client.process_count(), 0);
+        });
 }

@@ -1,12 +1,13 @@
 //! Read models: follows the states of all entities of a kind, for queries over many of them.
 
 use std::collections::hash_map::DefaultHasher;
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::hash::{Hash as _, Hasher as _};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, FutureExt as _, join_all};
 use libproc::GroupEvent;
 use libproc::prelude::*;
 use parking_lot::Mutex;
@@ -14,7 +15,8 @@ use state::StorageError;
 use tokio::sync::Notify;
 
 use crate::entity::Entity;
-use crate::opening::EntityStore;
+use crate::key::unescape;
+use crate::opening::{EntityStore, StoredState};
 use crate::protocol::host_id;
 use crate::record::Names;
 use crate::shell::Shell;
@@ -22,6 +24,8 @@ use crate::store::Store;
 
 /// Number of names that are read at once.
 const PAGE: usize = 1000;
+/// Number of entities that are read at once. During a comparison, changed entities get up to half of it.
+const BATCH: usize = 256;
 /// Time without a change to the hosts after which all entities are compared again. A host that was lost
 /// may not have reported its last events.
 const SETTLED: Duration = Duration::from_secs(10);
@@ -59,14 +63,46 @@ pub struct Changed<A> {
     pub state: Option<A>,
 }
 
+/// A state, or a mark between states. Returned by [`Changes::next_update`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Update<A> {
+    /// The latest state of an entity.
+    Changed(Changed<A>),
+    /// All entities have been returned, each with at least the changes that were reported before the previous
+    /// mark. The first mark follows the last of the stored entities. Marks also arrive while entities keep changing.
+    CaughtUp,
+}
+
+/// The stored state of an entity. `None`: it does not exist.
+type ReadState = Result<Option<StoredState>, StorageError>;
+
+/// The result of a read from the store.
+enum Read {
+    /// The names of the records after a name.
+    Page(String, Result<Vec<String>, StorageError>),
+    States(Vec<(String, ReadState)>),
+}
+
+/// A comparison of all entities with the states that were returned.
+struct Comparison {
+    /// The rest of the current page.
+    keys: VecDeque<String>,
+    /// Name of the record after which the next page begins. `None`: this is the last page.
+    after: Option<String>,
+}
+
 /// The states of all entities of a kind, and their changes. Returned by [`Store::changes`].
 pub struct Changes<A: Entity> {
     entity_store: Arc<EntityStore>,
     queue: Arc<Queue>,
-    /// The key that is being read.
-    current: Option<String>,
-    /// Last key of a comparison of all entities that is in progress.
-    compared: Option<String>,
+    /// The read in progress, which continues with the next call if one is cancelled. The mutex only makes it `Sync`.
+    reading: Mutex<Option<BoxFuture<'static, Read>>>,
+    /// States that were read, and not returned yet.
+    read: VecDeque<(String, ReadState)>,
+    comparison: Option<Comparison>,
+    /// Number of queued keys that must be read before the next mark. `None`: no mark is due.
+    before_mark: Option<usize>,
     /// A hash of the last returned state of each entity.
     seen: BTreeMap<String, u64>,
     follower: (Node, Pid<Following>),
@@ -116,6 +152,9 @@ impl Store {
     ///
     /// A state arrives soon after its events are stored. Several changes in a row may be combined. After
     /// a restart of this program, all states arrive again. The node must belong to the cluster.
+    ///
+    /// If the report of a change is lost, the state arrives with the next comparison of all entities: ten seconds
+    /// after the start or after a host has joined or left, and otherwise every 15 minutes.
     #[must_use]
     pub fn changes<A: Entity>(&self) -> Changes<A> {
         let queue = Arc::new(Queue::default());
@@ -129,8 +168,10 @@ impl Store {
         Changes {
             entity_store: self.entity_store().clone(),
             queue,
-            current: None,
-            compared: None,
+            reading: Mutex::new(None),
+            read: VecDeque::new(),
+            comparison: None,
+            before_mark: None,
             seen: BTreeMap::new(),
             follower: (self.node().clone(), follower),
             of: std::marker::PhantomData,
@@ -146,79 +187,137 @@ impl<A: Entity> Changes<A> {
     /// again to continue with other entities.
     pub async fn next(&mut self) -> Result<Changed<A>, StorageError> {
         loop {
-            if self.current.is_none() {
-                self.current = self.queue.pop();
-            }
-            if let Some(key) = &self.current {
-                let read = self.entity_store.read(&Names::new(A::KIND, key)).await;
-                let Some(key) = self.current.take() else {
-                    continue;
-                };
-                match read {
-                    Ok(stored) => match self.compare(key, stored)? {
-                        Some(changed) => return Ok(changed),
-                        None => continue,
-                    },
-                    Err(error) => {
-                        self.queue.push(key);
-                        return Err(error);
-                    }
-                }
-            }
-            if self.compared.is_none() && self.queue.must_compare() {
-                self.compared = Some(String::new());
-            }
-            match self.compared.clone() {
-                Some(after) => self.compare_page(after).await?,
-                None => self.queue.notify.notified().await,
+            if let Update::Changed(changed) = self.next_update().await? {
+                return Ok(changed);
             }
         }
+    }
+
+    /// Like [`next`](Changes::next), but also reports when the read model has [caught up](Update::CaughtUp).
+    ///
+    /// # Errors
+    /// Like [`next`](Changes::next).
+    pub async fn next_update(&mut self) -> Result<Update<A>, StorageError> {
+        loop {
+            if let Some((key, state)) = self.read.pop_front() {
+                match self.compare(key, state)? {
+                    Some(changed) => return Ok(Update::Changed(changed)),
+                    None => continue,
+                }
+            }
+            if let Some(reading) = self.reading.get_mut() {
+                let read = reading.await;
+                *self.reading.get_mut() = None;
+                match read {
+                    Read::Page(after, names) => self.add_page(&after, &names?),
+                    Read::States(states) => self.read = states.into(),
+                }
+            } else if self.before_mark.take_if(|keys| *keys == 0).is_some() {
+                return Ok(Update::CaughtUp);
+            } else if let Some(read) = self.next_read() {
+                *self.reading.get_mut() = Some(read);
+            } else {
+                self.queue.notify.notified().await;
+            }
+        }
+    }
+
+    /// Returns the next read from the store. `None`: nothing has changed.
+    fn next_read(&mut self) -> Option<BoxFuture<'static, Read>> {
+        if self.comparison.is_none() && self.before_mark.is_none() && self.queue.must_compare() {
+            let (keys, after) = (VecDeque::new(), Some(String::new()));
+            self.comparison = Some(Comparison { keys, after });
+        }
+        // A set, because the older of two concurrent reads of an entity could be returned last.
+        let mut keys = BTreeSet::new();
+        match &mut self.comparison {
+            Some(Comparison {
+                keys: rest,
+                after: Some(after),
+            }) if rest.is_empty() => {
+                let (storage, after) = (&self.entity_store.storage, after.clone());
+                let names = storage.names_after(&Names::record(A::KIND, ""), &after, PAGE);
+                return Some(names.map(|names| Read::Page(after, names)).boxed());
+            }
+            Some(Comparison { keys: rest, after }) => {
+                keys.extend(self.queue.take(BATCH / 2));
+                let count = rest.len().min(BATCH - keys.len());
+                keys.extend(rest.drain(..count));
+                if rest.is_empty() && after.is_none() {
+                    (self.comparison, self.before_mark) = (None, Some(self.queue.len()));
+                }
+            }
+            None => {
+                let before_mark = self.before_mark.unwrap_or_else(|| self.queue.len());
+                if before_mark == 0 {
+                    return None;
+                }
+                keys.extend(self.queue.take(BATCH));
+                self.before_mark = Some(before_mark.saturating_sub(BATCH));
+            }
+        }
+        let entity_store = self.entity_store.clone();
+        let read = move |key: String| {
+            let entity_store = entity_store.clone();
+            async move {
+                let state = entity_store.read(&Names::new(A::KIND, &key)).await;
+                (key, state)
+            }
+        };
+        Some(
+            join_all(keys.into_iter().map(read))
+                .map(Read::States)
+                .boxed(),
+        )
     }
 
     /// Returns a state if it differs from the last one.
     fn compare(
         &mut self,
         key: String,
-        stored: Option<crate::opening::StoredState>,
+        state: ReadState,
     ) -> Result<Option<Changed<A>>, StorageError> {
-        let Some(stored) = stored else {
-            let state = None;
-            let was_seen = self.seen.remove(&key).is_some();
-            return Ok(was_seen.then_some(Changed { key, state }));
+        let state = match state {
+            Ok(Some(stored)) => {
+                let mut hasher = DefaultHasher::new();
+                (&stored.snapshot, &stored.events).hash(&mut hasher);
+                let hash = hasher.finish();
+                if self.seen.insert(key.clone(), hash) == Some(hash) {
+                    return Ok(None);
+                }
+                let damaged = |_| StorageError::Damaged(Names::record(A::KIND, &key));
+                Some(Shell::<A>::replay(&stored).map_err(damaged)?)
+            }
+            Ok(None) if self.seen.remove(&key).is_none() => return Ok(None),
+            Ok(None) => None,
+            Err(error @ StorageError::Damaged(_)) => return Err(error),
+            Err(error) => {
+                self.queue.push(key);
+                self.before_mark = self.before_mark.map(|_| self.queue.len());
+                return Err(error);
+            }
         };
-        let mut hasher = DefaultHasher::new();
-        (&stored.snapshot, &stored.events).hash(&mut hasher);
-        let hash = hasher.finish();
-        if self.seen.insert(key.clone(), hash) == Some(hash) {
-            return Ok(None);
-        }
-        let damaged = |_| StorageError::Damaged(Names::record(A::KIND, &key));
-        let state = Some(Shell::<A>::replay(&stored).map_err(damaged)?);
+        let key = unescape(&key);
         Ok(Some(Changed { key, state }))
     }
 
-    /// Queues the next entities after this key, and those that do not exist any more.
-    async fn compare_page(&mut self, after: String) -> Result<(), StorageError> {
-        let prefix = Names::record(A::KIND, "");
-        let position = Names::record(A::KIND, &after);
-        let names = self
-            .entity_store
-            .storage
-            .names_after(&prefix, &position, PAGE);
-        let names = names.await?;
-        let keys = names.iter().map(|name| name[prefix.len()..].to_owned());
-        let keys: HashSet<String> = keys.collect();
-        let last = names.last().map(|name| name[prefix.len()..].to_owned());
-        let until = match &last {
-            Some(last) => Bound::Included(last.clone()),
-            None => Bound::Unbounded,
-        };
-        let known = self.seen.range((Bound::Excluded(after), until));
-        let deleted = known.filter(|(key, _)| !keys.contains(*key));
-        deleted.for_each(|(key, _)| self.queue.push(key.clone()));
-        keys.into_iter().for_each(|key| self.queue.push(key));
-        self.compared = last;
-        Ok(())
+    /// Continues the comparison with the records after a name, and with the entities among them that do not exist
+    /// any more.
+    fn add_page(&mut self, after: &str, names: &[String]) {
+        let prefix = Names::record(A::KIND, "").len();
+        let keys = names.iter().map(|name| name[prefix..].to_owned());
+        let mut keys: BTreeSet<String> = keys.collect();
+        let from = after
+            .get(prefix..)
+            .map_or(Bound::Unbounded, Bound::Excluded);
+        let until = names.last().map(|last| &last[prefix..]);
+        let until = until.map_or(Bound::Unbounded, Bound::Included);
+        let known = self.seen.range::<str, _>((from, until));
+        keys.extend(known.map(|(key, _)| key.clone()));
+        self.comparison = Some(Comparison {
+            keys: keys.into_iter().collect(),
+            after: names.last().cloned(),
+        });
     }
 }
 
@@ -253,11 +352,18 @@ impl Queue {
         }
     }
 
-    fn pop(&self) -> Option<String> {
-        let mut keys = self.keys.lock();
-        let key = keys.next.pop_front()?;
-        keys.queued.remove(&key);
-        Some(key)
+    /// Removes the first keys, at most this many.
+    fn take(&self, most: usize) -> Vec<String> {
+        let Keys { next, queued, .. } = &mut *self.keys.lock();
+        let keys: Vec<String> = next.drain(..most.min(next.len())).collect();
+        for key in &keys {
+            queued.remove(key);
+        }
+        keys
+    }
+
+    fn len(&self) -> usize {
+        self.keys.lock().next.len()
     }
 
     /// Requests a comparison of all entities.

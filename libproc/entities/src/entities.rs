@@ -4,21 +4,57 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use libproc::{Accepts, AskError, AsyncContext, Node, Pid, Process, Wire};
-use tokio::time::{Instant, sleep, timeout_at};
+use delivery::RequestId;
+use libproc::__private::{Request, Tags};
+use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
+use tokio::time::{Instant, sleep};
 
 use crate::entity::Entity;
 use crate::error::EntityError;
+use crate::key::{escape, unescape};
 use crate::router::Router;
 
 /// Default timeout of an ask.
 const WITHIN: Duration = Duration::from_secs(30);
 /// Total time for which a message is retried.
 const AT_LEAST_ONCE: Duration = Duration::from_secs(60);
-/// Timeout of one attempt. The node may have been lost without closing the connection.
-const ANSWER: Duration = Duration::from_secs(5);
 /// Pause before a message that may have been handled is sent again.
 const AGAIN: Duration = Duration::from_millis(50);
+
+/// How a message is sent.
+#[derive(Clone, Copy)]
+struct Sending<'a> {
+    /// The sender that the entity sees.
+    from: Option<&'a Upid>,
+    until: Instant,
+    /// `None`: the entity handles the message each time it arrives.
+    request: Option<RequestId>,
+    /// True if the message is sent again after a loss.
+    is_repeated: bool,
+}
+
+impl<'a> Sending<'a> {
+    fn within(within: Duration) -> Sending<'a> {
+        Sending {
+            from: None,
+            until: Instant::now() + within,
+            request: None,
+            is_repeated: false,
+        }
+    }
+
+    /// Returns the terms of the next attempt.
+    fn attempt(&self, router: &Router, to: &Upid) -> Request<'a> {
+        Request {
+            from: self.from,
+            within: self.until.saturating_duration_since(Instant::now()),
+            tags: Tags {
+                request: self.request.map(RequestId::to_bits),
+                continues: router.continues(to),
+            },
+        }
+    }
+}
 
 /// The entities of one kind, addressed by key. Works on any node of the cluster, and is cheap to
 /// clone.
@@ -40,7 +76,7 @@ impl<A: Entity> Entities<A> {
     /// Returns access to entities hosted by other nodes, for a node that does not host any.
     #[must_use]
     pub fn of(node: &Node) -> Entities<A> {
-        Entities::with(Arc::new(Router::new(node.clone(), A::KIND)))
+        Entities::with(Arc::new(Router::new(node.clone(), A::KIND, None)))
     }
 
     pub(crate) fn with(router: Arc<Router>) -> Entities<A> {
@@ -49,7 +85,7 @@ impl<A: Entity> Entities<A> {
     }
 
     /// Sends a message to the entity with this key and returns its reply. Starts the entity if it
-    /// is not running. Times out after 30 seconds.
+    /// is not running. Times out after 30 seconds, and is not handled if it has not begun by then.
     ///
     /// # Errors
     /// [`EntityError`], which tells whether the message may have been handled.
@@ -77,55 +113,63 @@ impl<A: Entity> Entities<A> {
     where
         A::Protocol: Accepts<M>,
     {
-        let node = self.router.node();
-        let ask = |to: &Pid<A::Protocol>, message: M, left| node.ask_within(to, message, left);
-        self.ask_by(ask, key, message, within).await
+        self.send(key, message, Sending::within(within)).await
     }
 
-    /// Like [`ask`](Entities::ask), for an `async` handler of a process.
-    pub(crate) async fn ask_from<B: Process, M: Wire + Clone>(
+    /// Like [`ask`](Entities::ask), with a sender.
+    pub(crate) async fn ask_from<M: Wire + Clone>(
         &self,
-        ctx: &AsyncContext<B>,
+        from: &Upid,
         key: &str,
         message: M,
     ) -> Result<M::Result, EntityError>
     where
         A::Protocol: Accepts<M>,
     {
-        let ask = |to: &Pid<A::Protocol>, message: M, left| ctx.ask_within(to, message, left);
-        self.ask_by(ask, key, message, WITHIN).await
+        let sending = Sending {
+            from: Some(from),
+            ..Sending::within(WITHIN)
+        };
+        self.send(key, message, sending).await
     }
 
-    /// Sends a message with `ask`, again if it was not handled.
-    async fn ask_by<M: Wire + Clone, F>(
+    /// Sends an ask, again if it was not handled.
+    async fn send<M: Wire + Clone>(
         &self,
-        ask: impl Fn(&Pid<A::Protocol>, M, Duration) -> F + Send,
         key: &str,
         message: M,
-        within: Duration,
+        sending: Sending<'_>,
     ) -> Result<M::Result, EntityError>
     where
         A::Protocol: Accepts<M>,
-        F: Future<Output = Result<M::Result, AskError>> + Send,
     {
-        let until = Instant::now() + within;
+        let (key, node) = (escape(key), self.router.node());
         loop {
-            let located = self.router.locate(key, until).await?;
-            let left = until.saturating_duration_since(Instant::now());
-            let to = Pid::assume(located.upid.clone());
-            let asked = ask(&to, message.clone(), left);
-            let upid = located.upid.clone();
+            let located = self.router.locate(&key, sending.until).await?;
+            let to = Pid::<A::Protocol>::assume(located.upid.clone());
+            let asked = node.request(&to, message.clone(), sending.attempt(&self.router, &to));
             drop(located);
-            match asked.await {
-                Ok(answer) => return Ok(answer),
-                Err(error) if !is_unhandled(&error) || Instant::now() >= until => {
-                    self.router.forget(key);
-                    if error == AskError::Panicked {
-                        self.router.node().keep_panicked(&upid, &message);
+            let answer = match sending.is_repeated {
+                false => asked.await,
+                true => tokio::select! {
+                    biased; // the same order in each run of a simulation
+                    answer = asked => answer,
+                    () = Box::pin(self.router.taken_over(&key, &to)) => {
+                        return Err(EntityError::Ask(AskError::Lost)); // the router has the new address
                     }
-                    return Err(EntityError::Ask(error));
-                }
-                Err(_) => self.router.forget(key),
+                },
+            };
+            let error = match answer {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
+            };
+            self.router.forget(&key);
+            // With an id, `Interrupted` can also refer to an earlier attempt.
+            if is_panic(&error) && (sending.request.is_none() || error == AskError::Panicked) {
+                node.keep_panicked(&to, &message);
+            }
+            if !is_unhandled(&error) || Instant::now() >= sending.until {
+                return Err(EntityError::Ask(error));
             }
         }
     }
@@ -154,7 +198,8 @@ impl<A: Entity> Entities<A> {
     }
 
     /// Repeats a message until there is a reply, for up to a minute. The message is handled at
-    /// least once, possibly several times.
+    /// least once, possibly several times. It is sent again only after an attempt has failed or the entity
+    /// was taken over, however long its handler takes.
     ///
     /// # Errors
     /// [`EntityError`] when there was no reply in time, or retrying is pointless.
@@ -166,16 +211,61 @@ impl<A: Entity> Entities<A> {
     where
         A::Protocol: Accepts<M>,
     {
-        let until = Instant::now() + AT_LEAST_ONCE;
+        self.repeat(key, None, message).await
+    }
+
+    /// Like [`ask_at_least_once`](Entities::ask_at_least_once), but the entity handles the message once, however
+    /// often it is sent with this id. Its reply is stored with its events, and repeats get the same reply: also
+    /// after the entity has moved or was deleted. After an error, call this again with the same id.
+    ///
+    /// # Errors
+    /// Like `ask_at_least_once`, and these errors in [`EntityError::Ask`]:
+    /// - [`Expired`](AskError::Expired): the id is older than [`Entity::REPLIES`].
+    /// - [`Interrupted`](AskError::Interrupted): a handler that waits for others was cut off after it had stored
+    ///   something. It is not begun again.
+    /// - [`Busy`](AskError::Busy): the entity has 64 MiB of replies that have not expired.
+    /// - [`Undecodable`](AskError::Undecodable): its host runs a release without this method.
+    pub async fn ask_once<M: Wire + Clone>(
+        &self,
+        key: &str,
+        request: RequestId,
+        message: M,
+    ) -> Result<M::Result, EntityError>
+    where
+        A::Protocol: Accepts<M>,
+    {
+        self.repeat(key, Some(request), message).await
+    }
+
+    async fn repeat<M: Wire + Clone>(
+        &self,
+        key: &str,
+        request: Option<RequestId>,
+        message: M,
+    ) -> Result<M::Result, EntityError>
+    where
+        A::Protocol: Accepts<M>,
+    {
+        let sending = Sending {
+            request,
+            is_repeated: true,
+            ..Sending::within(AT_LEAST_ONCE)
+        };
+        let mut last: Option<EntityError> = None;
         loop {
-            let left = until.saturating_duration_since(Instant::now());
-            let asked = self.ask_within(key, message.clone(), left.min(ANSWER));
-            match asked.await {
-                Err(error) if may_ask_again(&error) && Instant::now() + AGAIN < until => {
-                    sleep(AGAIN).await;
-                }
-                answered => return answered,
+            let error = match self.send(key, message.clone(), sending).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
+            };
+            let is_final = !may_ask_again(&error) || Instant::now() + AGAIN >= sending.until;
+            // The result must not claim that the message was not handled if an earlier attempt may have been.
+            let earlier = last.filter(|last| error.is_unhandled() && !last.is_unhandled());
+            let error = earlier.unwrap_or(error);
+            if is_final {
+                return Err(error);
             }
+            last = Some(error);
+            sleep(AGAIN).await;
         }
     }
 
@@ -192,27 +282,30 @@ impl<A: Entity> Entities<A> {
     where
         A::Protocol: Accepts<M>,
     {
-        let (until, mut next) = (Instant::now() + WITHIN, Some(message));
+        let (key, sending, mut next) = (escape(key), Sending::within(WITHIN), Some(message));
         loop {
-            let located = self.router.locate(key, until).await?;
+            let located = self.router.locate(&key, sending.until).await?;
             let Some(message) = next.take() else {
                 return Err(EntityError::Ask(AskError::Undecodable)); // it cannot be sent twice
             };
             next = message.wire_copy();
             let entity = Pid::<A::Protocol>::assume(located.upid.clone());
-            let delivered = self.router.node().deliver(&entity, message);
+            let attempt = sending.attempt(&self.router, &entity);
+            let delivered = self
+                .router
+                .node()
+                .request_receipt(&entity, message, attempt);
             drop(located);
-            let delivered = timeout_at(until, delivered).await;
-            match delivered.unwrap_or(Err(AskError::Timeout)) {
+            match delivered.await {
                 Ok(()) => return Ok(()),
                 Err(error) => {
-                    self.router.forget(key);
-                    if error == AskError::Panicked
+                    self.router.forget(&key);
+                    if is_panic(&error)
                         && let Some(message) = &next
                     {
                         self.router.node().keep_panicked(entity.upid(), message);
                     }
-                    if !is_unhandled(&error) || Instant::now() >= until {
+                    if !is_unhandled(&error) || Instant::now() >= sending.until {
                         return Err(EntityError::Ask(error));
                     }
                 }
@@ -222,12 +315,14 @@ impl<A: Entity> Entities<A> {
 
     /// Returns the keys of all entities that have stored something, and of those that are running, in
     /// their order: up to `most` keys after `after`, and at most 10,000. Begin with an empty text, and
-    /// continue after the last key until the list is empty.
+    /// continue after the last key until the list is empty. Characters that are
+    /// [escaped](EntityError::InvalidKey) sort like `@`, and the empty key is not listed.
     ///
     /// # Errors
     /// [`EntityError`] when no host could list them.
     pub async fn keys(&self, after: &str, most: u32) -> Result<Vec<String>, EntityError> {
-        self.router.keys(after, most).await
+        let keys = self.router.keys(&escape(after), most).await?;
+        Ok(keys.iter().map(|key| unescape(key)).collect())
     }
 
     /// Returns the current address of an entity. It can be linked to and passed on like that of any
@@ -236,8 +331,9 @@ impl<A: Entity> Entities<A> {
     /// # Errors
     /// [`EntityError`] when the entity could not be started.
     pub async fn whereis(&self, key: &str) -> Result<Pid<A::Protocol>, EntityError> {
-        self.router.forget(key);
-        let located = self.router.locate(key, Instant::now() + WITHIN).await?;
+        let key = escape(key);
+        self.router.forget(&key);
+        let located = self.router.locate(&key, Instant::now() + WITHIN).await?;
         Ok(Pid::assume(located.upid.clone()))
     }
 }
@@ -245,6 +341,11 @@ impl<A: Entity> Entities<A> {
 /// Returns true if the message was certainly not handled.
 fn is_unhandled(error: &AskError) -> bool {
     matches!(error, AskError::NoProcess | AskError::Refused)
+}
+
+/// Returns true if the handler of the message has panicked.
+fn is_panic(error: &AskError) -> bool {
+    matches!(error, AskError::Panicked | AskError::Interrupted)
 }
 
 /// Returns true if sending the same message again may succeed.
@@ -258,6 +359,8 @@ fn may_ask_again(error: &EntityError) -> bool {
                 | AskError::Undecodable
                 | AskError::TooLarge
                 | AskError::Panicked
+                | AskError::Interrupted
+                | AskError::Expired
                 | AskError::Deadlock
                 | AskError::Denied(_)
         ),

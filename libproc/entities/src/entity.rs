@@ -32,6 +32,15 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
     /// The next message starts it again. An entity with a pending timer or ask is not stopped.
     const IDLE: Duration = Duration::from_secs(300);
 
+    /// Time for which a [`RequestId`](crate::RequestId) is valid. Until then, a repeat of its request gets the
+    /// stored reply. Later, it gets this reply or fails with [`Expired`](libproc::AskError::Expired). The clocks
+    /// of clients must differ from those of the hosts by less than this.
+    const REPLIES: Duration = Duration::from_secs(600);
+
+    /// Time after which an `async` handler is cancelled, and the entity is started again. Its ask fails with
+    /// [`Lost`](libproc::AskError::Lost). `None`: no limit. A warning is logged after 30 seconds in any case.
+    const HANDLER_LIMIT: Option<Duration> = None;
+
     /// Protocol of the messages that it handles.
     type Protocol: Speak<Shell<Self>>;
 
@@ -42,11 +51,18 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
     /// it must not have side effects.
     fn apply(&mut self, event: Self::Event);
 
-    /// Called once the state is restored, before the first message.
+    /// Called once the state is restored, before the first message. To `await` something, use
+    /// [`Scope::run_async`].
+    ///
+    /// An entity that has stored events, and ends while it still waits in an `async` handler or for an ask or a
+    /// deferred future, is started again within seconds. Continue that work here.
     fn started(&mut self, _scope: &mut Scope<'_, Self>) {}
 
     /// Called when a reminder is due that was set with [`Scope::remind`]. The reminder is removed
     /// together with the events that this stores. If the node is lost before, it runs again.
+    ///
+    /// If this panics, it stores nothing, and the reminder is postponed: by five seconds at first, and twice as
+    /// long each time, up to an hour.
     fn reminded(&mut self, _name: &str, _scope: &mut Scope<'_, Self>) {}
 }
 

@@ -1,27 +1,50 @@
 //! Errors of entities and of their store.
 
+use std::collections::BTreeSet;
+
 use libproc::{AskError, GroupError, SpawnError};
+use parking_lot::Mutex;
 use replog::LogError;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::protocol::NotStarted;
 
-/// The reason why an entity did not reply.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+/// Maximum number of names of kinds that are decoded. They are never freed.
+const KINDS_MAX: usize = 1024;
+
+/// The name of a kind. An alias, because serde would borrow a `&str` from its input.
+type Kind = &'static str;
+
+fn decode_kind<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Kind, D::Error> {
+    static KINDS: Mutex<BTreeSet<Kind>> = Mutex::new(BTreeSet::new());
+    let (name, mut kinds) = (String::deserialize(deserializer)?, KINDS.lock());
+    if !kinds.contains(&*name) && kinds.len() < KINDS_MAX && name.len() <= libproc::ID_MAX {
+        kinds.insert(name.clone().leak());
+    }
+    Ok(kinds.get(&*name).copied().unwrap_or("(unknown)"))
+}
+
+/// The reason why an entity did not reply. It can be part of a reply.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum EntityError {
-    /// The text is not a valid key: see [`Upid::new`](libproc::Upid::new).
-    #[error("invalid entity key `{0}`: see `Upid::new` for the allowed characters")]
+    /// The key is too long: together with the kind, it may have 253 bytes. If it contains `@`, `/`, white space
+    /// or control characters, each of their bytes and each `%` counts as three.
+    #[error(
+        "the entity key `{0}` is too long: use at most 253 bytes with the kind, or a hash of it"
+    )]
     InvalidKey(String),
     /// No node that hosts this kind of entities was found in time. The message was not handled.
     #[error("no node hosts entities of the kind `{0}`, or none was found in time")]
-    NoHost(&'static str),
+    NoHost(#[serde(deserialize_with = "decode_kind")] Kind),
     /// The entity was not started in time. The message was not handled.
     #[error("the entity was not started in time: {0}")]
     NotStarted(#[source] NotStarted),
     /// The message was sent, but there was no reply. After [`Lost`](AskError::Lost),
     /// [`Unreachable`](AskError::Unreachable) and [`Timeout`](AskError::Timeout) it may have been
     /// handled. After [`Panicked`](AskError::Panicked), the entity has stored none of its events, and the
-    /// message would probably make it panic again.
+    /// message would probably make it panic again. After [`Interrupted`](AskError::Interrupted), it may have stored
+    /// a part of them.
     #[error("the entity did not reply: {0}")]
     Ask(#[source] AskError),
 }

@@ -2,14 +2,15 @@
 //! those that belong to another node.
 //!
 //! This file has the lifecycle of entities: starting, running, leaving. `requests` answers clients, and
-//! `unasked` starts entities that need no message. `placement` knows the other hosts, `pauses` decides
-//! when an entity that has failed may start again, and `closing` stops the host.
+//! `unasked` and `work` start entities that need no message. `placement` knows the other hosts, `pauses`
+//! decides when an entity that has failed may start again, and `closing` stops the host.
 
 mod closing;
 mod pauses;
 mod placement;
 mod requests;
 mod unasked;
+mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -23,9 +24,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::in_memory::earlier_host;
+use crate::key::{entity_id, key_of};
 use crate::lease::Lease;
 use crate::opening::{EntityStore, Opening, Readable};
-use crate::protocol::{Hosting, NotStarted, entity_id, host_id};
+use crate::protocol::{Hosting, NotStarted, host_id};
 use crate::record::Names;
 use crate::shell::Seed;
 use closing::Closing;
@@ -41,16 +43,24 @@ const REMEMBERED_MAX: usize = 10_000;
 
 /// Spawns the process of an entity, linked to the host.
 pub(crate) type Make = fn(&mut Context<Host>, &str, Seed) -> Result<Upid, SpawnError>;
-type Closer = Box<dyn Fn(CloseReason) + Send>;
 type Waiting = Vec<Answer<Result<SocketAddr, NotStarted>>>;
+
+/// What a host can ask of a running entity.
+pub(crate) struct Controls {
+    /// Asks it to stop.
+    pub(crate) close: Box<dyn Fn(CloseReason) + Send>,
+    /// Notifies it of mail.
+    pub(crate) wake: Box<dyn Fn() + Send>,
+}
 
 /// Why a host asks an entity to stop.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CloseReason {
     /// The entity belongs to another host.
     Moves,
-    /// The host stops. The entity has time until then to answer its requests.
-    HostCloses { until: Instant },
+    /// The host stops. The entity has time until then to answer its requests. It `lingers` if it was
+    /// started for the requests of others, and stops when it is asked again without that.
+    HostCloses { until: Instant, lingers: bool },
 }
 
 /// A kind of entities: its name, what this node can read, and how to start one.
@@ -99,7 +109,7 @@ struct Running {
     /// Hosts that cannot run the entity.
     refused: Vec<SocketAddr>,
     lease: Arc<Lease>,
-    close: Closer,
+    controls: Controls,
 }
 
 impl Host {
@@ -132,7 +142,8 @@ impl Host {
             return tell(waiting, &Err(why.clone()));
         }
         let lease = self.lease.borrow().clone();
-        let may_start = |lease: &Arc<Lease>| !self.closing.has_begun() && lease.is_valid();
+        let is_open = !self.closing.has_begun() || self.closing.is_needed(&key);
+        let may_start = |lease: &Arc<Lease>| is_open && lease.is_valid();
         let Some(lease) = lease.filter(may_start) else {
             return tell(waiting, &Err(NotStarted::NoLease));
         };
@@ -230,13 +241,13 @@ impl Host {
         }
     }
 
-    /// Called by an entity that has started. `close` asks it to stop.
+    /// Called by an entity that has started.
     pub(crate) fn started(
         &mut self,
         key: &str,
         address: SocketAddr,
         lease: Arc<Lease>,
-        close: Closer,
+        controls: Controls,
     ) {
         if let Some(entity) = self.entities.get_mut(key)
             && let Entity::Starting {
@@ -248,14 +259,14 @@ impl Host {
         {
             let (epoch, waiting) = (*epoch, std::mem::take(waiting));
             let refused = std::mem::take(refused);
-            if let Some(until) = self.closing.until() {
-                close(CloseReason::HostCloses { until });
+            if let Some(reason) = self.closing.reason_for(key) {
+                (controls.close)(reason);
             }
             *entity = Entity::Running(Running {
                 epoch,
                 refused,
                 lease,
-                close,
+                controls,
             });
             self.pauses.started(key);
             tell(waiting, &Ok(address));
@@ -288,7 +299,8 @@ impl Host {
             self.pauses.start_failed(&key, why, Instant::now());
         }
         let (entity_store, names) = (self.entity_store.clone(), Names::new(self.kind.name, &key));
-        let released = async move { entity_store.release(&names, epoch).await };
+        let replies_ms = self.kind.readable.replies_ms;
+        let released = async move { entity_store.release(&names, epoch, replies_ms).await };
         ctx.defer(released, |host, released, ctx| {
             if let Err(error) = released {
                 tracing::warn!(key, %error, "cannot release an entity after its exit: other nodes must wait until the lease expires");
@@ -351,6 +363,8 @@ impl Actor for Host {
         }
         self.check_entities(ctx);
         ctx.after(REMINDERS, Self::start_reminded);
+        ctx.after(LOOK, |host, ctx| host.find_work("", ctx));
+        ctx.after(work::SWEEP, Self::sweep_replies);
     }
 }
 
@@ -380,17 +394,18 @@ impl Handler<GroupEvent> for Host {
 impl Handler<Exited> for Host {
     type Result = ();
     fn handle(&mut self, Exited { upid, reason }: Exited, ctx: &mut Context<Self>) {
-        let Some((_, key)) = upid.id().split_once(':') else {
+        let Some(key) = &key_of(self.kind.name, upid.id()) else {
             return;
         };
         if reason != ExitReason::Stopped {
             tracing::warn!(%upid, %reason, "entity exited unexpectedly");
         }
         let was_running = matches!(self.entities.get(key), Some(Entity::Running(_)));
+        let why = NotStarted::Ended(reason.to_string());
         if was_running && matches!(reason, ExitReason::Panicked(_)) {
-            self.pauses.panicked(key, Instant::now());
+            self.pauses.panicked(key, why.clone(), Instant::now());
         }
         self.answered(key);
-        self.leave(key.to_owned(), NotStarted::Ended(reason.to_string()), ctx);
+        self.leave(key.to_owned(), why, ctx);
     }
 }

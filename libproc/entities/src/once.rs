@@ -1,23 +1,112 @@
 //! Requests that an entity handles once, however often they are sent.
 
+use std::collections::HashMap;
+
 use delivery::RequestId;
+use libproc::__private::refuse;
+use libproc::Soon;
+use libproc::prelude::*;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::async_scope::AsyncScope;
 use crate::entity::Entity;
 use crate::record::{decode, encode};
+use crate::replies::Recalled;
 use crate::scope::Scope;
-use crate::shell::Inner;
+use crate::shell::{Inner, Shell};
+
+/// Sends an encoded reply to one of the askers of a request. `None`: the handler has dropped its answer.
+type Asker = Box<dyn FnOnce(Option<&[u8]>) + Send>;
+
+/// The askers of requests whose replies were promised for later.
+pub(crate) type Promised = HashMap<RequestId, Vec<Asker>>;
 
 impl<A: Entity> Inner<A> {
-    fn replied<R: DeserializeOwned>(&self, request: RequestId) -> Option<R> {
-        decode(self.journal.reply_to(request)?).ok()
+    /// Returns the reply to a request that was handled before. Ends the handler if there is none, and the request
+    /// must not be handled either.
+    fn replied<R: DeserializeOwned>(&mut self, request: RequestId) -> Option<R> {
+        match self.journal.recall(request, self.entity_store.now_ms()) {
+            Recalled::New => None,
+            Recalled::Begun if self.begun == Some(request) => None,
+            Recalled::Begun => refuse(AskError::Interrupted),
+            Recalled::Replied(reply) => {
+                Some(decode(reply).unwrap_or_else(|_| refuse(AskError::Undecodable)))
+            }
+            Recalled::Expired => refuse(AskError::Expired),
+            Recalled::Full => refuse(AskError::Busy),
+        }
     }
 
-    fn remember(&mut self, request: RequestId, reply: &impl Serialize) {
+    pub(crate) fn remember(&mut self, request: RequestId, reply: Vec<u8>) {
         let now_ms = self.entity_store.now_ms();
-        self.journal.remember(request, encode(reply), now_ms);
+        self.journal.remember(request, reply, now_ms);
+    }
+
+    /// Returns the reply to a request with an id, if it is a repeat.
+    pub(crate) fn repeated<R>(&mut self, request: RequestId) -> Option<Soon<R>>
+    where
+        R: DeserializeOwned + Send + 'static,
+    {
+        match self.promised.contains_key(&request) {
+            true => Some(Soon::Later(self.await_promised(request))),
+            false => self.replied(request).map(Soon::Now),
+        }
+    }
+
+    fn await_promised<R: DeserializeOwned + Send + 'static>(
+        &mut self,
+        request: RequestId,
+    ) -> Later<R> {
+        let (answer, later) = Later::new();
+        let asker = move |reply: Option<&[u8]>| match reply.map(decode::<R>) {
+            Some(Ok(reply)) => answer.send(reply),
+            Some(Err(_)) => answer.fail(AskError::Undecodable),
+            None => answer.fail(AskError::Interrupted),
+        };
+        self.promised
+            .entry(request)
+            .or_default()
+            .push(Box::new(asker));
+        later
+    }
+
+    /// Stores the reply to a request with an id, now or when it is available.
+    pub(crate) fn store_reply<R>(
+        &mut self,
+        request: RequestId,
+        reply: Soon<R>,
+        ctx: &mut Context<Shell<A>>,
+    ) -> Soon<R>
+    where
+        R: Serialize + DeserializeOwned + Send + 'static,
+    {
+        let later = match reply {
+            Soon::Now(reply) => {
+                self.remember(request, encode(&reply));
+                return Soon::Now(reply);
+            }
+            Soon::Later(later) => later,
+        };
+        self.remember(request, Vec::new());
+        let reply = async move { later.await.as_ref().map(encode) };
+        ctx.defer(reply, move |shell, reply, ctx| {
+            // An error means that the entity stops.
+            let _ = shell.enter(ctx, |_, scope| scope.reply_as_promised(request, reply));
+        });
+        Soon::Later(self.await_promised(request))
+    }
+}
+
+impl<A: Entity> Scope<'_, A> {
+    fn reply_as_promised(&mut self, request: RequestId, reply: Option<Vec<u8>>) {
+        if let Some(reply) = &reply {
+            self.inner.remember(request, reply.clone());
+        }
+        let askers = self.inner.promised.remove(&request).unwrap_or_default();
+        self.inner.hold(self.ctx, move |_, _| {
+            askers.into_iter().for_each(|asker| asker(reply.as_deref()));
+        });
     }
 }
 
@@ -27,7 +116,8 @@ impl<A: Entity> Scope<'_, A> {
     /// Calls `handle`, unless this request was handled before: then returns the same reply again. The
     /// reply is stored together with the events, so this also works after a restart on another node.
     ///
-    /// Give the request a [`RequestId`], and send it with
+    /// [`Entities::ask_once`](crate::Entities::ask_once) does this for any message. Use this method if the
+    /// [`RequestId`] is a field of the message, and send that with
     /// [`ask_at_least_once`](crate::Entities::ask_at_least_once):
     ///
     /// ```
@@ -63,7 +153,8 @@ impl<A: Entity> Scope<'_, A> {
     /// # Ok(()) }).unwrap();
     /// ```
     ///
-    /// The entity remembers replies for two minutes: the latest 1,000, and at most 64 KiB.
+    /// The limits are those of `ask_once`. Beyond them, the handler ends here and stores nothing, and the ask fails
+    /// with [`Expired`](AskError::Expired) or [`Busy`](AskError::Busy).
     pub fn once<R: Serialize + DeserializeOwned>(
         &mut self,
         state: &mut A,
@@ -74,7 +165,7 @@ impl<A: Entity> Scope<'_, A> {
             return reply;
         }
         let reply = handle(state, self);
-        self.inner.remember(request, &reply);
+        self.inner.remember(request, encode(&reply));
         reply
     }
 }
@@ -82,14 +173,31 @@ impl<A: Entity> Scope<'_, A> {
 /// # Repeated requests
 /// Handle a request once, although its sender repeats it.
 impl<A: Entity> AsyncScope<'_, A> {
-    /// Returns the reply to a request that was handled before: see [`Scope::once`].
+    /// Like [`Scope::once`], for work that waits. If it is cut off after it has stored something, repeats fail with
+    /// [`Interrupted`](AskError::Interrupted).
+    pub async fn once<R: Serialize + DeserializeOwned>(
+        &mut self,
+        state: &mut A,
+        request: RequestId,
+        handle: impl AsyncFnOnce(&mut A, &mut AsyncScope<'_, A>) -> R,
+    ) -> R {
+        if let Some(reply) = self.replied(request) {
+            return reply;
+        }
+        self.inner.get_mut().remember(request, Vec::new());
+        let reply = handle(state, self).await;
+        self.remember(request, &reply);
+        reply
+    }
+
+    /// Returns the reply to a request that was handled before. Ends the handler beyond the limits of [`Scope::once`].
     #[must_use]
     pub fn replied<R: DeserializeOwned>(&self, request: RequestId) -> Option<R> {
-        self.inner.replied(request)
+        self.inner.lock().replied(request)
     }
 
     /// Remembers the reply to a request, together with all events since the last `await`.
     pub fn remember(&mut self, request: RequestId, reply: &impl Serialize) {
-        self.inner.remember(request, reply);
+        self.inner.get_mut().remember(request, encode(reply));
     }
 }

@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::try_join3;
 use libproc::Node;
 use libproc::env::{self, SteadyClock};
 use parking_lot::Mutex;
@@ -17,7 +19,8 @@ use crate::commit::commit;
 use crate::entity::Entity;
 use crate::journal::{Journal, Stored};
 use crate::lease::{Lease, Sightings, is_over};
-use crate::record::{Names, Owner, Record, decode, encode, set};
+use crate::record::{FORMAT, Names, Owner, Record, decode, encode, set};
+use crate::replies::{self, MARGIN_MS, Replies};
 use crate::router::Router;
 use crate::schema::{Schema, Schemas};
 
@@ -33,6 +36,8 @@ pub(crate) struct EntityStore {
     /// Last known content of the variables that [`Names::removed`] names.
     removed: Mutex<BTreeMap<String, Removed>>,
     clock: SteadyClock,
+    /// True while the [`Store`](crate::Store) closes.
+    pub(crate) is_closing: Arc<AtomicBool>,
 }
 
 /// Highest epoch of all removed entities of a kind, and the version of its variable in the store. New
@@ -40,6 +45,9 @@ pub(crate) struct EntityStore {
 #[derive(Debug, Clone, Copy)]
 struct Removed {
     epoch: u64,
+    /// Time until which removed entities have batches of replies, in milliseconds since 1970. Follows the epoch
+    /// in the variable, where earlier releases ignore it.
+    batches_until_ms: u64,
     version: Option<Version>,
 }
 
@@ -71,6 +79,8 @@ pub(crate) enum Opening {
 pub(crate) struct Readable {
     pub(crate) version: u32,
     pub(crate) schemas: Schemas,
+    /// [`Entity::REPLIES`] in milliseconds.
+    pub(crate) replies_ms: u64,
     /// Returns an error if an event cannot be decoded.
     pub(crate) check_event: fn(&[u8]) -> Result<(), rmp_serde::decode::Error>,
 }
@@ -80,12 +90,16 @@ impl Readable {
         Readable {
             version: A::VERSION,
             schemas: Schemas::of::<A, A::Event>(),
+            replies_ms: u64::try_from(A::REPLIES.as_millis()).unwrap_or(u64::MAX),
             check_event: |event| decode::<A::Event>(event).map(drop),
         }
     }
 
     /// Returns why an entity with this record cannot be read, if it cannot.
     fn refuses(&self, record: &Record) -> Option<String> {
+        if record.format > FORMAT {
+            return Some("a later release of the crate `entities` has stored it".to_owned());
+        }
         if record.version > self.version {
             return Some(format!(
                 "it was stored by version {} of its type, and this node has version {}",
@@ -112,6 +126,7 @@ impl EntityStore {
             routers: Mutex::default(),
             removed: Mutex::default(),
             clock: SteadyClock::start(),
+            is_closing: Arc::default(),
         }
     }
 
@@ -124,7 +139,13 @@ impl EntityStore {
     /// Returns the router that all entities of this node share for a kind.
     pub(crate) fn router(&self, node: &Node, kind: &'static str) -> Arc<Router> {
         let mut routers = self.routers.lock();
-        let new = || Arc::new(Router::new(node.clone(), kind));
+        let new = || {
+            Arc::new(Router::new(
+                node.clone(),
+                kind,
+                Some(self.is_closing.clone()),
+            ))
+        };
         routers.entry(kind).or_insert_with(new).clone()
     }
 
@@ -152,12 +173,14 @@ impl EntityStore {
             if was.is_none() {
                 let removed = self.removed(&names).await?;
                 record.epoch = removed.epoch;
+                record.batches_until_ms = removed.batches_until_ms;
                 changes.push(Change::Check {
                     name: names.removed(),
                     expected: removed.version,
                 });
             }
             record.epoch += 1;
+            record.format = FORMAT;
             record.owner = Some(Owner {
                 lease: lease.id.clone(),
                 address: lease.address,
@@ -171,7 +194,16 @@ impl EntityStore {
             self.removed.lock().remove(&names.removed());
         };
         // From here on, no other node can write the record or the snapshot.
-        let (past, snapshot, archives) = self.past(&names, &record).await?;
+        let batches = async {
+            match self.now_ms() {
+                now_ms if now_ms > record.batches_until_ms => Ok(Vec::new()),
+                now_ms => replies::read(&*self.storage, &names, now_ms).await,
+            }
+        };
+        let unfinished = self.storage.get(&names.unfinished);
+        let ((past, snapshot, archives), unfinished, batches) =
+            try_join3(self.past(&names, &record), unfinished, batches).await?;
+        let replies = Replies::new(readable.replies_ms, batches);
         let stored_schema = Schema::from_bytes(&record.schema);
         // A higher version is declared when a field is removed on purpose.
         let Schemas {
@@ -190,10 +222,11 @@ impl EntityStore {
             record: version,
             snapshot,
             archives,
+            unfinished: unfinished.map(|entry| entry.version),
         };
         let schema = knows_all.then(|| own_snapshot.to_bytes());
         Ok(Opening::Opened(Box::new(Opened {
-            journal: Journal::new(names, record, stored, schema),
+            journal: Journal::new(names, record, stored, schema, replies),
             past,
         })))
     }
@@ -223,20 +256,29 @@ impl EntityStore {
     pub(crate) async fn read(&self, names: &Names) -> Result<Option<StoredState>, StorageError> {
         loop {
             let record = read(self.storage.get(&names.record).await?)?;
+            if record.before == 0 && record.archives == 0 {
+                let (is_stored, snapshot, events) = (!record.is_blank(), None, record.events);
+                return Ok(is_stored.then_some(StoredState { snapshot, events }));
+            }
             let past = self.past(names, &record).await;
             // The owner may have replaced the snapshot and the archives meanwhile, which changes both
             // numbers.
             let after = read(self.storage.get(&names.record).await?)?;
             if (after.before, after.archives) == (record.before, record.archives) {
-                let is_stored = !record.is_blank();
-                return Ok(Some(past?.0).filter(|_| is_stored));
+                return Ok(Some(past?.0));
             }
         }
     }
 
     /// Releases an entity, so that other nodes can start it immediately. Removes the record if the
-    /// entity has not stored anything. No effect if it was started again since.
-    pub(crate) async fn release(&self, names: &Names, epoch: u64) -> Result<(), StorageError> {
+    /// entity has not stored anything. No effect if it was started again since. `replies_ms` is
+    /// that of [`Readable`].
+    pub(crate) async fn release(
+        &self,
+        names: &Names,
+        epoch: u64,
+        replies_ms: u64,
+    ) -> Result<(), StorageError> {
         loop {
             let Some(entry) = self.storage.get(&names.record).await? else {
                 return Ok(());
@@ -246,9 +288,13 @@ impl EntityStore {
             if record.epoch != epoch || record.owner.take().is_none() {
                 return Ok(());
             }
-            record.forget_replies(self.now_ms());
+            let mut replies = Replies::new(replies_ms, Vec::new());
+            replies.forget(&mut record, self.now_ms());
             let released = match record.is_blank() {
-                true => self.remove(names, epoch, was, &[]).await?,
+                true => {
+                    let batch = replies.move_all(names, &mut record);
+                    self.remove(names, &record, was, batch.as_slice()).await?
+                }
                 false => {
                     let becomes = Version::fresh();
                     let change = set(&names.record, becomes, record.to_bytes(), Some(was));
@@ -267,7 +313,7 @@ impl EntityStore {
     pub(crate) async fn remove(
         &self,
         names: &Names,
-        epoch: u64,
+        record: &Record,
         was: Version,
         others: &[Change],
     ) -> Result<bool, StorageError> {
@@ -279,13 +325,21 @@ impl EntityStore {
                 expected: was,
             });
             let raised = Removed {
-                epoch: epoch.max(removed.epoch),
+                epoch: record.epoch.max(removed.epoch),
+                batches_until_ms: match record.batches_until_ms {
+                    // Later than needed, so that the next removals need not change the variable.
+                    until_ms if until_ms > removed.batches_until_ms => {
+                        until_ms.saturating_add(MARGIN_MS)
+                    }
+                    _ => removed.batches_until_ms,
+                },
                 version: Some(Version::fresh()),
             };
-            let is_raised = raised.epoch > removed.epoch;
+            let is_raised =
+                raised.epoch > removed.epoch || raised.batches_until_ms > removed.batches_until_ms;
             if is_raised && let Some(version) = raised.version {
-                let epoch = encode(&raised.epoch);
-                changes.push(set(&names.removed(), version, epoch, removed.version));
+                let value = [encode(&raised.epoch), encode(&raised.batches_until_ms)].concat();
+                changes.push(set(&names.removed(), version, value, removed.version));
             }
             let versions = (Some(was), None);
             if commit(&*self.storage, &changes, &names.record, versions, PATIENCE).await? {
@@ -312,12 +366,18 @@ impl EntityStore {
         let removed = match self.storage.get(&name).await? {
             None => Removed {
                 epoch: 0,
+                batches_until_ms: 0,
                 version: None,
             },
-            Some(entry) => Removed {
-                epoch: decode(&entry.value).map_err(|_| StorageError::Damaged(name.clone()))?,
-                version: Some(entry.version),
-            },
+            Some(entry) => {
+                let (mut value, damaged) =
+                    (&entry.value[..], |_| StorageError::Damaged(name.clone()));
+                Removed {
+                    epoch: rmp_serde::from_read(&mut value).map_err(damaged)?,
+                    batches_until_ms: decode(value).unwrap_or(0),
+                    version: Some(entry.version),
+                }
+            }
         };
         self.removed.lock().insert(name, removed);
         Ok(removed)
@@ -353,6 +413,7 @@ mod tests {
         Readable {
             version,
             schemas: Schemas::default(),
+            replies_ms: 1000,
             check_event: |event| decode::<u8>(event).map(drop),
         }
     }
@@ -388,7 +449,7 @@ mod tests {
         let written = commit(&*storage, &late.changes, &late.record, versions, PATIENCE).await;
         assert!(!written.unwrap());
         // It cannot release an entity owned by another node either.
-        entity_store.release(&names, 1).await.unwrap();
+        entity_store.release(&names, 1, 1000).await.unwrap();
         let record = read(storage.get(&names.record).await.unwrap()).unwrap();
         assert_eq!(record.owner.unwrap().lease, "2");
     }

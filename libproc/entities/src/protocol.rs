@@ -9,15 +9,20 @@ protocol! {
     /// Messages to the host process of one kind of entities.
     pub(crate) protocol Hosting {
         /// Starts the entity with this key, unless another node runs it. Returns the address of the
-        /// node that runs it. `refused` are the hosts that cannot run it.
+        /// node that runs it. `refused` are the hosts that cannot run it. `continues` is true if a request in
+        /// progress on a closing node needs the entity.
         message Find {
             key: String,
             #[serde(default)]
             refused: Vec<SocketAddr>,
+            #[serde(default)]
+            continues: bool,
         } -> Result<SocketAddr, NotStarted>;
         /// Returns true if this host runs the entity with this key, or is about to. Only for entities
         /// without stored state.
         message IsRunning { key: String } -> bool;
+        /// Notifies the entity with this key that it has mail. Returns false if this host does not run it.
+        message Wake { key: String } -> bool;
         /// Returns the keys of stored entities that sort after `after`, the first `most` of them.
         message ListKeys { after: String, most: u32 } -> Result<Vec<String>, NotStarted>;
         /// Keeps the entity with this key running, even if no message is sent to it.
@@ -41,7 +46,7 @@ pub enum NotStarted {
     /// The store failed.
     #[error("the store failed: {0}")]
     Store(String),
-    /// The entity exited before its first message, for this reason.
+    /// The entity exited before its first message, or keeps panicking, for this reason.
     #[error("it {0}")]
     Ended(String),
     /// The node has an older version of the entity's type, which cannot read the stored state.
@@ -65,9 +70,4 @@ impl NotStarted {
 /// Returns the id of the host process of a kind. It is the same on each node.
 pub(crate) fn host_id(kind: &str) -> String {
     format!("{kind}.host")
-}
-
-/// Returns the id of the process of an entity. It is the same on each node.
-pub(crate) fn entity_id(kind: &str, key: &str) -> String {
-    format!("{kind}:{key}")
 }

@@ -11,11 +11,19 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use state::{Change, Entry, Version};
 
+/// Format of records, and of the replies and letters that belong to them. Nodes do not use later formats. Releases
+/// that do not know this number can use format 1, and ignore its batches of replies and its letters.
+pub(crate) const FORMAT: u32 = 1;
+
 /// Names of the variables of one entity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Names {
     pub(crate) record: String,
     pub(crate) snapshot: String,
+    /// Exists while the entity is unfinished: see [`mail`](crate::mail).
+    pub(crate) unfinished: String,
+    /// Beginning of the names of its batches of [`replies`](crate::replies).
+    pub(crate) batches: String,
 }
 
 impl Names {
@@ -39,10 +47,17 @@ impl Names {
         format!("entities/{kind}/{key}")
     }
 
+    /// Returns the beginning of the names of all batches of replies of a kind.
+    pub(crate) fn batches_of(kind: &str) -> String {
+        format!("replies/{kind}/")
+    }
+
     pub(crate) fn new(kind: &str, key: &str) -> Names {
         Names {
             record: Names::record(kind, key),
             snapshot: format!("snapshots/{kind}/{key}"),
+            unfinished: crate::mail::unfinished(kind, key),
+            batches: format!("{}{key}/", Names::batches_of(kind)),
         }
     }
 }
@@ -75,24 +90,26 @@ pub(crate) struct Record {
     /// Replies to the latest requests that must be handled once.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub(crate) replies: VecDeque<Replied>,
+    /// Time until which earlier replies may be in batches, in milliseconds since 1970.
+    #[serde(default)]
+    pub(crate) batches_until_ms: u64,
+    /// Number of times in a row that a reminder has panicked, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) panics: BTreeMap<String, u32>,
+    /// See [`FORMAT`]. 0: written by a release without this number.
+    #[serde(default)]
+    pub(crate) format: u32,
 }
 
 /// The reply to a request that must be handled once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Replied {
     pub(crate) request: RequestId,
+    /// Empty: the request was begun, and has no reply yet.
     pub(crate) reply: ByteBuf,
-    /// When it was handled, in milliseconds since 1970.
+    /// When it was handled, or the time of its id if that is later, in milliseconds since 1970.
     pub(crate) at_ms: u64,
 }
-
-/// Time for which replies are kept, in milliseconds. Requests are repeated for a minute.
-const REPLIES_MS: u64 = 120_000;
-/// Maximum number of these replies, and their maximum size in bytes. Each write contains all of them.
-const REPLIES_MAX: usize = 1000;
-const REPLIES_BYTES: usize = 64 << 10;
-/// Size of a stored reply without its value, in bytes.
-const REPLY_BYTES: usize = 64;
 
 /// A record that releases without archives, versions and reminders must not use. They cannot decode it.
 #[derive(Serialize, Deserialize)]
@@ -106,23 +123,9 @@ impl Record {
         self.before + self.archived + self.events.len() as u64
     }
 
-    /// Returns true if the entity has not stored anything.
+    /// Returns true if the entity has not stored anything, except for replies.
     pub(crate) fn is_blank(&self) -> bool {
-        self.length() == 0 && self.reminders.is_empty() && self.replies.is_empty()
-    }
-
-    /// Removes the replies to requests that are not repeated any more.
-    pub(crate) fn forget_replies(&mut self, now_ms: u64) {
-        let size = |replied: &Replied| REPLY_BYTES + replied.reply.len();
-        let mut bytes: usize = self.replies.iter().map(size).sum();
-        while let Some(first) = self.replies.front()
-            && (first.at_ms + REPLIES_MS < now_ms
-                || self.replies.len() > REPLIES_MAX
-                || bytes > REPLIES_BYTES && self.replies.len() > 1)
-        {
-            bytes -= size(first);
-            self.replies.pop_front();
-        }
+        self.length() == 0 && self.reminders.is_empty()
     }
 
     /// Returns the time of the next reminder.
@@ -159,6 +162,12 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, rmp_serde::decode::Error> {
     rmp_serde::from_slice(bytes)
+}
+
+/// FNV-1a. Must not change: it is part of the stored data.
+pub(crate) fn hash(text: &str) -> u64 {
+    let fold = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, fold)
 }
 
 /// Returns a change that sets a variable if it is at the expected version.

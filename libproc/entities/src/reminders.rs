@@ -11,7 +11,7 @@ use std::time::Duration;
 use state::{Storage, StorageError, Version};
 
 use crate::commit::commit;
-use crate::record::{Names, Record, decode, encode, set};
+use crate::record::{Names, Record, decode, encode, hash, set};
 
 /// Number of variables among which the entities of a kind are distributed.
 const SHARDS: u64 = 64;
@@ -31,12 +31,6 @@ fn name_of(kind: &str, shard: Option<u64>) -> String {
         Some(shard) => format!("reminders/{kind}/{shard}"),
         None => format!("reminders/{kind}"),
     }
-}
-
-/// FNV-1a. Must not change: it is part of the stored data.
-fn shard_of(key: &str) -> u64 {
-    let fold = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    key.bytes().fold(0xcbf2_9ce4_8422_2325, fold) % SHARDS
 }
 
 async fn read(storage: &dyn Storage, name: &str) -> Result<(Shard, Option<Version>), StorageError> {
@@ -61,7 +55,7 @@ pub(crate) async fn schedule(
         // Fails if another host has just created it.
         commit(storage, &[change], &used, (None, Some(version)), PATIENCE).await?;
     }
-    let name = name_of(kind, Some(shard_of(key)));
+    let name = name_of(kind, Some(hash(key) % SHARDS));
     loop {
         let (mut shard, was) = read(storage, &name).await?;
         let before = match due {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use libproc::{AskError, Node, Pid, Upid};
@@ -11,7 +12,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::error::EntityError;
-use crate::protocol::{Find, Hosting, ListKeys, NotStarted, entity_id, host_id};
+use crate::key::{entity_id, unescape};
+use crate::protocol::{Find, Hosting, ListKeys, NotStarted, Wake, host_id};
 use crate::rendezvous;
 
 /// Maximum number of cached locations.
@@ -20,6 +22,10 @@ const KNOWN_MAX: usize = 65_536;
 const KNOWN_FOR: Duration = Duration::from_secs(60);
 /// Timeout of one request to a host, which may have been lost.
 const FIND: Duration = Duration::from_secs(2);
+/// Interval at which a request that can be repeated checks whether its entity was taken over, and the timeout
+/// of each check.
+const WATCH: Duration = Duration::from_secs(2);
+const WATCH_FIND: Duration = Duration::from_secs(10);
 /// Timeout for listing keys.
 const LIST: Duration = Duration::from_secs(10);
 /// Pause before the next attempt. Grows with each attempt, up to `AGAIN_MAX`.
@@ -32,6 +38,8 @@ pub(crate) struct Router {
     kind: &'static str,
     group: String,
     known: Mutex<Known>,
+    /// For a router that entities use: true while their store closes. `None`: other code uses it.
+    is_closing: Option<Arc<AtomicBool>>,
 }
 
 /// Locations of entities by key, and who is looking for others.
@@ -98,8 +106,13 @@ impl Drop for SearchTurn<'_> {
 }
 
 impl Router {
-    pub(crate) fn new(node: Node, kind: &'static str) -> Router {
+    pub(crate) fn new(
+        node: Node,
+        kind: &'static str,
+        is_closing: Option<Arc<AtomicBool>>,
+    ) -> Router {
         Router {
+            is_closing,
             node,
             kind,
             group: host_id(kind),
@@ -114,6 +127,54 @@ impl Router {
 
     pub(crate) fn node(&self) -> &Node {
         &self.node
+    }
+
+    fn is_closing(&self) -> bool {
+        let is_closing = self.is_closing.as_ref();
+        is_closing.is_some_and(|is_closing| is_closing.load(Ordering::Relaxed))
+    }
+
+    /// Returns true if an entity must handle a message although its host closes, because the message belongs to a
+    /// request in progress that cannot wait until the entity has moved.
+    pub(crate) fn continues(&self, to: &Upid) -> bool {
+        self.is_closing.is_some() && (to.address() == self.node.address() || self.is_closing())
+    }
+
+    /// Completes when the entity at `upid` runs on another node. Its lease expires before its connection times out.
+    pub(crate) async fn taken_over(&self, key: &str, upid: &Upid) {
+        loop {
+            sleep(WATCH).await;
+            let found = self.find(key, Instant::now() + WATCH_FIND).await;
+            if found.is_ok_and(|found| found.address() != upid.address()) {
+                return;
+            }
+        }
+    }
+
+    /// Notifies an entity that it has mail. Starts it if it is not running.
+    pub(crate) async fn wake(&self, key: &str, until: Instant) -> Result<(), EntityError> {
+        loop {
+            let host = self.locate(key, until).await?.upid.address();
+            let (host, wake) = (
+                self.host(host).map_err(EntityError::Ask)?,
+                Wake {
+                    key: key.to_owned(),
+                },
+            );
+            match self.node.ask_within(&host, wake, FIND).await {
+                Ok(true) => return Ok(()),
+                Err(error @ AskError::NotAccepted) => return Err(EntityError::Ask(error)), // an earlier release
+                Ok(false) | Err(_) => self.forget(key),
+            }
+            if Instant::now() >= until {
+                return Err(EntityError::Ask(AskError::Timeout));
+            }
+        }
+    }
+
+    fn host(&self, address: SocketAddr) -> Result<Pid<Hosting>, AskError> {
+        let upid = Upid::new(&self.group, address);
+        upid.map(Pid::assume).map_err(|_| AskError::NoProcess)
     }
 
     /// Drops the cached location of an entity.
@@ -164,7 +225,8 @@ impl Router {
 
     /// Starts an entity unless it is running, and returns its address.
     pub(crate) async fn find(&self, key: &str, until: Instant) -> Result<Upid, EntityError> {
-        let invalid = |_| EntityError::InvalidKey(key.chars().take(libproc::ID_MAX).collect());
+        let invalid =
+            |_| EntityError::InvalidKey(unescape(key).chars().take(libproc::ID_MAX).collect());
         let id = entity_id(self.kind, key);
         Upid::new(&id, self.node.address()).map_err(invalid)?;
         let mut error = EntityError::NoHost(self.kind);
@@ -173,7 +235,10 @@ impl Router {
         for look in 0_u32.. {
             let hosts = self.node.group::<Hosting>(&self.group);
             let hosts = hosts.iter().map(|host| host.upid().address());
-            let order = rendezvous::order(key, hosts);
+            let mut order = rendezvous::order(key, hosts);
+            if order.is_empty() && self.is_closing() {
+                order.push(self.node.address()); // it has left the group
+            }
             // Ask the host that another host has named, otherwise each host in turn.
             let next = order.get(look as usize % order.len().max(1)).copied();
             if let Some(host) = said.take().or(next) {
@@ -230,13 +295,11 @@ impl Router {
         refused: &[SocketAddr],
         until: Instant,
     ) -> Result<Result<SocketAddr, NotStarted>, AskError> {
-        let host: Pid<Hosting> = match Upid::new(&self.group, host) {
-            Ok(upid) => Pid::assume(upid),
-            Err(_) => return Err(AskError::NoProcess),
-        };
+        let host = self.host(host)?;
         let find = Find {
             key: key.to_owned(),
             refused: refused.to_owned(),
+            continues: self.is_closing(),
         };
         let until = until.min(Instant::now() + FIND);
         let asked = timeout_at(until, self.node.ask(&host, find)).await;

@@ -29,7 +29,7 @@ impl<A: Entity> Scope<'_, A> {
     /// Returns the key of this entity.
     #[must_use]
     pub fn key(&self) -> &str {
-        &self.inner.key
+        &self.inner.unescaped_key
     }
 
     /// Returns the fencing token, which grows with each start of the entity. Pass it to systems
@@ -163,7 +163,8 @@ impl<A: Entity> Scope<'_, A> {
     }
 
     /// Deletes the entity: its events, snapshot and reminders, including what this handler stores. The
-    /// reply is sent once it is deleted. The next message starts a new entity with this key.
+    /// reply is sent once it is deleted. The next message starts a new entity with this key. Posted messages are
+    /// still delivered, and stored replies remain until they expire.
     pub fn delete(&mut self) {
         self.inner.journal.delete();
         self.inner.is_closing = true;
@@ -172,6 +173,6 @@ impl<A: Entity> Scope<'_, A> {
 
     /// Stops the entity once all events are stored. The next message starts it again.
     pub fn stop(&mut self) {
-        self.inner.is_closing = true;
+        (self.inner.is_closing, self.inner.is_stopped) = (true, true);
     }
 }

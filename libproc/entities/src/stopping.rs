@@ -1,29 +1,37 @@
 //! How an entity stops: when it is idle, when it moves, and when its host stops.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use delivery::RequestId;
+use libproc::Soon;
 use libproc::prelude::*;
 use tokio::time::Instant;
 
-use crate::entity::Entity;
+use crate::async_handlers::Unhandled;
+use crate::entity::{Entity, On};
 use crate::host::CloseReason;
-use crate::shell::Shell;
+use crate::shell::{HELD_MAX, Shell};
 
 /// Interval at which a closing entity checks whether all requests are answered.
 const CHECK: Duration = Duration::from_millis(5);
 /// Time for which a closing entity waits for asks and futures that no request depends on.
 const BACKGROUND: Duration = Duration::from_secs(2);
 
-/// Times of an entity that stops once its requests are answered.
-#[derive(Clone, Copy)]
-pub(crate) struct Finishing {
+/// Handles a message that was set aside.
+type SetAside<A> = Box<dyn FnOnce(&mut Shell<A>, &mut Context<Shell<A>>) + Send>;
+
+/// State of an entity that stops once its requests are answered.
+pub(crate) struct Finishing<A: Entity> {
     since: Instant,
     /// When it stops in any case.
     until: Instant,
-    /// True while new messages wait. They are handled in the second half of the time, because an answer
-    /// may depend on them.
-    is_paused: bool,
+    /// True while it waits for messages from other entities that are finishing.
+    lingers: bool,
+    /// New requests, which are for its next instance. They are handled in the second half of the time, because an
+    /// answer may depend on them. `None`: new requests no longer wait.
+    set_aside: Option<VecDeque<SetAside<A>>>,
 }
 
 impl<A: Entity> Shell<A> {
@@ -45,42 +53,100 @@ impl<A: Entity> Shell<A> {
                     self.close(ctx);
                 }
             }
-            CloseReason::HostCloses { until } if self.inner.finishing.is_none() => {
-                let (since, is_paused) = (Instant::now(), true);
-                self.inner.finishing = Some(Finishing {
-                    since,
-                    until,
-                    is_paused,
-                });
-                ctx.pause();
-                self.finish(ctx);
+            CloseReason::HostCloses { until, lingers } => match &mut self.inner.finishing {
+                Some(finishing) => finishing.lingers &= lingers,
+                None => {
+                    self.inner.finishing = Some(Box::new(Finishing {
+                        since: Instant::now(),
+                        until,
+                        lingers,
+                        set_aside: Some(VecDeque::new()),
+                    }));
+                    self.finish(ctx);
+                }
+            },
+        }
+    }
+
+    /// Handles a new request, unless the entity is finishing and sets it aside.
+    pub(crate) fn respond_unless_finishing<M: Wire>(
+        &mut self,
+        message: M,
+        request: Option<RequestId>,
+        ctx: &mut Context<Self>,
+    ) -> Soon<M::Result>
+    where
+        A: On<M>,
+    {
+        let finishing = self.inner.finishing.as_mut();
+        let Some(set_aside) = finishing.and_then(|finishing| finishing.set_aside.as_mut()) else {
+            return self.respond(message, request, ctx);
+        };
+        if set_aside.len() >= HELD_MAX {
+            return Soon::Later(Later::failed(AskError::Busy));
+        }
+        let (answer, later) = Unhandled::new();
+        let respond = move |shell: &mut Self, ctx: &mut Context<Self>| {
+            let answer = answer.begin();
+            match shell.respond(message, request, ctx) {
+                Soon::Now(value) => answer.send(value),
+                Soon::Later(later) => later.forward(answer),
             }
-            CloseReason::HostCloses { .. } => {}
+        };
+        set_aside.push_back(Box::new(ctx.postponed(respond)));
+        Soon::Later(later)
+    }
+
+    /// Handles the requests that were set aside, until one of them has an `async` handler.
+    fn handle_set_aside(&mut self, ctx: &mut Context<Self>) {
+        while !self.inner.is_handling
+            && self.inner.queued.is_empty()
+            && let Some(finishing) = &mut self.inner.finishing
+        {
+            let Some(respond) = finishing.set_aside.as_mut().and_then(VecDeque::pop_front) else {
+                finishing.set_aside = None;
+                return;
+            };
+            respond(self, ctx);
         }
     }
 
     /// Returns true if the entity has promised an answer that it has not sent yet.
     fn owes_answer(&self) -> bool {
-        Arc::strong_count(&self.inner.answers) > 1
+        Arc::strong_count(&self.inner.changes) > 1 || !self.inner.queued.is_empty()
     }
 
     /// Stops the entity if all its requests are answered or the time is over, and checks again later
     /// otherwise.
     fn finish(&mut self, ctx: &mut Context<Self>) {
         let owes_answer = self.owes_answer();
-        let Some(finishing) = &mut self.inner.finishing else {
+        let Some(finishing) = self.inner.finishing.as_deref() else {
             return;
         };
-        let (now, Finishing { since, until, .. }) = (Instant::now(), *finishing);
+        let (
+            now,
+            &Finishing {
+                since,
+                until,
+                lingers,
+                ..
+            },
+        ) = (Instant::now(), finishing);
         let works = self.inner.pending > self.inner.timers.count && now < since + BACKGROUND;
-        if now < until && (owes_answer || works) {
-            if finishing.is_paused && now >= since + (until - since) / 2 {
-                finishing.is_paused = false;
-                ctx.resume();
-            }
+        if now < until && (owes_answer || works || lingers) {
             ctx.after(CHECK, Self::finish);
+            if now >= since + (until - since) / 2 {
+                self.handle_set_aside(ctx);
+            }
             return;
         }
+        // Their senders get `NoProcess`, as do those of the messages that now remain in the mailbox.
+        let finishing = self.inner.finishing.as_mut();
+        let unhandled = finishing.and_then(|finishing| finishing.set_aside.take());
+        if let Some(messages @ 1..) = unhandled.map(|unhandled| unhandled.len()) {
+            tracing::info!(upid = %ctx.upid(), messages, "messages not delivered: the entity stops");
+        }
+        ctx.pause();
         let key = self.inner.key.clone();
         self.inner.host.run(move |host, _| host.answered(&key));
         self.close(ctx);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -19,6 +20,7 @@ use crate::entities::Entities;
 use crate::entity::Entity;
 use crate::error::StoreError;
 use crate::host::{Host, Kind};
+use crate::key::escape;
 use crate::lease::{self, Lease};
 use crate::leases;
 use crate::opening::{EntityStore, Readable};
@@ -223,7 +225,7 @@ impl Store {
     /// [`StoreError`] when the node already hosts this kind, or its name is invalid.
     pub fn single<A: Entity>(&self, name: &str) -> Result<Single<A>, StoreError> {
         let entities = self.host::<A>()?;
-        let key = name.to_owned();
+        let key = escape(name).into_owned();
         if let Some(host) = self.local.lock().hosts.last() {
             self.node.tell(host, KeepRunning { key });
         }
@@ -232,7 +234,8 @@ impl Store {
 
     /// Stops all entities of this node once they have answered their requests, within 10 seconds, and
     /// their events are stored. Other nodes can then start them immediately. Without this call, they
-    /// wait until the lease of this node has expired.
+    /// wait until the lease of this node has expired. Requests in progress can still reach other entities,
+    /// also if this is the last host.
     ///
     /// If the store does not respond, for example because most replicas have been shut down, this
     /// returns after the duration of a lease.
@@ -244,6 +247,8 @@ impl Store {
     /// answered `within` this time fail with [`Lost`](AskError::Lost).
     pub async fn close_within(self, within: Duration) {
         let LocalStore { hosts, lease } = std::mem::take(&mut *self.local.lock());
+        let is_closing = &self.entity_store.is_closing;
+        is_closing.store(true, Ordering::Relaxed);
         let within = within.min(REQUESTS_MAX);
         let within_ms = within.as_millis() as u64;
         let finish = |host| self.node.ask(host, Finish { within_ms });
@@ -266,6 +271,7 @@ impl Store {
                 "the store of entities does not respond: other nodes must wait until the lease expires"
             );
         }
+        is_closing.store(false, Ordering::Relaxed);
     }
 
     pub(crate) fn node(&self) -> &Node {

@@ -31,6 +31,8 @@
 //! - [How does a handler ask another process?](asking#from-a-process) [Another
 //!   entity?](entities#entities-that-ask-each-other) [What about
 //!   circles?](entities#entities-that-ask-each-other-in-a-circle)
+//! - [How often is a message handled, and how long do I wait?](asking#what-ask-and-tell-mean)
+//! - [How do I move money between entities?](entities#messages-that-survive-a-crash)
 //! - [How do I test processes?](testing) [Entities?](entities#testing-entities)
 //! - [How do I change messages?](upgrading#messages) [Stored state?](upgrading#stored-state)
 //! - [Where did a request spend its time?](tracing)

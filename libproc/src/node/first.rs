@@ -6,11 +6,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
-
 use super::{Node, SpawnError};
 use crate::ask::{AskError, unbox};
-use crate::asker::{Asker, ReplyTo};
 use crate::bind::NodeBuilder;
 use crate::envelope::System;
 use crate::link::ExitReason;
@@ -98,16 +95,14 @@ impl Node {
     /// # Errors
     /// [`AskError`] if the process has exited or cannot be reached. After
     /// [`Lost`](AskError::Lost) and [`Unreachable`](AskError::Unreachable), the message may have been
-    /// handled.
+    /// handled. In an `async` handler, [`Deadlock`](AskError::Deadlock) if the receiver waits for it.
     pub fn deliver<P: Accepts<M>, M: Wire>(
         &self,
         to: &Pid<P>,
         message: M,
     ) -> impl Future<Output = Result<(), AskError>> + Send + 'static + use<P, M> {
-        let (sender, handled) = oneshot::channel();
-        let reply = ReplyTo(Asker::Receipt(sender));
-        self.post(None, None, to, message, Some(reply));
-        async move { handled.await.unwrap_or(Err(AskError::Lost)).map(drop) }
+        let handled = self.send_awaited(to, message, None, true);
+        async move { handled.await.map(drop) }
     }
 
     /// Waits until the process at `upid`, of this node or another, has exited. Returns the reason.

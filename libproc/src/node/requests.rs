@@ -9,12 +9,13 @@ use tokio::runtime::Handle as Runtime;
 use tokio::sync::oneshot;
 
 use super::Node;
-use crate::ask::AskError;
+use crate::ask::{AskError, unbox};
 use crate::asker::{Asker, Outcome, ReplyTo};
 use crate::blocking;
 use crate::pid::{Pid, Upid};
 use crate::protocol::{Accepts, Wire};
 use crate::task::{either, spawn_task};
+use crate::terms::Tags;
 use crate::transport::{self, Outgoing};
 use crate::worker::LocalWorker;
 
@@ -22,7 +23,7 @@ use crate::worker::LocalWorker;
 /// Ask with a time limit, also from synchronous code.
 impl Node {
     /// Like [`ask`](Node::ask), but fails with [`AskError::Timeout`] if there is no answer after
-    /// `within`.
+    /// `within`. If the message is still in the mailbox by then, it is not handled.
     ///
     /// # Errors
     /// [`AskError`] if the process has exited, cannot be reached or does not answer in time.
@@ -32,9 +33,22 @@ impl Node {
         message: M,
         within: Duration,
     ) -> impl Future<Output = Result<M::Result, AskError>> + Send + 'static + use<P, M> {
-        self.asks_within(within);
-        let answer = self.within(within, self.ask(to, message));
+        let answer = self.within(within, self.ask_until(to, message, within));
         async move { answer.await.unwrap_or(Err(AskError::Timeout)) }
+    }
+
+    /// Sends an ask that expires `within` this time. The caller has to stop waiting by then.
+    fn ask_until<P: Accepts<M>, M: Wire>(
+        &self,
+        to: &Pid<P>,
+        message: M,
+        within: Duration,
+    ) -> impl Future<Output = Result<M::Result, AskError>> + Send + 'static + use<P, M> {
+        self.asks_within(within);
+        let (sender, answer) = oneshot::channel();
+        let reply = ReplyTo(Asker::Task(sender)).with_terms(within, Tags::NONE);
+        self.post(None, None, to, message, Some(reply));
+        async move { unbox(&mut answer.await.unwrap_or(Err(AskError::Lost))) }
     }
 
     /// Returns the output of `future`, or `None` if it takes longer than `limit`. Works on any thread.
@@ -109,8 +123,7 @@ impl Node {
             "`ask_blocking` would block a thread that runs processes: await `ask_within` instead, \
             in a process with `defer`"
         );
-        self.asks_within(within);
-        let answer = blocking::wait_for(pin!(self.ask(to, message)), within);
+        let answer = blocking::wait_for(pin!(self.ask_until(to, message, within)), within);
         answer.unwrap_or(Err(AskError::Timeout))
     }
 
@@ -155,18 +168,18 @@ impl Node {
     /// Sends an ask of an `async` handler. Returns its number if it was sent to another node, otherwise 0.
     pub(crate) fn post_from_handler<P: Accepts<M>, M: Wire>(
         &self,
-        from: &Upid,
+        from: Option<&Upid>,
         to: &Pid<P>,
         message: M,
         reply: ReplyTo,
     ) -> u64 {
         if !self.is_elsewhere(to) {
-            self.post(None, Some(from), to, message, Some(reply));
+            self.post(None, from, to, message, Some(reply));
             return 0;
         }
         let write = |bytes: &mut Vec<u8>| message.to_wire(bytes);
         let message = Outgoing::new::<M>(&write, false);
-        transport::send(self, Some(from), to, &message, Some(reply));
+        transport::send(self, from, to, &message, Some(reply));
         message.ask.get()
     }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::{Daemon, Node};
 use crate::http::RouteList;
-use crate::http::introspection::{MESSAGES_COUNTED, OnePage, ProcessPage, State};
+use crate::http::introspection::{HandlerPage, MESSAGES_COUNTED, OnePage, ProcessPage, State};
 use crate::metrics;
 use crate::pid::Upid;
 use crate::table::{Mailbox, Scheduled, Slot};
@@ -98,7 +98,14 @@ impl Node {
     }
 
     fn describe(&self, mailbox: &Mailbox, upid: &Upid) -> ProcessPage {
+        let handler = mailbox.body.as_ref().and_then(|body| body.handler());
+        let handler = handler.zip(upid.handle());
         ProcessPage {
+            handler: handler.map(|((message, since), at)| HandlerPage {
+                message,
+                age_ms: since.elapsed().as_millis() as u64,
+                waits_for: self.waits().describe(at),
+            }),
             id: upid.id().to_owned(),
             kind: kind_of(mailbox),
             state: match mailbox {

@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::node::Node;
 use crate::pid::Upid;
 use crate::protocol::Wire;
-use crate::reply::{Later, Reply, Soon};
+use crate::reply::{Later, Reply, Soon, outcome_of};
 use crate::task::spawn_task;
 use crate::worker::LocalWorker;
 
@@ -135,7 +135,7 @@ impl Due<'_> {
                     return;
                 };
                 spawn_task(async move {
-                    let answer = answer.await.unwrap_or(Err(AskError::Lost));
+                    let answer = outcome_of(answer, guard.as_ref()).await;
                     owed.send(answer, encode);
                     drop(guard);
                 });

@@ -83,15 +83,17 @@ pub(super) fn plain(bytes: &mut Vec<u8>, kind: Kind, body: &[u8]) {
 
 /// Appends the error of an ask. Returns the size of the frame.
 ///
-/// Nodes of earlier releases do not know [`AskError::Panicked`]. They read only the first value, and
-/// take it for [`AskError::Lost`].
+/// Errors that nodes of earlier releases do not know follow an [`AskError::Lost`]. These nodes read only
+/// the first value.
 pub(super) fn failure(bytes: &mut Vec<u8>, kind: Kind, number: u64, error: &AskError) -> usize {
     let start = bytes.len();
     begin(bytes, kind);
     bytes.extend_from_slice(&number.to_le_bytes());
     // Never too large: an error has a few bytes.
     finish(bytes, start, &|bytes| match error {
-        AskError::Panicked => body::encode(&AskError::Lost, bytes) && body::encode(error, bytes),
+        AskError::Panicked | AskError::Interrupted | AskError::Expired => {
+            body::encode(&AskError::Lost, bytes) && body::encode(error, bytes)
+        }
         error => body::encode(error, bytes),
     })
     .unwrap_or(0)
@@ -115,14 +117,15 @@ mod tests {
 
     #[test]
     fn earlier_releases_take_a_panic_for_a_lost_request() {
-        for error in [AskError::Panicked, AskError::Lost, AskError::Busy] {
+        let later = [AskError::Panicked, AskError::Interrupted, AskError::Expired];
+        for error in later.into_iter().chain([AskError::Lost, AskError::Busy]) {
             let mut frame = Vec::new();
             failure(&mut frame, Kind::Failed, 7, &error);
             let body = &frame[HEAD + size_of::<u64>()..];
             assert_eq!(read_failure(body), error);
             let earlier = match error {
-                AskError::Panicked => AskError::Lost,
-                error => error,
+                AskError::Busy => AskError::Busy,
+                _ => AskError::Lost,
             };
             assert_eq!(body::decode::<AskError>(body).ok(), Some(earlier));
         }

@@ -3,16 +3,24 @@
 use std::sync::Arc;
 
 use super::peer::Peer;
-use super::sending::FROM_HANDLER;
+use super::sending::FLAGS;
 use crate::deadlock::Search;
+use crate::pid::Upid;
 use crate::table::Handle;
+use crate::waits::ROOM;
 
 impl Peer {
-    /// Passes a search on to the process that has to answer an ask of this node. No effect if the ask has ended.
-    pub(crate) fn search(self: &Arc<Self>, ask: u64, search: &Search) {
+    /// Passes a search on to the process `to`, which has to answer an ask of this node, or to make [`ROOM`] for
+    /// a message. No effect if this wait has ended.
+    pub(crate) fn search(self: &Arc<Self>, to: &Upid, ask: u64, mut search: Search) {
+        search.room_of = (ask == ROOM).then(|| to.id().into());
         let mut state = self.lock();
-        if state.asks.contains_key(&ask) {
-            state.outbox.search(ask | FROM_HANDLER, search);
+        let is_waiting = match ask {
+            ROOM => state.is_paused(to.id()),
+            _ => state.asks.contains_key(&(ask & !FLAGS)),
+        };
+        if is_waiting {
+            state.outbox.search(ask, &search);
             self.sent(state);
         }
     }

@@ -10,7 +10,7 @@ use super::encode::Write;
 use super::outbox::Refused;
 use super::peer::Peer;
 use crate::ask::AskError;
-use crate::asker::{Outcome, ReplyTo, answer};
+use crate::asker::{Asker, Outcome, ReplyTo, answer};
 use crate::dead::DeadReason;
 use crate::node::Node;
 use crate::pid::Upid;
@@ -22,7 +22,12 @@ use crate::worker::panic_text;
 const RECEIPT: u64 = 1 << 63;
 /// Set in the number of an ask whose sender is an `async` handler. Its process handles nothing else until
 /// there is an answer. Nodes of earlier releases return the number as it is.
-pub(super) const FROM_HANDLER: u64 = 1 << 62;
+const FROM_HANDLER: u64 = 1 << 62;
+/// Set in the number of an ask whose message is followed by its terms. Nodes of earlier releases return the
+/// number as it is.
+const HAS_TERMS: u64 = 1 << 61;
+/// All bits of a number that are flags.
+pub(super) const FLAGS: u64 = RECEIPT | FROM_HANDLER | HAS_TERMS;
 /// Number of entries in the cache of recently used peers.
 const RECENT: usize = 16;
 
@@ -72,7 +77,7 @@ pub(crate) struct Outgoing<'a> {
     can_wait: bool,
     /// True if a process sends it in its turn.
     pub(super) in_turn: bool,
-    /// Number of the ask, once it was sent. 0: none.
+    /// Number of the ask with its flags, once it was sent. 0: none.
     pub(crate) ask: Cell<u64>,
 }
 
@@ -123,6 +128,15 @@ impl PeerReply {
         self.number & FROM_HANDLER != 0
     }
 
+    /// Returns the asker with the terms that `body` contains, and the message in it.
+    #[inline]
+    pub(super) fn with_body(self, body: &[u8]) -> (ReplyTo, &[u8]) {
+        match self.number & HAS_TERMS {
+            0 => (ReplyTo(Asker::Peer(self)), body),
+            _ => ReplyTo(Asker::Peer(self)).with_terms_of(body),
+        }
+    }
+
     /// Records that a task or another process may answer this ask.
     pub(crate) fn leave_open(&self) {
         let Connection { peer, epoch } = &*self.connection;
@@ -159,9 +173,10 @@ impl PeerReply {
             };
             // Errors caused by the process keep their order with its earlier messages.
             match error {
-                AskError::Lost | AskError::Panicked | AskError::TooLarge => {
-                    outbox.failed(self.number, error)
-                }
+                AskError::Lost
+                | AskError::Panicked
+                | AskError::Interrupted
+                | AskError::TooLarge => outbox.failed(self.number, error),
                 error => outbox.refused(self.number, error),
             }
         });
@@ -262,22 +277,27 @@ pub(super) fn put(
         return Some(Err(Refused::Busy));
     }
     let number = reply.is_some().then(|| state.next_ask + 1);
-    let flag = match reply {
-        Some(reply) if reply.is_receipt() => RECEIPT,
-        Some(reply) if reply.is_for_handler() => FROM_HANDLER,
-        _ => 0,
-    };
-    let sent = number.map(|number| number | flag);
-    let content = (message.name, message.write);
+    let (mut flags, mut write) = (0, message.write);
+    let with_terms;
+    if let Some(reply) = reply.as_ref() {
+        flags = flags_of(reply);
+        if let Some(terms) = reply.terms() {
+            with_terms = move |bytes: &mut Vec<u8>| terms.write(bytes, message.write);
+            write = &with_terms;
+        }
+    }
+    let sent = number.map(|number| number | flags);
+    let content = (message.name, write);
     let header = match state.outbox.message(to, from, content, sent) {
         Ok(header) => header,
         Err(refused) => return Some(Err(refused)),
     };
     if let Some(number) = number {
         state.next_ask = number;
-        message.ask.set(number);
+        message.ask.set(number | flags);
         if let Some(reply) = reply.take() {
-            let decode = match flag {
+            let reply = reply.without_terms();
+            let decode = match flags & RECEIPT {
                 RECEIPT => |_: &[u8]| Ok(answer(())),
                 _ => message.decode,
             };
@@ -289,6 +309,18 @@ pub(super) fn put(
         batch::sent(peer, from, to, message.name, header);
     }
     Some(Ok(()))
+}
+
+/// Returns the flags for the number of an ask.
+#[inline]
+fn flags_of(reply: &ReplyTo) -> u64 {
+    if let Asker::Process { .. } | Asker::Task(_) = reply.0 {
+        return 0;
+    }
+    let flag = |flag, is_set| if is_set { flag } else { 0 };
+    flag(RECEIPT, reply.is_receipt())
+        | flag(FROM_HANDLER, reply.is_for_handler())
+        | flag(HAS_TERMS, reply.terms().is_some())
 }
 
 /// Caches a peer. Most messages of a thread go to the same peers as the ones before. A message from
@@ -357,7 +389,7 @@ impl Peer {
         let mut state = self.lock();
         state
             .is_epoch(epoch)
-            .then(|| state.asks.remove(&(number & !(RECEIPT | FROM_HANDLER))))
+            .then(|| state.asks.remove(&(number & !FLAGS)))
             .flatten()
     }
 }

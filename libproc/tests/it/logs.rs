@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{Add, Counting, alone, node};
+use crate::common::{Add, Counting, alone, node, paused};
 use libproc::prelude::*;
 use serde::{Deserialize, Serialize};
 use tracing::field::{Field, Visit};
@@ -172,4 +172,38 @@ fn panic_that_ends_a_connection_is_logged_with_its_cause() {
     let cause =
         |line: &String| line.contains("processing a frame") && line.contains("dropped twice");
     assert!(log.iter().any(cause), "{log:?}");
+}
+
+struct Waiter;
+
+process! {
+    /// Messages to a process whose handlers wait.
+    protocol Waiting for Waiter with ctx {
+        async fn Rest(&mut self, seconds: u64) { tokio::time::sleep(Duration::from_secs(seconds)).await }
+        async fn Follow(&mut self, other: Pid<Waiting>, seconds: u64) {
+            ctx.ask_within(&other, Rest { seconds }, Duration::MAX).await.expect("it answers");
+        }
+    }
+}
+
+#[test]
+fn handler_that_waits_for_long_is_logged_with_what_it_waits_for() {
+    let log = Log::default();
+    let test = async {
+        let node = node().await;
+        let (first, other) = (node.spawn("first", Waiter), node.spawn("other", Waiter));
+        for seconds in [29, 29, 61] {
+            let other = other.clone();
+            assert_eq!(node.ask(&first, Follow { other, seconds }).await, Ok(()));
+        }
+        node.shutdown().await;
+    };
+    tracing::subscriber::with_default(log.clone(), || paused(test));
+    let mut lines = log.0.lock().expect("no panic").clone();
+    lines.retain(|line| line.contains("still waiting") && line.contains("upid=first@"));
+    assert_eq!(lines.len(), 2, "{lines:?}");
+    for (line, age_s) in lines.iter().zip([30, 60]) {
+        let fields = format!(r#"handler="Follow" age_s={age_s} waits_for="Rest to other@"#);
+        assert!(line.contains(&fields), "{line}");
+    }
 }

@@ -62,3 +62,5 @@ mod supervision;
 mod timers;
 mod tls;
 mod versions;
+#[cfg(feature = "sim")]
+mod waiting_simulation;

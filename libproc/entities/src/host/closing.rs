@@ -21,19 +21,28 @@ pub(super) struct Closing {
     /// Keys of entities that still have to answer requests, and replies to send when there are none.
     answering: BTreeSet<String>,
     answered: Vec<Answer<()>>,
+    /// Keys of entities that these requests need, and that no other host can start.
+    needed: BTreeSet<String>,
     /// Replies to send when the host has stopped.
     closed: Vec<Answer<()>>,
 }
 
 impl Closing {
-    /// Returns true if the host is stopping: it starts no entities any more.
+    /// Returns true if the host is stopping: it starts only entities that [are needed](Closing::is_needed).
     pub(super) fn has_begun(&self) -> bool {
         self.until.is_some()
     }
 
-    /// Returns the time until which entities may answer their requests, if the host is stopping.
-    pub(super) fn until(&self) -> Option<Instant> {
-        self.until
+    /// Returns true if an entity must run for the requests of others, although the host is stopping.
+    pub(super) fn is_needed(&self, key: &str) -> bool {
+        let has_time = self.until.is_some_and(|until| Instant::now() < until);
+        has_time && self.closed.is_empty() && self.needed.contains(key)
+    }
+
+    /// Returns why an entity must stop, if the host is stopping.
+    pub(super) fn reason_for(&self, key: &str) -> Option<CloseReason> {
+        let (until, lingers) = (self.until?, self.is_needed(key));
+        Some(CloseReason::HostCloses { until, lingers })
     }
 
     fn end_if_answered(&mut self) {
@@ -57,8 +66,18 @@ impl Host {
         self.closing.answering = running.map(|(key, _)| key.clone()).collect();
         self.close(ctx);
         ctx.after(within + LATE, |host, ctx| {
-            host.end(&host.closing.answering, ctx);
+            host.end(host.closing.answering.union(&host.closing.needed), ctx);
         });
+    }
+
+    /// Called when a request in progress on a closing node looks for an entity.
+    pub(super) fn needed(&mut self, key: &str, ctx: &Context<Self>) {
+        let own = ctx.node().address();
+        let is_last = self.placement.hosts().iter().all(|host| *host == own);
+        let is_running = matches!(self.entities.get(key), Some(Entity::Running(_)));
+        if self.closing.has_begun() && is_last && !is_running {
+            self.closing.needed.insert(key.to_owned());
+        }
     }
 
     /// Called by an entity that has answered all requests, or has no more time for that.
@@ -69,14 +88,18 @@ impl Host {
 
     /// Asks all entities to stop. Repeated, since some may still be starting.
     fn close(&mut self, ctx: &mut Context<Self>) {
-        let until = self.closing.until.unwrap_or_else(Instant::now);
-        for entity in self.entities.values() {
-            if let Entity::Running(running) = entity {
-                (running.close)(CloseReason::HostCloses { until });
-            }
-        }
+        self.ask_to_stop();
         self.end_if_closed(ctx);
         ctx.after(LOOK, Self::close);
+    }
+
+    fn ask_to_stop(&self) {
+        for (key, entity) in &self.entities {
+            if let (Entity::Running(running), Some(reason)) = (entity, self.closing.reason_for(key))
+            {
+                (running.controls.close)(reason);
+            }
+        }
     }
 
     pub(super) fn end_if_closed(&mut self, ctx: &mut Context<Self>) {
@@ -105,6 +128,7 @@ impl Handler<Close> for Host {
         let (answer, later) = Later::new();
         self.closing.closed.push(answer);
         self.begin_to_close(Duration::ZERO, ctx);
+        self.ask_to_stop();
         self.end_if_closed(ctx);
         later
     }

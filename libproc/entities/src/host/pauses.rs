@@ -37,13 +37,19 @@ struct FailedStart {
 struct Panicked {
     at: Instant,
     rest: Duration,
+    /// The last exit reason.
+    why: NotStarted,
 }
 
 impl Pauses {
-    /// Returns the error for requests while an entity must not be started, because a start has failed.
+    /// Returns the error for requests while an entity must not be started, because a start has failed or it
+    /// keeps panicking.
     pub(super) fn error(&self, key: &str, now: Instant) -> Option<&NotStarted> {
-        let failed = self.failed.get(key)?;
-        (failed.until > now).then_some(&failed.why)
+        let failed = self.failed.get(key).filter(|failed| failed.until > now);
+        // Work that `Entity::started` begins may panic before any message is handled. Clients must learn why.
+        let is_looping = |it: &&Panicked| it.rest == REST_MAX && it.at + it.rest > now;
+        let panicked = self.panicked.get(key).filter(is_looping);
+        failed.map(|it| &it.why).or(panicked.map(|it| &it.why))
     }
 
     /// Returns true if the last start of an entity has failed.
@@ -67,7 +73,7 @@ impl Pauses {
     }
 
     /// Records a panic of an entity. The first one causes no pause.
-    pub(super) fn panicked(&mut self, key: &str, now: Instant) {
+    pub(super) fn panicked(&mut self, key: &str, why: NotStarted, now: Instant) {
         self.panicked
             .retain(|_, panicked| now < panicked.at + HEALTHY);
         let before = self.panicked.get(key);
@@ -75,7 +81,7 @@ impl Pauses {
             (2 * before.rest).clamp(REST, REST_MAX)
         });
         self.panicked
-            .insert(key.to_owned(), Panicked { at: now, rest });
+            .insert(key.to_owned(), Panicked { at: now, rest, why });
     }
 
     /// Returns how long an entity must not be started because of its panics.
@@ -113,12 +119,12 @@ mod tests {
     fn first_panic_causes_no_pause() {
         let (mut pauses, now) = (Pauses::default(), Instant::now());
         for rest in [0, 50, 100, 200, 400, 800, 1000, 1000] {
-            pauses.panicked("a", now);
+            pauses.panicked("a", NotStarted::NoLease, now);
             let rest = Duration::from_millis(rest);
             assert_eq!(pauses.after_panic("a", now).unwrap_or_default(), rest);
             assert_eq!(pauses.after_panic("a", now + rest), None);
         }
-        pauses.panicked("a", now + HEALTHY);
+        pauses.panicked("a", NotStarted::NoLease, now + HEALTHY);
         assert_eq!(pauses.after_panic("a", now + HEALTHY), None);
     }
 }

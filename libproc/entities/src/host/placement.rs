@@ -87,7 +87,7 @@ impl Host {
                 && let Some(home) = self.placement.home_of(key, &running.refused)
                 && home != own
             {
-                (running.close)(CloseReason::Moves);
+                (running.controls.close)(CloseReason::Moves);
                 moves.push((key.clone(), home));
                 if moves.len() == MOVES_MAX {
                     break;

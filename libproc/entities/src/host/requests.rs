@@ -13,7 +13,15 @@ const KEYS_MAX: u32 = 10_000;
 
 impl Handler<Find> for Host {
     type Result = Later<Result<SocketAddr, NotStarted>>;
-    fn handle(&mut self, Find { key, refused }: Find, ctx: &mut Context<Self>) -> Self::Result {
+    fn handle(&mut self, find: Find, ctx: &mut Context<Self>) -> Self::Result {
+        let Find {
+            key,
+            refused,
+            continues,
+        } = find;
+        if continues {
+            self.needed(&key, ctx);
+        }
         let (answer, later) = Later::new();
         match self.entities.get_mut(&key) {
             Some(Entity::Running(running)) if running.lease.is_valid() => {

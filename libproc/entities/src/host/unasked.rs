@@ -37,7 +37,7 @@ impl Host {
     }
 
     /// Starts an entity on the host where it belongs, or on another one that can run it.
-    fn start_anywhere(&self, key: String, ctx: &mut Context<Self>) {
+    pub(super) fn start_anywhere(&self, key: String, ctx: &mut Context<Self>) {
         let router = self.entity_store.router(ctx.node(), self.kind.name);
         let started = async move { router.find(&key, Instant::now() + START).await };
         ctx.defer(started, |_, started, _| {

@@ -80,6 +80,12 @@ entity! {
             scope.keep(self, 1);
             self.total
         }
+        /// Stops waiting for its event after a second.
+        async fn AddImpatiently(&mut self, amount: u64) -> u64 {
+            scope.keep(self, amount);
+            let _ = tokio::time::timeout(SECOND, scope.stored()).await;
+            self.total
+        }
         async fn Never(&mut self) -> u64 { std::future::pending().await }
     }
 }
@@ -167,8 +173,8 @@ fn entities_that_wait_for_each_other_get_an_error() {
 fn async_handler_that_panics_keeps_what_was_stored_before() {
     run(async |_, store, _, _| {
         let orders = store.host::<Order>().unwrap();
-        let panicked = Err(EntityError::Ask(AskError::Panicked));
-        assert_eq!(orders.ask("a", PanicLater {}).await, panicked);
+        let interrupted = Err(EntityError::Ask(AskError::Interrupted));
+        assert_eq!(orders.ask("a", PanicLater {}).await, interrupted);
         assert_eq!(orders.ask("a", Total {}).await, Ok(1000));
     });
 }
@@ -198,5 +204,18 @@ fn closed_store_waits_for_async_handlers_up_to_the_limit() {
         store.close_within(3 * SECOND).await;
         assert!(began.elapsed() < 4 * SECOND);
         assert_eq!((paid.await, never.await), (Ok(Ok(11)), Err(AskError::Lost)));
+    });
+}
+
+#[test]
+fn reply_waits_for_a_write_that_its_handler_has_stopped_waiting_for() {
+    run(async |_, store, gate, _| {
+        let orders = store.host::<Order>().unwrap();
+        assert_eq!(orders.ask("a", Total {}).await, Ok(0));
+        gate.send_replace(Gate::Shut);
+        let added = orders.ask_within("a", AddImpatiently { amount: 5 }, 3 * SECOND);
+        assert_eq!(added.await, Err(EntityError::Ask(AskError::Timeout)));
+        gate.send_replace(Gate::Open);
+        assert_eq!(orders.ask("a", Add { amount: 1 }).await, Ok(6));
     });
 }

@@ -198,10 +198,15 @@ fn store_can_be_closed_without_its_replicas() {
 }
 
 #[test]
-fn invalid_key_is_rejected() {
-    run(async |_, store, _, _| {
-        let accounts = store.host::<Account>().unwrap();
-        let refused = accounts.ask("a b", Total {}).await;
-        assert_eq!(refused, Err(EntityError::InvalidKey("a b".to_owned())));
-    });
+fn errors_can_be_part_of_a_reply() {
+    for error in [
+        EntityError::NoHost("account"),
+        EntityError::Ask(AskError::Expired),
+    ] {
+        let encoded = serde_json::to_string(&error).unwrap();
+        assert_eq!(
+            serde_json::from_str::<EntityError>(&encoded).unwrap(),
+            error
+        );
+    }
 }

@@ -38,7 +38,7 @@ async fn use_always(
     }
 }
 
-async fn fault(world: &World, disks: &Disks, chance: &mut StdRng) {
+pub(crate) async fn fault(world: &World, disks: &Disks, chance: &mut StdRng) {
     let host = HOSTS[chance.random_range(0..3)];
     let others = HOSTS.iter().filter(|other| **other != host);
     let time = SECOND * chance.random_range(1..8);

@@ -44,6 +44,15 @@ pub(crate) async fn start<Fut: Future<Output = ()> + 'static>(
     world: &World,
     client: impl Fn(&'static str, Entities<Register>) -> Fut + Clone + 'static,
 ) -> Disks {
+    let software = move |host, store: Store| client(host, store.host::<Register>().unwrap());
+    start_with(world, software).await
+}
+
+/// Starts the nodes. Each one runs `client` with its store, again after each restart.
+pub(crate) async fn start_with<Fut: Future<Output = ()> + 'static>(
+    world: &World,
+    client: impl Fn(&'static str, Store) -> Fut + Clone + 'static,
+) -> Disks {
     let disks: Disks = HOSTS.map(|host| (host, MemoryDisk::new())).into();
     let addresses = HOSTS.map(|host| world.address(host));
     for host in HOSTS {
@@ -56,8 +65,7 @@ pub(crate) async fn start<Fut: Future<Output = ()> + 'static>(
             let (disk, client) = (disk.clone(), client.clone());
             async move {
                 let store = Store::replicated(&node, addresses, on(disk)).await.unwrap();
-                let registers = store.lease(LEASE).host::<Register>().unwrap();
-                client(host, registers).await;
+                client(host, store.lease(LEASE)).await;
             }
         });
     }

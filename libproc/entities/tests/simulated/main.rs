@@ -3,10 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod awaiting;
+mod bank;
 mod faults;
 mod hosts;
 mod in_memory;
+mod limits;
 mod moving;
 mod register;
 mod telling;
+mod transfers;
 mod versions;

@@ -17,7 +17,7 @@ use crate::metrics::{TextFormat, gather, gather_all, openmetrics, snapshot};
 use crate::node::{Daemon, Node};
 use query::{ApiError, Query, refused};
 
-pub(crate) use processes::{MESSAGES_COUNTED, OnePage, ProcessPage, State};
+pub(crate) use processes::{HandlerPage, MESSAGES_COUNTED, OnePage, ProcessPage, State};
 pub(crate) use query::percent_decode;
 
 /// Default time to wait for metrics that processes must provide.

@@ -49,6 +49,20 @@ pub(crate) struct ProcessPage {
     pub(crate) watchers: usize,
     /// Seconds since the process was spawned.
     pub(crate) age_s: u32,
+    /// `None`: no `async` handler is waiting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) handler: Option<HandlerPage>,
+}
+
+/// An `async` handler that is waiting.
+#[derive(Debug, Serialize)]
+pub(crate) struct HandlerPage {
+    /// Name of the message that it handles.
+    pub(crate) message: &'static str,
+    /// Milliseconds since its first `await`.
+    pub(crate) age_ms: u64,
+    /// Some of the messages that it has sent and waits for. Empty if it awaits another kind of future.
+    pub(crate) waits_for: Vec<String>,
 }
 
 /// The state of a process.
@@ -340,6 +354,36 @@ mod tests {
             assert_eq!((page.waiting.len(), page.process.state), (0, State::Idle));
             assert_eq!(page.process.handled, MESSAGES_COUNTED as u64 + 4);
             assert!(node.page("nobody").is_none());
+            node.shutdown().await;
+        });
+    }
+
+    struct Waiter;
+
+    process! {
+        protocol Waiting for Waiter with ctx {
+            async fn Hang(&mut self) { std::future::pending().await }
+            async fn Follow(&mut self, other: Pid<Waiting>) { drop(ctx.ask(&other, Hang {}).await) }
+        }
+    }
+
+    #[test]
+    fn process_page_shows_what_its_handler_waits_for() {
+        alone(async {
+            let node = Node::bind("127.0.0.1:0").await.expect("a port is free");
+            let (first, other) = (node.spawn("first", Waiter), node.spawn("other", Waiter));
+            let handler = || node.page("first").and_then(|page| page.process.handler);
+            assert!(handler().is_none());
+            let waits_for = [format!("Hang to {}", other.upid())];
+            node.tell(&first, Follow { other });
+            while handler().is_none_or(|handler| handler.age_ms == 0) {
+                tokio::task::yield_now().await;
+            }
+            let handler = handler().expect("it still waits");
+            assert_eq!(
+                (handler.message, &handler.waits_for[..]),
+                ("Follow", &waits_for[..])
+            );
             node.shutdown().await;
         });
     }

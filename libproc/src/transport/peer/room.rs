@@ -108,7 +108,7 @@ pub(crate) async fn send_when_room<M: Wire>(
                 }
                 match queued {
                     Ok(()) => return Ok(()),
-                    Err(Refused::Paused) => resumed.await,
+                    Err(Refused::Paused) => node.wait_for_room((to, M::NAME), resumed).await?,
                     Err(refused) => return Err(report(node, &refused, None, to, M::NAME)),
                 }
             }

@@ -12,6 +12,7 @@ use crate::pid::valid_id;
 use crate::trace::{self, TraceContext};
 use crate::transport::frame::{self, Address, BadFrame, Frame, Kind};
 use crate::transport::peer_numbers::Delivery;
+use crate::transport::sending::PeerReply;
 
 impl Reader<'_> {
     pub(super) fn control(&mut self, Frame { kind, body }: Frame<'_>) -> Result<(), BadFrame> {
@@ -54,11 +55,11 @@ impl Reader<'_> {
             Kind::Ask => {
                 let (address, rest) = frame::address(body)?;
                 let (number, _) = frame::number(rest)?;
-                let reply = ReplyTo(Asker::Peer(self.reply_to(number)));
+                let reply = self.reply_to(number);
                 if self.busy {
                     self.trace = None;
                     self.peer_numbers.check(address)?;
-                    reply.fail(AskError::Busy, &self.node); // its answer could not be sent
+                    reply.send(Err(&AskError::Busy)); // its answer could not be sent
                     return Ok(());
                 }
                 if reply.is_for_handler() {
@@ -131,13 +132,17 @@ impl Reader<'_> {
     fn search(&mut self, body: &[u8]) -> Result<(), BadFrame> {
         let (ask, body) = frame::number(body)?;
         let search = crate::body::decode::<Search>(body).map_err(|_| BadFrame::Text)?;
-        if let Some(at) = self.peer.receiver_of(self.epoch, ask)
+        let at = match &search.room_of {
+            Some(id) => self.node.find(id),
+            None => self.peer.receiver_of(self.epoch, ask),
+        };
+        if let Some(at) = at
             && self.node.continue_search(&search, at)
         {
             self.deliver(); // the ask may be the last message
             let held = self.held_messages.of(&mut self.peer_numbers, at);
             let connection = &self.connection;
-            let which = |reply: &ReplyTo| match &reply.0 {
+            let which = |reply: &ReplyTo| match &reply.terms().map_or(reply, |it| &it.reply).0 {
                 Asker::Peer(peer) => {
                     peer.number == ask && Arc::ptr_eq(&peer.connection, connection)
                 }
@@ -163,13 +168,15 @@ impl Reader<'_> {
     }
 
     #[inline]
-    fn message(&mut self, body: &[u8], reply: Option<ReplyTo>) -> Result<(), BadFrame> {
+    fn message(&mut self, body: &[u8], asker: Option<PeerReply>) -> Result<(), BadFrame> {
         // Take the trace in any case: it belongs to this message only.
         let context = self.trace.take();
         let header = body.first_chunk().copied();
         let (address, mut body) = frame::address(body)?;
-        if reply.is_some() {
-            body = frame::number(body)?.1;
+        let mut reply = None;
+        if let Some(asker) = asker {
+            let (asker, message) = asker.with_body(frame::number(body)?.1);
+            (reply, body) = (Some(asker), message);
         }
         let (reason, error, reply) = match self.peer_numbers.find(&self.node, address)? {
             Delivery::Message(from, protocol, decode) => {

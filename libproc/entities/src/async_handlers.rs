@@ -1,0 +1,223 @@
+//! Runs the `async` handlers of an entity: one at a time, each when all earlier events are stored.
+//!
+//! While one runs, only its [`AsyncScope`] writes to the store. Its first write records that the entity is
+//! unfinished, and its last one removes this mark. Hosts start unfinished entities again.
+
+use std::any::Any;
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::Ordering;
+
+use futures_util::future::{BoxFuture, FutureExt as _};
+use libproc::prelude::*;
+use libproc::{AsyncContext, Soon};
+
+use crate::async_scope::{AsyncOn, AsyncScope};
+use crate::entity::Entity;
+use crate::scope::Scope;
+use crate::shell::{Origin, Shell};
+
+type Run<A> =
+    Box<dyn for<'a, 'b> FnOnce(&'a mut A, &'a mut AsyncScope<'b, A>) -> BoxFuture<'a, ()> + Send>;
+
+/// A handler that has not begun. The mailbox is paused for it.
+pub(crate) struct Queued<A: Entity> {
+    /// Name of its message. `None`: [`Scope::run_async`] has started it, and it counts as pending.
+    message: Option<&'static str>,
+    origin: Option<Origin>,
+    run: Run<A>,
+}
+
+/// The answer to a message that is not being handled yet. If it is dropped, the ask fails with
+/// [`NoProcess`](AskError::NoProcess), so that its sender can safely send it again.
+pub(crate) struct Unhandled<T>(Option<Answer<T>>);
+
+impl<T> Unhandled<T> {
+    pub(crate) fn new() -> (Unhandled<T>, Later<T>) {
+        let (answer, later) = Later::new();
+        (Unhandled(Some(answer)), later.handling())
+    }
+
+    /// Returns the answer, because the handler begins.
+    pub(crate) fn begin(mut self) -> Answer<T> {
+        self.0.take().expect("taken only here and on drop")
+    }
+}
+
+impl<T> Drop for Unhandled<T> {
+    fn drop(&mut self) {
+        if let Some(answer) = self.0.take() {
+            answer.fail(AskError::NoProcess);
+        }
+    }
+}
+
+/// # `async` handlers
+/// Wait for others with exclusive access to the entity.
+impl<A: Entity> Scope<'_, A> {
+    /// Handles `message` with its [`AsyncOn`], once all events so far are stored. Return the result from
+    /// [`On::respond`](crate::On::respond).
+    pub fn on_async<M: Wire>(&mut self, message: M) -> Soon<M::Result>
+    where
+        A: AsyncOn<M>,
+    {
+        let (answer, later) = Unhandled::new();
+        let is_message = |origin: &mut Origin| !matches!(origin, Origin::Reminder { .. });
+        let origin = self.inner.origin.take_if(is_message);
+        self.inner.inbox.is_handling |= matches!(origin, Some(Origin::Letter(_)));
+        let request = origin.as_ref().and_then(Origin::request);
+        self.queue(Some(M::NAME), origin, move |state, scope| {
+            Box::pin(async move {
+                let answer = answer.begin();
+                let value = state.on_async(message, scope).await;
+                if let Some(request) = request {
+                    scope.remember(request, &value);
+                }
+                scope.check_lease().await;
+                scope.with(|scope| scope.answer(answer, value));
+            })
+        });
+        Soon::Later(later)
+    }
+
+    /// Runs a future like an `async` handler, once all events so far are stored. Messages wait until it completes.
+    /// For [`Entity::started`], reminders and timers, which cannot be `async`.
+    ///
+    /// ```
+    /// use entities::{Entity, Scope, entity};
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # struct Order { is_paid: bool, is_shipped: bool }
+    /// # entity! { pub protocol Orders for Order { fn IsShipped(&mut self) -> bool { self.is_shipped } } }
+    /// # async fn ship(_: &str) {}
+    ///
+    /// impl Entity for Order {
+    /// #   const KIND: &'static str = "order";
+    /// #   type Protocol = Orders;
+    /// #   type Event = ();
+    /// #   fn apply(&mut self, (): ()) { self.is_shipped = true }
+    ///     fn started(&mut self, scope: &mut Scope<'_, Self>) {
+    ///         if self.is_paid && !self.is_shipped {
+    ///             scope.run_async(|order, scope| Box::pin(async move {
+    ///                 ship(scope.key()).await;
+    ///                 scope.keep(order, ());
+    ///             }));
+    ///         }
+    ///     }
+    /// }
+    /// ```
+    pub fn run_async(
+        &mut self,
+        run: impl for<'a, 'b> FnOnce(&'a mut A, &'a mut AsyncScope<'b, A>) -> BoxFuture<'a, ()>
+        + Send
+        + 'static,
+    ) {
+        self.inner.pending += 1;
+        self.queue(None, None, run);
+    }
+
+    fn queue(
+        &mut self,
+        message: Option<&'static str>,
+        origin: Option<Origin>,
+        run: impl for<'a, 'b> FnOnce(&'a mut A, &'a mut AsyncScope<'b, A>) -> BoxFuture<'a, ()>
+        + Send
+        + 'static,
+    ) {
+        self.ctx.pause();
+        self.inner.queued.push_back(Queued {
+            message,
+            origin,
+            run: Box::new(run),
+        });
+    }
+}
+
+impl<A: Entity> Shell<A> {
+    /// Begins the next handler, if there is one. Called when all events are stored.
+    pub(crate) fn begin_async(&mut self, ctx: &mut Context<Self>) {
+        let Some(queued) = self.inner.queued.pop_front() else {
+            return;
+        };
+        self.inner.is_handling = true;
+        ctx.resume();
+        let name = queued.message.unwrap_or("(run_async)");
+        ctx.run_async_as(name, move |shell, ctx| {
+            Box::pin(async move {
+                let is_letter = matches!(queued.origin, Some(Origin::Letter(_)));
+                shell.run_async(name, queued, ctx).await;
+                ctx.with(|ctx| shell.end_async(is_letter, ctx));
+            })
+        });
+    }
+
+    async fn run_async(&mut self, name: &str, queued: Queued<A>, ctx: &AsyncContext<Self>) {
+        let is_over = self.inner.is_over();
+        let Some(state) = self.state.as_mut().filter(|_| !is_over) else {
+            return;
+        };
+        let Queued {
+            message,
+            origin,
+            run,
+        } = queued;
+        let (checkpoint, changes) = (
+            self.inner.checkpoint(),
+            self.inner.changes.load(Ordering::Relaxed),
+        );
+        self.inner.journal.begin();
+        self.inner.begun = origin.as_ref().and_then(Origin::request);
+        if let Some(origin) = &origin {
+            self.inner.record_begin(origin);
+        }
+        let mut scope = AsyncScope::new(&mut self.inner, ctx);
+        scope.check_lease().await;
+        let handled = AssertUnwindSafe(async { run(state, &mut scope).await }).catch_unwind();
+        let handled = match A::HANDLER_LIMIT {
+            None => handled.await,
+            Some(limit) => tokio::time::timeout(limit, handled)
+                .await
+                .unwrap_or_else(|_| {
+                    let why = format!(
+                        "its handler of `{name}` has exceeded `Entity::HANDLER_LIMIT` of {limit:?}"
+                    );
+                    Err(Box::new(why) as Box<dyn Any + Send>)
+                }),
+        };
+        let pending = u32::from(message.is_none());
+        match handled {
+            Ok(()) => scope.complete(state, pending).await,
+            Err(panic) => {
+                scope.finish_write().await;
+                drop(scope);
+                // A letter was removed by the handler's first write, if there was one.
+                let has_stored = self.inner.changes.load(Ordering::Relaxed) != changes;
+                self.inner.origin = origin.filter(|_| !has_stored);
+                ctx.with(|ctx| self.abort(panic, checkpoint, ctx));
+                self.inner.pending -= pending;
+            }
+        }
+    }
+
+    fn end_async(&mut self, is_letter: bool, ctx: &mut Context<Self>) {
+        let inner = &mut self.inner;
+        (inner.is_handling, inner.begun) = (false, None);
+        inner.note_unfinished();
+        let is_done = inner.journal.is_settled() && !inner.has_panicked();
+        if is_done && inner.is_closing {
+            return ctx.terminate();
+        }
+        if is_letter || !is_done || !inner.queued.is_empty() {
+            // Messages wait for this, because it cannot be done from within the handler.
+            ctx.pause();
+            ctx.local().run(move |shell: &mut Self, ctx| {
+                ctx.resume();
+                shell.write(ctx);
+                if is_letter {
+                    shell.inner.inbox.is_handling = false;
+                    shell.handle_mail(ctx);
+                }
+            });
+        }
+        self.await_reminder(ctx);
+    }
+}

@@ -1,0 +1,117 @@
+//! The receiver's side of posted messages: reads the letters of an entity page by page, and handles them.
+//!
+//! A round visits the senders in turn, with at most one page for each. The next page is read when the removal
+//! of the last one is stored, so that no letter is read twice.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use futures_util::future::try_join_all;
+use libproc::prelude::*;
+use state::{Entry, Storage, StorageError};
+
+use crate::entity::Entity;
+use crate::mail::{self, Posted};
+use crate::shell::{Inner, Origin, Shell};
+
+/// Maximum number of letters that are read at once.
+const PAGE: usize = 64;
+
+/// Progress of an entity with its mail.
+#[derive(Default)]
+pub(crate) struct Inbox {
+    /// True during a round.
+    is_reading: bool,
+    /// True if another round must follow.
+    is_due: bool,
+    /// The rest of the current page.
+    letters: VecDeque<Entry>,
+    /// Where the next page begins. `None`: the round ends with this page.
+    next: Option<String>,
+    /// True while a letter waits for its `async` handler.
+    pub(crate) is_handling: bool,
+    /// Senders with a letter that this version of the entity cannot decode. Their later letters wait too.
+    blocked: BTreeSet<String>,
+}
+
+/// Reads a page of letters. Returns them, and the last name if the page is full.
+async fn read_page(
+    storage: Arc<dyn Storage>,
+    prefix: String,
+    after: String,
+) -> Result<(Vec<Entry>, Option<String>), StorageError> {
+    let names = storage.names_after(&prefix, &after, PAGE).await?;
+    let entries = try_join_all(names.iter().map(|name| storage.get(name))).await?;
+    let last = names.into_iter().nth(PAGE - 1);
+    Ok((entries.into_iter().flatten().collect(), last))
+}
+
+impl<A: Entity> Inner<A> {
+    /// Called when the entity may have new mail.
+    pub(crate) fn wake(&mut self, ctx: &mut Context<Shell<A>>) {
+        self.inbox.is_due = true;
+        if !self.inbox.is_reading {
+            self.read_mail(ctx);
+        }
+    }
+
+    /// Reads the next page of this round, or the first of the next one.
+    fn read_mail(&mut self, ctx: &mut Context<Shell<A>>) {
+        let inbox = &mut self.inbox;
+        let next = inbox.next.take();
+        let next = next.or_else(|| std::mem::take(&mut inbox.is_due).then(String::new));
+        inbox.is_reading = next.is_some();
+        let Some(after) = next else { return };
+        let prefix = mail::letters_to(A::KIND, &self.key);
+        let page = read_page(self.entity_store.storage.clone(), prefix, after);
+        ctx.defer(page, |shell, page, ctx| {
+            let (letters, last) = page.unwrap_or_else(|error| {
+                tracing::debug!(upid = %ctx.upid(), %error, "cannot read mail, trying again later");
+                (Vec::new(), None)
+            });
+            let inbox = &mut shell.inner.inbox;
+            let is_open = |last: &String| !inbox.blocked.contains(mail::sender_of(last));
+            inbox.is_due |= last.as_ref().is_some_and(is_open);
+            inbox.next = last.as_deref().map(mail::after_sender);
+            inbox.letters = letters.into();
+            shell.handle_mail(ctx);
+        });
+    }
+}
+
+impl<A: Entity> Shell<A> {
+    /// Handles the rest of the page. Called again after a letter with an `async` handler.
+    pub(crate) fn handle_mail(&mut self, ctx: &mut Context<Self>) {
+        while let Some(entry) = self.inner.inbox.letters.pop_front() {
+            let inner = &mut self.inner;
+            let is_ending = inner.is_over() || inner.is_closing || inner.finishing.is_some();
+            if is_ending || !inner.lease.is_valid() {
+                return; // the next instance reads the letters again
+            }
+            let sender = mail::sender_of(&entry.name);
+            if inner.inbox.blocked.contains(sender) {
+                continue;
+            }
+            if let Err(error) = self.handle_letter(&entry, ctx) {
+                tracing::warn!(
+                    upid = %ctx.upid(), letter = entry.name, %error,
+                    "a posted message waits, with the later ones of its sender: upgrade this node"
+                );
+                self.inner.inbox.blocked.insert(sender.to_owned());
+            }
+            if self.inner.inbox.is_handling {
+                return;
+            }
+        }
+        self.inner.hold(ctx, |inner, ctx| inner.read_mail(ctx));
+    }
+
+    fn handle_letter(&mut self, entry: &Entry, ctx: &mut Context<Self>) -> Result<(), AskError> {
+        let posted = Posted::of(entry).ok_or(AskError::Undecodable)?;
+        let (name, body) = (posted.letter.message.clone(), posted.letter.body.clone());
+        self.inner.origin = Some(Origin::Letter(Box::new(posted)));
+        let handled = ctx.handle_encoded(self, &name, &body);
+        self.inner.origin = None;
+        handled
+    }
+}

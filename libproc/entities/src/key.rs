@@ -1,0 +1,90 @@
+//! Keys as they appear in the names of variables and processes.
+//!
+//! Inside this crate, keys are escaped. A key that can be part of a process id is its own escaped form, as in
+//! earlier releases. In other keys, each byte of `@`, `/`, `%`, white space and control characters becomes
+//! `@` and two hexadecimal digits.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+/// Returns true for characters that process ids cannot contain.
+fn is_special(c: char) -> bool {
+    c == '@' || c == '/' || c.is_whitespace() || c.is_control()
+}
+
+pub(crate) fn escape(key: &str) -> Cow<'_, str> {
+    if !key.contains(is_special) {
+        return Cow::Borrowed(key);
+    }
+    let mut escaped = String::with_capacity(key.len() + 8);
+    for c in key.chars() {
+        if !is_special(c) && c != '%' {
+            escaped.push(c);
+            continue;
+        }
+        for byte in c.encode_utf8(&mut [0; 4]).bytes() {
+            // Writing to a string cannot fail.
+            let _ = write!(escaped, "@{byte:02X}");
+        }
+    }
+    Cow::Owned(escaped)
+}
+
+pub(crate) fn unescape(escaped: &str) -> String {
+    let mut parts = escaped.split('@');
+    let mut key = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(2).unwrap_or(("", part));
+        key.extend(u8::from_str_radix(digits, 16));
+        key.extend(rest.as_bytes());
+    }
+    String::from_utf8_lossy(&key).into_owned()
+}
+
+/// Returns the id of the process of an entity. It is the same on each node. Ids cannot contain `@`, so it
+/// becomes `%`, and a `%` after the kind distinguishes the result from keys that have one.
+pub(crate) fn entity_id(kind: &str, key: &str) -> String {
+    match key.contains('@') {
+        true => format!("{kind}%:{}", key.replace('@', "%")),
+        false => format!("{kind}:{key}"),
+    }
+}
+
+/// Returns the key in the id of an entity of this kind.
+pub(crate) fn key_of(kind: &str, id: &str) -> Option<String> {
+    let rest = id.strip_prefix(kind)?;
+    match rest.strip_prefix("%:") {
+        Some(escaped) => Some(escaped.replace('%', "@")),
+        None => rest.strip_prefix(':').map(str::to_owned),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use super::*;
+
+    #[test]
+    fn different_keys_have_different_valid_ids() {
+        let parts = [
+            "", "a", "@", "%", "/", "2F", ":", " ", "\u{2003}", "\0", "ë",
+        ];
+        let keys = parts.map(|a| parts.map(|b| parts.map(|c| [a, b, c].concat())));
+        let keys: HashSet<&String> = keys.iter().flatten().flatten().collect();
+        let mut ids = HashSet::new();
+        for key in keys {
+            let escaped = escape(key);
+            let id = entity_id("user", &escaped);
+            assert_eq!(unescape(&escaped), *key);
+            assert_eq!(key_of("user", &id).as_deref(), Some(&*escaped));
+            assert!(libproc::Upid::new(&id, ([127, 0, 0, 1], 1).into()).is_ok());
+            assert!(!escaped.contains('/') && ids.insert(id), "{key:?}");
+        }
+    }
+
+    #[test]
+    fn keys_of_earlier_releases_are_unchanged() {
+        assert_eq!(entity_id("user", &escape("100%25:zoë")), "user:100%25:zoë");
+    }
+}

@@ -1,0 +1,173 @@
+//! The sender's side of posted messages, and the messages whose handlers have failed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use libproc::{Accepts, ID_MAX, Wire};
+use state::StorageError;
+use tokio::time::Instant;
+
+use crate::async_scope::AsyncScope;
+use crate::entity::Entity;
+use crate::key::{entity_id, escape, unescape};
+use crate::mail::{self, Letter, Posted};
+use crate::record::FORMAT;
+use crate::router::Router;
+use crate::scope::Scope;
+use crate::store::Store;
+
+/// Maximum size of a posted message in bytes, and their maximum number per handler. They are stored in one
+/// commit.
+const POST_BYTES: usize = 64 << 10;
+const POSTS_MAX: usize = 1000;
+/// Time for which a receiver is notified. After that, the hosts find its mail.
+const WAKE: Duration = Duration::from_secs(5);
+
+/// # Posted messages
+/// Send a message that survives the loss of any node.
+impl<A: Entity> Scope<'_, A> {
+    /// Stores a message to the entity of type `B` with this key, together with the events of this handler. The
+    /// receiver handles it exactly once, after the earlier ones of this entity, and starts if it is not running.
+    /// Its reply is discarded.
+    ///
+    /// Both kinds must be hosted with the same store. If the receiver's handler panics, the message is set aside:
+    /// see [`Store::failed_posts`].
+    ///
+    /// # Panics
+    /// If the key is [too long](crate::EntityError::InvalidKey), the message exceeds 64 KiB, or the handler
+    /// posts more than 1,000. It then stores nothing.
+    pub fn post<B: Entity, M: Wire>(&mut self, key: &str, message: M)
+    where
+        B::Protocol: Accepts<M>,
+    {
+        const {
+            // Otherwise a type has no values, like `Never`.
+            assert!(
+                size_of::<Option<A::Event>>() > 0 && size_of::<Option<B::Event>>() > 0,
+                "an entity without stored state cannot post or be posted to: use `tell_entity`"
+            );
+        }
+        let (key, mut body) = (escape(key), Vec::new());
+        assert!(
+            entity_id(B::KIND, &key).len() <= ID_MAX,
+            "cannot post `{}`: the key of its receiver is too long",
+            M::NAME
+        );
+        assert!(
+            message.to_wire(&mut body) && body.len() <= POST_BYTES,
+            "cannot post `{}`: it must be encoded in at most {POST_BYTES} bytes",
+            M::NAME
+        );
+        assert!(
+            self.inner.journal.new_posts() < POSTS_MAX,
+            "a handler can post at most {POSTS_MAX} messages: post a message to itself for the rest"
+        );
+        let letter = Letter {
+            format: FORMAT,
+            from: format!("{}/{}", A::KIND, self.inner.key),
+            message: M::NAME.to_owned(),
+            body: body.into(),
+            error: None,
+        };
+        self.inner.journal.post(B::KIND, &key, &letter);
+    }
+}
+
+/// # Posted messages
+/// Send a message that survives the loss of any node.
+impl<A: Entity> AsyncScope<'_, A> {
+    /// Stores a message together with the events since the last `await`, like [`Scope::post`].
+    ///
+    /// # Panics
+    /// Like [`Scope::post`].
+    pub fn post<B: Entity, M: Wire>(&mut self, key: &str, message: M)
+    where
+        B::Protocol: Accepts<M>,
+    {
+        self.with(|scope| scope.post::<B, M>(key, message));
+    }
+}
+
+/// Notifies an entity that it has mail.
+pub(crate) async fn wake(router: Arc<Router>, key: String) {
+    if let Err(error) = router.wake(&key, Instant::now() + WAKE).await {
+        tracing::debug!(key, %error, "cannot notify an entity of its mail, trying again later");
+    }
+}
+
+/// A posted message whose handler has panicked. Returned by [`Store::failed_posts`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FailedPost {
+    /// Key of the receiver.
+    pub key: String,
+    /// Kind and key of the sender, as `KIND/KEY`.
+    pub from: String,
+    /// Name of the message in its protocol.
+    pub name: String,
+    /// Text of the panic.
+    pub error: String,
+    posted: Posted,
+}
+
+impl FailedPost {
+    /// Returns the message. `None` if it is not an `M`.
+    #[must_use]
+    pub fn message<M: Wire>(&self) -> Option<M> {
+        let Letter { message, body, .. } = &self.posted.letter;
+        (message == M::NAME).then(|| M::from_wire(body).ok())?
+    }
+}
+
+/// # Failed posts
+/// Inspect and resolve posted messages whose handlers have panicked.
+impl Store {
+    /// Returns the first `most` messages that were [posted](Scope::post) to entities of the kind `A` and made their
+    /// handlers panic. These handlers have stored nothing. The messages are kept until they are retried or
+    /// discarded.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be read.
+    pub async fn failed_posts<A: Entity>(
+        &self,
+        most: usize,
+    ) -> Result<Vec<FailedPost>, StorageError> {
+        let (storage, mut failed) = (&self.entity_store().storage, Vec::new());
+        for name in storage
+            .names_after(&mail::failed_of(A::KIND), "", most)
+            .await?
+        {
+            let Some(entry) = storage.get(&name).await? else {
+                continue;
+            };
+            let posted = Posted::of(&entry).ok_or(StorageError::Damaged(name))?;
+            failed.push(FailedPost {
+                key: unescape(mail::key_of(&posted.name)),
+                from: unescape(&posted.letter.from),
+                name: posted.letter.message.clone(),
+                error: posted.letter.error.clone().unwrap_or_default(),
+                posted,
+            });
+        }
+        Ok(failed)
+    }
+
+    /// Posts a failed message again. Its receiver handles it within seconds. Returns false if it was already
+    /// retried or discarded.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be written. Calling this again is safe.
+    pub async fn retry_post(&self, post: &FailedPost) -> Result<bool, StorageError> {
+        let changes = post.posted.moved(None).into();
+        self.entity_store().storage.commit(changes).await
+    }
+
+    /// Removes a failed message. Returns false if it was already retried or discarded.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be written. Calling this again is safe.
+    pub async fn discard_post(&self, post: &FailedPost) -> Result<bool, StorageError> {
+        let changes = vec![post.posted.removal()];
+        self.entity_store().storage.commit(changes).await
+    }
+}

@@ -1,0 +1,320 @@
+//! The replies to requests that are handled once. Performs no I/O, except for [`read`] and [`sweep`].
+//!
+//! The latest replies are in the record of their entity. Earlier ones, and those of a deleted entity, move to
+//! batches: variables named `replies/KIND/KEY/UNTIL-…` that never change. Hosts remove them after that time.
+//!
+//! A reply is kept for longer than its id is accepted. So an id that is accepted and unknown was never handled.
+
+use std::collections::{HashMap, VecDeque};
+
+use delivery::RequestId;
+use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter};
+use serde_bytes::ByteBuf;
+use state::{Change, Storage, StorageError, Version};
+
+use crate::record::{Names, Record, Replied, decode, encode, set};
+
+/// Time for which a reply is kept after its id has become too old, in milliseconds. Allows for the different
+/// clocks of two hosts.
+pub(crate) const MARGIN_MS: u64 = 60_000;
+/// Maximum number of replies in a record, and their maximum size in bytes. Each write contains all of them.
+const RECENT_MAX: usize = 1000;
+const RECENT_BYTES: usize = 64 << 10;
+/// Maximum size of the batches of an entity, in bytes. Beyond it, new requests are refused.
+const MOVED_BYTES: usize = 64 << 20;
+/// Size of a stored reply without its value, in bytes.
+const REPLY_BYTES: usize = 64;
+/// Number of names that are listed at once, and of batches that are read at once.
+const PAGE: usize = 1000;
+const READS: usize = 32;
+
+/// What is known about a request.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Recalled<'a> {
+    /// It was never handled.
+    New,
+    /// It was never handled, and there is no room for its reply.
+    Full,
+    /// Its handler has stored something, but not the reply.
+    Begun,
+    Replied(&'a [u8]),
+    /// Its reply may have been removed.
+    Expired,
+}
+
+/// Replies that have left the record together.
+pub(crate) struct Batch {
+    /// Time from which it is not needed, in milliseconds since 1970.
+    until_ms: u64,
+    replies: Vec<Replied>,
+}
+
+/// The batches of a running entity.
+#[derive(Debug)]
+pub(crate) struct Replies {
+    /// Time for which an id is accepted, in milliseconds.
+    valid_ms: u64,
+    /// Each reply with the end of its batch.
+    moved: HashMap<RequestId, (u64, ByteBuf)>,
+    /// End, size and requests of each batch, the oldest first.
+    batches: VecDeque<(u64, usize, Vec<RequestId>)>,
+    bytes: usize,
+}
+
+fn size(replied: &Replied) -> usize {
+    REPLY_BYTES + replied.reply.len()
+}
+
+impl Replies {
+    pub(crate) fn new(valid_ms: u64, batches: Vec<Batch>) -> Replies {
+        let mut replies = Replies {
+            valid_ms,
+            moved: HashMap::new(),
+            batches: VecDeque::new(),
+            bytes: 0,
+        };
+        batches.into_iter().for_each(|batch| replies.add(batch));
+        replies
+    }
+
+    fn add(&mut self, Batch { until_ms, replies }: Batch) {
+        let bytes = replies.iter().map(size).sum();
+        let requests = replies.iter().map(|replied| replied.request).collect();
+        self.bytes += bytes;
+        self.batches.push_back((until_ms, bytes, requests));
+        for Replied { request, reply, .. } in replies {
+            if !reply.is_empty() || !self.moved.contains_key(&request) {
+                self.moved.insert(request, (until_ms, reply));
+            }
+        }
+    }
+
+    fn expire(&mut self, now_ms: u64) {
+        let is_over = |batch: &mut (u64, usize, Vec<RequestId>)| batch.0 < now_ms;
+        while let Some((_, bytes, requests)) = self.batches.pop_front_if(is_over) {
+            self.bytes -= bytes;
+            for request in requests {
+                if self.moved.get(&request).is_some_and(|it| it.0 < now_ms) {
+                    self.moved.remove(&request);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn recall<'a>(
+        &'a mut self,
+        record: &'a Record,
+        request: RequestId,
+        now_ms: u64,
+    ) -> Recalled<'a> {
+        self.expire(now_ms);
+        let mut recent = record.replies.iter().rev();
+        let recent = recent.find_map(|it| (it.request == request).then_some(&it.reply));
+        let is_expired = |issued_ms: u64| issued_ms.abs_diff(now_ms) > self.valid_ms;
+        match recent.or_else(|| self.moved.get(&request).map(|(_, reply)| reply)) {
+            Some(reply) if reply.is_empty() => Recalled::Begun,
+            Some(reply) => Recalled::Replied(reply),
+            None if request.issued_ms().is_some_and(is_expired) => Recalled::Expired,
+            None if self.bytes > MOVED_BYTES => Recalled::Full,
+            None => Recalled::New,
+        }
+    }
+
+    /// Adds a reply to a record. An empty one marks a request that was begun.
+    pub(crate) fn remember(
+        &self,
+        record: &mut Record,
+        request: RequestId,
+        reply: Vec<u8>,
+        now_ms: u64,
+    ) {
+        self.forget(record, now_ms);
+        let latest_ms = now_ms.saturating_add(self.valid_ms);
+        let issued_ms = request.issued_ms().unwrap_or(now_ms);
+        record.replies.push_back(Replied {
+            request,
+            reply: ByteBuf::from(reply),
+            at_ms: issued_ms.clamp(now_ms, latest_ms),
+        });
+    }
+
+    /// Removes the replies from a record that are not needed any more.
+    pub(crate) fn forget(&self, record: &mut Record, now_ms: u64) {
+        let is_over = |replied: &mut Replied| self.end_of(replied) < now_ms;
+        while record.replies.pop_front_if(is_over).is_some() {}
+    }
+
+    fn end_of(&self, replied: &Replied) -> u64 {
+        let kept_ms = self.valid_ms.saturating_add(MARGIN_MS);
+        replied.at_ms.saturating_add(kept_ms)
+    }
+
+    /// Moves the older half of the replies to a batch if a record has too many. Returns the change that stores it.
+    pub(crate) fn move_excess(&mut self, names: &Names, record: &mut Record) -> Option<Change> {
+        let (count, mut bytes) = (
+            record.replies.len(),
+            record.replies.iter().map(size).sum::<usize>(),
+        );
+        if count <= RECENT_MAX && bytes <= RECENT_BYTES {
+            return None;
+        }
+        let mut moved = 0;
+        while moved + 1 < count && (count - moved > RECENT_MAX / 2 || bytes > RECENT_BYTES / 2) {
+            bytes -= size(&record.replies[moved]);
+            moved += 1;
+        }
+        self.move_first(moved, names, record)
+    }
+
+    /// Moves all replies to a batch, because the record is removed. Returns the change that stores it.
+    pub(crate) fn move_all(&mut self, names: &Names, record: &mut Record) -> Option<Change> {
+        self.move_first(record.replies.len(), names, record)
+    }
+
+    fn move_first(&mut self, count: usize, names: &Names, record: &mut Record) -> Option<Change> {
+        let replies: Vec<Replied> = record.replies.drain(..count).collect();
+        let until_ms = replies.iter().map(|replied| self.end_of(replied)).max()?;
+        record.batches_until_ms = record.batches_until_ms.max(until_ms);
+        let version = Version::fresh();
+        let name = format!("{}{until_ms:020}-{version:?}", names.batches);
+        let change = set(&name, version, encode(&replies), None);
+        self.add(Batch { until_ms, replies });
+        Some(change)
+    }
+}
+
+/// Returns the end of the batch with this name.
+fn until_of(name: &str) -> Option<u64> {
+    name.rsplit_once('/')?.1.split_once('-')?.0.parse().ok()
+}
+
+/// Reads the batches of an entity that are still needed, the oldest first.
+pub(crate) async fn read(
+    storage: &dyn Storage,
+    names: &Names,
+    now_ms: u64,
+) -> Result<Vec<Batch>, StorageError> {
+    let (mut batches, mut after) = (Vec::new(), format!("{}{now_ms:020}", names.batches));
+    loop {
+        let page = storage.names_after(&names.batches, &after, PAGE).await?;
+        let reads: Vec<_> = page.iter().map(|name| storage.get(name)).collect();
+        let entries: Vec<_> = iter(reads).buffered(READS).try_collect().await?;
+        for entry in entries.into_iter().flatten() {
+            let batch = until_of(&entry.name).zip(decode(&entry.value).ok());
+            let (until_ms, replies) = batch.ok_or(StorageError::Damaged(entry.name))?;
+            batches.push(Batch { until_ms, replies });
+        }
+        match page.into_iter().nth(PAGE - 1) {
+            Some(last) => after = last,
+            None => return Ok(batches),
+        }
+    }
+}
+
+/// Removes the batches of a kind that are not needed any more, of the keys for which `is_own` returns true.
+pub(crate) async fn sweep(
+    storage: &dyn Storage,
+    kind: &str,
+    now_ms: u64,
+    is_own: impl Fn(&str) -> bool,
+) -> Result<(), StorageError> {
+    let (prefix, mut after) = (Names::batches_of(kind), String::new());
+    loop {
+        let page = storage.names_after(&prefix, &after, PAGE).await?;
+        let is_over = |name: &&String| {
+            let key = name[prefix.len()..].split('/').next().unwrap_or_default();
+            until_of(name).is_some_and(|until_ms| until_ms < now_ms) && is_own(key)
+        };
+        let reads: Vec<_> = page
+            .iter()
+            .filter(is_over)
+            .map(|name| storage.get(name))
+            .collect();
+        let mut entries = iter(reads).buffered(READS);
+        let mut changes = Vec::new();
+        while let Some(entry) = entries.next().await {
+            changes.extend(entry?.map(|entry| Change::Expunge {
+                name: entry.name,
+                expected: entry.version,
+            }));
+        }
+        if !changes.is_empty() {
+            // Fails if another host has removed one of them. The others are removed next time.
+            storage.commit(changes).await?;
+        }
+        match page.into_iter().nth(PAGE - 1) {
+            Some(last) => after = last,
+            None => return Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{Rng as _, SeedableRng as _};
+
+    use super::*;
+
+    const VALID_MS: u64 = 600_000;
+
+    #[test]
+    fn handled_request_is_never_new_again() {
+        for seed in 0..4 {
+            let (mut chance, names) = (StdRng::seed_from_u64(seed), Names::new("cart", "a"));
+            let (mut replies, mut record) = (Replies::new(VALID_MS, Vec::new()), Record::default());
+            let (mut now_ms, mut handled, mut expired) = (1 << 40, Vec::new(), 0);
+            for _ in 0..2000 {
+                now_ms += chance.random_range(0..2000);
+                // The clock of the client differs by up to the whole time.
+                let issued_ms = now_ms - VALID_MS + chance.random_range(0..=2 * VALID_MS);
+                let request = RequestId::issued_at(issued_ms);
+                assert_eq!(replies.recall(&record, request, now_ms), Recalled::New);
+                let reply = vec![7; chance.random_range(1..2000)];
+                replies.remember(&mut record, request, reply.clone(), now_ms);
+                replies.move_excess(&names, &mut record);
+                assert!(record.replies.iter().map(size).sum::<usize>() <= RECENT_BYTES);
+                handled.push((request, issued_ms, reply));
+
+                let (request, issued_ms, reply) = &handled[chance.random_range(0..handled.len())];
+                // The clock of another host is behind.
+                match replies.recall(
+                    &record,
+                    *request,
+                    now_ms - chance.random_range(0..MARGIN_MS),
+                ) {
+                    Recalled::Expired => {
+                        assert!(issued_ms + VALID_MS < now_ms, "seed {seed}");
+                        expired += 1;
+                    }
+                    recalled => assert_eq!(recalled, Recalled::Replied(reply), "seed {seed}"),
+                }
+            }
+            assert!(expired > 0, "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn new_requests_are_refused_while_there_is_no_room() {
+        let (mut replies, mut record) = (Replies::new(VALID_MS, Vec::new()), Record::default());
+        let (names, now_ms) = (Names::new("cart", "a"), 1 << 40);
+        let (first, next) = (RequestId::issued_at(now_ms), RequestId::issued_at(now_ms));
+        replies.remember(&mut record, first, vec![7], now_ms);
+        let large = Replied {
+            request: RequestId::issued_at(now_ms),
+            reply: ByteBuf::from(vec![0; MOVED_BYTES]),
+            at_ms: now_ms,
+        };
+        record.replies.push_back(large);
+        replies.move_all(&names, &mut record);
+        assert_eq!(replies.recall(&record, next, now_ms), Recalled::Full);
+        assert_eq!(
+            replies.recall(&record, first, now_ms),
+            Recalled::Replied(&[7])
+        );
+        let later_ms = now_ms + VALID_MS + MARGIN_MS + 1;
+        let later = RequestId::issued_at(later_ms);
+        assert_eq!(replies.recall(&record, later, later_ms), Recalled::New);
+        assert_eq!(replies.recall(&record, first, later_ms), Recalled::Expired);
+    }
+}

@@ -1,0 +1,206 @@
+//! The terms of an ask: its deadline, and tags for the crate `entities`.
+//!
+//! They wrap the [`ReplyTo`] of the ask, so messages without terms are no larger and no slower. They are
+//! removed when the ask leaves the mailbox, or is sent to another node.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::ask::AskError;
+use crate::asker::{Asker, ReplyTo};
+use crate::node::Node;
+
+/// Size of the terms after a message on the wire: the remaining milliseconds, and flags.
+const TRAILER: usize = 5;
+/// Number of milliseconds that stands for an ask without a deadline.
+const UNLIMITED: u32 = u32::MAX;
+/// Flags of the trailer.
+const HAS_REQUEST: u8 = 1;
+const CONTINUES: u8 = 2;
+/// Precedes the id of a request, in front of its message. MessagePack never uses this byte, so nodes of
+/// earlier releases reject the message instead of handling it without its id.
+const REQUEST: u8 = 0xc1;
+
+thread_local! {
+    /// Tags of the ask that is being passed to its handler on this thread.
+    static TAGS: Cell<Tags> = const { Cell::new(Tags::NONE) };
+}
+
+/// Properties of an ask that its receiver reads with [`take_tags`].
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Tags {
+    /// Id of a request that must be handled once. `None`: the ask is handled each time it arrives.
+    pub request: Option<u128>,
+    /// True if work in progress depends on the ask, so that a receiver that is stopping should handle it.
+    pub continues: bool,
+}
+
+impl Tags {
+    /// The tags of an ordinary ask.
+    pub const NONE: Tags = Tags {
+        request: None,
+        continues: false,
+    };
+}
+
+/// Returns the tags of the ask that is being handled. Only the first call of its handler returns them.
+#[doc(hidden)]
+#[must_use]
+pub fn take_tags() -> Tags {
+    TAGS.replace(Tags::NONE)
+}
+
+/// Makes the tags of an ask available to its handler until it is dropped.
+pub(crate) struct Admitted(());
+
+impl Drop for Admitted {
+    fn drop(&mut self) {
+        TAGS.set(Tags::NONE);
+    }
+}
+
+/// An asker with the terms of its ask.
+pub(crate) struct Terms {
+    pub(crate) reply: ReplyTo,
+    /// Time after which the ask is not begun. `None`: no deadline.
+    until: Option<Instant>,
+    tags: Tags,
+}
+
+impl ReplyTo {
+    /// Adds terms. The ask expires `within` this time from now.
+    pub(crate) fn with_terms(self, within: Duration, tags: Tags) -> ReplyTo {
+        self.until(Instant::now().checked_add(within), tags)
+    }
+
+    fn until(self, until: Option<Instant>, tags: Tags) -> ReplyTo {
+        let reply = self;
+        ReplyTo(Asker::Terms(Box::new(Terms { reply, until, tags })))
+    }
+
+    #[inline]
+    pub(crate) fn terms(&self) -> Option<&Terms> {
+        match &self.0 {
+            Asker::Terms(terms) => Some(terms),
+            _ => None,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn without_terms(self) -> ReplyTo {
+        match self.0 {
+            Asker::Terms(terms) => terms.reply,
+            _ => self,
+        }
+    }
+
+    /// Replaces the asker, and keeps its terms.
+    pub(crate) fn map_asker(self, map: impl FnOnce(ReplyTo) -> ReplyTo) -> ReplyTo {
+        match self.0 {
+            Asker::Terms(terms) => map(terms.reply).until(terms.until, terms.tags),
+            _ => map(self),
+        }
+    }
+
+    /// Adds the terms that [`Terms::write`] has put around a message. Returns the message.
+    pub(crate) fn with_terms_of(self, body: &[u8]) -> (ReplyTo, &[u8]) {
+        let Some((mut body, &[a, b, c, d, flags])) = body.split_last_chunk::<TRAILER>() else {
+            return (self, body);
+        };
+        let mut tags = Tags::NONE;
+        tags.continues = flags & CONTINUES != 0;
+        if flags & HAS_REQUEST != 0
+            && let Some((request, rest)) = body.get(1..).and_then(<[u8]>::split_first_chunk)
+        {
+            (tags.request, body) = (Some(u128::from_le_bytes(*request)), rest);
+        }
+        let reply = match u32::from_le_bytes([a, b, c, d]) {
+            UNLIMITED => self.until(None, tags),
+            ms => self.with_terms(Duration::from_millis(ms.into()), tags),
+        };
+        (reply, body)
+    }
+}
+
+/// Called before a message is passed to its handler. Removes the terms of an ask. Returns `None` if the ask
+/// has expired: it has then failed, and must not be handled.
+pub(crate) fn admit(reply: &mut Option<ReplyTo>, node: &Node) -> Option<Admitted> {
+    let terms = reply.as_ref().and_then(ReplyTo::terms);
+    let is_expired = terms.is_some_and(Terms::is_expired);
+    let tags = terms.map_or(Tags::NONE, |terms| terms.tags);
+    *reply = reply.take().map(ReplyTo::without_terms);
+    if let Some(reply) = reply.take_if(|_| is_expired) {
+        reply.fail(AskError::Timeout, node);
+        return None;
+    }
+    TAGS.set(tags);
+    Some(Admitted(()))
+}
+
+impl Terms {
+    /// A task may use another clock than the receiver, in tests. So it must also have stopped waiting.
+    fn is_expired(&self) -> bool {
+        let is_awaited = match &self.reply.0 {
+            Asker::Task(sender) | Asker::Receipt(sender) => !sender.is_closed(),
+            _ => false,
+        };
+        !is_awaited && self.until.is_some_and(|until| Instant::now() >= until)
+    }
+
+    /// Appends the message that `write` encodes, with these terms. Nodes of earlier releases ignore the bytes
+    /// after a message.
+    pub(crate) fn write(&self, bytes: &mut Vec<u8>, write: &dyn Fn(&mut Vec<u8>) -> bool) -> bool {
+        let mut flags = if self.tags.continues { CONTINUES } else { 0 };
+        if let Some(request) = self.tags.request {
+            flags |= HAS_REQUEST;
+            bytes.push(REQUEST);
+            bytes.extend_from_slice(&request.to_le_bytes());
+        }
+        let is_written = write(bytes);
+        let left = |until: Instant| until.saturating_duration_since(Instant::now());
+        // Rounded up, so that the receiver never gives up before the asker.
+        let ms = self.until.map(|until| left(until).as_millis() + 1);
+        let ms = ms.and_then(|ms| u32::try_from(ms).ok());
+        bytes.extend_from_slice(&ms.unwrap_or(UNLIMITED).to_le_bytes());
+        bytes.push(flags);
+        is_written
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    fn asker() -> ReplyTo {
+        ReplyTo(Asker::Task(tokio::sync::oneshot::channel().0))
+    }
+
+    #[test]
+    fn terms_do_not_enlarge_the_entries_of_a_mailbox() {
+        assert!(size_of::<Option<ReplyTo>>() <= 24);
+    }
+
+    #[test]
+    fn earlier_releases_ignore_a_deadline_and_reject_a_request_id() {
+        let message = BTreeMap::from([("by".to_owned(), 7_u8)]);
+        for request in [None, Some(u128::MAX - 5)] {
+            let continues = true;
+            let (tags, mut body) = (Tags { request, continues }, Vec::new());
+            let sent = asker().with_terms(Duration::from_secs(60), tags);
+            let write = |bytes: &mut Vec<u8>| crate::body::encode(&message, bytes);
+            assert!(sent.terms().is_some_and(|it| it.write(&mut body, &write)));
+
+            let earlier = crate::decode::<BTreeMap<String, u8>>(&body).ok();
+            assert_eq!(earlier, request.is_none().then(|| message.clone()));
+            let (received, body) = asker().with_terms_of(&body);
+            assert_eq!(crate::decode(body).ok(), Some(message.clone()));
+            let terms = received.terms().expect("the ask has terms");
+            assert!(terms.tags == tags && !terms.is_expired());
+        }
+    }
+}
