@@ -100,9 +100,9 @@ fn is_setting(variable: &Variable<Encoded>) -> bool {
 fn preferred(candidates: &BTreeMap<SocketAddr, Content>) -> Option<SocketAddr> {
     // A new installation has one agent, and the agent of an existing one may have unregistered for its new address.
     let agents = |content: &Content| content.agents.max(1);
-    let (best, most) = candidates.iter().max_by_key(|(address, it)| {
-        (it.settings, agents(it), it.frameworks, Reverse(**address))
-    })?;
+    let (best, most) = candidates
+        .iter()
+        .max_by_key(|(address, it)| (it.settings, agents(it), it.frameworks, Reverse(**address)))?;
     let mut others = candidates.iter().filter(|(address, _)| *address != best);
     let is_unclear = others.any(|(_, other)| other.settings > 0 || agents(other) > agents(most));
     (!is_unclear).then_some(*best)

@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use crate::identity::Identity;
@@ -54,6 +55,8 @@ impl Cluster {
             }
         }
         let mut cluster = Cluster::start_with(flags, variables);
+        // Tasks of the member have to reach their sandboxes.
+        fs::set_permissions(cluster.place.path(), fs::Permissions::from_mode(0o755)).unwrap();
         let mut team = Team {
             directory: tempfile::tempdir().unwrap(),
             schedulers: Vec::new(),
@@ -82,11 +85,7 @@ impl Cluster {
             "admin access grant shop-dev --role=shop --may=manage --as={user}"
         ));
         fs::write(team.token(), operator("admin token shop-dev")).unwrap();
-        fs::set_permissions(
-            team.token(),
-            std::os::unix::fs::PermissionsExt::from_mode(0o600),
-        )
-        .unwrap();
+        fs::set_permissions(team.token(), fs::Permissions::from_mode(0o600)).unwrap();
         cluster.team = Some(team);
         cluster
     }
