@@ -166,8 +166,11 @@ impl<A: Entity> Shell<A> {
         );
         self.inner.journal.begin();
         self.inner.begun = origin.as_ref().and_then(Origin::request);
-        if let Some(origin) = &origin {
-            self.inner.record_begin(origin);
+        match &origin {
+            // The letter stays in the store until the handler has stored a state to continue from.
+            Some(Origin::Letter(posted)) => self.inner.journal.attach(posted.removal()),
+            Some(origin) => self.inner.record_begin(origin),
+            None => {}
         }
         let mut scope = AsyncScope::new(&mut self.inner, ctx);
         scope.check_lease().await;

@@ -174,6 +174,7 @@ entity! {
             assert!(!IS_BROKEN.get(), "as planned");
         }
         async fn FragileSlowly(&mut self, amount: i64) {
+            scope.stored().await; // as before each ask
             scope.keep(self, Event::Changed(amount));
             sleep(SECOND).await;
             assert!(!IS_BROKEN.get(), "as planned");
