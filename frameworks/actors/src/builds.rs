@@ -64,6 +64,13 @@ impl BuildCheck {
                  program, or allow other builds with Program::command"
             ));
         }
+        if build.is_none() {
+            // Hosts of earlier releases never report that their actors have started.
+            return Verdict::Reject(format!(
+                "a host on {machine} has an earlier release of the crate `actors`, or cannot read its executable: \
+                 update the file that Program::command or Program::fetch names, and make it readable"
+            ));
+        }
         self.others.push(build);
         Verdict::Warn(format!(
             "a host on {machine} runs another build than this program: if that is not intended, update the executable \
@@ -97,5 +104,11 @@ mod tests {
             assert!(matches!(check.check(build(last), "n1"), Verdict::Warn(_)));
             assert_eq!(check.check(build(last), "n2"), Verdict::Accept);
         }
+    }
+
+    #[test]
+    fn host_of_an_earlier_release_is_rejected() {
+        let mut check = BuildCheck::new(build(1), None);
+        assert!(matches!(check.check(None, "n1"), Verdict::Reject(_)));
     }
 }
