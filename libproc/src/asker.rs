@@ -58,7 +58,7 @@ pub(crate) enum Asker {
     Peer(PeerReply),
     /// A process of the same node that was compiled with another version of the protocol.
     OtherVersion(Box<OtherVersion>),
-    /// One of the others, whose ask has a deadline or tags and has not reached its handler yet.
+    /// Wraps another asker while its ask has a deadline or tags, and has not reached its handler yet.
     Terms(Box<Terms>),
 }
 

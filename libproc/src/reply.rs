@@ -52,8 +52,8 @@ pub struct Later<T> {
 /// Counter of the changes that an entity has stored, and its value when a message arrived.
 pub(crate) struct Guard(Arc<AtomicU64>, u64);
 
-/// Waits for the answer of a [`Later`]. An error that promises that nothing has changed is replaced if something
-/// has.
+/// Waits for the answer of a [`Later`]. `Panicked` and `Busy` imply that nothing was stored, so they become
+/// `Interrupted` if the guard has counted a change.
 pub(crate) async fn outcome_of<T>(
     answer: oneshot::Receiver<Result<T, AskError>>,
     guard: Option<&Guard>,

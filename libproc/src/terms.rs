@@ -1,6 +1,6 @@
 //! The terms of an ask: its deadline, and tags for the crate `entities`.
 //!
-//! They wrap the [`ReplyTo`] of the ask, so messages without terms are no larger and no slower. They are
+//! Terms wrap the [`ReplyTo`] of the ask, so messages without terms are no larger and no slower. They are
 //! removed when the ask leaves the mailbox, or is sent to another node.
 
 use std::cell::Cell;
@@ -141,7 +141,8 @@ pub(crate) fn admit(reply: &mut Option<ReplyTo>, node: &Node) -> Option<Admitted
 }
 
 impl Terms {
-    /// A task may use another clock than the receiver, in tests. So it must also have stopped waiting.
+    /// Returns true after the deadline. A local task must also have stopped waiting, because in tests it may use
+    /// another clock than the receiver.
     fn is_expired(&self) -> bool {
         let is_awaited = match &self.reply.0 {
             Asker::Task(sender) | Asker::Receipt(sender) => !sender.is_closed(),

@@ -31,7 +31,7 @@ pub struct Directory {
     source: Source,
 }
 
-/// The process of the node that knows where actors run.
+/// The local process that resolves the addresses of actors.
 #[derive(Clone)]
 enum Source {
     Program(Local<Overseer>),
@@ -46,7 +46,7 @@ pub(crate) enum Lookup {
     Fresh,
 }
 
-/// One attempt of a request.
+/// A single attempt to send a request.
 struct Attempt<R> {
     to: Upid,
     sent: Instant,
@@ -219,7 +219,7 @@ impl Directory {
         Box::pin(async { place.await.map_err(|_| SpawnError::Ending)? })
     }
 
-    /// Returns the address for a first attempt. That of a process that is not an actor of the program is used as it is.
+    /// Returns the address for a first attempt. Addresses of processes outside the program are not changed.
     fn first_address(&self, upid: &Upid, lookup: Lookup) -> Boxed<Result<Upid, SpawnError>> {
         let (place, upid) = (self.locate(upid, lookup), upid.clone());
         Box::pin(async {

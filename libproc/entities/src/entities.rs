@@ -222,7 +222,7 @@ impl<A: Entity> Entities<A> {
     /// Like `ask_at_least_once`, and these errors in [`EntityError::Ask`]:
     /// - [`Expired`](AskError::Expired): the id is older than [`Entity::REPLIES`].
     /// - [`Interrupted`](AskError::Interrupted): a handler that waits for others was cut off after it had stored
-    ///   something. It is not begun again.
+    ///   something or sent an ask. It is not begun again.
     /// - [`Busy`](AskError::Busy): the entity has 64 MiB of replies that have not expired.
     /// - [`Undecodable`](AskError::Undecodable): its host runs a release without this method.
     pub async fn ask_once<M: Wire + Clone>(

@@ -45,11 +45,11 @@ const REMEMBERED_MAX: usize = 10_000;
 pub(crate) type Make = fn(&mut Context<Host>, &str, Seed) -> Result<Upid, SpawnError>;
 type Waiting = Vec<Answer<Result<SocketAddr, NotStarted>>>;
 
-/// What a host can ask of a running entity.
+/// Functions with which a host controls a running entity.
 pub(crate) struct Controls {
-    /// Asks it to stop.
+    /// Asks the entity to stop.
     pub(crate) close: Box<dyn Fn(CloseReason) + Send>,
-    /// Notifies it of mail.
+    /// Notifies the entity of mail.
     pub(crate) wake: Box<dyn Fn() + Send>,
 }
 

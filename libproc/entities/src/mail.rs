@@ -31,7 +31,7 @@ pub(crate) struct Letter {
     /// Name of the message in its protocol.
     pub(crate) message: String,
     pub(crate) body: ByteBuf,
-    /// Why its handler has failed. `None`: it has not.
+    /// Message of the panic of its handler. `None`: the letter has not failed.
     #[serde(default)]
     pub(crate) error: Option<String>,
 }

@@ -28,7 +28,7 @@ const WAKE: Duration = Duration::from_secs(5);
 impl<A: Entity> Scope<'_, A> {
     /// Stores a message to the entity of type `B` with this key, together with the events of this handler. The
     /// receiver handles it exactly once, after the earlier ones of this entity, and starts if it is not running.
-    /// Its reply is discarded.
+    /// The reply is discarded.
     ///
     /// Both kinds must be hosted with the same store. If the receiver's handler panics, the message is set aside:
     /// see [`Store::failed_posts`].

@@ -28,17 +28,17 @@ const REPLY_BYTES: usize = 64;
 const PAGE: usize = 1000;
 const READS: usize = 32;
 
-/// What is known about a request.
+/// The stored status of a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Recalled<'a> {
-    /// It was never handled.
+    /// The request was never handled.
     New,
-    /// It was never handled, and there is no room for its reply.
+    /// The request was never handled, and there is no room for its reply.
     Full,
-    /// Its handler has stored something, but not the reply.
+    /// The handler has begun, and has not stored a reply.
     Begun,
     Replied(&'a [u8]),
-    /// Its reply may have been removed.
+    /// The id is so old that a reply may have been removed.
     Expired,
 }
 

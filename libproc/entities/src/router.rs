@@ -237,7 +237,7 @@ impl Router {
             let hosts = hosts.iter().map(|host| host.upid().address());
             let mut order = rendezvous::order(key, hosts);
             if order.is_empty() && self.is_closing() {
-                order.push(self.node.address()); // it has left the group
+                order.push(self.node.address()); // the local host has left the group
             }
             // Ask the host that another host has named, otherwise each host in turn.
             let next = order.get(look as usize % order.len().max(1)).copied();

@@ -25,9 +25,9 @@ type SetAside<A> = Box<dyn FnOnce(&mut Shell<A>, &mut Context<Shell<A>>) + Send>
 /// State of an entity that stops once its requests are answered.
 pub(crate) struct Finishing<A: Entity> {
     since: Instant,
-    /// When it stops in any case.
+    /// Time at which the entity stops in any case.
     until: Instant,
-    /// True while it waits for messages from other entities that are finishing.
+    /// True while the entity waits for messages from other entities that are finishing.
     lingers: bool,
     /// New requests, which are for its next instance. They are handled in the second half of the time, because an
     /// answer may depend on them. `None`: new requests no longer wait.
@@ -140,7 +140,7 @@ impl<A: Entity> Shell<A> {
             }
             return;
         }
-        // Their senders get `NoProcess`, as do those of the messages that now remain in the mailbox.
+        // Requests that were set aside fail with `NoProcess`, like those that remain in the mailbox.
         let finishing = self.inner.finishing.as_mut();
         let unhandled = finishing.and_then(|finishing| finishing.set_aside.take());
         if let Some(messages @ 1..) = unhandled.map(|unhandled| unhandled.len()) {

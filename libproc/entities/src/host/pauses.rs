@@ -46,7 +46,7 @@ impl Pauses {
     /// keeps panicking.
     pub(super) fn error(&self, key: &str, now: Instant) -> Option<&NotStarted> {
         let failed = self.failed.get(key).filter(|failed| failed.until > now);
-        // Work that `Entity::started` begins may panic before any message is handled. Clients must learn why.
+        // Work that `Entity::started` begins may panic before any message is handled. Clients get the reason.
         let is_looping = |it: &&Panicked| it.rest == REST_MAX && it.at + it.rest > now;
         let panicked = self.panicked.get(key).filter(is_looping);
         failed.map(|it| &it.why).or(panicked.map(|it| &it.why))
