@@ -169,10 +169,12 @@ impl MasterProcess {
             .as_framework(info.principal.clone());
         check_roles(&requester, &info)?;
         // Tasks without a user run as the user of the agent, which is usually root.
-        // Clients with grants have to ask for that.
+        // Clients with grants have to ask for that, unless the framework already runs that way: its files belong to root.
+        let before = self.cluster.framework(&id).map(|it| it.info.user.clone());
+        let was_root = before.is_some_and(|user| user.as_deref().is_none_or(str::is_empty));
         let may_be_root = || {
-            let has_grants = requester.is_ruled() && !requester.has_acls();
-            !has_grants && requester.login().is_none() && requester.check(Some(ROOT)).is_ok()
+            let has_to_ask = requester.is_ruled() && !requester.has_acls() && !was_root;
+            !has_to_ask && requester.login().is_none() && requester.check(Some(ROOT)).is_ok()
         };
         if info.user.as_deref().is_none_or(str::is_empty) && !may_be_root() {
             info.user = requester.default_user().or(info.user);
