@@ -104,8 +104,12 @@ impl Directory {
     /// is false.
     ///
     /// # Errors
-    /// Fails if another cluster uses it, or it cannot be created.
+    /// Fails if another cluster uses it, it is a symbolic link, or it cannot be created.
     pub(crate) fn usual(path: &Path, is_fresh: bool) -> Result<Directory> {
+        // The target of a link can contain other files, which must not be deleted.
+        if path.is_symlink() {
+            bail!("{} is a symbolic link", path.display());
+        }
         let failed = || format!("could not make {}", path.display());
         fs::create_dir_all(path).with_context(failed)?;
         let path = fs::canonicalize(path).with_context(failed)?;
@@ -247,5 +251,15 @@ mod tests {
         let labels = fresh.make_for("agent-1/volumes/labels/services").unwrap();
         fs::write(labels.join("db.1.data-1.json"), "{}").unwrap();
         assert!(fresh.keeps_data());
+    }
+
+    #[test]
+    fn target_of_a_link_is_not_deleted() {
+        let parent = tempfile::tempdir().unwrap();
+        let (link, disk) = (parent.path().join("5050"), parent.path().join("disk"));
+        fs::create_dir_all(disk.join("photos")).unwrap();
+        std::os::unix::fs::symlink(&disk, &link).unwrap();
+        assert!(Directory::usual(&link, false).is_err());
+        assert!(disk.join("photos").exists());
     }
 }
