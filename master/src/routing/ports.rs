@@ -19,11 +19,15 @@ use crate::registry::Presence;
 
 /// Maximum time for which [`WatchPorts`] waits for a change. Schedulers wait longer for the answer.
 const WAIT: Duration = Duration::from_secs(30);
+/// For each this many agents, the ports of daemons are reused for one second. Collecting them visits all agents.
+const AGENTS_PER_SECOND: u64 = 5_000;
 
 /// Ports that are in use, and the schedulers that wait for a change.
 #[derive(Debug, Default)]
 pub(super) struct Ports {
     daemons: Daemons,
+    /// Time at which `daemons` are collected again, by the steady clock.
+    collect_ms: u64,
     claims: Vec<PortClaim>,
     /// Incremented when `claims` change.
     version: u64,
@@ -88,8 +92,7 @@ impl Handler<WatchPorts> for MasterProcess {
 }
 
 impl MasterProcess {
-    /// Updates the ports of daemons, and frees those that roles have kept for long enough.
-    pub(super) fn review_ports(&mut self, ctx: &Context<Self>) {
+    fn collect_daemons(&mut self, ctx: &Context<Self>) {
         let masters = self.options.masters.keys().copied();
         let masters: Vec<SocketAddr> = masters.chain([ctx.upid().address()]).collect();
         let agents = self.registrar.registry().agents();
@@ -99,8 +102,18 @@ impl MasterProcess {
         let frameworks = self.cluster.frameworks();
         let pages = frameworks.filter_map(|it| it.info.webui_url.as_deref());
         let daemons = Daemons::new(&masters, &agents, forwarders, pages);
-        let changes = self.routing.services.advance(unix_ms(), daemons.users());
         self.routing.ports.daemons = daemons;
+        let pause_ms = agents.len() as u64 / AGENTS_PER_SECOND * 1_000;
+        self.routing.ports.collect_ms = self.steady_ms() + pause_ms;
+    }
+
+    /// Updates the ports of daemons, and frees those that roles have kept for long enough.
+    pub(super) fn review_ports(&mut self, ctx: &Context<Self>) {
+        if self.steady_ms() >= self.routing.ports.collect_ms {
+            self.collect_daemons(ctx);
+        }
+        let users = self.routing.ports.daemons.users();
+        let changes = self.routing.services.advance(unix_ms(), users);
         if changes.is_empty() {
             return self.update_claims();
         }
