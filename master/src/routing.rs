@@ -32,6 +32,8 @@ use ports::Ports;
 const REVIEW: Duration = Duration::from_secs(1);
 /// Number of reviews after which the routes are computed again, even if no change was noticed.
 const REVIEWS_PER_REFRESH: u64 = 60;
+/// Maximum number of agents whose terms a review checks. The others get theirs later, at the latest with their next report.
+const REVIEWED_MAX: usize = 1_000;
 /// Time for which changes are collected.
 const COLLECT: Duration = Duration::from_millis(100);
 /// Changes are collected for at least this many times as long as the last update took. So updates use less than a tenth of
@@ -364,10 +366,12 @@ impl MasterProcess {
             .retain(|id| cluster.framework(id).is_some());
         let mut has_terms = false;
         let mut changed = Vec::new();
-        for (id, report) in &self.routing.reports {
+        let turns = self.routing.reports.len() / REVIEWED_MAX + 1;
+        let turn = self.routing.reviews as usize % turns;
+        for (place, (id, report)) in self.routing.reports.iter().enumerate() {
             let is_special = report.terms != Terms::default();
             has_terms |= is_special;
-            if is_special || self.routing.ports.has_conflict() {
+            if place % turns == turn && (is_special || self.routing.ports.has_conflict()) {
                 let terms = self.terms_for(id, report);
                 changed.extend((terms != report.terms).then(|| (id.clone(), terms)));
             }
