@@ -98,6 +98,8 @@ pub struct ServiceScheduler {
     missing: Missing,
     /// Agents that were connected when the master listed them last.
     connected: HashSet<AgentId>,
+    /// Earliest time at which an agent that connects causes a request for all tasks, by the steady clock.
+    reconcile_ms: u64,
     /// Latest offer of each agent while some app waits, without the resources that were used.
     offered: LastOffers,
     /// Homes of instances with persistent volumes.
@@ -138,6 +140,7 @@ impl ServiceScheduler {
             survey: Survey::default(),
             missing: Missing::default(),
             connected: HashSet::new(),
+            reconcile_ms: 0,
             offered: LastOffers::default(),
             slots: Slots::default(),
             timers: Timers::default(),

@@ -11,6 +11,9 @@ use super::service::{Failure, variable};
 use super::slots::is_connected;
 use crate::instance::{Instance, InstanceId};
 
+/// Pause between two requests for all tasks, for each 1,000 instances, in milliseconds. Each task causes an update.
+const RECONCILE_PAUSE_MS: u64 = 3_000;
+
 impl ServiceScheduler {
     /// Handles a status update.
     pub(super) fn updated(&mut self, update: &TaskUpdate, calls: &mut Calls) {
@@ -116,7 +119,11 @@ impl ServiceScheduler {
         let mut connected = agents.iter().filter(|it| is_connected(it.state));
         let ids = connected.clone().map(|it| it.agent_id.clone()).collect();
         let before = std::mem::replace(&mut self.connected, ids);
-        if connected.any(|it| it.tasks > 0 && !before.contains(&it.agent_id)) {
+        let now_ms = calls.steady_ms();
+        if now_ms < self.reconcile_ms {
+            self.connected.retain(|id| before.contains(id)); // the others are still new after the pause
+        } else if connected.any(|it| it.tasks > 0 && !before.contains(&it.agent_id)) {
+            self.reconcile_ms = now_ms + self.instances.len() as u64 / 1_000 * RECONCILE_PAUSE_MS;
             calls.reconcile([]);
         }
     }
