@@ -67,10 +67,11 @@ impl<'a> Listing<'a> {
         match self.agents.get(&home.agent_id) {
             None => Presence::Unlisted,
             Some(agent) if !is_connected(agent.state) => Presence::Away,
-            Some(_) => {
-                let own = self.held_for(home);
-                let own = own.filter(|(agent, _)| agent.agent_id == home.agent_id);
-                match own.map(|(_, it)| it.is_persistent_volume()).max() {
+            Some(agent) => {
+                let mark = Some(home.mark.as_str());
+                let own = agent.total.iter();
+                let own = own.filter(|it| mark_of(it) == mark && home.has(it));
+                match own.map(|it| it.is_persistent_volume()).max() {
                     Some(true) => Presence::Volumes,
                     Some(false) => Presence::Reservations,
                     None => Presence::Nothing,
@@ -82,11 +83,13 @@ impl<'a> Listing<'a> {
     /// Returns the agent that has taken over the disk of a home. `None`: the former agent is still listed, so that another
     /// one may have a copy, or not exactly one has the home.
     pub(super) fn successor(&self, home: &Home) -> Option<&'a AgentSummary> {
+        if self.agents.contains_key(&home.agent_id) {
+            return None;
+        }
         let mut holders = self.held_for(home).map(|(agent, _)| agent);
         let first = holders.next()?;
         let is_only = holders.all(|it| it.agent_id == first.agent_id);
-        let is_vacant = !self.agents.contains_key(&home.agent_id);
-        (is_vacant && is_only && is_connected(first.state)).then_some(first)
+        (is_only && is_connected(first.state)).then_some(first)
     }
 
     /// Returns the volumes of slots in a role that none of `known` has on their agent. Volumes of the same slot and agent
