@@ -147,7 +147,9 @@ impl Agent {
         plain.info.resources = total.unwrap_or(plain.info.resources);
         plain.used = used.unwrap_or(plain.used);
         plain.offered = offered.unwrap_or(plain.offered);
-        plain.holdings = Arc::default();
+        let own = self.holdings.iter();
+        let own = own.filter(|it| viewer.without_hidden(&it.resources).is_none());
+        plain.holdings = Arc::new(own.cloned().collect());
         Some(plain)
     }
 }
