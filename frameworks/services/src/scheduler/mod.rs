@@ -67,7 +67,7 @@ pub use change::{APPS_MAX, Change, Deployed, Impossibles};
 pub use preview::{AppChange, GroupChange, Preview};
 pub use refused::Refused;
 pub use service::{Failure, Service};
-pub use slots::{AppVolume, Fate, Home, LeftVolumes, SLOT_ROLE, Unused};
+pub use slots::{AppVolume, Fate, Home, LeftVolumes, RESTORED, SLOT_ROLE, Unused};
 pub(crate) use why::explain;
 
 /// Interval at which the list of agents is fetched.

@@ -47,6 +47,9 @@ static SUPPORTS_VOLUMES: LazyLock<Constraint> = LazyLock::new(Constraint::suppor
 /// Role of slots if the scheduler has the role `*`, for which nothing can be reserved.
 pub const SLOT_ROLE: &str = "services";
 
+/// Variable that exists while the stored homes are those of a snapshot, until all agents have reported their volumes.
+pub const RESTORED: &str = "restored-homes";
+
 /// The homes of slots, and their agents.
 #[derive(Debug, Default)]
 pub(super) struct Slots {
@@ -68,6 +71,9 @@ pub(super) struct Slots {
     first_survey_ms: Option<u64>,
     /// True once the stored homes have been compared with the volumes of the agents. No slot starts before.
     pub(super) knows_disks: bool,
+    /// Host names of the agents that have been away since the homes were restored from a snapshot. They may have newer data, so
+    /// no slot with data starts. `None`: the homes are current.
+    unseen_since_restore: Option<Vec<String>>,
     /// True if a deployment of an app with slots has begun since the last list.
     is_stale: bool,
     /// True if the master has an earlier version, which ignores reservations and volumes.
@@ -90,6 +96,7 @@ impl Slots {
     pub(super) fn restore(&mut self, kept: &mut Kept) -> Result<(), state::Error> {
         self.homes.extend(kept.take_all::<Home>("slot/")?);
         self.found.extend(kept.take_all::<Home>("found/")?);
+        self.unseen_since_restore = kept.take::<bool>(RESTORED)?.map(|_| Vec::new());
         Ok(())
     }
 

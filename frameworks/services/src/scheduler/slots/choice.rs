@@ -59,6 +59,12 @@ impl Slots {
         });
         let uses = uses.collect::<Vec<_>>().join(", ");
         Some(match present {
+            Some(home) if !self.machines.contains_key(&home.agent_id) => format!(
+                "{name} had its data on an agent on {} that is no longer registered, and does not start until you choose the \
+                 newest data: {uses}, {} waits for that machine",
+                home.hostname,
+                self.command_for(home)
+            ),
             Some(home) => format!(
                 "{name} has data in several places, and does not start again until you choose the newest: {} keeps the data \
                  that it has had on {}, {uses}",

@@ -80,6 +80,25 @@ impl<'a> Listing<'a> {
         }
     }
 
+    /// Returns the host names of the agents that are not connected.
+    pub(super) fn away(&self) -> Vec<String> {
+        let away = self.agents.values().filter(|it| !is_connected(it.state));
+        away.map(|it| it.hostname.clone()).collect()
+    }
+
+    /// Returns the new agent of the machine of a home. `None`: the former agent is still listed, or not exactly one agent with
+    /// its host name has the home.
+    pub(super) fn namesake(&self, home: &Home) -> Option<&'a AgentSummary> {
+        if self.agents.contains_key(&home.agent_id) {
+            return None;
+        }
+        let holders = self.held_for(home).map(|(agent, _)| agent);
+        let mut holders = holders.filter(|it| it.hostname == home.hostname);
+        let first = holders.next()?;
+        let is_only = holders.all(|it| it.agent_id == first.agent_id);
+        (is_only && is_connected(first.state)).then_some(first)
+    }
+
     /// Returns the agent that has taken over the disk of a home. `None`: the former agent is still listed, so that another
     /// one may have a copy, or not exactly one has the home.
     pub(super) fn successor(&self, home: &Home) -> Option<&'a AgentSummary> {

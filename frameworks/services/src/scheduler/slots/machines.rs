@@ -67,7 +67,15 @@ impl ServiceScheduler {
         let first_ms = *self.slots.first_survey_ms.get_or_insert(now_ms);
         let is_complete = agents.iter().all(|it| !it.condition.awaited);
         self.slots.knows_disks |= is_complete || now_ms >= first_ms + AWAITED_MS;
-        self.compare_homes(&Listing::of(agents), calls);
+        let listing = Listing::of(agents);
+        self.compare_homes(&listing, calls);
+        if let Some(unseen) = &mut self.slots.unseen_since_restore {
+            *unseen = listing.away();
+            if unseen.is_empty() {
+                self.slots.unseen_since_restore = None;
+                calls.expunge(super::RESTORED);
+            }
+        }
         let mut before = std::mem::take(&mut self.slots.machines);
         let mut homes: BTreeMap<&AgentId, Vec<&Home>> = BTreeMap::new();
         for (_, home) in self.slots.records() {

@@ -20,6 +20,8 @@ pub(super) enum Obstacle {
     NoListing,
     /// Other volumes were found for the slot, and no user has chosen.
     Undecided,
+    /// The homes were restored from a snapshot, and the machine with this name has not reported its volumes since.
+    Restored(String),
     /// The master does not list the agent.
     NotRegistered,
     /// The agent is not active. Contains its state, and since when it has had that, by the steady clock.
@@ -39,6 +41,12 @@ impl Slots {
     pub(super) fn doubt(&self, app: &PathId, slot: u32) -> Option<Obstacle> {
         if !self.found_for(app, slot).is_empty() {
             return Some(Obstacle::Undecided);
+        }
+        let unseen = self.unseen_since_restore.as_ref();
+        if let Some(host) = unseen.and_then(|all| all.first())
+            && self.home(app, slot).is_some_and(|home| home.has_data)
+        {
+            return Some(Obstacle::Restored(host.clone()));
         }
         (!self.knows_disks).then_some(Obstacle::NoListing)
     }
@@ -171,6 +179,10 @@ fn waits_for(home: &Home, obstacle: &Obstacle, now_ms: u64) -> Option<String> {
         Obstacle::NoListing | Obstacle::Undecided | Obstacle::Room(_) | Obstacle::Limit(..) => {
             return None;
         }
+        Obstacle::Restored(away) => format!(
+            "{name} waits for {away}, which may have newer data than the restored snapshot names. Start its agent, or continue \
+             with the data on {host}: `tepui admin gone {away}`"
+        ),
         Obstacle::NotRegistered => format!(
             "{name} waits for {host}, which has its data and is not registered. Start its agent again, or start {name} \
              without data: `tepui services abandon {name}`"
@@ -195,6 +207,9 @@ fn keeps_version(home: &Home, obstacle: &Obstacle) -> Option<String> {
     let (name, host) = (home.name(), &home.hostname);
     let until = match obstacle {
         Obstacle::NoListing | Obstacle::Undecided => return None,
+        Obstacle::Restored(away) => {
+            format!("is known to have the newest data: {away} is away since the restore")
+        }
         Obstacle::NotRegistered => "is registered again".to_owned(),
         Obstacle::Inactive(AgentState::Deactivated, _) => {
             format!("is active again: `tepui admin activate {host}`")

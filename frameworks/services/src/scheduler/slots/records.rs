@@ -66,15 +66,18 @@ impl Slots {
         }
     }
 
-    /// Lets homes follow their disks to new agents. Those with a known copy stay, because the new agent may have either. Data
-    /// in use only follows to an agent of the same machine: another machine may have been made from an older copy of the disk.
+    /// Lets homes follow their disks to new agents, unless the new agent may have a known copy instead. Data in use only follows
+    /// to an agent of the same machine: another machine may have been made from an older copy of the disk.
     fn follow(&mut self, listing: &Listing<'_>, calls: &mut Calls) {
         let moved = self.records().filter_map(|(name, home)| {
+            let copies = || self.records().filter(|(_, it)| it.is_copy_of(home));
+            if let Some(agent) = listing.namesake(home) {
+                let here = copies().filter(|(_, it)| it.hostname == home.hostname);
+                return (here.count() == 1).then(|| (name.clone(), agent));
+            }
             let agent = listing.successor(home)?;
-            let copies = self.records().filter(|(_, it)| it.is_copy_of(home));
             let is_in_use = home.fate == Fate::Kept && home.has_data;
-            let is_certain = !is_in_use || agent.hostname == home.hostname;
-            (is_certain && copies.count() == 1).then(|| (name.clone(), agent))
+            (!is_in_use && copies().count() == 1).then(|| (name.clone(), agent))
         });
         for (name, agent) in moved.collect::<Vec<_>>() {
             if let Some(home) = self.homes.get_mut(&name).or(self.found.get_mut(&name)) {

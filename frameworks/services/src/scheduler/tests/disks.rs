@@ -400,6 +400,48 @@ fn database_only_starts_on_its_newest_data_and_recovers() {
 }
 
 #[test]
+fn restored_database_waits_for_a_machine_that_may_have_newer_data() {
+    let mut world = World::new("restored");
+    let home = world.newest().0;
+    let task = world.hosts[home].tasks[0].task_id.clone();
+    world.kill(&task);
+    world.hosts[1 - home].agent.state = AgentState::Unreachable;
+    let restored = crate::scheduler::RESTORED;
+    let mark = Encoded::of(restored, &true).unwrap();
+    world.kept.insert(restored.to_owned(), mark);
+    world.restart_scheduler();
+    world.run();
+    assert!(
+        !world.runs() && world.why().contains("`tepui admin gone a"),
+        "{}",
+        world.why()
+    );
+    world.mend();
+    world.run();
+    assert!(world.runs() && !world.kept.contains_key(restored));
+}
+
+#[test]
+fn original_is_recognized_under_a_new_agent_beside_a_copy() {
+    let mut world = World::new("beside a copy");
+    let (home, volume) = world.newest();
+    let host = world.hosts[home].agent.hostname.clone();
+    world.copy(home);
+    world.run();
+    world.register_again(home);
+    world.run();
+    assert!(
+        !world.runs() && world.why().contains(&format!("--host={host}` keeps")),
+        "{}",
+        world.why()
+    );
+    let chosen = world.visit(|it, calls| it.reattach_to(&volume, None, Some(&host), calls));
+    chosen.unwrap();
+    world.run();
+    assert!(world.runs());
+}
+
+#[test]
 fn database_follows_a_new_agent_of_its_machine() {
     let mut world = World::new("registered again");
     world.register_again(world.newest().0);

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use services::deployment::Definition;
 use services::instance::Instance;
 use services::path::PathId;
-use services::scheduler::{Fate, Home};
+use services::scheduler::{Fate, Home, RESTORED};
 use state::{Entry, MemoryStorage, State, Variable};
 
 use super::content::{decoded, is_of_scheduler, scheduler_value};
@@ -101,9 +101,11 @@ pub(super) async fn keep_present(
     let mut entries: BTreeMap<&str, &Entry> = restored.iter().map(|it| (&*it.name, it)).collect();
     let changed = State::new(MemoryStorage::default());
     let failed = "could not change the records of volumes";
+    let mut outdated = BTreeSet::new();
     for (of, entry, home) in &then {
         entries.remove(&*entry.name);
         if !current.contains(&slot_of(of, home)) && home.fate != Fate::Abandoned {
+            outdated.insert(format!("{of}{RESTORED}"));
             // A task may have run since. Without this, the scheduler could replace the volumes and delete them.
             let home = Home {
                 has_data: true,
@@ -112,6 +114,11 @@ pub(super) async fn keep_present(
             let stored = changed.store(Variable::absent(&entry.name).mutate(home));
             stored.await.context(failed)?;
         }
+    }
+    for name in outdated {
+        entries.remove(&*name);
+        let stored = changed.store(Variable::absent(&name).mutate(true));
+        stored.await.context(failed)?;
     }
     let found = of_present(FOUND);
     let kept = now
