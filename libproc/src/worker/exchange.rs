@@ -41,8 +41,7 @@ impl Worker {
     fn sleep(&self, cx: &task::Context<'_>) -> Idle {
         let pool = self.local.node.pool();
         let shared = &self.local.shared;
-        let waker = shared.waker.get_or_init(|| cx.waker().clone());
-        debug_assert!(waker.will_wake(cx.waker()));
+        shared.waker.get_or_init(|| cx.waker().clone());
         let was_marked =
             shared.sleeping.load(Ordering::SeqCst) || shared.sleeping.swap(true, Ordering::SeqCst);
         if !was_marked {
