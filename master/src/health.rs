@@ -63,12 +63,14 @@ impl MasterProcess {
             count => format!(" and {count} more"),
         };
         let (address, port) = (peer.forwarder, peer.forwarder.port());
-        let advice = match peer.is_denied {
-            true => "Give both agents the same secret, or certificates that are valid for their addresses".to_owned(),
-            false => format!(
+        let advice = if peer.is_denied {
+            "Give both agents the same secret, or certificates that are valid for their addresses"
+                .to_owned()
+        } else {
+            format!(
                 "Check the network, and allow the port there: `ufw allow from SUBNET to any port {port} proto tcp`, or \
                  `firewall-cmd --add-port={port}/tcp` with and without --permanent"
-            ),
+            )
         };
         Some(AgentProblem {
             code: "peers".to_owned(),

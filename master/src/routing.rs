@@ -547,10 +547,10 @@ impl MasterProcess {
         for agent in self.cluster.agents().filter(|agent| agent.connected) {
             let report = self.routing.reports.get(&agent.id);
             let state = report.and_then(|report| {
-                match port.protocol == Protocol::Tcp && report.terms.withheld.contains(&port.number)
-                {
-                    true => Some(&withheld),
-                    false => report.state(port),
+                if port.protocol == Protocol::Tcp && report.terms.withheld.contains(&port.number) {
+                    Some(&withheld)
+                } else {
+                    report.state(port)
                 }
             });
             let kind = match state {

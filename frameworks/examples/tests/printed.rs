@@ -65,6 +65,9 @@ fn programs(page: &str, text: &str) -> Vec<Program> {
                 let main = complete.find("fn main()").expect("a program with a main");
                 format!("{}{block}", &complete[..main])
             }
+            "" if !block.contains("fn main(") && !block.contains("#[test]") => {
+                format!("#![allow(dead_code)]\n{block}fn main() {{}}\n")
+            }
             _ => {
                 complete.clone_from(&block);
                 block

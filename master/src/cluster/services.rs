@@ -194,9 +194,10 @@ impl Services {
         let is_over = |it: &ServiceRecord| it.kept.iter().any(|(_, until)| *until <= now_ms);
         let has_changed = daemons != self.daemons || self.records.values().any(is_over);
         (self.now_ms, self.daemons) = (now_ms, daemons);
-        match has_changed {
-            true => self.replace(self.clone()),
-            false => ServiceChanges::default(),
+        if has_changed {
+            self.replace(self.clone())
+        } else {
+            ServiceChanges::default()
         }
     }
 

@@ -14,9 +14,10 @@ pub(super) struct Daemons {
 
 /// Returns one address for all loopback addresses, which belong to the same machine.
 fn machine(ip: IpAddr) -> IpAddr {
-    match ip.is_loopback() {
-        true => Ipv4Addr::LOCALHOST.into(),
-        false => ip,
+    if ip.is_loopback() {
+        Ipv4Addr::LOCALHOST.into()
+    } else {
+        ip
     }
 }
 

@@ -160,6 +160,11 @@ fn use_project(identity: Identity) {
         "created\nsecond\n"
     );
 
+    eventually("the volume is listed with its files", || {
+        let volumes = finish(cluster.shell(&project, "tepui volumes --json")).json();
+        volumes[0]["files"] == "present"
+    });
+
     let run = compose("run -T web wget -qO- http://db:8000/cgi-bin/entries");
     assert_eq!(run.text(), "created\nsecond\n");
 

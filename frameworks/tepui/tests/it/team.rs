@@ -71,10 +71,9 @@ impl Cluster {
             done.stdout
         };
         let theirs = format!("services --services={}", team.address("data", "services"));
-        for app in ["web", "shop/db"] {
-            operator(&format!(
-                "{theirs} run --cpus=0.01 --mem=8 {app} sleep 1000"
-            ));
+        for app in ["web", "shop/db --volume=data:data:10MB"] {
+            let run = format!("{theirs} run --wait --cpus=0.01 --mem=32 {app} sleep 1000");
+            operator(&run);
         }
         // Only root can run tasks as another user.
         let user = match nix::unistd::geteuid().is_root() {

@@ -383,7 +383,8 @@ fn member(origin: Origin, grants: &[(&str, Level, &[&str])]) -> Requester {
 
 #[test]
 fn default_user_is_root_only_if_the_grants_allow_no_other() {
-    let cases: [(&[(&str, Level, &[&str])], &str); 8] = [
+    type Granted<'a> = (&'a str, Level, &'a [&'a str]);
+    let cases: [(&[Granted<'_>], &str); 8] = [
         (&[("shop", Level::Run, &["root", "shop"])], "shop"),
         (&[("shop", Level::Run, &["0", "www"])], "www"),
         (&[("shop", Level::Run, &["root", "*"])], "nobody"),
