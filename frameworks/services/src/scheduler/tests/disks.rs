@@ -588,6 +588,10 @@ fn constraint_must_not_exclude_the_machine_with_the_data() {
     let Host { agent, data, .. } = world.hosts.remove(world.newest().0);
     world.boot(agent.total, data);
     world.run();
+    let volume = world.newest().1;
+    let chosen = world.visit(|it, calls| it.reattach_to(&volume, None, Some("a3"), calls));
+    chosen.unwrap();
+    world.run();
     world
         .apply(with(on("IS", &home), json!({"mem": 64})))
         .unwrap();
