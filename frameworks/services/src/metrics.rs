@@ -86,7 +86,7 @@ impl ServiceScheduler {
         };
         for instance in members {
             let runs = instance.started_ms.is_some() && instance.unseen_ms.is_none();
-            let runs = runs && !instance.complete && !self.is_missing(instance);
+            let runs = runs && !instance.complete && !self.is_in_doubt(instance);
             instances.running += usize::from(runs);
             instances.ready += usize::from(runs && instance.is_ready() || instance.complete);
         }

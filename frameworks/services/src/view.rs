@@ -148,7 +148,7 @@ impl ServiceScheduler {
             state: state.to_owned(),
             healthy: instance.healthy,
             health: instance.health.clone(),
-            ready: instance.is_ready() && !self.is_missing(instance),
+            ready: instance.is_ready() && !self.is_in_doubt(instance),
             volumes: self.volumes_of(instance),
         }
     }

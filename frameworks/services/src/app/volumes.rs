@@ -38,6 +38,13 @@ pub struct DataVolume {
     pub disk: DiskChoice,
 }
 
+impl DataVolume {
+    /// Returns the volume of a list that has the same name.
+    pub(crate) fn among<'a>(&self, volumes: &'a [DataVolume]) -> Option<&'a DataVolume> {
+        volumes.iter().find(|it| it.name == self.name)
+    }
+}
+
 impl Persistent {
     fn disk(&self) -> DiskChoice {
         let constraints = self.constraints.iter().map(|words| words.join(":"));
@@ -97,19 +104,15 @@ impl App {
         self.volumes().iter().filter_map(volume).collect()
     }
 
-    /// Returns whether volumes that exist can become those of the app, apart from their sizes.
-    pub(crate) fn continues_volumes(&self, before: &[DataVolume]) -> bool {
-        let volumes = self.data_volumes();
-        let mut pairs = volumes.iter().zip(before);
-        volumes.len() == before.len() && pairs.all(|(now, before)| now.continues(before))
-    }
-
     /// Raises the sizes of persistent volumes to those of the existing ones, `present`.
     pub(crate) fn enlarge_volumes(&mut self, present: &[DataVolume]) {
+        let named = self.data_volumes();
         let volumes = self.container.iter_mut().flat_map(|it| &mut it.volumes);
         let volumes = volumes.filter_map(|it| it.persistent.as_mut());
-        for (volume, present) in volumes.zip(present) {
-            if volume.kind != DiskKind::Mount {
+        for (volume, named) in volumes.zip(named) {
+            if let Some(present) = named.among(present)
+                && volume.kind != DiskKind::Mount
+            {
                 volume.size = volume.size.max(present.size_mib);
             }
         }

@@ -53,6 +53,10 @@ impl From<Refused> for Refusal {
             | Refused::PortTaken { .. }
             | Refused::NotPublished(..)
             | Refused::OtherVolumes(_)
+            | Refused::RenamedVolume { .. }
+            | Refused::NoVolumes(_)
+            | Refused::MountsNoVolume(_)
+            | Refused::LacksVolume { .. }
             | Refused::LargerVolume { .. }
             | Refused::HasVolumes(_)
             | Refused::Full => StatusCode::UNPROCESSABLE_ENTITY,

@@ -49,7 +49,7 @@ use sdk::attempt::take_back;
 use sdk::placement::Survey;
 use sdk::work::Timers;
 use sdk::{Calls, FailedTask, Framework, Kept, NotPublished, Subscribed, TaskUpdate};
-use types::{AgentId, FrameworkId, Offer, Role, TaskId, TaskRequest};
+use types::{AgentId, FrameworkId, Offer, Role, TaskId, TaskRequest, TaskState};
 
 use self::publishing::PublishedApps;
 use self::removed::RemovedApps;
@@ -266,6 +266,12 @@ impl Framework for ServiceScheduler {
     }
 
     fn on_update(&mut self, update: TaskUpdate, calls: &mut Calls) {
+        if update.state == TaskState::Running
+            && let Some((_, instance)) = self.of_task(update.task_id.as_str())
+        {
+            let agent_id = instance.place.agent_id.clone();
+            self.missing.unconfirmed.remove(&agent_id);
+        }
         self.updated(&update, calls);
     }
 

@@ -34,6 +34,7 @@ impl ServiceScheduler {
     }
 
     pub(super) fn reconcile(&mut self, app: &PathId, calls: &mut Calls) {
+        self.record_added_volumes(app, calls);
         self.give_up_unreachable(app, calls);
         let Some(service) = self.services.get(app) else {
             return;

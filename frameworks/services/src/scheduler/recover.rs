@@ -58,6 +58,8 @@ impl ServiceScheduler {
             // The system's clock may have been set back since it was stored.
             instance.unseen_ms = instance.unseen_ms.map(|since| since.min(calls.steady_ms()));
             self.service_mut(&instance.app).members.insert(id);
+            let agent_id = instance.place.agent_id.clone();
+            self.missing.unconfirmed.insert(agent_id);
             self.instances.insert(id, instance);
         }
         self.slots.restore(&mut kept)?;

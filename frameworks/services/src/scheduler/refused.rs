@@ -82,13 +82,47 @@ pub enum Refused {
     /// The ports of the app cannot be published on all machines.
     #[error("could not publish the ports of {0}: {1}")]
     NotPublished(PathId, sdk::NotPublished),
-    /// The persistent volumes of the app would change.
+    /// A persistent volume of the app would need another disk.
     #[error(
-        "{0} has persistent volumes, of which only the paths in the container and the sizes can change, and not the size of a \
-         disk of the type mount. Keep their names and disks, choose another ID for the app, or delete the volumes with their \
-         data: `tepui services remove {0} --delete-volumes`"
+        "a persistent volume of {0} cannot change its disk: keep its type, maxSize and constraints, and its size if the type \
+         is mount. To move the data, add a volume with another name, copy the files with `tepui exec`, and then \
+         take the former one out of the definition"
     )]
     OtherVolumes(PathId),
+    /// One change would take a persistent volume from the app and add another.
+    #[error(
+        "{app} would start with the empty volume {added} in place of {dropped}. Keep the name {dropped}, or make two changes: \
+         first add {added} at a path of its own, and copy the files that it needs with `tepui exec`. Then take \
+         {dropped} out of the definition, which keeps its data"
+    )]
+    RenamedVolume {
+        /// ID of the app.
+        app: PathId,
+        /// Name of the volume that the app would no longer mount.
+        dropped: String,
+        /// Name of the new volume.
+        added: String,
+    },
+    /// The app has persistent volumes, and its definition has none.
+    #[error(
+        "{0} has data in persistent volumes, and would start without any. Keep one of them in the definition, or first run \
+         `tepui services remove {0} --keep-volumes`: then the data waits until the volumes return to the definition"
+    )]
+    NoVolumes(PathId),
+    /// The app that would get volumes has no persistent ones in its definition.
+    #[error("{0} has no persistent volumes: add them to its definition first")]
+    MountsNoVolume(PathId),
+    /// The volumes to reattach do not include one that the app mounts.
+    #[error(
+        "{app} would start with an empty volume {volume}, because the volumes to reattach have none of this name: take it out \
+         of the definition first, and add it again afterwards"
+    )]
+    LacksVolume {
+        /// ID of the app.
+        app: PathId,
+        /// Name of the volume.
+        volume: String,
+    },
     /// A persistent volume of the app would get smaller.
     #[error(
         "the volume {volume} on {hostname} has {size_mib} MiB, and a new definition cannot make it smaller. Set its \

@@ -9,6 +9,7 @@ mod fitting;
 mod home;
 mod listing;
 mod machines;
+mod mounts;
 mod moves;
 mod obstacle;
 mod owners;
@@ -24,7 +25,7 @@ use std::sync::LazyLock;
 use api::master::AgentState;
 use sdk::placement::Constraint;
 use sdk::{Calls, Kept};
-use types::{AgentId, Offer, ResourceLimits, Resources, Role, Scalar};
+use types::{AgentId, Offer, Resource, ResourceLimits, Resources, Role, Scalar};
 
 use super::launch::{Batch, Room};
 use super::service::variable;
@@ -110,14 +111,19 @@ impl Slots {
         homes.filter(move |home| home.app == *app && home.fate == Fate::Kept)
     }
 
-    /// Returns a mark that no other home of a slot has: usually the time in seconds.
-    fn new_mark(&self, app: &PathId, slot: u32, now_ms: u64) -> String {
+    /// Returns a mark that no other home of a slot has: usually the time in seconds, plus an offset for each `scheduler`.
+    fn new_mark(&self, scheduler: &str, app: &PathId, slot: u32, now_ms: u64) -> String {
         let name = format!("{}.{slot}", app.joined("_"));
         let is_taken = |mark: &String| {
             let mut same = self.records().filter(|(_, it)| it.mark == *mark);
             same.any(|(_, it)| it.name() == name || it.origin.as_ref() == Some(&name))
         };
-        let mut marks = (now_ms / 1_000..).map(|seconds| format!("{seconds:x}"));
+        // FNV-1a
+        let offset = scheduler.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
+            (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
+        });
+        let marks = (now_ms / 1_000..).map(|seconds| offset.wrapping_add(seconds as u32));
+        let mut marks = marks.map(|mark| format!("{mark:08x}"));
         marks.find(|mark| !is_taken(mark)).unwrap_or_default()
     }
 
@@ -158,13 +164,15 @@ impl Slots {
             },
             is_listed: false,
         });
+        let is_used = |name: &str| used.iter().any(|it| home.volume_of(it) == Some(name));
+        let is_replaced = |it: &Resource| home.has(it) && home.volume_of(it).is_none_or(is_used);
         let (before, now) = (
-            machine.holdings.filter(|it| home.has(it)),
+            machine.holdings.filter(is_replaced),
             used.filter(|it| home.has(it)),
         );
         machine.free += before.as_configured();
         machine.free -= now.as_configured();
-        machine.holdings = machine.holdings.filter(|it| !home.has(it)) + now;
+        machine.holdings = machine.holdings.filter(|it| !is_replaced(it)) + now;
     }
 
     /// Takes the home of a slot away, so that the slot starts elsewhere.
@@ -220,8 +228,9 @@ impl ServiceScheduler {
     /// Returns the persistent volumes of an instance: path in the container, and ID.
     pub(crate) fn volumes_of(&self, instance: &Instance) -> Vec<(String, String)> {
         let volumes = self.home_of(instance).into_iter().flat_map(|home| {
-            let volumes = home.volumes.iter();
-            volumes.map(|it| (it.path.clone(), home.volume_id(&it.name)))
+            let volumes = self.mounted_by(instance);
+            let volumes = volumes.unwrap_or_else(|| home.volumes.clone()).into_iter();
+            volumes.map(|it| (it.path, home.volume_id(&it.name)))
         });
         volumes.collect()
     }
@@ -301,13 +310,11 @@ impl ServiceScheduler {
                 batch.fleet.check(offer, constraints).ok()?;
             }
             let home = match known.filter(|_| is_home(room)) {
-                Some(home) => Home {
-                    volumes: batch.app.data_volumes(),
-                    user: batch.app.user.clone(),
-                    ..home.clone()
-                },
+                Some(home) => home.started_by(&batch.app),
                 None => {
-                    let mark = self.slots.new_mark(&batch.app.id, slot, now_ms);
+                    let id = self.framework_id.as_ref().map_or("", |id| id.as_str());
+                    let scheduler = format!("{role} {id}");
+                    let mark = self.slots.new_mark(&scheduler, &batch.app.id, slot, now_ms);
                     Home::new(&batch.app, slot, offer, mark)
                 }
             };

@@ -23,6 +23,8 @@ pub(super) struct Missing {
     since_ms: BTreeMap<AgentId, u64>,
     /// Those that have not been connected for too long.
     missing: BTreeSet<AgentId>,
+    /// Agents of restored instances, until the master lists them as connected or reports a running task there.
+    pub(super) unconfirmed: BTreeSet<AgentId>,
 }
 
 impl Missing {
@@ -34,6 +36,7 @@ impl Missing {
         connected: &BTreeSet<&AgentId>,
         now_ms: u64,
     ) -> BTreeSet<AgentId> {
+        self.unconfirmed.retain(|id| !connected.contains(id));
         let away = used.difference(connected).copied();
         let since = |id: &AgentId| (id.clone(), *self.since_ms.get(id).unwrap_or(&now_ms));
         self.since_ms = away.map(since).collect();
@@ -108,6 +111,12 @@ impl ServiceScheduler {
     /// Returns whether the agent of an instance does not answer.
     pub(crate) fn is_missing(&self, instance: &Instance) -> bool {
         self.missing.contains(&instance.place.agent_id)
+    }
+
+    /// Returns whether clients cannot rely on an instance: its agent does not answer, or only the stored state says that it
+    /// runs. For reports only: decisions use [`is_missing`](Self::is_missing).
+    pub(crate) fn is_in_doubt(&self, instance: &Instance) -> bool {
+        self.is_missing(instance) || self.missing.unconfirmed.contains(&instance.place.agent_id)
     }
 
     /// Returns the apps with instances on an agent, and for each what the end of these instances

@@ -85,7 +85,7 @@ impl ServiceScheduler {
             .filter_map(|id| self.instances.get(id));
         let (mut counts, mut cause) = ([0; 4], None);
         for instance in all {
-            let is_away = instance.unseen_ms.is_some() || self.is_missing(instance);
+            let is_away = instance.unseen_ms.is_some() || self.is_in_doubt(instance);
             let home = self.home_of(instance);
             if let Some(home) = home.filter(|_| is_away && !instance.complete) {
                 let (name, host) = (home.name(), &home.hostname);

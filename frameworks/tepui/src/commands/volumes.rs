@@ -90,6 +90,8 @@ struct VolumeView {
     user: Option<String>,
     /// Why no instance of the app uses the volume: `removed`, `surplus` or `abandoned`. `None`: one does, or will.
     unused: Option<Unused>,
+    /// True if the definition of the app no longer has the volume.
+    dropped: bool,
     /// True if the instance does not start until a user chooses between this volume and others.
     undecided: bool,
     /// The task that uses the volume.
@@ -122,11 +124,11 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         };
         if args.destroy || args.size.is_some() {
             let operator = Operator::new(&client, args.master.load_security()?).await?;
-            let (id, agent_id) = match args.size {
+            let (volume, agent_id) = match args.size {
                 Some(size) => resize(&agents, &apps, size, &operator).await?,
                 None => destroy(&agents, &apps, &operator).await?,
             };
-            await_schedulers(&client, &id, &agent_id, args.size).await?;
+            await_schedulers(&client, &volume, &agent_id, args.size).await?;
             return Ok(ExitCode::SUCCESS);
         }
         if args.json {
@@ -158,16 +160,19 @@ impl Apps {
         apps
     }
 
-    /// Returns all volumes with an ID.
-    fn copies(&self, id: &str) -> &[AppVolume] {
-        self.0.get(id).map_or(&[], Vec::as_slice)
+    /// Returns all volumes with the ID and the role of a resource. Other roles can have the same ID.
+    fn copies(&self, volume: &Resource) -> Vec<&AppVolume> {
+        let same = volume.persistence_id().and_then(|id| self.0.get(id));
+        let role = volume.reservation_role();
+        let has_role = |it: &&AppVolume| it.role.is_none() || it.role.as_ref() == role;
+        same.into_iter().flatten().filter(has_role).collect()
     }
 
-    /// Returns the volume on an agent, or else any with this ID: the agent may have a new ID.
-    fn get(&self, id: &str, agent_id: &AgentId) -> Option<&AppVolume> {
-        let copies = self.copies(id);
-        let is_there = |it: &&AppVolume| it.agent_id.as_ref() == Some(agent_id);
-        copies.iter().find(is_there).or(copies.first())
+    /// Returns the volume on an agent, or else any copy: the agent may have a new ID.
+    fn get(&self, volume: &Resource, agent_id: &AgentId) -> Option<&AppVolume> {
+        let copies = self.copies(volume);
+        let is_there = |it: &&&AppVolume| it.agent_id.as_ref() == Some(agent_id);
+        copies.iter().find(is_there).or(copies.first()).copied()
     }
 }
 
@@ -181,13 +186,13 @@ async fn apps(client: &Client) -> Result<Apps> {
 /// do not fit the volumes that it knows.
 async fn await_schedulers(
     client: &Client,
-    id: &str,
+    changed: &Resource,
     agent_id: &AgentId,
     size: Option<Scalar>,
 ) -> Result<()> {
     let until = Instant::now() + LISTED_WITHIN;
     let is_known = |apps: &Apps| {
-        let volume = apps.get(id, agent_id);
+        let volume = apps.get(changed, agent_id);
         let volume = volume.filter(|it| it.agent_id.as_ref().is_none_or(|it| it == agent_id));
         volume.is_none_or(|volume| volume.size_mib == size.map(Scalar::units))
     };
@@ -200,13 +205,24 @@ async fn await_schedulers(
 /// Returns a line for each app with volumes that no instance uses, with what can be done with them.
 fn left_behind(agents: &[AgentHoldings], apps: &Apps) -> BTreeSet<String> {
     let held = agents.iter().flat_map(|agent| &agent.holdings);
-    let ids = held.filter_map(|held| held.holding.volume()?.persistence_id());
-    let unused = ids.flat_map(|id| apps.copies(id)).filter_map(|volume| {
+    let copies = held.filter_map(|held| Some(apps.copies(held.holding.volume()?)));
+    let volumes = copies.flat_map(|all| {
+        let has_copies = all.len() > 1;
+        all.into_iter().map(move |volume| (volume, has_copies))
+    });
+    let unused = volumes.filter_map(|(volume, has_copies)| {
         let AppVolume { id, app, .. } = volume;
-        let host = match apps.copies(id).len() > 1 {
+        let host = match has_copies {
             true => format!(" --host={}", volume.hostname),
             false => String::new(),
         };
+        if volume.dropped {
+            return Some(format!(
+                "{app} no longer mounts the volume {id}: it gets the data again when {} returns to its definition, and \
+                 `tepui volumes {id}{host} --destroy` deletes it",
+                volume.name
+            ));
+        }
         Some(match volume.unused? {
             _ if volume.undecided => volume.choice.clone(),
             Unused::Removed => format!(
@@ -226,9 +242,9 @@ fn left_behind(agents: &[AgentHoldings], apps: &Apps) -> BTreeSet<String> {
 }
 
 /// Returns the app or framework that a volume belongs to.
-fn owner(held: &HeldResources, apps: &Apps) -> String {
-    let id = held.holding.volume().and_then(Resource::persistence_id);
-    if let Some(volume) = id.and_then(|id| apps.copies(id).first()) {
+fn owner(agent: &AgentHoldings, held: &HeldResources, apps: &Apps) -> String {
+    let volume = held.holding.volume();
+    if let Some(volume) = volume.and_then(|it| apps.get(it, &agent.agent_id)) {
         let user = volume.user.as_ref().map(|user| format!(" of {user}"));
         return format!("{}{}", volume.app, user.unwrap_or_default());
     }
@@ -256,7 +272,7 @@ impl VolumeView {
             VolumeFiles::Present(bytes) => ("present", bytes),
             VolumeFiles::Missing => ("missing", None),
         };
-        let of_app = apps.get(&persistence.id, &agent.agent_id);
+        let of_app = apps.get(volume, &agent.agent_id);
         Some(VolumeView {
             id: persistence.id.clone(),
             role: volume.reservation_role()?.to_string(),
@@ -274,6 +290,7 @@ impl VolumeView {
             app: of_app.map(|volume| volume.app.to_string()),
             user: of_app.and_then(|volume| volume.user.clone()),
             unused: of_app.and_then(|volume| volume.unused),
+            dropped: of_app.is_some_and(|volume| volume.dropped),
             undecided: of_app.is_some_and(|volume| volume.undecided),
             task: held.tasks.first().map(ToString::to_string),
             since_ms: holding.since_ms,
@@ -334,7 +351,7 @@ fn listed(agents: &[AgentHoldings], apps: &Apps, now_ms: u64) -> String {
             table.add_row(vec![
                 volume.persistence_id().unwrap_or_default().to_owned(),
                 or_nothing(role),
-                owner(held, apps),
+                owner(agent, held, apps),
                 host,
                 size(mib_of(volume)),
                 used(agent, &held.holding),
@@ -388,7 +405,7 @@ fn only<'a>(
     };
     if let Some(task) = held.tasks.first() {
         let id = volume.persistence_id().unwrap_or_default();
-        let step = next_step(apps.get(id, &agent.agent_id), mib_of(volume), size);
+        let step = next_step(apps.get(volume, &agent.agent_id), mib_of(volume), size);
         bail!(
             "the volume {id} on {} is in use by {task}: {step}",
             agent.hostname
@@ -397,12 +414,12 @@ fn only<'a>(
     Ok((agent, volume))
 }
 
-/// Destroys the selected volume after a confirmation, and returns its id and agent.
+/// Destroys the selected volume after a confirmation, and returns it with its agent.
 async fn destroy(
     agents: &[AgentHoldings],
     apps: &Apps,
     operator: &Operator,
-) -> Result<(String, AgentId)> {
+) -> Result<(Resource, AgentId)> {
     let (agent, volume) = only(agents, apps, None)?;
     let (id, host) = (volume.persistence_id().unwrap_or_default(), &agent.hostname);
     let question = format!("This deletes the volume {id} on {host} and its files for good.");
@@ -415,16 +432,16 @@ async fn destroy(
     });
     operator.call("DESTROY_VOLUMES", call).await?;
     output::line(&format!("destroyed the volume {id} on {host}"))?;
-    Ok((id.to_owned(), agent.agent_id.clone()))
+    Ok((volume.clone(), agent.agent_id.clone()))
 }
 
-/// Changes the size of the selected volume, and returns its id and agent.
+/// Changes the size of the selected volume, and returns it with its agent.
 async fn resize(
     agents: &[AgentHoldings],
     apps: &Apps,
     new: Scalar,
     operator: &Operator,
-) -> Result<(String, AgentId)> {
+) -> Result<(Resource, AgentId)> {
     let (agent, volume) = only(agents, apps, Some(new))?;
     let (id, before) = (volume.persistence_id().unwrap_or_default(), mib_of(volume));
     let agent_id = json!({"value": agent.agent_id.as_str()});
@@ -440,7 +457,7 @@ async fn resize(
     }
     let (new, host) = (size(new), &agent.hostname);
     output::line(&format!("the volume {id} on {host} has {new}"))?;
-    Ok((id.to_owned(), agent.agent_id.clone()))
+    Ok((volume.clone(), agent.agent_id.clone()))
 }
 
 /// Returns a resource in the format of the API.
@@ -508,8 +525,18 @@ mod tests {
         assert_eq!(notes(None).len(), 0);
         let removed = notes(Some(Unused::Removed));
         assert!(removed.len() == 1 && removed.first().unwrap().starts_with("/shop was removed"));
+        let of_role = |app, role| {
+            let volume =
+                json!({"id": "data", "app": app, "role": role, "name": "files", "dropped": true});
+            serde_json::from_value::<AppVolume>(volume).unwrap()
+        };
+        let two = Apps::of([of_role("/blog", "blog"), of_role("/shop", "shop/db")]);
+        assert_eq!(owner(&agent, &agent.holdings[0], &two), "/shop");
+        let dropped = Vec::from_iter(left_behind(std::slice::from_ref(&agent), &two));
+        assert!(dropped.len() == 1 && dropped[0].starts_with("/shop no longer mounts"));
         let (apps, [small, large]) = (apps(None), [1, 2].map(Scalar::from_units));
-        let step = |id: &str, before, size| next_step(apps.copies(id).first(), before, size);
+        let step =
+            |id: &str, before, size| next_step(apps.0.get(id).map(|it| &it[0]), before, size);
         assert!(step("data", small, Some(large)).contains("services edit /shop"));
         assert!(step("data", large, Some(small)).contains("services scale /shop 0"));
         assert!(step("data", large, None).contains("services scale /shop 0"));

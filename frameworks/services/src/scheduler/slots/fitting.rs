@@ -11,7 +11,7 @@ impl ServiceScheduler {
     /// Checks that an app can use the volumes that exist for its ID.
     ///
     /// # Errors
-    /// Fails if the app needs other or smaller volumes, excludes their machine, or needs a choice between volumes.
+    /// Fails if the app renames volumes, has none, needs other disks or smaller volumes, excludes their machine, or needs a choice between volumes.
     pub(in crate::scheduler) fn check_volumes(&self, app: &App) -> Result<(), Refused> {
         self.check_found(app)?;
         if app.keeps_data() {
@@ -23,38 +23,77 @@ impl ServiceScheduler {
         if wanted.is_ok_and(|wanted| wanted.data_volumes() == app.data_volumes()) {
             return Ok(());
         }
-        let mut homes = self.slots.of_app(&app.id);
-        if !homes.all(|home| app.continues_volumes(&self.present_volumes(home, app))) {
-            return Err(Refused::OtherVolumes(app.id.clone()));
+        let volumes = app.data_volumes();
+        if volumes.is_empty() && self.slots.of_app(&app.id).next().is_some() {
+            return Err(Refused::NoVolumes(app.id.clone()));
         }
-        let mut pairs = app
-            .data_volumes()
-            .into_iter()
-            .zip(self.smallest_volumes(app));
-        let is_smaller = |(now, (_, before)): &(DataVolume, (&Home, DataVolume))| {
-            now.size_mib < before.size_mib && now.disk.kind != DiskKind::Mount
-        };
-        match pairs.find(is_smaller) {
-            Some((now, (home, before))) => Err(Refused::LargerVolume {
+        for home in self.slots.of_app(&app.id) {
+            self.check_names(home, app)?;
+            self.check_disks(home, app)?;
+        }
+        for (home, before) in self.smallest_volumes(app) {
+            if let Some(now) = before.among(&volumes)
+                && now.size_mib < before.size_mib
+                && now.disk.kind != DiskKind::Mount
+            {
+                return Err(Refused::LargerVolume {
+                    app: app.id.clone(),
+                    volume: home.volume_id(&before.name),
+                    hostname: home.hostname.clone(),
+                    size_mib: before.size_mib,
+                    wanted_mib: now.size_mib,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a definition does not both drop a volume of a home and add a new one.
+    fn check_names(&self, home: &Home, app: &App) -> Result<(), Refused> {
+        let now = app.data_volumes();
+        // The last definition says nothing about a home that has come from another app.
+        let is_its = |last: &Vec<DataVolume>| last.iter().any(|it| home.knows(it));
+        let last = self.last_volumes(&app.id).filter(is_its);
+        let last = last.as_ref().unwrap_or(&home.volumes);
+        let is_dropped = |it: &&DataVolume| home.knows(it) && it.among(&now).is_none();
+        let is_added = |it: &&DataVolume| !home.knows(it) && it.among(last).is_none();
+        match (last.iter().find(is_dropped), now.iter().find(is_added)) {
+            (Some(dropped), Some(added)) => Err(Refused::RenamedVolume {
                 app: app.id.clone(),
-                volume: home.volume_id(&before.name),
-                hostname: home.hostname.clone(),
-                size_mib: before.size_mib,
-                wanted_mib: now.size_mib,
+                dropped: dropped.name.clone(),
+                added: added.name.clone(),
             }),
-            None => Ok(()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that the volumes of a home are on the disks that a definition asks for.
+    fn check_disks(&self, home: &Home, app: &App) -> Result<(), Refused> {
+        let present = self.present_volumes(home, app);
+        let fits = |now: &DataVolume| now.among(&present).is_none_or(|it| now.continues(it));
+        match app.data_volumes().iter().all(fits) {
+            true => Ok(()),
+            false => Err(Refused::OtherVolumes(app.id.clone())),
         }
     }
 
     /// Checks that an app, if it exists, can use a home that it would get.
     ///
     /// # Errors
-    /// Fails if its definition has other volumes.
+    /// Fails if its definition has no volumes, one that the home lacks, or other disks.
     pub(super) fn check_home(&self, home: &Home) -> Result<(), Refused> {
-        let wanted = self.wanted(&home.app).ok();
-        match wanted.is_none_or(|app| app.continues_volumes(&self.present_volumes(home, &app))) {
-            true => Ok(()),
-            false => Err(Refused::OtherVolumes(home.app.clone())),
+        let Ok(app) = self.wanted(&home.app) else {
+            return Ok(());
+        };
+        if !app.keeps_data() {
+            return Err(Refused::MountsNoVolume(app.id));
+        }
+        match app.data_volumes().into_iter().find(|it| !home.knows(it)) {
+            Some(volume) => Err(Refused::LacksVolume {
+                app: app.id,
+                volume: volume.name,
+            }),
+            None => self.check_disks(home, &app),
         }
     }
 
@@ -95,8 +134,8 @@ impl ServiceScheduler {
         let homes = homes.filter(|home| is_used(home) || !has_used);
         let mut smallest: Vec<(&Home, DataVolume)> = Vec::new();
         for home in homes {
-            for (place, volume) in self.present_volumes(home, app).into_iter().enumerate() {
-                match smallest.get_mut(place) {
+            for volume in self.present_volumes(home, app) {
+                match smallest.iter_mut().find(|it| it.1.name == volume.name) {
                     Some(known) if known.1.size_mib <= volume.size_mib => {}
                     Some(known) => *known = (home, volume),
                     None => smallest.push((home, volume)),
@@ -106,7 +145,7 @@ impl ServiceScheduler {
         smallest
     }
 
-    /// Returns the volumes of a home in the order of a definition. They have the sizes of their last definition, or less if
+    /// Returns the volumes of a home. They have the sizes of their last definition, or less if
     /// an operator has shrunk them.
     fn present_volumes(&self, home: &Home, app: &App) -> Vec<DataVolume> {
         let wanted = app.data_volumes();
@@ -127,8 +166,6 @@ impl ServiceScheduler {
             }
             present
         });
-        let mut present: Vec<DataVolume> = present.collect();
-        present.sort_by_key(|volume| wanted.iter().position(|it| it.name == volume.name));
-        present
+        present.collect()
     }
 }

@@ -23,7 +23,8 @@ pub struct Home {
     pub agent_id: AgentId,
     /// Host name of the agent.
     pub hostname: String,
-    /// Volumes of the slot. Their paths are empty if only the agent knew them, until the slot starts.
+    /// Volumes of the slot, also those that its app no longer mounts. One that is added to a home with data is listed once a
+    /// task has run with it. Their paths are empty if only the agent knew them, until the slot starts.
     pub volumes: Vec<DataVolume>,
     /// User of the app, who owns the volumes when it is removed. `None`: the user of the scheduler.
     #[serde(default)]
@@ -190,18 +191,39 @@ impl Home {
         label_of(resource) == Some(self.label().as_str()) || self.volume_of(resource).is_some()
     }
 
-    /// Returns whether resources contain all volumes of the slot.
-    pub(super) fn is_complete(&self, held: &Resources) -> bool {
-        self.missing_volume(held).is_none()
+    /// Returns whether the home has a volume of this name.
+    pub(super) fn knows(&self, volume: &DataVolume) -> bool {
+        volume.among(&self.volumes).is_some()
     }
 
-    /// Returns a volume of the slot that resources do not contain.
-    pub(super) fn missing_volume(&self, held: &Resources) -> Option<&DataVolume> {
-        let is_there = |volume: &DataVolume| {
-            let mut all = held.iter();
-            all.any(|it| self.volume_of(it) == Some(volume.name.as_str()))
-        };
-        self.volumes.iter().find(|it| !is_there(it))
+    /// Returns whether resources contain a volume of the slot.
+    pub(super) fn is_held(&self, volume: &DataVolume, held: &Resources) -> bool {
+        let mut all = held.iter();
+        all.any(|it| self.volume_of(it) == Some(volume.name.as_str()))
+    }
+
+    /// Returns a volume of the home that is `mounted`, and that resources do not contain.
+    pub(super) fn missing_volume<'a>(
+        &self,
+        mounted: &'a [DataVolume],
+        held: &Resources,
+    ) -> Option<&'a DataVolume> {
+        let mut mounted = mounted.iter();
+        mounted.find(|it| self.knows(it) && !self.is_held(it, held))
+    }
+
+    /// Returns the home as it is stored when an instance of an app starts there.
+    pub(super) fn started_by(&self, app: &App) -> Home {
+        let mounted = app.data_volumes();
+        let known = self.volumes.iter();
+        let known = known.map(|it| it.among(&mounted).unwrap_or(it));
+        let added = mounted.iter();
+        let added = added.filter(|it| !self.has_data && !self.knows(it));
+        Home {
+            volumes: known.chain(added).cloned().collect(),
+            user: app.user.clone(),
+            ..self.clone()
+        }
     }
 
     /// Returns the name of the volume that a resource is. `None`: it is no volume of the slot.

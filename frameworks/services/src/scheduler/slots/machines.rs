@@ -102,6 +102,7 @@ impl ServiceScheduler {
             Some((agent.agent_id.clone(), machine))
         };
         self.slots.machines = agents.iter().filter_map(machine).collect();
+        self.forget_dropped_volumes(calls);
         // Instances that had to keep their version may be replaced now.
         for app in self.deployed_with_data().cloned().collect::<Vec<_>>() {
             self.touch(&app, calls);

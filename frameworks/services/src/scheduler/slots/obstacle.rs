@@ -69,12 +69,14 @@ impl ServiceScheduler {
         let machine = self.slots.machines.get(&home.agent_id);
         let machine = machine.filter(|it| it.is_listed)?;
         let held = self.slots.held_by(home);
-        if let Some(lost) = home.missing_volume(&held).filter(|_| home.has_data) {
+        let volumes = app.data_volumes();
+        let missing = home.missing_volume(&volumes, &held);
+        if let Some(lost) = missing.filter(|_| home.has_data) {
             return Some(Obstacle::Lost(lost.name.clone()));
         }
         let needs = Needs {
             plain: &app.task_spec().need,
-            volumes: &app.data_volumes(),
+            volumes: &volumes,
         };
         let ports = ports.iter().map(|port| u64::from(*port));
         let ports: Resources = ports.map(|it| Resources::new().ports(it..=it)).sum();
@@ -114,10 +116,13 @@ impl ServiceScheduler {
     /// Returns what an instance of `app` needs beyond the resources of a home and beyond the quota of the role.
     fn over_limit(&self, home: &Home, app: &App) -> Option<Obstacle> {
         let mut more = ResourceQuantities::from(&app.task_spec().need);
-        for volume in app.data_volumes() {
+        let volumes = app.data_volumes();
+        for volume in &volumes {
             more.add(&ResourceName::DISK, Scalar::from_units(volume.size_mib));
         }
-        more -= &self.slots.held_by(home);
+        let is_mounted = |name: &str| volumes.iter().any(|it| it.name == name);
+        let held = self.slots.held_by(home);
+        more -= &held.filter(|it| home.volume_of(it).is_none_or(is_mounted));
         let left = &self.slots.limits_left;
         let mut more = more.iter();
         let (name, more) =

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use types::AgentId;
+use types::{AgentId, Role};
 
 use super::{Fate, Home};
 use crate::path::PathId;
@@ -40,6 +40,12 @@ pub struct AppVolume {
     /// Description of this choice for people, with its commands. Empty unless `undecided`.
     #[serde(default)]
     pub choice: String,
+    /// Role for which the volume is reserved. `None` from schedulers of earlier versions.
+    #[serde(default)]
+    pub role: Option<Role>,
+    /// True if the definition of the app no longer has the volume. It is mounted again when it returns there.
+    #[serde(default)]
+    pub dropped: bool,
 }
 
 /// The reason why no instance uses a volume.
@@ -78,7 +84,11 @@ impl ServiceScheduler {
                 let (name, _slot) = home.origin.as_ref()?.rsplit_once('.')?;
                 self.removed.last(&name.replace('_', "/").parse().ok()?)
             });
+            let mounted = wanted.filter(|_| home.fate == Fate::Kept);
+            let mounted = mounted.map(|it| it.app.data_volumes());
             let volume = |name: &str| AppVolume {
+                role: Some(self.slot_role()),
+                dropped: (mounted.as_ref()).is_some_and(|all| all.iter().all(|it| it.name != name)),
                 labels: app.map(|app| app.labels.clone()).unwrap_or_default(),
                 id: home.volume_id(name),
                 app: home.app.clone(),

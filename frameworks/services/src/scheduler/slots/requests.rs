@@ -31,7 +31,10 @@ impl ServiceScheduler {
                 continue;
             }
             let home = self.slots.home(&app.id, slot);
-            let is_made = |it: &&Home| it.has_data || it.is_complete(&self.slots.held_by(it));
+            let is_made = |home: &&Home| {
+                let held = self.slots.held_by(home);
+                home.has_data || volumes.iter().all(|it| home.is_held(it, &held))
+            };
             match home.filter(is_made) {
                 Some(home) => requests.extend(self.request_home(home, &volumes, &request)),
                 None => new += 1,
@@ -59,8 +62,16 @@ impl ServiceScheduler {
             plain: &request.need,
             volumes,
         };
-        let need = match home.is_complete(&held) {
-            true => completed(home, held, needs),
+        let need = match home.missing_volume(volumes, &held).is_none() {
+            true => {
+                let added = volumes.iter().filter(|it| !home.is_held(it, &held));
+                let added: Vec<DataVolume> = added.cloned().collect();
+                let need = completed(home, held, needs);
+                let machine = self.slots.machines.get(&home.agent_id);
+                let free = machine.map_or_else(Resources::new, |it| it.free.clone());
+                // The master explains which disk is missing.
+                with_space(&need, &added, &free).unwrap_or_else(|| &need + &missing_disks(&added))
+            }
             false if self.slots.is_listed(&home.agent_id) => return None,
             // The master has not listed the agent yet.
             false => with_space(&request.need, volumes, &Resources::new())?,
@@ -127,13 +138,17 @@ impl ServiceScheduler {
             let with_disks = Constraint::new("hostname", "LIKE", Some(&hosts.join("|")));
             return vec![with_disks.map_or_else(|_| request.clone(), |it| and(request, it))];
         }
-        let missing = volumes.iter().filter_map(DataVolume::missing_disk);
-        let missing = Resources::try_from(missing.collect::<Vec<_>>());
         vec![TaskRequest {
-            need: &request.need + &missing.unwrap_or_default(),
+            need: &request.need + &missing_disks(volumes),
             ..request.clone()
         }]
     }
+}
+
+/// Returns disks of the kinds that volumes need, which no agent has.
+fn missing_disks(volumes: &[DataVolume]) -> Resources {
+    let missing = volumes.iter().filter_map(DataVolume::missing_disk);
+    Resources::try_from(missing.collect::<Vec<_>>()).unwrap_or_default()
 }
 
 /// Adds a constraint to a request.

@@ -25,7 +25,7 @@ pub(in crate::scheduler) struct Start {
 pub(in crate::scheduler) struct Needs<'a> {
     /// Resources without ports and volumes.
     pub(in crate::scheduler) plain: &'a Resources,
-    /// The volumes of the home, with the sizes that they should have.
+    /// The volumes to mount, with the sizes that they should have.
     pub(in crate::scheduler) volumes: &'a [DataVolume],
 }
 
@@ -63,7 +63,7 @@ pub(in crate::scheduler) fn start(
             resize.extend(operation);
             continue;
         }
-        if home.has_data {
+        if home.has_data && home.knows(volume) {
             return Err(Unplaced::Resources(format!("the volume {:?}", volume.name)));
         }
         let persistence = Persistence {

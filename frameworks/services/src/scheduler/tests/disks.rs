@@ -598,3 +598,34 @@ fn constraint_must_not_exclude_the_machine_with_the_data() {
     world.run();
     assert!(world.runs() && world.why().starts_with("db.1 stays with its data on a3"));
 }
+
+#[test]
+fn restored_instance_is_not_shown_as_ready_until_it_is_confirmed() {
+    let is_ready = |world: &mut World| {
+        let view = world.visit(|it, calls| it.view(&it.services[&path("/db")], calls));
+        view.unwrap().tasks[0].ready
+    };
+    let list = |world: &mut World, state| {
+        let listed = |it: &Host| AgentSummary {
+            state,
+            ..it.agent.clone()
+        };
+        let agents = world.hosts.iter().map(listed).collect();
+        world.visit(|it, calls| it.on_agents(agents, calls));
+    };
+    for by_update in [false, true] {
+        let mut world = World::new("restored");
+        let before = world.scheduler.instances.clone();
+        world.restart_scheduler();
+        assert!(!is_ready(&mut world));
+        list(&mut world, AgentState::Disconnected);
+        assert!(!is_ready(&mut world));
+        assert!(world.why().contains("db.1 waits for"));
+        match by_update {
+            true => world.deliver(),
+            false => list(&mut world, AgentState::Active),
+        }
+        assert!(is_ready(&mut world));
+        assert_eq!(world.scheduler.instances, before);
+    }
+}

@@ -4,6 +4,7 @@ mod changes;
 mod disks;
 mod endings;
 mod failures;
+mod mounts;
 mod removals;
 mod sequences;
 mod upgrades;

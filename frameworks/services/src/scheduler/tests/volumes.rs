@@ -12,7 +12,7 @@ fn slots() -> Role {
     Role::new("services").unwrap()
 }
 
-fn stage_with_disks(seed: u64) -> Stage<ServiceScheduler> {
+pub(super) fn stage_with_disks(seed: u64) -> Stage<ServiceScheduler> {
     let all = || {
         let all = Resources::new().cpus(4.0).mem_mib(1_024).disk_mib(1_000);
         all.ports(31_000..=31_009)
@@ -46,7 +46,7 @@ fn unhealthy() -> Value {
 }
 
 /// Returns the volumes of running tasks, with their agents. No two tasks may use the same one.
-fn volumes(stage: &Stage<ServiceScheduler>) -> BTreeMap<String, AgentId> {
+pub(super) fn volumes(stage: &Stage<ServiceScheduler>) -> BTreeMap<String, AgentId> {
     let mut used = BTreeMap::new();
     let running = stage.tasks().values().filter(|it| !it.state.is_terminal());
     for actual in running {
@@ -65,7 +65,7 @@ fn volumes(stage: &Stage<ServiceScheduler>) -> BTreeMap<String, AgentId> {
 }
 
 /// Runs in small steps, so that two tasks with the same volume would be seen.
-fn run_until(
+pub(super) fn run_until(
     stage: &mut Stage<ServiceScheduler>,
     is_so: impl Fn(&Stage<ServiceScheduler>) -> bool,
 ) {
@@ -463,7 +463,7 @@ fn smaller_and_removed_apps_leave_only_their_volumes() {
     );
     assert!(matches!(
         apply(&mut stage, other),
-        Err(Refused::OtherVolumes(_))
+        Err(Refused::NoVolumes(_))
     ));
 
     // Volumes that were kept can still be deleted.

@@ -15,7 +15,7 @@ use services::scheduler::{Deployed, LeftVolumes};
 use services::version::Version;
 
 use super::client::{Client, ServicesFlag};
-use super::outcome::{Observer, Outcome, judged};
+use super::outcome::{Observer, Outcome, has_away, judged};
 use super::published;
 use crate::{commands, flags, output};
 
@@ -324,6 +324,10 @@ pub(in crate::commands) async fn finish(
         if deployment.is_none() || progress.has_failed {
             let group = PathId::root();
             let apps = client.ask_patiently(List { group }).await?;
+            let away = judged(&apps, version, &affected).filter(|it| has_away(it));
+            let waits = away.map(|it| (it.app.id.clone(), it.waits.clone()));
+            let news = progress.news(id, &waits.collect::<Vec<_>>());
+            news.iter().for_each(|line| output::note(line));
             let apps = judged(&apps, version, &affected);
             match observer.look(apps, version, deployment.is_none(), since.elapsed()) {
                 Outcome::Works => {

@@ -39,6 +39,11 @@ pub(super) fn judged<'a>(
     })
 }
 
+/// Returns whether an app has an instance whose agent does not answer.
+pub(super) fn has_away(view: &AppView) -> bool {
+    view.tasks.iter().any(|it| it.state == "TASK_UNREACHABLE")
+}
+
 /// Observes the apps of a change.
 #[derive(Debug, Default)]
 pub(in crate::commands) struct Observer {
@@ -66,7 +71,7 @@ impl Observer {
         let is_late = self
             .complete
             .is_some_and(|complete| now - complete >= OBSERVED);
-        let (mut all_work, mut failing) = (is_complete, None);
+        let (mut all_work, mut is_away, mut failing) = (is_complete, false, None);
         for view in apps {
             let works = self.is_steady(view, is_complete, now);
             all_work &= works;
@@ -74,6 +79,7 @@ impl Observer {
                 self.failed.remove(&view.app.id);
                 continue;
             }
+            is_away |= has_away(view);
             let failure = view.failure.as_ref().filter(|it| it.at_ms >= version.0);
             let Some(failure) = failure else { continue };
             let first = || (BTreeSet::new(), now);
@@ -91,7 +97,7 @@ impl Observer {
         }
         match failing {
             Some((app, reason)) => Outcome::Fails(app, reason),
-            None if all_work || is_late => Outcome::Works,
+            None if all_work || is_late && !is_away => Outcome::Works,
             None => Outcome::Open,
         }
     }
@@ -214,6 +220,9 @@ mod tests {
             [false, true]
         );
         assert_eq!(works(view(&[], None, false), &[0.1, 21.0]), [false, true]);
+        let mut away = view(&["1"], None, true);
+        (away.tasks[0].ready, away.tasks[0].state) = (false, "TASK_UNREACHABLE".to_owned());
+        assert_eq!(works(away, &[0.1, 21.0]), [false, false]);
         let mut former = view(&["1"], None, true);
         former.tasks[0].config = Version(1);
         assert_eq!(works(former, &[0.1]), [true]);
