@@ -8,6 +8,7 @@
 
 mod canonical;
 mod converting;
+mod deletion;
 mod env_files;
 mod findings;
 mod health;
@@ -29,9 +30,10 @@ mod volumes;
 mod yaml;
 
 pub use converting::{Converted, StoredFile, Target};
+pub use deletion::Deletion;
 pub use health::{CHECK_VARIABLES, IMAGE_CHECK, OPTIONAL_IMAGE_CHECK};
 pub use loading::Files;
-pub use project::{Project, Request};
+pub use project::{Project, Request, volumes_root};
 pub use stored_files::{is_stored_by, is_stored_in};
 pub use volumes::{Existing, NamedVolume, VolumeConflict};
 

@@ -200,9 +200,7 @@ impl Converter<'_> {
 
     /// Returns the name that Docker gives to the volume with this key.
     pub(super) fn volume_name(&self, key: &str) -> String {
-        let name = self.top("volumes", key).and_then(|it| it.get("name"));
-        let name = name.and_then(text_of).filter(|name| !name.is_empty());
-        name.unwrap_or_else(|| format!("{}_{key}", self.project.name))
+        self.project.volume_name(key)
     }
 
     /// Returns the size of a volume in MiB. `None`: the file sets none.

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::interpolation::substitute;
 use super::loading::{Context, Files, Loader, Variables, read_text};
-use super::values::{Fields, flag, texts};
+use super::values::{Fields, flag, text_of, texts};
 use super::yaml;
 use crate::app::Flaw;
 
@@ -65,7 +65,7 @@ pub struct Project {
     /// All services of the files, also those that are not selected. What a service needs to know about the others is
     /// derived from these, so that its definition does not depend on the selection.
     pub(super) all: Fields,
-    profiles: Vec<String>,
+    pub(super) profiles: Vec<String>,
 }
 
 impl Project {
@@ -160,14 +160,22 @@ impl Project {
     /// Returns the directory for volumes that several services have, if all agents run on this machine. `None`: the user
     /// has no home directory.
     pub fn volumes_directory(&self) -> Option<PathBuf> {
-        let variable = |name| {
-            self.variables
-                .get(name)
-                .filter(|path| path.starts_with('/'))
-        };
-        let data = variable("XDG_DATA_HOME").map(PathBuf::from);
-        let data = data.or_else(|| Some(Path::new(variable("HOME")?).join(".local/share")));
-        Some(data?.join("tepui/compose").join(&self.name))
+        Some(volumes_root(&self.variables)?.join(&self.name))
+    }
+
+    /// Returns the name that Docker gives to the volume with this key.
+    pub(super) fn volume_name(&self, key: &str) -> String {
+        let volumes = self.content.get("volumes");
+        let name = volumes.and_then(|it| it.get(key)?.get("name"));
+        let name = name.and_then(text_of).filter(|name| !name.is_empty());
+        name.unwrap_or_else(|| format!("{}_{key}", self.name))
+    }
+
+    /// Returns whether a service has no profiles, or one that the user has activated.
+    pub(super) fn is_active(&self, service: &Value) -> bool {
+        let own = texts(&service["profiles"], "").unwrap_or_default();
+        let mut active = self.profiles.iter();
+        own.is_empty() || active.any(|it| it == "*" || own.contains(it))
     }
 
     /// Returns the warnings from reading the files. A conversion repeats them.
@@ -265,6 +273,15 @@ impl Project {
         self.content.insert("services".to_owned(), selected.into());
         Ok(())
     }
+}
+
+/// Returns the directory that contains the [`Project::volumes_directory`] of each project. `None`: the user has no home
+/// directory.
+pub fn volumes_root(variables: &Variables) -> Option<PathBuf> {
+    let variable = |name: &str| variables.get(name).filter(|path| path.starts_with('/'));
+    let data = variable("XDG_DATA_HOME").map(PathBuf::from);
+    let data = data.or_else(|| Some(Path::new(variable("HOME")?).join(".local/share")));
+    Some(data?.join("tepui/compose"))
 }
 
 /// Adds the services that a service links to those that it depends on, as Docker Compose does.

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use serde_json::{Value, json};
+
 use super::converting::id_of;
 use super::{PROJECT, VOLUMES};
 use crate::path::PathId;
@@ -32,6 +34,8 @@ pub struct Existing {
     directories: BTreeMap<PathBuf, Option<String>>,
     /// Paths that the present apps of the project mount.
     mounted: Vec<PathBuf>,
+    /// Volumes that the services of the file mount.
+    wanted: Vec<NamedVolume>,
 }
 
 /// A persistent volume of an app.
@@ -53,7 +57,7 @@ pub enum VolumeConflict {
     /// The volume has another `name` than before.
     #[error(
         "the volume {key} has the data of {before}, and cannot change to {now}: set `name: {before}` to keep using it, start \
-         another project with -p for {now}, or delete the data with `tepui compose down -v`"
+         another project with -p for {now}, or delete all volumes of the project with `tepui compose down -v --remove-orphans`"
     )]
     OtherName {
         /// Key of the volume.
@@ -76,7 +80,7 @@ pub enum VolumeConflict {
     /// Another project has a volume of this name.
     #[error(
         "the volume {name} belongs to the project {project}, and projects cannot share volumes: give {key} another `name`, \
-         and copy the files with `tepui compose cp`"
+         and copy the files with `tepui compose cp`, which loses their owners"
     )]
     OtherProject {
         /// Key of the volume.
@@ -105,12 +109,30 @@ pub enum VolumeConflict {
         /// Ids of the volume, one for each instance.
         ids: Vec<String>,
     },
+    /// Another app has the data, and the volume cannot be reattached: that would move or replace other volumes, too.
+    #[error(
+        "{service} would start with an empty volume {key}, because its data belongs to {owner}, and the volumes of a service \
+         only move together. Copy the files instead: leave {key} with {from}, give {service} a volume with another key, run \
+         `up`, and then `tepui compose exec -T {from} tar -C PATH -cf - . | tepui compose exec -T {service} tar -C PATH -xf -`. \
+         Run by root, tar keeps the owners of the files. `tepui compose cp` loses them",
+        from = last(Path::new(.owner.as_str()))
+    )]
+    Inseparable {
+        /// Key of the volume.
+        key: String,
+        /// The service that mounts it.
+        service: String,
+        /// The app that has the data.
+        owner: PathId,
+    },
     /// A persistent volume has the data, and the file needs a directory.
     #[error(
         "the volume {key} has its data in a volume of {owner} alone, and would become the directory {}, because several \
          services mount it or one of them is awaited to end. To keep the data, undo that change. To move it, run the former \
-         file, save the files with `tepui compose cp`, delete all volumes of {owner} with `tepui services remove {owner} \
-         --delete-volumes`, and copy the files back after `up`. If that directory is left from another cluster, remove it",
+         file, save the files with `tepui compose exec -T SERVICE tar -C PATH -cf - . > FILE`, delete all volumes of {owner} with \
+         `tepui services remove {owner} --delete-volumes`, and after `up` restore the files with `tepui compose exec -T SERVICE \
+         tar -C PATH -xf - < FILE`. Run by root, tar keeps their owners. `tepui compose cp` loses them. If that directory is \
+         left from another cluster, remove it",
         directory.display()
     )]
     BecomesDirectory {
@@ -147,24 +169,33 @@ pub(super) fn plain(key: &str) -> String {
 }
 
 /// Returns the last component of a path.
-fn last(path: &Path) -> String {
+pub(super) fn last(path: &Path) -> String {
     let last = path.file_name().unwrap_or_default();
     last.to_string_lossy().into_owned()
+}
+
+/// Returns the key of a persistent volume, as [`plain`] simplifies it.
+pub(super) fn key_of(id: &str) -> &str {
+    // An id ends with `.KEY-MARK`, also after the volume was given to another app.
+    let end = id.rsplit_once('.').map_or(id, |(_, end)| end);
+    end.rsplit_once('-').map_or(end, |(key, _)| key)
+}
+
+/// Returns the key and the name that the labels of an app have for a volume. `key`: as [`plain`] simplifies it.
+pub(super) fn recorded(labels: &BTreeMap<String, String>, key: &str) -> Option<(String, String)> {
+    let names: BTreeMap<String, String> = serde_json::from_str(labels.get(VOLUMES)?).ok()?;
+    names.into_iter().find(|it| plain(&it.0) == key)
 }
 
 impl Existing {
     /// Adds a persistent volume that an app uses, or would use again. `labels`: those of the last definition of the app.
     pub fn add_volume(&mut self, id: &str, app: &PathId, labels: &BTreeMap<String, String>) {
-        // An id ends with `.KEY-MARK`, also after the volume was given to another app.
-        let end = id.rsplit_once('.').map_or(id, |(_, end)| end);
-        let key = end.rsplit_once('-').map_or(end, |(key, _)| key);
-        let names = labels.get(VOLUMES);
-        let names = names.and_then(|it| serde_json::from_str::<BTreeMap<String, String>>(it).ok());
+        let key = key_of(id);
         self.volumes.push(Persistent {
             id: id.to_owned(),
             app: app.clone(),
             plain: key.to_owned(),
-            recorded: names.into_iter().flatten().find(|it| plain(&it.0) == key),
+            recorded: recorded(labels, key),
             project: labels.get(PROJECT).cloned(),
         });
     }
@@ -177,6 +208,39 @@ impl Existing {
     /// Adds a path that a present app of the project mounts.
     pub fn add_mounted(&mut self, path: PathBuf) {
         self.mounted.push(path);
+    }
+
+    /// Adds a volume that a service of the file mounts.
+    pub fn add_wanted(&mut self, volume: NamedVolume) {
+        self.wanted.push(volume);
+    }
+
+    /// Adds the names of the volumes that an app has, but no longer mounts, to its labels. Only its last definition records
+    /// them. `app`: in Marathon's JSON, with an absolute id.
+    pub fn keep_names(&self, app: &mut Value) {
+        let names = app["labels"][VOLUMES].as_str();
+        let names = names.and_then(|it| serde_json::from_str(it).ok());
+        let mut names: BTreeMap<String, String> = names.unwrap_or_default();
+        let mounted = names.len();
+        let volumes = self.volumes.iter();
+        for volume in volumes.filter(|it| app["id"] == it.app.as_str()) {
+            if !names.keys().any(|key| plain(key) == volume.plain) {
+                names.extend(volume.recorded.clone());
+            }
+        }
+        if names.len() > mounted {
+            app["labels"][VOLUMES] = json!(json!(names).to_string());
+        }
+    }
+
+    /// Returns whether a service mounts all volumes of `owner`, and its app has none that these would replace.
+    fn can_reattach(&self, owner: &PathId, service: &str, app: &str) -> bool {
+        let is_mounted = |volume: &Persistent| {
+            let mut wanted = self.wanted.iter();
+            wanted.any(|it| it.service == service && plain(&it.key) == volume.plain)
+        };
+        let mut volumes = self.volumes.iter();
+        volumes.all(|it| it.app.as_str() != app && (it.app != *owner || is_mounted(it)))
     }
 
     /// Checks that a volume of a project gets the data that exists for it, and no other.
@@ -217,6 +281,13 @@ impl Existing {
                 },
                 (None, Some((before, name))) if found.plain != own => {
                     VolumeConflict::OtherKey { name, before, key }
+                }
+                (None, _) if !self.can_reattach(&owner, &wanted.service, &app) => {
+                    VolumeConflict::Inseparable {
+                        key,
+                        service: wanted.service.clone(),
+                        owner,
+                    }
                 }
                 (None, _) => {
                     let all = ours.iter().filter(is_same).filter(|it| it.app == owner);
@@ -263,8 +334,6 @@ impl Existing {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     const HOME: &str = "/home/a/tepui/compose";
@@ -296,6 +365,8 @@ mod tests {
             service: service.to_owned(),
             directory: is_directory.then(|| Path::new(HOME).join("shop").join(plain(key))),
         };
+        let mut existing = existing.clone();
+        existing.add_wanted(wanted.clone());
         let error = existing.check("shop", &wanted).err();
         error.map(|error| error.to_string()).unwrap_or_default()
     }
@@ -349,6 +420,42 @@ mod tests {
             let is_right = error.contains(expected) && error.is_empty() == expected.is_empty();
             assert!(is_right, "{wanted:?}, {is_directory}: {error:?}");
         }
+    }
+
+    #[test]
+    fn names_outlast_a_definition_without_the_mount() {
+        let mut app = json!({"id": "/shop/db", "labels": {PROJECT: "shop"}});
+        persistent("/shop/db", Some("x")).keep_names(&mut app);
+        let labels = serde_json::from_value(app["labels"].clone()).unwrap();
+        let mut later = Existing::default();
+        later.add_volume("shop_db.1.data-6b2c", &"/shop/db".parse().unwrap(), &labels);
+        assert!(check(&later, ["db", "data", "y"], false).contains("set `name: x`"));
+        assert!(check(&later, ["pg", "data", "x"], false).contains("reattach"));
+        assert_eq!(check(&later, ["db", "data", "x"], false), "");
+        let mut other = json!({"id": "/shop/web", "labels": {}});
+        later.keep_names(&mut other);
+        assert_eq!(other["labels"], json!({}));
+    }
+
+    #[test]
+    fn one_of_several_volumes_is_copied_instead_of_reattached() {
+        for app in ["db", "pg"] {
+            let mut existing = persistent("/shop/db", Some("x"));
+            let (id, app) = (format!("shop_{app}.1.logs-6b2c"), format!("/shop/{app}"));
+            existing.add_volume(&id, &app.parse().unwrap(), &BTreeMap::new());
+            let error = check(&existing, ["pg", "data", "x"], false);
+            assert!(error.contains("exec -T db tar") && !error.contains("reattach"));
+        }
+        let mut existing = persistent("/shop/db", Some("x"));
+        let db = "/shop/db".parse().unwrap();
+        existing.add_volume("shop_db.1.logs-6b2c", &db, &BTreeMap::new());
+        existing.add_wanted(NamedVolume {
+            key: "logs".to_owned(),
+            name: "y".to_owned(),
+            service: "pg".to_owned(),
+            directory: None,
+        });
+        assert!(check(&existing, ["pg", "data", "x"], false).contains("reattach"));
     }
 
     #[test]

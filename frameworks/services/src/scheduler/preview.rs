@@ -61,6 +61,9 @@ impl ServiceScheduler {
             let given = change.apps.get(path).cloned().flatten();
             let given = given.filter(|_| before.is_none());
             let planned = wanted.as_ref().map(|wanted| App::clone(&wanted.app));
+            // The scheduler may have chosen the user.
+            let user = planned.as_ref().and_then(|app| app.user.clone());
+            let given = given.map(|app| App { user, ..app });
             AppChange {
                 app: path.clone(),
                 kind: *kind,

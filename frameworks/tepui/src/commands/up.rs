@@ -74,7 +74,8 @@ pub(crate) struct Args {
     /// Use a new temporary directory, and keep it
     #[arg(long)]
     keep: bool,
-    /// Delete the services and volumes that the last cluster on this port has left
+    /// Delete the services and volumes that the last cluster on this port has left. Volumes that several Compose services
+    /// share are kept
     #[arg(long, conflicts_with_all = ["work_dir", "keep", "command"])]
     fresh: bool,
     /// Run the schedulers `jobs`, `cron` and `services` on their usual ports, also with a command
@@ -129,6 +130,9 @@ fn usual_cluster(plan: Plan, is_fresh: bool) -> Result<Cluster> {
     let path = usual_path(plan.ip, plan.port).context("HOME is not set");
     match path.and_then(|path| Directory::usual(&path, is_fresh)) {
         Ok(directory) => {
+            if is_fresh {
+                super::compose::note_kept_directories();
+            }
             if directory.keeps_data() {
                 output::note(&format!(
                     "continuing with the services and volumes in {}: `tepui up --fresh` deletes them",

@@ -271,10 +271,19 @@ fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
     assert!(refused.contains("--to=/my-shop/postgres"), "{refused}");
     write("db", "tests");
     assert!(run(&cluster, "up", 1).stderr.contains("`name: orders`"));
+    let other = "{name: my_shop, services: {db: {image: 'shop:1', stop_signal: SIGKILL}}}";
+    fs::write(folder.path().join("other.yaml"), other).unwrap();
+    run(&cluster, "-f other.yaml up", 0);
+    let kept = run(&cluster, "-f other.yaml down -v", 0).stderr;
+    assert!(kept.contains("kept the volume my-shop_db.1.data"), "{kept}");
+    assert!(run(&cluster, "up", 1).stderr.contains("`name: orders`"));
     write("db", "orders");
+    let refused = run(&cluster, "up --run-as=nobody", 1).stderr;
+    assert!(refused.contains("--run-as=root"), "{refused}");
     run(&cluster, "up db", 0);
     assert!(run(&cluster, "exec -T db cat /data/dump", 0).stdout == busybox);
-    run(&cluster, "down -v", 0);
+    let deleted = run(&cluster, "down -v", 0).text();
+    assert!(deleted.contains("deleted the volume"), "{deleted}");
     stop(cluster);
     assert!(!folder.path().join(format!("tepui/up/{port}")).exists());
 }

@@ -11,7 +11,7 @@ use services::path::PathId;
 use services::protocol::{List, SERVICES, Volumes};
 use services::scheduler::AppVolume;
 use services::view::AppView;
-use types::Role;
+use types::{FrameworkInfo, Role};
 
 use crate::client::{Client as Master, MasterFlag};
 use crate::commands::kill::find_all;
@@ -73,15 +73,23 @@ pub(super) async fn views(
     Ok(views)
 }
 
+/// Returns the scheduler as it has registered. `None`: the master does not know it.
+///
+/// # Errors
+/// Fails if the master does not answer.
+pub(super) async fn scheduler(client: &Client, master: &Master) -> Result<Option<FrameworkInfo>> {
+    let id = client.framework().await;
+    let mut frameworks = master.frameworks().await?.into_iter().map(|it| it.info);
+    Ok(frameworks.find(|it| id.is_some() && it.id == id))
+}
+
 /// Returns the role of the scheduler, in which the project runs.
 ///
 /// # Errors
 /// Fails if the master does not answer, or does not know the scheduler.
 pub(super) async fn role(client: &Client, master: &Master) -> Result<Role> {
-    let id = client.framework().await;
-    let mut frameworks = master.frameworks().await?.into_iter();
-    let found = frameworks.find(|it| id.is_some() && it.info.id == id);
-    let role = found.and_then(|it| it.info.roles.into_iter().next());
+    let found = scheduler(client, master).await?;
+    let role = found.and_then(|it| it.roles.into_iter().next());
     role.with_context(|| {
         let name = master.name();
         format!("the scheduler is not registered with the master at {name}: see `tepui frameworks`, and try again")

@@ -4,13 +4,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
+use services::compose::PROJECT;
 use services::deployment::DeploymentId;
 use services::path::PathId;
 use services::protocol::{Deployments, Remove};
 use services::scheduler::{LeftVolumes, Refused};
 
-use super::project::{ProjectFlags, target};
-use super::{deployed, secrets, stop, volumes};
+use super::deletion::Plan;
+use super::project::ProjectFlags;
+use super::{deployed, secrets, stop};
 use crate::client::Client as Master;
 use crate::commands::services::{Client, ServicesFlag};
 use crate::desk::DeskFlag as _;
@@ -24,14 +26,16 @@ const LOOK: Duration = Duration::from_millis(200);
 #[command(after_help = "\
 Examples:
   tepui compose down
-  tepui compose down -v               # deletes the volumes with their data, and the files of the project
+  tepui compose down -v               # deletes the volumes of the file with their data, and the stored files
+  tepui compose down -v --remove-orphans  # also the volumes of other files and profiles of the project
 ")]
 pub(super) struct Args {
-    /// Delete the volumes with their data, and the stored secrets and configs. Waits until they are deleted
+    /// Delete the volumes that the file declares with their data, and the stored secrets and configs. Waits until they are deleted
     #[arg(long, short)]
     volumes: bool,
-    /// Has no effect: all services of the project end
-    #[arg(long, hide = true)]
+    /// With -v, also delete the volumes of the project that the file or its active profiles do not declare. All services end
+    /// in any case
+    #[arg(long)]
     remove_orphans: bool,
     #[command(flatten)]
     scheduler: ServicesFlag,
@@ -42,21 +46,28 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     let path: PathId = project.group().parse()?;
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
-        let deployed::State {
-            mut views,
-            volumes: before,
-        } = deployed::State::read(&client, &project).await?;
+        let state = deployed::State::read(&client, &project).await?;
+        let mut deletion = None;
         if args.volumes {
             let master = Master::new(args.scheduler.master()).await?;
-            volumes::check_machines(&master, &path, &views).await?;
+            let plan = Plan::new(&master, &project, &state, args.remove_orphans).await?;
+            deletion = Some((master, plan));
+        }
+        let mut views = state.views;
+        let apps = views.iter().map(|view| &view.app);
+        for app in apps.filter(|app| !app.labels.contains_key(PROJECT)) {
+            output::note(&format!(
+                "warning: {0} is not a service of the project, but ends with its group: `tepui services rollback {0}` restores it",
+                app.id
+            ));
         }
         let runs = !views.is_empty();
         views.retain(|view| view.app.instances > view.complete);
         // Errors are ignored here: the removal reports them, too.
         let _ = stop::end(&client, views, |_| Ok(())).await;
-        let left = match args.volumes {
-            true => LeftVolumes::Deleted,
-            false => LeftVolumes::Kept,
+        let left = match &deletion {
+            Some((_, plan)) if plan.covers_group() => LeftVolumes::Deleted,
+            _ => LeftVolumes::Kept,
         };
         let remove = Remove {
             path: path.clone(),
@@ -77,18 +88,10 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
             }
             Err(error) => return Err(error),
         }
-        if args.volumes {
-            let master = Master::new(args.scheduler.master()).await?;
+        if let Some((master, plan)) = deletion {
             let role = deployed::role(&client, &master).await?;
             secrets::remove(&master, &role, &project.name).await?;
-            // On other clusters, the directory belongs to a project of the same name on this machine.
-            if target(&master).await?.is_local
-                && let Some(directory) = project.volumes_directory()
-            {
-                agent::sandbox::remove(&directory)?;
-            }
-            volumes::await_deletion(&client, &master, &path, &before).await?;
-            output::line(&format!("{path} has no volumes left"))?;
+            plan.finish(&client, &master, &project).await?;
         }
         Ok(ExitCode::SUCCESS)
     })

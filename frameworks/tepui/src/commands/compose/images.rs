@@ -36,7 +36,7 @@ pub(super) enum Pull {
 }
 
 /// Decides which apps pull their images. `renews`: `pull_policy: always` replaces the instances of services without data.
-/// Returns the services that keep their images, although their tags may have changed.
+/// Returns the services that may use the images that agents have, although their tags may have changed.
 pub(super) fn choose(
     apps: &mut [Value],
     views: &[AppView],
@@ -70,7 +70,9 @@ pub(super) fn choose(
         if let Some(time) = now.or_else(|| label(PULLED).cloned()) {
             app["labels"][PULLED] = json!(time);
         }
-        if before.is_some() && !is_renewed && pull.is_none() {
+        let starts_with_pull =
+            before.is_none() && app["container"]["docker"]["forcePullImage"] == true;
+        if !is_renewed && !starts_with_pull {
             not_pulled.extend(app["labels"][SERVICE].as_str().map(str::to_owned));
         }
     }
@@ -280,7 +282,23 @@ mod tests {
         let (reset, _) = chosen(&plain, &pulled, Some(Pull::Missing));
         assert_eq!(reset["container"], plain["container"]);
         let other = app("b", false, json!([]));
-        assert_eq!(chosen(&other, &pulled, None), (other, false));
+        assert_eq!(chosen(&other, &pulled, None), (other, true));
+    }
+
+    #[test]
+    fn new_service_is_named_unless_it_asks_the_registry() {
+        let named = |policy, pull| choose(&mut [app("a", policy, json!([]))], &[], pull, true);
+        assert_eq!(named(false, None), ["web"]);
+        assert_eq!(named(false, Some(Pull::Missing)), ["web"]);
+        assert!(named(true, None).is_empty() && named(false, Some(Pull::Always)).is_empty());
+    }
+
+    #[test]
+    fn single_command_follows_the_choice_of_its_service() {
+        let mut apps = [app("a", false, json!([]))];
+        let (pulled, _) = chosen(&apps[0], &apps[0], Some(Pull::Always));
+        choose(&mut apps, &[view(&pulled)], None, false);
+        assert_eq!(apps[0]["container"]["docker"]["forcePullImage"], true);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod config;
 mod cp;
+mod deletion;
 mod deployed;
 mod down;
 mod exec;
@@ -18,6 +19,8 @@ mod stop;
 mod up;
 mod users;
 mod volumes;
+
+pub(super) use volumes::note_kept_directories;
 
 use std::process::ExitCode;
 

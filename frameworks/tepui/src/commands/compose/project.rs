@@ -191,7 +191,7 @@ impl ProjectFlags {
 }
 
 /// Returns the environment variables of this process that are valid text.
-fn variables() -> BTreeMap<String, String> {
+pub(super) fn variables() -> BTreeMap<String, String> {
     let variables = std::env::vars_os();
     variables
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))

@@ -17,7 +17,7 @@ use types::{FrameworkCapability, FrameworkInfo, Role};
 
 use super::project::{ProjectFlags, target, warn};
 use super::users::RunAsFlag;
-use super::{deployed, secrets, up, volumes};
+use super::{deployed, images, secrets, up, volumes};
 use crate::client::{Client as Master, MASTER_LOST, MasterFlag};
 use crate::commands;
 use crate::commands::run::FAILOVER;
@@ -102,6 +102,7 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
         volumes::check(&project, &converted, &state, target)?;
         let mut apps = up::apps(&converted.group);
         args.run_as.apply(&mut apps, &state, &project);
+        images::choose(&mut apps, &state.views, None, false);
         let app = apps.into_iter().next();
         let app = app.context("the file has no such service")?;
         let app = read_app(app, &PathId::root())?;

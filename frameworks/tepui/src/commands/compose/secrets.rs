@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result, anyhow};
 use api::master::{GetSecrets, RemoveSecret};
 use api::secrets::SecretValue;
+use serde_json::Value;
 use services::compose::{StoredFile, is_stored_by, is_stored_in};
 use types::Role;
 
@@ -27,6 +28,26 @@ pub(super) async fn store(client: &Client, files: &[StoredFile]) -> Result<()> {
         stored.with_context(|| format!("could not store the file {} in the cluster", file.name))?;
     }
     Ok(())
+}
+
+/// Warns about secrets of apps that the cluster does not have. The files of the project must have been stored.
+pub(super) async fn warn_about_missing(client: &Client, apps: &[Value]) {
+    let secrets = apps.iter().filter_map(|app| app["secrets"].as_object());
+    let secrets = secrets.flat_map(|it| it.values());
+    let wanted: BTreeSet<&str> = secrets.filter_map(|it| it["source"].as_str()).collect();
+    if wanted.is_empty() {
+        return;
+    }
+    // The tasks report other problems with secrets.
+    let Ok(known) = names(client).await else {
+        return;
+    };
+    for name in wanted.into_iter().filter(|name| !known.contains(*name)) {
+        output::note(&format!(
+            "warning: the external secret {name} was not found. `tepui secrets set {name}` creates it, which needs the right \
+             `manage`. Without that right, ask somebody who has it, or use `file` in place of `external`"
+        ));
+    }
 }
 
 /// Removes all files of a project in a role, also those that earlier versions have stored without a role.

@@ -74,6 +74,9 @@ pub(super) struct Args {
     pull: Option<Pull>,
     #[command(flatten)]
     run_as: RunAsFlag,
+    /// Change the user of services, although the files in their volumes belong to the former one
+    #[arg(long)]
+    force: bool,
     /// End services that the file no longer contains
     #[arg(long)]
     remove_orphans: bool,
@@ -137,6 +140,7 @@ pub(in crate::commands) fn apply(
     let args = Args {
         dry_run,
         json: change.json,
+        force: change.force,
         remove_orphans,
         ..Args::with(&change.services)
     };
@@ -168,6 +172,7 @@ impl Args {
             force_recreate: false,
             pull: None,
             run_as: RunAsFlag::default(),
+            force: false,
             remove_orphans: false,
             strict: false,
             dry_run: false,
@@ -248,11 +253,12 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let (project, mut converted) = flags.convert(&args.services, args.no_deps, target)?;
     warn(&converted, args.strict)?;
     let state = deployed::State::read(client, &project).await?;
-    volumes::check(&project, &converted, &state, target)?;
+    let existing = volumes::check(&project, &converted, &state, target)?;
     if !converted.files.is_empty() {
         converted.store_in(&deployed::role(client, &master).await?);
     }
     let mut apps = apps(&converted.group);
+    apps.iter_mut().for_each(|app| existing.keep_names(app));
     args.run_as.apply(&mut apps, &state, &project);
     let not_pulled = images::choose(&mut apps, &state.views, args.pull, !args.is_indirect);
     for (name, instances) in &args.scale {
@@ -284,12 +290,23 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
         force,
         impossible,
     };
+    // A change that is refused must leave no directories or secrets behind.
+    let preview = client.ask(foresee.clone()).await;
+    if let Ok(preview) = &preview
+        && !args.force
+        && !converted.volumes.is_empty()
+    {
+        let scheduler = deployed::scheduler(client, &master).await?;
+        let default = scheduler.and_then(|it| it.user);
+        for app in preview.apps.iter().filter_map(|it| it.after.as_ref()) {
+            users::check(app, &state, &converted.volumes, default.as_deref())?;
+        }
+    }
     if args.dry_run {
         let printed = print_preview(client, foresee, args.json).await;
         return printed.map(Started::Preview);
     }
-    // A change that the scheduler refuses must leave no directories or secrets behind.
-    let preview = client.ask(foresee).await?;
+    let preview = preview?;
     let is_replaced = |view: &&AppView| {
         let mut changes = preview.apps.iter();
         let is_ended = changes.any(|it| it.app == view.app.id && it.ended > 0);
@@ -300,6 +317,7 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     volumes::warn_if_temporary(&master, &converted).await?;
     volumes::make_directories(&converted)?;
     secrets::store(&master, &converted.files).await?;
+    secrets::warn_about_missing(&master, &apps).await;
     let last = match args.force_recreate {
         true => client.ask(Recreate { json, force }).await?,
         false => {

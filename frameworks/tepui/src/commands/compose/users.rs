@@ -4,8 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Result, bail};
 use serde_json::{Value, json};
-use services::compose::Project;
+use services::app::App;
+use services::compose::{NamedVolume, Project, SERVICE};
+use services::scheduler::Unused;
 use services::view::AppView;
 
 use super::deployed::State;
@@ -53,6 +56,53 @@ impl RunAsFlag {
     }
 }
 
+/// Checks that the new definition of an app runs as the user who has written its volumes. `default`: the user of the
+/// scheduler, if known. `named`: the volumes of the file.
+///
+/// # Errors
+/// Fails if the user changes, so that the service may be unable to read its files.
+pub(super) fn check(
+    app: &App,
+    state: &State,
+    named: &[NamedVolume],
+    default: Option<&str>,
+) -> Result<()> {
+    let Some(service) = app.labels.get(SERVICE) else {
+        return Ok(());
+    };
+    let mut present = state.views.iter().map(|it| &it.app);
+    let present = present.find(|it| it.id == app.id);
+    let mounted = app.data_volumes();
+    let volumes = state.volumes.iter().filter(|it| {
+        let is_mounted = it.name.is_empty() || mounted.iter().any(|own| own.name == it.name);
+        // Without labels, the scheduler has an earlier version or has lost the app, and one of the users is unknown.
+        let is_known = present.is_some() || !it.labels.is_empty();
+        let is_used = app.keeps_data() && is_mounted && it.unused != Some(Unused::Abandoned);
+        it.app == app.id && is_used && is_known
+    });
+    let present_user = present.and_then(|it| it.user.as_deref());
+    let persistent = volumes.map(|it| it.user.as_deref().or(present_user));
+    let directories = named.iter().filter(|it| it.service == *service);
+    let mut directories = directories.filter_map(|it| it.directory.as_ref()?.to_str());
+    let has_directory = directories.any(|path| {
+        let containers = present.iter().flat_map(|it| &it.container);
+        let mut mounts = containers.flat_map(|it| &it.volumes);
+        mounts.any(|it| it.host_path.as_deref() == Some(path))
+    });
+    let owners = persistent.chain(has_directory.then_some(present_user));
+    let mut owners = owners.filter_map(|user| user.or(default));
+    if let Some(now) = app.user.as_deref().or(default)
+        && let Some(before) = owners.find(|before| *before != now)
+    {
+        bail!(
+            "nothing was changed: {service} has written its volumes as {before}, and may be unable to read them as {now}. Keep \
+             the user with `tepui compose up --run-as={before}`. To change it, first give the new user access, with `tepui \
+             compose exec {service} chmod -R a+rwX PATH` or, as root, with `chown -R`, and then add --force to `tepui compose up`"
+        );
+    }
+    Ok(())
+}
+
 /// Warns about services that do not run as the users of their images, unless that was chosen.
 pub(super) fn warn<'a>(views: impl Iterator<Item = &'a AppView>) {
     let mut services: BTreeMap<&str, Vec<String>> = BTreeMap::new();
@@ -69,5 +119,54 @@ pub(super) fn warn<'a>(views: impl Iterator<Item = &'a AppView>) {
              omits this warning",
             services.join(", ")
         ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use services::app::read_app;
+    use services::path::PathId;
+
+    use super::*;
+
+    /// Returns whether a database may run as `now` with a volume of `before`. The scheduler runs as tepui.
+    fn is_allowed(before: Option<&str>, now: Option<&str>, volume: &str) -> bool {
+        let labels = json!({SERVICE: "db"});
+        let app = json!({
+            "id": "/shop/db", "labels": labels,
+            "container": {"type": "MESOS", "docker": {"image": "db"}, "volumes": [
+                {"containerPath": "data", "persistent": {"size": 1}},
+            ]},
+        });
+        let mut app = read_app(app, &PathId::root()).unwrap();
+        app.user = now.map(str::to_owned);
+        let volume = json!({
+            "id": "shop_db.1.data-6b2c", "app": "/shop/db", "name": volume, "user": before, "labels": labels,
+        });
+        let state = State {
+            views: Vec::new(),
+            volumes: vec![serde_json::from_value(volume).unwrap()],
+        };
+        check(&app, &state, &[], Some("tepui")).is_ok()
+    }
+
+    #[test]
+    fn service_keeps_the_user_of_its_volumes() {
+        for (before, now, expected) in [
+            (Some("shop"), Some("shop"), true),
+            (None, None, true),
+            (None, Some("tepui"), true),
+            (Some("tepui"), None, true),
+            (Some("shop"), Some("root"), false),
+            (Some("root"), None, false),
+            (None, Some("shop"), false),
+        ] {
+            assert_eq!(
+                is_allowed(before, now, "data"),
+                expected,
+                "{before:?}, {now:?}"
+            );
+            assert!(is_allowed(before, now, "unmounted"));
+        }
     }
 }

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use libproc::env::Instant;
-use services::compose::{Converted, Existing, Project, Target};
+use services::compose::{Converted, Existing, Project, Target, volumes_root};
 use services::path::PathId;
 use services::protocol::Volumes;
 use services::scheduler::{AppVolume, Unused};
 use services::view::AppView;
 
 use super::deployed::State;
+use super::project::variables;
 use crate::client::Client as Master;
 use crate::commands::services::Client;
 use crate::local::temporary;
@@ -27,7 +28,7 @@ const CONFIRMATION: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(200);
 
 /// Returns the file beside the directory of a volume that contains its name. No such directory has a dot in its own name.
-fn name_file(directory: &Path) -> PathBuf {
+pub(super) fn name_file(directory: &Path) -> PathBuf {
     directory.with_extension("name")
 }
 
@@ -38,7 +39,29 @@ fn directories_in(directory: &Path) -> Vec<PathBuf> {
     paths.filter(|path| path.is_dir()).collect()
 }
 
-/// Checks that each named volume gets the data that exists for it, and no other.
+/// Returns the volumes in the directory of a project, with their names if these were recorded.
+pub(super) fn directories_of(project: &Path) -> Vec<(PathBuf, Option<String>)> {
+    let named = |path: PathBuf| {
+        let name = fs::read_to_string(name_file(&path)).ok();
+        (path, name.filter(|name| !name.is_empty()))
+    };
+    directories_in(project).into_iter().map(named).collect()
+}
+
+/// Names the projects with volumes on this machine that belong to no cluster, and so outlast `tepui up --fresh`.
+pub(in crate::commands) fn note_kept_directories() {
+    let projects = volumes_root(&variables()).map(|root| directories_in(&root));
+    let projects = projects.into_iter().flatten();
+    for path in projects.filter(|it| !directories_in(it).is_empty()) {
+        output::note(&format!(
+            "--fresh keeps the shared Compose volumes in {}: `tepui compose -p {} down -v --remove-orphans` deletes them",
+            path.display(),
+            path.file_name().unwrap_or_default().display()
+        ));
+    }
+}
+
+/// Checks that each named volume gets the data that exists for it, and no other. Returns the volumes that exist.
 ///
 /// # Errors
 /// Fails with the first conflict.
@@ -47,7 +70,7 @@ pub(super) fn check(
     converted: &Converted,
     state: &State,
     target: Target,
-) -> Result<()> {
+) -> Result<Existing> {
     let mut existing = Existing::default();
     // A user has chosen to continue without the abandoned ones.
     let volumes = state.volumes.iter();
@@ -62,15 +85,17 @@ pub(super) fn check(
     }
     let own = project.volumes_directory().filter(|_| target.is_local);
     let projects = own.as_deref().and_then(Path::parent).map(directories_in);
-    for path in projects.iter().flatten().flat_map(|it| directories_in(it)) {
-        let name = fs::read_to_string(name_file(&path)).ok();
-        existing.add_directory(path, name.filter(|name| !name.is_empty()));
+    for (path, name) in projects.iter().flatten().flat_map(|it| directories_of(it)) {
+        existing.add_directory(path, name);
+    }
+    for volume in &converted.volumes {
+        existing.add_wanted(volume.clone());
     }
     for volume in &converted.volumes {
         let checked = existing.check(&project.name, volume);
         checked.context("nothing was changed")?;
     }
-    Ok(())
+    Ok(existing)
 }
 
 /// Creates the directories of this machine that services mount, and records the names of those that are volumes.
@@ -120,18 +145,17 @@ pub(super) async fn warn_if_temporary(master: &Master, converted: &Converted) ->
 ///
 /// # Errors
 /// Fails if the machine of one of them is away.
-pub(super) async fn check_machines(
-    master: &Master,
-    group: &PathId,
-    views: &[AppView],
-) -> Result<()> {
+pub(super) async fn check_machines(master: &Master, views: &[&AppView]) -> Result<()> {
     let agents = master.holdings().await?;
     for agent in agents.iter().filter(|it| it.away_since_ms.is_some()) {
-        let mut tasks = views.iter().flat_map(|view| &view.tasks);
-        if tasks.any(|it| it.agent_id == agent.agent_id.as_str() && !it.volumes.is_empty()) {
+        let is_there = |view: &&&AppView| {
+            let mut tasks = view.tasks.iter();
+            tasks.any(|it| it.agent_id == agent.agent_id.as_str() && !it.volumes.is_empty())
+        };
+        if let Some(app) = views.iter().find(is_there).map(|view| &view.app.id) {
             bail!(
-                "nothing was changed: {} has volumes of {group}, and is away. Repeat this when it has returned, or run `tepui \
-                 services remove {group} --delete-volumes`, which deletes them then",
+                "nothing was changed: {} has volumes of {app}, and is away. Repeat this when it has returned, or run `tepui \
+                 services remove {app} --delete-volumes`, which deletes them then",
                 agent.hostname
             );
         }
@@ -139,7 +163,8 @@ pub(super) async fn check_machines(
     Ok(())
 }
 
-/// Waits until the agents have deleted the volumes of a group. `before`: all volumes before the scheduler was asked to.
+/// Waits until the agents have deleted volumes of a group, and prints them. `before`: those that the scheduler was asked to
+/// delete.
 ///
 /// # Errors
 /// Fails if a volume is kept, its machine is away, or the deletion takes too long.
@@ -150,9 +175,8 @@ pub(super) async fn await_deletion(
     before: &[AppVolume],
 ) -> Result<()> {
     let mut kept = client.ask(Volumes {}).await?;
-    kept.retain(|it| it.app.is_in(group));
-    let is_deleted =
-        |volume: &&AppVolume| volume.app.is_in(group) && !kept.iter().any(|it| it.id == volume.id);
+    kept.retain(|it| before.iter().any(|volume| volume.id == it.id));
+    let is_deleted = |volume: &&AppVolume| !kept.iter().any(|it| it.id == volume.id);
     let deleted: Vec<&AppVolume> = before.iter().filter(is_deleted).collect();
     let (since, mut listed) = (Instant::now(), Instant::now());
     if !deleted.is_empty() {
@@ -194,6 +218,9 @@ pub(super) async fn await_deletion(
         if let Some(problem) = found.filter(|it| it.code == "volume-not-deleted") {
             bail!("{}: {}", agent.hostname, problem.text);
         }
+    }
+    for volume in deleted {
+        output::line(&format!("deleted the volume {}", volume.id))?;
     }
     if !kept.is_empty() {
         let commands = kept.iter();
