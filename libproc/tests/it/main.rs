@@ -24,6 +24,8 @@ mod delivering;
 mod destructors;
 mod encoding;
 #[cfg(feature = "sim")]
+mod exits_simulation;
+#[cfg(feature = "sim")]
 mod filters;
 mod garbage;
 mod hostile;
@@ -46,6 +48,8 @@ mod pending_connections;
 mod pressure;
 mod process_macro;
 mod processes;
+#[cfg(feature = "sim")]
+mod queues_simulation;
 mod remote;
 #[cfg(feature = "sim")]
 mod rest;

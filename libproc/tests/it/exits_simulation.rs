@@ -1,0 +1,296 @@
+//! The order of exits and messages, and the guarantees of supervisors: at their limits and beyond them.
+
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use libproc::prelude::*;
+use libproc::sim::{self, Simulation, World};
+use libproc::{
+    AwaitChildren, Backoff, ChildSpec, ChildState, Children, MemberInfo, Placement, Restart,
+    Supervising, Supervisor,
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// Interval at which the simulated network advances.
+const STEP: Duration = Duration::from_millis(10);
+/// Silence limit of the nodes in a cluster.
+const SILENCE: Duration = Duration::from_secs(3);
+
+struct Worker;
+
+process! {
+    protocol Working for Worker with ctx {
+        /// Sends `count` reports, and exits.
+        fn Finish(&mut self, to: Pid<Watching>, count: u32) {
+            (0..count).for_each(|_| ctx.tell(&to, Report {}));
+            ctx.stop();
+        }
+        fn Fail(&mut self) { ctx.fail("on demand") }
+    }
+}
+
+impl Spawnable for Worker {
+    const KIND: &'static str = "worker";
+    type Args = ();
+    fn from_args((): ()) -> Worker {
+        Worker
+    }
+}
+
+/// Takes a millisecond for each report.
+#[derive(Default)]
+struct Watcher {
+    reports: u32,
+    /// For each exit, the number of reports that were handled before it.
+    exits: Vec<u32>,
+}
+
+process! {
+    protocol Watching for Watcher with ctx {
+        const CAPACITY: u32 = 8;
+        async fn Report(&mut self) {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            self.reports += 1;
+        }
+        fn Link(&mut self, worker: Pid<Working>, count: u32, pause: bool) {
+            ctx.link(worker.upid());
+            ctx.tell(&worker, Finish { to: ctx.pid(), count });
+            if pause {
+                ctx.wait(tokio::time::sleep(SECOND), |_, (), _| {});
+            }
+        }
+        fn Spawn(&mut self, at: SocketAddr, count: u32) {
+            let spawned = ctx.spawn_on::<Worker>(at, "worker", ());
+            ctx.defer(spawned, move |_, worker, ctx| {
+                ctx.tell(&worker.unwrap(), Finish { to: ctx.pid(), count });
+            });
+        }
+        /// Returns the number of reports and the exits, and starts over.
+        fn Seen(&mut self) -> (u32, Vec<u32>) {
+            (std::mem::take(&mut self.reports), std::mem::take(&mut self.exits))
+        }
+    }
+}
+
+impl Handler<Exited> for Watcher {
+    type Result = ();
+    fn handle(&mut self, _: Exited, _: &mut Context<Self>) {
+        self.exits.push(self.reports);
+    }
+}
+
+/// Fails in `started`.
+struct Broken;
+
+process! {
+    protocol Breaking for Broken with ctx {
+        started(&mut self) { ctx.fail("cannot start") }
+        fn Ping(&mut self) {}
+    }
+}
+
+fn simulate(seeds: u64, script: impl AsyncFn(World) + Clone + 'static) {
+    sim::check(sim::seeds(seeds), |seed| {
+        let script = script.clone();
+        let simulation = Simulation::new(seed).step(STEP);
+        simulation.run(async move |world| script(world).await);
+    });
+}
+
+#[test]
+fn exit_follows_the_messages_of_its_process_unless_they_wait() {
+    simulate(2, async |world| {
+        let (a, b) = (world.start("a").await, world.start("b").await);
+        b.offer::<Worker>();
+        let watcher = a.spawn("watcher", Watcher::default());
+        let seen = async || {
+            world.sleep(3 * SECOND).await;
+            a.ask(&watcher, Seen {}).await.unwrap()
+        };
+        let link = |count, pause| {
+            let worker = b.spawn("worker", Worker);
+            a.tell(
+                &watcher,
+                Link {
+                    worker,
+                    count,
+                    pause,
+                },
+            );
+        };
+        // Beyond the capacity, the connection holds back the messages, and the exit behind them.
+        for count in [1, 8, 9, 200] {
+            link(count, false);
+            assert_eq!(seen().await, (count, vec![count]));
+        }
+        link(4, true);
+        assert_eq!(seen().await, (4, vec![0]), "a paused mailbox handles exits");
+
+        // The exit of a linked spawn arrives once, but may overtake messages that are held back.
+        let at = b.address();
+        a.tell(&watcher, Spawn { at, count: 200 });
+        let (reports, exits) = seen().await;
+        assert_eq!((reports, exits.len()), (200, 1));
+    });
+}
+
+/// Spawns a supervisor with placed children. It has recorded the time of its creation by the clock of the script,
+/// which differs a little from that of the node in each run. After a second, this time has passed for both.
+async fn spawn_supervisor(node: &Node, id: &str, supervisor: Supervisor) -> Pid<Supervising> {
+    tokio::time::sleep(SECOND).await;
+    node.spawn(id, supervisor)
+}
+
+/// Returns true if the supervisor is running.
+async fn is_running(node: &Node, supervisor: &Pid<Supervising>) -> bool {
+    node.ask(supervisor, Children {}).await.is_ok()
+}
+
+#[test]
+fn supervisor_gives_up_only_beyond_its_limit() {
+    simulate(2, async |world| {
+        let node = world.start("a").await;
+        let backoff = Backoff::new().most(SECOND / 10);
+        let supervisor = Supervisor::one_for_all()
+            .limit(3, 10 * SECOND)
+            .child(ChildSpec::local("worker", || Worker).backoff(backoff))
+            .child(ChildSpec::local("sibling", || Worker));
+        let supervisor = node.spawn("supervisor", supervisor);
+        let exit = node.exit_of(supervisor.upid());
+        let fail = async |times| {
+            for _ in 0..times {
+                world.sleep(SECOND).await;
+                node.tell(&world.pid::<Working>("worker", "a"), Fail {});
+            }
+            world.sleep(SECOND).await;
+        };
+        // Restarts of the sibling do not count, nor do those before the period.
+        for _ in 0..2 {
+            world.sleep(10 * SECOND).await;
+            fail(3).await;
+            assert!(is_running(&node, &supervisor).await);
+        }
+        fail(1).await;
+        assert!(matches!(exit.await, ExitReason::Failed(_)));
+        assert_eq!(node.process_count(), 0);
+    });
+}
+
+#[test]
+fn each_child_of_a_lost_node_counts_as_a_restart() {
+    simulate(1, async |world| {
+        let (a, b) = (world.start("a").await, world.start("b").await);
+        b.offer::<Worker>();
+        let mut supervisors = Vec::new();
+        for children in [3, 4] {
+            let mut supervisor = Supervisor::one_for_one().limit(3, 60 * SECOND);
+            for child in 0..children {
+                let (id, at) = (format!("{children}-{child}"), Placement::node(b.address()));
+                supervisor = supervisor.child(ChildSpec::placed::<Worker>(&id, at, &()).unwrap());
+            }
+            let supervisor =
+                spawn_supervisor(&a, &format!("supervisor-{children}"), supervisor).await;
+            a.ask(&supervisor, AwaitChildren {}).await.unwrap();
+            supervisors.push(supervisor);
+        }
+        // The attempts to start them there again do not count.
+        world.crash("b").await;
+        world.sleep(30 * SECOND).await;
+        assert!(is_running(&a, &supervisors[0]).await);
+        assert!(!is_running(&a, &supervisors[1]).await);
+    });
+}
+
+#[test]
+fn child_waits_for_a_failing_predecessor_except_under_one_for_one() {
+    simulate(1, async |world| {
+        for (host, supervisor, state) in [
+            ("a", Supervisor::rest_for_one(), ChildState::Waiting),
+            ("b", Supervisor::one_for_all(), ChildState::Waiting),
+            ("c", Supervisor::one_for_one(), ChildState::Running),
+        ] {
+            let node = world.start(host).await;
+            let supervisor = supervisor
+                .child(ChildSpec::local("first", || Broken))
+                .child(ChildSpec::local("second", || Worker));
+            let supervisor = node.spawn("supervisor", supervisor);
+            world.sleep(SECOND).await;
+            let children = node.ask(&supervisor, Children {}).await.unwrap();
+            assert_eq!(children[1].state, state, "{host}");
+        }
+    });
+}
+
+#[test]
+fn transient_child_is_not_restarted_after_the_shutdown_of_its_node() {
+    simulate(2, async |world| {
+        let (a, b) = (world.start("a").await, world.start("b").await);
+        b.offer::<Worker>();
+        let child = ChildSpec::placed::<Worker>("worker", Placement::node(b.address()), &());
+        let child = child.unwrap().restart(Restart::Transient);
+        let supervisor = Supervisor::one_for_one().child(child);
+        let supervisor = spawn_supervisor(&a, "supervisor", supervisor).await;
+        a.ask(&supervisor, AwaitChildren {}).await.unwrap();
+        b.shutdown().await;
+        world.sleep(SECOND).await;
+        let children = a.ask(&supervisor, Children {}).await.unwrap();
+        assert_eq!(children[0].state, ChildState::Stopped, "{children:?}");
+    });
+}
+
+/// Cuts off the node of a placed child, and returns the largest number of instances until it has moved. With
+/// `replace_supervisor`, a new supervisor takes over after the cut.
+async fn most_instances(world: &World, replace_supervisor: bool) -> usize {
+    let hosts = ["a", "b", "c"];
+    for (host, role) in hosts.into_iter().zip(["supervisor", "worker", "worker"]) {
+        let builder = Node::builder().seeds([world.address("a")]).silence(SILENCE);
+        let builder = builder.member(MemberInfo::new().role(role));
+        world.host_with(host, builder, async |node: Node| node.offer::<Worker>());
+    }
+    let a = world.node("a").await;
+    a.members_when(|members| members.len() == 3).await;
+    let supervise = || {
+        let anywhere = Placement::round_robin().role("worker");
+        let child = ChildSpec::placed::<Worker>("worker", anywhere, &()).unwrap();
+        Supervisor::one_for_one().child(child)
+    };
+    let instances = || {
+        let runs = |host: &&str| {
+            let node = world.node_if_up(host).unwrap();
+            node.local::<Worker>(&world.pid("worker", host)).is_some()
+        };
+        hosts.into_iter().filter(runs).collect::<Vec<_>>()
+    };
+    let successor = supervise();
+    let supervisor = spawn_supervisor(&a, "supervisor", supervise()).await;
+    a.ask(&supervisor, AwaitChildren {}).await.unwrap();
+    let first = instances()[0];
+    for host in hosts.into_iter().filter(|host| *host != first) {
+        world.partition(first, host);
+    }
+    if replace_supervisor {
+        let exit = a.exit_of(supervisor.upid());
+        a.terminate(supervisor.upid());
+        exit.await;
+        a.spawn("supervisor", successor);
+    }
+    let mut most = 0;
+    for _ in 0..150 {
+        world.sleep(SECOND / 10).await;
+        most = most.max(instances().len());
+    }
+    assert!(matches!(instances()[..], [host] if host != first));
+    most
+}
+
+#[test]
+fn placed_child_runs_twice_only_if_its_supervisor_is_replaced() {
+    simulate(2, async |world| {
+        assert_eq!(most_instances(&world, false).await, 1)
+    });
+    simulate(2, async |world| {
+        assert_eq!(most_instances(&world, true).await, 2)
+    });
+}
