@@ -13,7 +13,7 @@ use crate::{exit, relay};
 pub(crate) const ROLE: &str = "TEPUI_ROLE";
 
 /// What this client may do. `None`: unknown, because the master has an earlier version, or ACLs in place of grants.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct ClientRights(Option<Rights>);
 
 impl ClientRights {

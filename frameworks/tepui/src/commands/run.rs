@@ -173,7 +173,8 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
     let json = args.json;
     let ran = exit::of_command(super::alone(async {
         let client = Client::patient(&args.master, MASTER_LOST).await?;
-        let rights = ClientRights::of(&client).await?;
+        // The master may not run yet. The framework waits for it, and reports its errors.
+        let rights = ClientRights::of(&client).await.unwrap_or_default();
         let role = rights.role(args.role.as_ref())?;
         if let Some(relay) = relay::current() {
             // The master determines the user: that of this machine has no meaning there.

@@ -196,7 +196,11 @@ async fn of_own_role(client: &client::Client, mut listed: Vec<Listed>) -> Result
         Some(role) => role
             .parse()
             .with_context(|| format!("invalid {}", rights::ROLE))?,
-        None => match ClientRights::of(client).await?.role(None) {
+        None => match ClientRights::of(client)
+            .await
+            .unwrap_or_default()
+            .role(None)
+        {
             Ok(role) if !role.is_any() => role,
             _ => return Ok(listed),
         },
