@@ -39,7 +39,7 @@ fn web_service_of_a_member_answers_at_its_published_port() {
 
 fn serve_site(identity: Identity) {
     // Other clusters on this machine offer the usual ports too.
-    let [published, offered @ ..] = ports::free::<6>();
+    let [published, offered @ ..] = ports::free::<4>();
     let offered = offered.map(|port| format!("{port}-{port}")).join(",");
     let resources = format!("--agent-resources=cpus:4;mem:1024;ports:[{offered}]");
     let cluster = Cluster::typed_by(identity, &[&resources], &[]);

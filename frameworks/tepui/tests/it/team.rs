@@ -72,7 +72,7 @@ impl Cluster {
         };
         let theirs = format!("services --services={}", team.address("data", "services"));
         for app in ["web", "shop/db --volume=data:data:10MB"] {
-            let run = format!("{theirs} run --wait --cpus=0.01 --mem=32 {app} sleep 1000");
+            let run = format!("{theirs} run --wait --ports= --cpus=0.01 --mem=32 {app} sleep 1000");
             operator(&run);
         }
         // Only root can run tasks as another user.
