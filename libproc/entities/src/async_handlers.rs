@@ -14,7 +14,7 @@ use libproc::{AsyncContext, Soon};
 use crate::async_scope::{AsyncOn, AsyncScope};
 use crate::entity::Entity;
 use crate::scope::Scope;
-use crate::shell::{Origin, Shell};
+use crate::shell::{Inner, Origin, Shell};
 
 type Run<A> =
     Box<dyn for<'a, 'b> FnOnce(&'a mut A, &'a mut AsyncScope<'b, A>) -> BoxFuture<'a, ()> + Send>;
@@ -73,6 +73,7 @@ impl<A: Entity> Scope<'_, A> {
                     scope.remember(request, &value);
                 }
                 scope.check_lease().await;
+                scope.delete_if_requested();
                 scope.with(|scope| scope.answer(answer, value));
             })
         });
@@ -132,6 +133,25 @@ impl<A: Entity> Scope<'_, A> {
     }
 }
 
+impl<A: Entity> Inner<A> {
+    /// Leaves a reminder to the handler at this position of the queue, if there is one. Until that has stored
+    /// something, the reminder stays in the store as if it had panicked.
+    pub(crate) fn pass_reminder(&mut self, position: usize, name: &str, panics: u32) {
+        if let Some(queued) = self.queued.get_mut(position) {
+            self.journal
+                .postpone(name, panics, self.entity_store.now_ms());
+            let name = name.to_owned();
+            queued.origin = Some(Origin::Reminder { name, panics });
+        }
+    }
+
+    /// Returns true if the handler of a reminder waits for its turn. No reminder runs meanwhile.
+    pub(crate) fn has_queued_reminder(&self) -> bool {
+        let mut origins = self.queued.iter().map(|queued| &queued.origin);
+        origins.any(|origin| matches!(origin, Some(Origin::Reminder { .. })))
+    }
+}
+
 impl<A: Entity> Shell<A> {
     /// Begins the next handler, if there is one. Called when all events are stored.
     pub(crate) fn begin_async(&mut self, ctx: &mut Context<Self>) {
@@ -157,7 +177,7 @@ impl<A: Entity> Shell<A> {
         };
         let Queued {
             message,
-            origin,
+            mut origin,
             run,
         } = queued;
         let (checkpoint, changes) = (
@@ -165,6 +185,12 @@ impl<A: Entity> Shell<A> {
             self.inner.changes.load(Ordering::Relaxed),
         );
         self.inner.journal.begin();
+        self.inner.inbox.is_other_message = message.is_some();
+        if let Some(Origin::Reminder { name, panics }) = &origin
+            && !self.inner.journal.attach_forget(name, *panics)
+        {
+            origin = None;
+        }
         self.inner.begun = origin.as_ref().and_then(Origin::request);
         match &origin {
             // The letter stays in the store until the handler has stored a state to continue from.
@@ -204,6 +230,7 @@ impl<A: Entity> Shell<A> {
     fn end_async(&mut self, is_letter: bool, ctx: &mut Context<Self>) {
         let inner = &mut self.inner;
         (inner.is_handling, inner.begun) = (false, None);
+        (inner.deletes, inner.inbox.is_other_message) = (false, false);
         inner.note_unfinished();
         let is_done = inner.journal.is_settled() && !inner.has_panicked();
         if is_done && inner.is_closing {

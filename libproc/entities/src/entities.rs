@@ -144,8 +144,13 @@ impl<A: Entity> Entities<A> {
         A::Protocol: Accepts<M>,
     {
         let (key, node) = (escape(key), self.router.node());
+        let mut misses = 0;
         loop {
-            let located = self.router.locate(&key, sending.until).await?;
+            let located = self
+                .router
+                .locate_after(misses, &key, sending.until)
+                .await?;
+            misses += 1;
             let to = Pid::<A::Protocol>::assume(located.upid.clone());
             let asked = node.request(&to, message.clone(), sending.attempt(&self.router, &to));
             drop(located);
@@ -283,8 +288,13 @@ impl<A: Entity> Entities<A> {
         A::Protocol: Accepts<M>,
     {
         let (key, sending, mut next) = (escape(key), Sending::within(WITHIN), Some(message));
+        let mut misses = 0;
         loop {
-            let located = self.router.locate(&key, sending.until).await?;
+            let located = self
+                .router
+                .locate_after(misses, &key, sending.until)
+                .await?;
+            misses += 1;
             let Some(message) = next.take() else {
                 return Err(EntityError::Ask(AskError::Undecodable)); // it cannot be sent twice
             };

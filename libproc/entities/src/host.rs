@@ -200,6 +200,10 @@ impl Host {
     ) {
         let opened = match opening {
             Ok(Opening::Opened(opened)) => opened,
+            // An earlier run of this node has the lease. Clients would take its address for a running entity.
+            Ok(Opening::Elsewhere(address)) if address == ctx.node().address() => {
+                return self.not_started(&key, &Err(NotStarted::NoLease));
+            }
             Ok(Opening::Elsewhere(address)) => return self.not_started(&key, &Ok(address)),
             Ok(Opening::Unreadable(why)) => {
                 let why = NotStarted::Unreadable(why);

@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
+use libproc::Soon;
 use libproc::prelude::*;
 use state::{Entry, Storage, StorageError};
 
@@ -30,6 +31,10 @@ pub(crate) struct Inbox {
     next: Option<String>,
     /// True while a letter waits for its `async` handler.
     pub(crate) is_handling: bool,
+    /// The letter whose handler replies later, and had stored nothing when it returned.
+    open: Option<Box<Posted>>,
+    /// True while the handler of a message runs, which is therefore no continuation of the open letter.
+    pub(crate) is_other_message: bool,
     /// Senders with a letter that this version of the entity cannot decode. Their later letters wait too.
     blocked: BTreeSet<String>,
 }
@@ -53,6 +58,50 @@ impl<A: Entity> Inner<A> {
         if !self.inbox.is_reading {
             self.read_mail(ctx);
         }
+    }
+
+    /// Removes a letter whose handler has returned `reply`. If the handler has only begun to wait for something, the
+    /// letter stays until the entity stores something or replies, and later ones wait for the reply.
+    pub(crate) fn handled_letter<R: Send + 'static>(
+        &mut self,
+        posted: Box<Posted>,
+        reply: Soon<R>,
+        has_begun_work: bool,
+        ctx: &mut Context<Shell<A>>,
+    ) -> Soon<R> {
+        let Soon::Later(later) = reply else {
+            self.journal.add(posted.removal());
+            return reply;
+        };
+        let is_open = has_begun_work && !self.journal.has_changed() && !self.is_closing;
+        if is_open {
+            self.journal.carry(posted.removal());
+            (self.inbox.open, self.inbox.is_handling) = (Some(posted), true);
+        } else {
+            self.journal.add(posted.removal());
+        }
+        // Counts as a promised answer, so that a closing host waits for it.
+        let promised = self.changes.clone();
+        ctx.defer(later, move |shell, _, ctx| {
+            drop(promised);
+            if is_open && !shell.inner.is_over() {
+                let inner = &mut shell.inner;
+                (inner.inbox.open, inner.inbox.is_handling) = (None, false);
+                inner.journal.require_carried();
+                shell.write(ctx);
+                shell.handle_mail(ctx);
+            }
+        });
+        Soon::Later(Later::failed(AskError::Lost)) // nobody waits for the reply to a letter
+    }
+
+    /// Called after a handler has failed. Returns the open letter if the failure counts as its own. If the entity
+    /// ends for another reason, the letter stays for the next instance.
+    pub(crate) fn failed_letter(&mut self, is_intact: bool) -> Option<Origin> {
+        let is_own = self.origin.is_none() && !self.inbox.is_other_message;
+        let stays = (is_own || !is_intact) && self.journal.drop_carried();
+        let posted = self.inbox.open.take_if(|_| stays && is_own);
+        posted.map(Origin::Letter)
     }
 
     /// Reads the next page of this round, or the first of the next one.

@@ -153,8 +153,9 @@ impl Router {
 
     /// Notifies an entity that it has mail. Starts it if it is not running.
     pub(crate) async fn wake(&self, key: &str, until: Instant) -> Result<(), EntityError> {
+        let mut misses = 0;
         loop {
-            let host = self.locate(key, until).await?.upid.address();
+            let host = self.locate_after(misses, key, until).await?.upid.address();
             let (host, wake) = (
                 self.host(host).map_err(EntityError::Ask)?,
                 Wake {
@@ -166,6 +167,7 @@ impl Router {
                 Err(error @ AskError::NotAccepted) => return Err(EntityError::Ask(error)), // an earlier release
                 Ok(false) | Err(_) => self.forget(key),
             }
+            misses += 1;
             if Instant::now() >= until {
                 return Err(EntityError::Ask(AskError::Timeout));
             }
@@ -187,6 +189,17 @@ impl Router {
     /// Returns the address of an entity. Starts it if its address is not known.
     pub(crate) async fn locate<'a>(
         &'a self,
+        key: &'a str,
+        until: Instant,
+    ) -> Result<Located<'a>, EntityError> {
+        self.locate_after(0, key, until).await
+    }
+
+    /// Like [`locate`](Router::locate), for a caller that has missed the entity this many times. The first miss
+    /// is usually an outdated address. After further ones, the search begins with a pause.
+    pub(crate) async fn locate_after<'a>(
+        &'a self,
+        misses: u32,
         key: &'a str,
         until: Instant,
     ) -> Result<Located<'a>, EntityError> {
@@ -217,7 +230,12 @@ impl Router {
         let known = self.known.lock().get(key);
         let upid = match known {
             Some(upid) => upid,
-            None => self.find(key, until).await?,
+            None => {
+                if misses > 1 {
+                    sleep(AGAIN).await; // within the turn, so that messages keep their order
+                }
+                self.find(key, until).await?
+            }
         };
         let _turn = Some(turn);
         Ok(Located { upid, _turn })

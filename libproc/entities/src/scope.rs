@@ -166,6 +166,15 @@ impl<A: Entity> Scope<'_, A> {
     /// reply is sent once it is deleted. The next message starts a new entity with this key. Posted messages are
     /// still delivered, and stored replies remain until they expire.
     pub fn delete(&mut self) {
+        if self.inner.is_handling {
+            // The steps of an `async` handler are stored as usual until it completes.
+            self.inner.deletes = true;
+            return;
+        }
+        self.delete_now();
+    }
+
+    pub(crate) fn delete_now(&mut self) {
         self.inner.journal.delete();
         self.inner.is_closing = true;
         self.ctx.pause(); // messages that have arrived are for the new entity
@@ -174,5 +183,8 @@ impl<A: Entity> Scope<'_, A> {
     /// Stops the entity once all events are stored. The next message starts it again.
     pub fn stop(&mut self) {
         (self.inner.is_closing, self.inner.is_stopped) = (true, true);
+        if !self.inner.inbox.is_other_message {
+            self.inner.journal.require_carried(); // or each instance would stop at the same letter
+        }
     }
 }

@@ -95,8 +95,18 @@ impl Entity for Account {
         }
     }
 
-    fn reminded(&mut self, _: &str, scope: &mut Scope<'_, Self>) {
+    fn reminded(&mut self, name: &str, scope: &mut Scope<'_, Self>) {
         REMINDED.set(REMINDED.get() + 1);
+        if name == "job" {
+            return scope.run_async(|account, scope| {
+                Box::pin(async move {
+                    scope.stored().await;
+                    sleep(8 * SECOND).await;
+                    assert!(!IS_BROKEN.get(), "as planned");
+                    scope.keep(account, Event::Changed(1));
+                })
+            });
+        }
         scope.keep(self, Event::Changed(1));
         assert!(!IS_BROKEN.get(), "as planned");
     }
@@ -215,6 +225,28 @@ entity! {
             );
             Ok(one? + two?)
         }
+        /// Deletes the account, moves its total to another one, and completes after three seconds.
+        async fn Dissolve(&mut self, to: String) {
+            let amount = self.total;
+            scope.keep(self, Event::Changed(-amount));
+            scope.delete();
+            scope.ask_entity::<Account, _>(&to, Deposit { amount }).await.unwrap();
+            sleep(3 * SECOND).await;
+        }
+        fn PostDissolve(&mut self, key: String, to: String) { scope.post::<Account, _>(&key, Dissolve { to }) }
+        /// Stores nothing for three seconds.
+        fn Accrue(&mut self, amount: i64, panics: bool) -> i64 as answer {
+            scope.defer(sleep(3 * SECOND), move |account, (), scope| {
+                assert!(!panics, "as planned");
+                scope.keep(account, Event::Changed(amount));
+                scope.answer(answer, account.total);
+            });
+        }
+        fn PostAccrue(&mut self, to: String, panics: bool) {
+            scope.post::<Account, _>(&to, Accrue { amount: 1, panics });
+            scope.post::<Account, _>(&to, Accrue { amount: 10, panics: false });
+        }
+        fn PlanJob(&mut self) { scope.remind("job", SECOND) }
         fn Remind(&mut self) { scope.remind("interest", SECOND) }
     }
 }

@@ -4,6 +4,7 @@
 
 mod awaiting;
 mod bank;
+mod cut_off;
 mod faults;
 mod hosts;
 mod in_memory;

@@ -1,0 +1,104 @@
+//! Handlers that wait, and are cut off before or after they have stored something.
+
+use entities::{EntityError, RequestId};
+use libproc::AskError;
+
+use crate::bank::{
+    Account, Bank, Deposit, Dissolve, IS_BROKEN, PlanJob, PostAccrue, PostDissolve, REMINDED, check,
+};
+use crate::hosts::SECOND;
+
+const HOSTS: &[&str] = &["a", "b"];
+
+/// Crashes a host after two seconds, and restarts it before its lease has expired.
+async fn lose(bank: &Bank, host: &str) {
+    bank.world.sleep(2 * SECOND).await;
+    bank.world.crash(host).await;
+    bank.world.bounce(host).await;
+    bank.world.sleep(30 * SECOND).await;
+}
+
+#[test]
+fn steps_after_delete_are_stored() {
+    check(HOSTS, async |bank| {
+        let accounts = &bank.accounts;
+        accounts.ask("ada", Deposit { amount: 100 }).await.unwrap();
+        let (host, dissolve) = (bank.host_of("ada").await, Dissolve { to: "bob".into() });
+        let asked = accounts.ask_once("ada", RequestId::new(), dissolve);
+        let (asked, ()) = tokio::join!(asked, lose(&bank, &host));
+        assert_eq!(asked, Err(EntityError::Ask(AskError::Interrupted)));
+        assert_eq!((bank.total("ada").await, bank.total("bob").await), (0, 100));
+
+        let dissolve = Dissolve { to: "eve".into() };
+        accounts.ask("bob", dissolve).await.unwrap();
+        let keys = accounts.keys("", 10).await.unwrap();
+        assert!(!keys.contains(&"bob".to_owned()), "{keys:?}");
+    });
+}
+
+#[test]
+fn posted_handler_that_deletes_runs_once() {
+    check(HOSTS, async |bank| {
+        let accounts = &bank.accounts;
+        accounts.ask("ada", Deposit { amount: 100 }).await.unwrap();
+        let (host, key, to) = (bank.host_of("ada").await, "ada".into(), "bob".into());
+        accounts.ask("eve", PostDissolve { key, to }).await.unwrap();
+        lose(&bank, &host).await;
+        assert_eq!((bank.total("ada").await, bank.total("bob").await), (0, 100));
+    });
+}
+
+/// The only host finds the mail while the lease of its earlier run is still valid.
+#[test]
+fn posted_handler_that_replies_later_survives_its_node() {
+    check(&["a"], async |bank| {
+        let (to, panics) = ("ada".into(), false);
+        let posted = bank.accounts.ask("eve", PostAccrue { to, panics });
+        posted.await.unwrap();
+        lose(&bank, "a").await;
+        assert_eq!(bank.total("ada").await, 11);
+        assert_eq!(bank.names("work/").await, [""; 0]);
+    });
+}
+
+#[test]
+fn posted_handler_that_panics_later_is_kept() {
+    check(HOSTS, async |bank| {
+        let (to, panics) = ("ada".into(), true);
+        let posted = bank.accounts.ask("eve", PostAccrue { to, panics });
+        posted.await.unwrap();
+        bank.world.sleep(20 * SECOND).await;
+        let failed = bank.store.failed_posts::<Account>(10).await.unwrap();
+        assert_eq!((failed.len(), bank.total("ada").await), (1, 10));
+    });
+}
+
+#[test]
+fn close_waits_for_a_posted_handler_that_replies_later() {
+    check(&[], async |bank| {
+        let accounts = bank.store.host::<Account>().unwrap();
+        let (to, panics) = ("ada".into(), false);
+        let posted = accounts.ask("eve", PostAccrue { to, panics });
+        posted.await.unwrap();
+        bank.world.sleep(SECOND / 2).await;
+        bank.store.clone().close().await;
+        assert_eq!(bank.names("work/account/ada/mail/").await.len(), 1);
+    });
+}
+
+#[test]
+fn job_of_a_reminder_runs_again_until_it_has_stored_something() {
+    check(HOSTS, async |bank| {
+        bank.accounts.ask("ada", PlanJob {}).await.unwrap();
+        bank.world.sleep(11 * SECOND).await; // it has panicked
+        IS_BROKEN.set(false);
+        bank.world.sleep(40 * SECOND).await;
+        assert_eq!((bank.total("ada").await, REMINDED.get()), (1, 2));
+
+        let host = bank.host_of("bob").await;
+        bank.accounts.ask("bob", PlanJob {}).await.unwrap();
+        lose(&bank, &host).await;
+        bank.world.sleep(30 * SECOND).await;
+        assert_eq!((bank.total("bob").await, REMINDED.get()), (1, 4));
+    });
+}
