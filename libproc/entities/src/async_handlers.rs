@@ -185,6 +185,7 @@ impl<A: Entity> Shell<A> {
             self.inner.changes.load(Ordering::Relaxed),
         );
         self.inner.journal.begin();
+        self.inner.deletes = Some(false);
         self.inner.inbox.is_other_message = message.is_some();
         if let Some(Origin::Reminder { name, panics }) = &origin
             && !self.inner.journal.attach_forget(name, *panics)
@@ -230,7 +231,7 @@ impl<A: Entity> Shell<A> {
     fn end_async(&mut self, is_letter: bool, ctx: &mut Context<Self>) {
         let inner = &mut self.inner;
         (inner.is_handling, inner.begun) = (false, None);
-        (inner.deletes, inner.inbox.is_other_message) = (false, false);
+        (inner.deletes, inner.inbox.is_other_message) = (None, false);
         inner.note_unfinished();
         let is_done = inner.journal.is_settled() && !inner.has_panicked();
         if is_done && inner.is_closing {

@@ -166,9 +166,9 @@ impl<A: Entity> Scope<'_, A> {
     /// reply is sent once it is deleted. The next message starts a new entity with this key. Posted messages are
     /// still delivered, and stored replies remain until they expire.
     pub fn delete(&mut self) {
-        if self.inner.is_handling {
+        if let Some(deletes) = &mut self.inner.deletes {
             // The steps of an `async` handler are stored as usual until it completes.
-            self.inner.deletes = true;
+            *deletes = true;
             return;
         }
         self.delete_now();
