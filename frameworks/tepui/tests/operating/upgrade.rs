@@ -54,7 +54,7 @@ fn serve(on: &Machine) {
          setsid python3 client.py >client.log 2>&1 &");
 }
 
-/// Begins to deploy an app that becomes healthy when `release` is called, and waits for it on the
+/// Begins to deploy a version of an app that becomes healthy when `release` is called, and waits for it on the
 /// machine. The command must continue with the scheduler's successors.
 fn deploy(on: &Machine) {
     let app = json!({
@@ -64,6 +64,10 @@ fn deploy(on: &Machine) {
             "intervalSeconds": 1,
         }],
     });
+    // The earlier version serves meanwhile. Without a ready instance, `tepui status` would fail.
+    let earlier =
+        json!({"id": "/slow", "cpus": 0.1, "mem": 32, "cmd": "exec sleep 999", "ports": []});
+    on.sh(&format!("echo '{earlier}' | tepui services apply --wait -"));
     std::fs::write(on.path("slow.json"), app.to_string()).unwrap();
     // Without an address, the command asks the scheduler of this machine, which may be a standby.
     on.sh(
