@@ -66,8 +66,7 @@ impl Slots {
         }
     }
 
-    /// Lets homes follow their disks to new agents, unless the new agent may have a known copy instead. Data in use only follows
-    /// to an agent of the same machine: another machine may have been made from an older copy of the disk.
+    /// Lets homes follow their disks to new agents, unless the new agent may have a known copy instead.
     fn follow(&mut self, listing: &Listing<'_>, calls: &mut Calls) {
         let moved = self.records().filter_map(|(name, home)| {
             let copies = || self.records().filter(|(_, it)| it.is_copy_of(home));
@@ -76,8 +75,7 @@ impl Slots {
                 return (here.count() == 1).then(|| (name.clone(), agent));
             }
             let agent = listing.successor(home)?;
-            let is_in_use = home.fate == Fate::Kept && home.has_data;
-            (!is_in_use && copies().count() == 1).then(|| (name.clone(), agent))
+            (copies().count() == 1).then(|| (name.clone(), agent))
         });
         for (name, agent) in moved.collect::<Vec<_>>() {
             if let Some(home) = self.homes.get_mut(&name).or(self.found.get_mut(&name)) {

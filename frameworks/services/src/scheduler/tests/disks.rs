@@ -263,7 +263,6 @@ impl World {
             "copy",
             "move",
             "register again",
-            "backup",
             "cut",
             "block",
             "deactivate",
@@ -285,22 +284,13 @@ impl World {
         let is_reachable = self.is_reachable(host);
         match step {
             "copy" if self.hosts.len() < 6 => self.copy(host),
-            // The master sends no updates in these four, as after a failover.
+            // The master sends no updates in these three, as after a failover.
             "move" => {
                 let Host { agent, data, .. } = self.hosts.remove(host);
                 self.run();
                 self.boot(agent.total, data);
             }
             "register again" => self.register_again(host),
-            // The machine with the newest data is removed, and returns after one that was made from its backup.
-            "backup" if self.hosts.len() < 6 => {
-                let Host { agent, data, .. } = self.hosts.remove(host);
-                self.run();
-                let older = data.keys().map(|id| (id.clone(), 0));
-                self.boot(agent.total.clone(), older.collect());
-                self.run();
-                self.boot(agent.total, data);
-            }
             "cut" => self.hosts[host].agent.state = AgentState::Unreachable,
             "mend" => self.mend(),
             "block" => {
@@ -480,21 +470,12 @@ fn database_keeps_running_while_its_role_has_no_room_for_a_change() {
 }
 
 #[test]
-fn user_chooses_a_moved_or_copied_disk() {
+fn database_follows_a_moved_disk_but_not_a_copied_one() {
     let mut world = World::new("moved");
-    let (home, volume) = world.newest();
-    let Host { agent, data, .. } = world.hosts.remove(home);
+    let Host { agent, data, .. } = world.hosts.remove(world.newest().0);
     world.boot(agent.total, data);
     world.run();
-    assert!(
-        !world.runs() && world.why().contains("--host=a3"),
-        "{}",
-        world.why()
-    );
-    let chosen = world.visit(|it, calls| it.reattach_to(&volume, None, Some("a3"), calls));
-    chosen.unwrap();
-    world.run();
-    assert!(world.runs() && world.why().is_empty(), "{}", world.why());
+    assert!(world.runs());
     let (home, volume) = world.newest();
     world.copy(home);
     world.run();
@@ -587,10 +568,6 @@ fn constraint_must_not_exclude_the_machine_with_the_data() {
     // The disk moves to a machine with another name.
     let Host { agent, data, .. } = world.hosts.remove(world.newest().0);
     world.boot(agent.total, data);
-    world.run();
-    let volume = world.newest().1;
-    let chosen = world.visit(|it, calls| it.reattach_to(&volume, None, Some("a3"), calls));
-    chosen.unwrap();
     world.run();
     world
         .apply(with(on("IS", &home), json!({"mem": 64})))
