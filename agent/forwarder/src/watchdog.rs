@@ -12,7 +12,7 @@ const BUSY_CHECKS_MAX: u32 = 120;
 /// Number of failures without an answer in between that make a problem. A single exit is repaired within a second.
 const FAILURES_MIN: u32 = 2;
 
-/// Follows the forwarders of an agent, one after another.
+/// Tracks the health of an agent's forwarder process across its restarts.
 #[derive(Debug, Default)]
 pub struct Watchdog {
     phase: Phase,

@@ -98,7 +98,7 @@ impl ServiceRange {
         self.address(ENTRY)
     }
 
-    /// Returns the address at which the forwarder receives their queries.
+    /// Returns the address at which the forwarder receives the DNS queries of containers.
     pub fn name_relay(self) -> SocketAddrV4 {
         SocketAddrV4::new(self.address(ENTRY), RELAY_PORT)
     }

@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 
 /// Maximum number of replies that a receiver remembers. Requests are repeated within seconds.
 const REPLIES_MAX: usize = 1000;
-/// Maximum number of earlier requests whose ids it remembers, and their maximum age in milliseconds.
+/// Maximum number of request ids that a receiver keeps after it has dropped their replies.
 const EARLIER_MAX: usize = 100_000;
+/// Maximum age of these request ids, in milliseconds.
 const EARLIER_MS: u64 = 600_000;
 /// First 32 bits of an id that contains its time. Ids of earlier releases are random.
 const DATED: u64 = 0x7265_7131;

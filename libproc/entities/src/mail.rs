@@ -44,7 +44,7 @@ pub(crate) struct Posted {
     pub(crate) letter: Letter,
 }
 
-/// Returns the beginning of the names of all work of a kind.
+/// Returns the prefix of the variables that record pending work for entities of a kind.
 pub(crate) fn work_of(kind: &str) -> String {
     format!("{WORK}{kind}/")
 }

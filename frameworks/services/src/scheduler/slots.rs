@@ -118,7 +118,7 @@ impl Slots {
             let mut same = self.records().filter(|(_, it)| it.mark == *mark);
             same.any(|(_, it)| it.name() == name || it.origin.as_ref() == Some(&name))
         };
-        // FNV-1a
+        // An FNV-1a hash, so that two schedulers choose different marks in the same second.
         let offset = scheduler.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
             (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
         });

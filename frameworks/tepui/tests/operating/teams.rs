@@ -13,7 +13,7 @@ use crate::identity::Identity;
 use crate::machine::{Done, Machine};
 use crate::{images, login, manual, server};
 
-/// Time after which the registry answers each request.
+/// Delay of each answer of the registry, so that services are deployed before their images arrive.
 const REGISTRY_DELAY: Duration = Duration::from_millis(400);
 /// Settings of `n1` to `n3`. The isolators need no control groups, which these machines do not have.
 const SETTINGS: &str = "MESOS_DOCKER_REGISTRY=http://10.0.0.4:5000\n\
