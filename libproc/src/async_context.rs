@@ -119,6 +119,8 @@ impl<A: Process> AsyncContext<A> {
         let until = due_after(Instant::now(), within);
         self.node.asks_within(within);
         let (node, from) = (&self.node, &self.upid);
+        let successor = node.successor(to);
+        let to = successor.as_ref().unwrap_or(to);
         let waits = WaitsFor::new(node, from, to.upid(), M::NAME);
         let (sender, answer) = oneshot::channel();
         let reply = ReplyTo(waits.asker(sender, false)).with_terms(within, Tags::NONE);

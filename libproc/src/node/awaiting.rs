@@ -69,6 +69,8 @@ impl Node {
         request: Option<Request<'_>>,
         is_receipt: bool,
     ) -> impl Future<Output = Outcome> + Send + 'static + use<P, M> {
+        let successor = self.successor(to);
+        let to = successor.as_ref().unwrap_or(to);
         let (sender, answer) = oneshot::channel();
         let waits = polled_on(self).map(|at| WaitsFor::new(self, &self.upid_at(at), to, M::NAME));
         let mut reply = ReplyTo(match &waits {
