@@ -30,15 +30,20 @@ impl Node {
     /// Remembers the current instance of a process, so that its end can be confirmed later. Must be
     /// called while the process is reachable.
     pub fn life_of(&self, upid: &Upid) -> Life {
-        Life {
-            node: self.clone(),
-            upid: upid.clone(),
-            incarnation: self.incarnation_of(upid.address()),
-        }
+        Life::new(self, upid.clone(), self.incarnation_of(upid.address()))
     }
 }
 
 impl Life {
+    pub(super) fn new(node: &Node, upid: Upid, incarnation: Option<u64>) -> Life {
+        let node = node.clone();
+        Life {
+            node,
+            upid,
+            incarnation,
+        }
+    }
+
     /// Polls the process's node for at most `within`. Returns true once it is certain that this
     /// instance has ended: its node is not running, was restarted, or has no such process. False
     /// means unknown.

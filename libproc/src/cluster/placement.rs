@@ -12,7 +12,7 @@ use crate::cluster::system::Load;
 use crate::node::Node;
 use crate::pid::Pid;
 
-/// Maximum members whose load is queried. The least loaded of a few random members is nearly as
+/// Number of members whose load is queried at a time, and compared. The least loaded of a few random members is nearly as
 /// good a choice as the least loaded of all.
 const ASKED_MAX: usize = 8;
 /// Maximum time to wait for the load of a member.
@@ -52,8 +52,8 @@ impl Placement {
         }
     }
 
-    /// Selects the member with the fewest processes among those that offer the process kind. In a
-    /// cluster of more than eight members, only eight random ones are compared.
+    /// Selects the member with the fewest processes among those that offer the process kind. If more
+    /// than eight members offer it, at least eight random ones are compared.
     #[must_use]
     pub fn fewest_processes() -> Placement {
         Placement {
@@ -62,15 +62,21 @@ impl Placement {
         }
     }
 
-    /// Returns the address if the placement always selects the same node.
+    /// Returns true if the placement never selects more than one node.
+    pub(crate) fn is_fixed(&self) -> bool {
+        matches!(self.choice, Choice::Node(_))
+    }
+
+    /// Returns the address if the placement selects it regardless of the members.
     pub(crate) fn node_address(&self) -> Option<SocketAddr> {
         match self.choice {
-            Choice::Node(address) => Some(address),
-            Choice::RoundRobin | Choice::FewestProcesses => None,
+            Choice::Node(address) if self.role.is_none() => Some(address),
+            Choice::Node(_) | Choice::RoundRobin | Choice::FewestProcesses => None,
         }
     }
 
-    /// Considers only members with this [role](crate::MemberInfo::role).
+    /// Considers only members with this [role](crate::MemberInfo::role). The node of
+    /// [`Placement::node`] must then be such a member.
     #[must_use]
     pub fn role(mut self, role: &str) -> Placement {
         self.role = Some(role.to_owned());
@@ -89,7 +95,11 @@ impl Node {
             members.retain(|member| member.info.get_role() == role);
         }
         match placement.choice {
-            Choice::Node(address) => Some(address),
+            Choice::Node(address) => {
+                let own = self.own_address(address);
+                let has_role = members.iter().any(|member| member.address == own);
+                (has_role || placement.role.is_none()).then_some(address)
+            }
             Choice::RoundRobin => self.next_supporting(&members, kind).await,
             Choice::FewestProcesses => self.least_loaded(members, kind).await,
         }
@@ -118,9 +128,20 @@ impl Node {
 
     async fn least_loaded(&self, mut members: Vec<Member>, kind: &str) -> Option<SocketAddr> {
         if members.len() > ASKED_MAX {
-            let (chosen, _) = members.partial_shuffle(&mut cluster::rng(), ASKED_MAX);
-            members = chosen.to_vec();
+            members.shuffle(&mut cluster::rng());
         }
+        let mut loads = Vec::new();
+        for members in members.chunks(ASKED_MAX) {
+            loads.extend(self.loads_of(members, kind).await);
+            if loads.len() >= ASKED_MAX {
+                break;
+            }
+        }
+        loads.into_iter().min().map(|(_, address)| address)
+    }
+
+    /// Returns the number of processes of each member that offers the kind and answers in time.
+    async fn loads_of(&self, members: &[Member], kind: &str) -> Vec<(u64, SocketAddr)> {
         let ask = |member: &Member| {
             let kind = kind.to_owned();
             let asked = self.ask_system(member.address, Load { kind });
@@ -129,15 +150,14 @@ impl Node {
         // Query all members in parallel.
         let asked: Vec<_> = members.iter().map(ask).collect();
         let until = tokio::time::Instant::now() + ASKED;
-        let mut least = None;
+        let mut loads = Vec::new();
         for (address, asked) in asked {
             let left = until.saturating_duration_since(tokio::time::Instant::now());
-            let Some(Ok(Some(load))) = self.within(left, asked).await else {
-                continue;
-            };
-            least = Some((load, address)).min(least.or(Some((load, address))));
+            if let Some(Ok(Some(load))) = self.within(left, asked).await {
+                loads.push((load, address));
+            }
         }
-        least.map(|(_, address)| address)
+        loads
     }
 
     /// Starts an `A` created from `args` as the process `id` of a selected member.

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use actix::{Actor, ActorContext, Handler};
+use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::ask::AskError;
 use crate::cluster::spawn_on::SpawnOnError;
@@ -38,6 +39,8 @@ pub(crate) struct Owner {
     pub(crate) upid: Upid,
     /// Reports the result of the spawn. Taken after use.
     pub(crate) report: Option<Report>,
+    /// Closed when the owner expects the exit of the process. `None`: it does once it has the report.
+    pub(crate) accepted: Option<oneshot::Receiver<()>>,
 }
 
 impl Owner {
@@ -116,16 +119,23 @@ impl RemoteSpawnLink {
         }
     }
 
-    /// Delivers the exit to the owner and ends the link.
+    /// Delivers the exit to the owner, after the messages of the process, and ends the link.
     fn over(&mut self, reason: ExitReason, ctx: &mut Context<Self>) {
-        if let Some(upid) = self.child.take()
-            && !self.unwanted
+        let Some(upid) = self.child.take().filter(|_| !self.unwanted) else {
+            return ctx.terminate();
+        };
+        let deliver = |tie: &mut Self, ctx: &mut Context<Self>| {
+            let exited = System::Exited(Box::new(Exited { upid, reason }));
+            let from = tie.system.upid().address();
+            ctx.node().send_behind_held(from, tie.owner.at, exited);
+            ctx.terminate();
+        };
+        if let Some(mut accepted) = self.owner.accepted.take()
+            && accepted.try_recv() == Err(TryRecvError::Empty)
         {
-            let exited = Box::new(Exited { upid, reason });
-            ctx.node()
-                .send_system(self.owner.at, System::Exited(exited));
+            return ctx.defer(accepted, |tie, _, ctx| deliver(tie, ctx));
         }
-        ctx.terminate();
+        deliver(self, ctx);
     }
 }
 
@@ -167,7 +177,7 @@ impl Handler<Ended> for RemoteSpawnLink {
         // Compare nodes, because the remote node may have several addresses, and its `system`
         // process may have another id.
         let node = |upid: &Upid| ctx.node().own_address(upid.address());
-        if ctx.sender().map(node) == Some(node(self.system.upid())) {
+        if self.child.is_some() && ctx.sender().map(node) == Some(node(self.system.upid())) {
             self.over(reason, ctx);
         }
     }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use actix::Handler;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
 
 use crate::ask::{AskError, Deferred};
 use crate::cluster::placement::Placement;
@@ -227,7 +228,7 @@ impl<A: Process + Handler<Exited>> Context<A> {
     /// it in the same step. Pass the result to [`defer`](Context::defer).
     ///
     /// After the continuation has received the address of the process, exactly one [`Exited`]
-    /// follows, even if the process has already ended. Its reason is that of the exit, or
+    /// follows its messages, even if the process has already ended. Its reason is that of the exit, or
     /// [`Disconnected`](crate::ExitReason::Disconnected) if the node was lost.
     ///
     /// ```
@@ -337,8 +338,9 @@ impl<A: Process + Handler<Exited>, K: Spawnable> Deferred<A> for SpawnedOn<K> {
         ctx: &mut Context<A>,
         then: impl FnOnce(&mut A, Self::Output, &mut Context<A>) + Send + 'static,
     ) {
-        let local = ctx.local();
+        let (local, (accepting, accepted)) = (ctx.local(), oneshot::channel());
         let then = move |actor: &mut A, spawned: Result<Upid, _>, ctx: &mut Context<A>| {
+            drop(accepting);
             then(actor, spawned.map(Pid::assume), ctx);
         };
         let report = move |spawned: Result<Upid, SpawnOnError>| {
@@ -352,6 +354,7 @@ impl<A: Process + Handler<Exited>, K: Spawnable> Deferred<A> for SpawnedOn<K> {
             at: ctx.at(),
             upid: ctx.upid().clone(),
             report: Some(Box::new(report)),
+            accepted: Some(accepted),
         };
         let (node, placement, within) = (ctx.node().clone(), self.placement, self.within);
         if let Some(address) = placement.node_address() {

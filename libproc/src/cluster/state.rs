@@ -17,6 +17,7 @@ use crate::cluster::groups::{GROUPS, Groups};
 use crate::cluster::members::view::View;
 use crate::cluster::members::{CLUSTER, ClusterOptions, MEMBERS, MemberInfo};
 use crate::cluster::spawn_on::Factory;
+use crate::cluster::supervisor::Orphans;
 use crate::cluster::system;
 use crate::extension::Extension;
 use crate::link::Watcher;
@@ -34,6 +35,7 @@ pub(crate) struct Cluster {
     changes: watch::Sender<u64>,
     /// Replaces the process `system` if the program has a process with that id.
     system: Mutex<Option<Upid>>,
+    pub(super) orphans: Orphans,
 }
 
 #[derive(Default)]
@@ -57,6 +59,7 @@ impl Default for Cluster {
             state: Mutex::default(),
             changes: watch::Sender::new(0),
             system: Mutex::default(),
+            orphans: Orphans::default(),
         }
     }
 }

@@ -1,6 +1,8 @@
 //! The outbox of a peer: encoded frames that wait to be sent. Ordered frames are kept in chunks,
 //! control frames separately, because they overtake them.
 
+mod urgent;
+
 use std::collections::VecDeque;
 
 use super::encode::{Unfit, Write, begin, failure, finish, plain};

@@ -33,6 +33,7 @@ use super::handshake::{self, NewConnection};
 use super::linking;
 use super::lost_messages;
 use super::outbox::Outbox;
+use super::reader::behind_held::BehindHeld;
 use super::sending::Pending;
 use crate::ask::AskError;
 use crate::by_number::ByNumber;
@@ -84,6 +85,7 @@ pub(super) struct State {
     pub(super) links: HashMap<Box<str>, Vec<(Handle, SocketAddr)>>,
     /// Local processes that the peer has linked to.
     pub(super) watched: HashMap<Box<str>, Handle>,
+    pub(super) behind_held: BehindHeld,
     /// Senders that wait for the connection.
     pub(super) awaiting: Vec<Connecting>,
     /// True if the peer supports the frames `Pause` and `Resume`.
@@ -132,6 +134,7 @@ impl State {
             ask_ages: VecDeque::new(),
             links: HashMap::new(),
             watched: HashMap::new(),
+            behind_held: BehindHeld::default(),
             awaiting: Vec::new(),
             pauses: false,
             paused: HashSet::new(),
@@ -332,6 +335,7 @@ impl Peer {
         for (_, pending) in env::in_order(old.asks, |(number, _)| *number) {
             pending.reply.fail(error.clone(), &self.node);
         }
+        old.behind_held.deliver(&self.node);
         for (id, watchers) in env::in_order(old.links, |(id, _)| id.clone()) {
             linking::tell(&self.node, id, watchers, reason);
         }

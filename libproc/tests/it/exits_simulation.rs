@@ -91,6 +91,14 @@ process! {
     }
 }
 
+impl Spawnable for Broken {
+    const KIND: &'static str = "broken";
+    type Args = ();
+    fn from_args((): ()) -> Broken {
+        Broken
+    }
+}
+
 fn simulate(seeds: u64, script: impl AsyncFn(World) + Clone + 'static) {
     sim::check(sim::seeds(seeds), |seed| {
         let script = script.clone();
@@ -128,19 +136,30 @@ fn exit_follows_the_messages_of_its_process_unless_they_wait() {
         link(4, true);
         assert_eq!(seen().await, (4, vec![0]), "a paused mailbox handles exits");
 
-        // The exit of a linked spawn arrives once, but may overtake messages that are held back.
         let at = b.address();
-        a.tell(&watcher, Spawn { at, count: 200 });
-        let (reports, exits) = seen().await;
-        assert_eq!((reports, exits.len()), (200, 1));
+        for count in [1, 8, 9, 200] {
+            a.tell(&watcher, Spawn { at, count });
+            assert_eq!(seen().await, (count, vec![count]));
+        }
     });
 }
 
-/// Spawns a supervisor with placed children. It has recorded the time of its creation by the clock of the script,
-/// which differs a little from that of the node in each run. After a second, this time has passed for both.
-async fn spawn_supervisor(node: &Node, id: &str, supervisor: Supervisor) -> Pid<Supervising> {
-    tokio::time::sleep(SECOND).await;
-    node.spawn(id, supervisor)
+#[test]
+fn each_linked_spawn_has_an_exit_while_that_of_its_predecessor_is_held_back() {
+    simulate(2, async |world| {
+        let (a, b) = (world.start("a").await, world.start("b").await);
+        b.offer::<Worker>();
+        b.offer::<Broken>();
+        let (watcher, at) = (a.spawn("watcher", Watcher::default()), b.address());
+        a.tell(&watcher, Spawn { at, count: 1000 });
+        world.sleep(SECOND / 2).await;
+        a.local::<Watcher>(&watcher).unwrap().run(move |_, ctx| {
+            let spawned = ctx.spawn_on::<Broken>(at, "worker", ());
+            ctx.defer(spawned, |_, spawned, _| assert!(spawned.is_ok()));
+        });
+        world.sleep(10 * SECOND).await;
+        assert_eq!(a.ask(&watcher, Seen {}).await, Ok((1000, vec![1000; 2])));
+    });
 }
 
 /// Returns true if the supervisor is running.
@@ -190,8 +209,7 @@ fn each_child_of_a_lost_node_counts_as_a_restart() {
                 let (id, at) = (format!("{children}-{child}"), Placement::node(b.address()));
                 supervisor = supervisor.child(ChildSpec::placed::<Worker>(&id, at, &()).unwrap());
             }
-            let supervisor =
-                spawn_supervisor(&a, &format!("supervisor-{children}"), supervisor).await;
+            let supervisor = a.spawn(&format!("supervisor-{children}"), supervisor);
             a.ask(&supervisor, AwaitChildren {}).await.unwrap();
             supervisors.push(supervisor);
         }
@@ -204,12 +222,12 @@ fn each_child_of_a_lost_node_counts_as_a_restart() {
 }
 
 #[test]
-fn child_waits_for_a_failing_predecessor_except_under_one_for_one() {
+fn child_waits_for_a_predecessor_that_fails_to_start() {
     simulate(1, async |world| {
-        for (host, supervisor, state) in [
-            ("a", Supervisor::rest_for_one(), ChildState::Waiting),
-            ("b", Supervisor::one_for_all(), ChildState::Waiting),
-            ("c", Supervisor::one_for_one(), ChildState::Running),
+        for (host, supervisor) in [
+            ("a", Supervisor::rest_for_one()),
+            ("b", Supervisor::one_for_all()),
+            ("c", Supervisor::one_for_one()),
         ] {
             let node = world.start(host).await;
             let supervisor = supervisor
@@ -218,7 +236,7 @@ fn child_waits_for_a_failing_predecessor_except_under_one_for_one() {
             let supervisor = node.spawn("supervisor", supervisor);
             world.sleep(SECOND).await;
             let children = node.ask(&supervisor, Children {}).await.unwrap();
-            assert_eq!(children[1].state, state, "{host}");
+            assert_eq!(children[1].state, ChildState::Waiting, "{host}");
         }
     });
 }
@@ -231,7 +249,7 @@ fn transient_child_is_not_restarted_after_the_shutdown_of_its_node() {
         let child = ChildSpec::placed::<Worker>("worker", Placement::node(b.address()), &());
         let child = child.unwrap().restart(Restart::Transient);
         let supervisor = Supervisor::one_for_one().child(child);
-        let supervisor = spawn_supervisor(&a, "supervisor", supervisor).await;
+        let supervisor = a.spawn("supervisor", supervisor);
         a.ask(&supervisor, AwaitChildren {}).await.unwrap();
         b.shutdown().await;
         world.sleep(SECOND).await;
@@ -240,9 +258,19 @@ fn transient_child_is_not_restarted_after_the_shutdown_of_its_node() {
     });
 }
 
-/// Cuts off the node of a placed child, and returns the largest number of instances until it has moved. With
-/// `replace_supervisor`, a new supervisor takes over after the cut.
-async fn most_instances(world: &World, replace_supervisor: bool) -> usize {
+/// How a supervisor ends before a new one takes over.
+#[derive(Clone, Copy)]
+enum Replacement {
+    Terminated,
+    Panicked,
+    /// Terminated after it has lost the child.
+    AfterLoss,
+    /// Terminated, and the new one has another id.
+    Renamed,
+}
+
+/// Cuts off the node of a placed child, and returns the largest number of instances until it has moved.
+async fn most_instances(world: &World, replacement: Option<Replacement>) -> usize {
     let hosts = ["a", "b", "c"];
     for (host, role) in hosts.into_iter().zip(["supervisor", "worker", "worker"]) {
         let builder = Node::builder().seeds([world.address("a")]).silence(SILENCE);
@@ -263,18 +291,27 @@ async fn most_instances(world: &World, replace_supervisor: bool) -> usize {
         };
         hosts.into_iter().filter(runs).collect::<Vec<_>>()
     };
-    let successor = supervise();
-    let supervisor = spawn_supervisor(&a, "supervisor", supervise()).await;
+    let supervisor = a.spawn("supervisor", supervise());
     a.ask(&supervisor, AwaitChildren {}).await.unwrap();
     let first = instances()[0];
     for host in hosts.into_iter().filter(|host| *host != first) {
         world.partition(first, host);
     }
-    if replace_supervisor {
-        let exit = a.exit_of(supervisor.upid());
+    if let Some(replacement) = replacement {
+        let (exit, mut id) = (a.exit_of(supervisor.upid()), "supervisor");
+        let local = a.local::<Supervisor>(&supervisor).unwrap();
+        match replacement {
+            Replacement::Terminated => {}
+            Replacement::Panicked => drop(local.with(|_, _| -> u8 { panic!("on demand") }).await),
+            Replacement::AfterLoss => {
+                world.reset("a", first);
+                world.sleep(SECOND / 10).await;
+            }
+            Replacement::Renamed => id = "other",
+        }
         a.terminate(supervisor.upid());
         exit.await;
-        a.spawn("supervisor", successor);
+        a.spawn(id, supervise());
     }
     let mut most = 0;
     for _ in 0..150 {
@@ -286,11 +323,18 @@ async fn most_instances(world: &World, replace_supervisor: bool) -> usize {
 }
 
 #[test]
-fn placed_child_runs_twice_only_if_its_supervisor_is_replaced() {
-    simulate(2, async |world| {
-        assert_eq!(most_instances(&world, false).await, 1)
-    });
-    simulate(2, async |world| {
-        assert_eq!(most_instances(&world, true).await, 2)
+fn placed_child_runs_once_also_if_its_supervisor_is_restarted() {
+    use Replacement::{AfterLoss, Panicked, Terminated};
+    for replacement in [None, Some(Terminated), Some(Panicked), Some(AfterLoss)] {
+        simulate(1, async move |world| {
+            assert_eq!(most_instances(&world, replacement).await, 1);
+        });
+    }
+}
+
+#[test]
+fn supervisor_with_another_id_does_not_wait_for_a_lost_child() {
+    simulate(1, async |world| {
+        assert_eq!(most_instances(&world, Some(Replacement::Renamed)).await, 2);
     });
 }

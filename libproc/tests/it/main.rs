@@ -36,6 +36,8 @@ mod links;
 #[cfg(feature = "sim")]
 mod links_simulation;
 mod logs;
+#[cfg(feature = "sim")]
+mod members_simulation;
 mod metrics;
 mod mistakes;
 mod mixing;
@@ -61,6 +63,8 @@ mod semantics;
 mod simulation;
 mod slow_consumers;
 mod spawn_on;
+#[cfg(feature = "sim")]
+mod successors_simulation;
 #[cfg(feature = "sim")]
 mod supervision;
 mod timers;

@@ -60,7 +60,9 @@ struct MemberPage {
 pub(crate) struct PacketFilter {
     /// Sender of the current packet.
     pub(crate) sender: Option<SocketAddr>,
-    /// Members that packets have described so far.
+    /// Identity in the header of the current packet.
+    source: Option<Identity>,
+    /// This node, and the members that packets have described so far.
     pub(crate) known: HashSet<SocketAddr>,
 }
 
@@ -103,8 +105,10 @@ impl foca::Codec<Identity> for Codec {
         if self.0.lock().sender != Some(page.from.identity.address) {
             return Err(CodecError::Impostor);
         }
+        let src = self.admit(page.from)?;
+        self.0.lock().source = Some(src.clone());
         Ok(Header {
-            src: self.admit(page.from)?,
+            src,
             src_incarnation: page.from_incarnation,
             dst: page.to,
             message: page.message,
@@ -126,8 +130,15 @@ impl foca::Codec<Identity> for Codec {
 
     fn decode_member(&mut self, buffer: impl Buf) -> Result<Member<Identity>, CodecError> {
         let page: MemberPage = take(buffer)?;
-        let identity = self.admit(page.member)?;
-        Ok(Member::new(identity, page.incarnation, page.state))
+        match self.admit(page.member) {
+            // The packet may also be a probe, which must be answered. So the excess member is replaced by a
+            // record that only repeats the header.
+            Err(CodecError::TooMany) => {
+                let source = self.0.lock().source.clone();
+                source.map(Member::alive).ok_or(CodecError::TooMany)
+            }
+            identity => Ok(Member::new(identity?, page.incarnation, page.state)),
+        }
     }
 }
 

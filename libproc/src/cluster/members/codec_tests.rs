@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use foca::{AccumulatingRuntime, Codec as _, Foca, Member, NoCustomBroadcast};
+use foca::{AccumulatingRuntime, Codec as _, Foca, Header, Member, Message, NoCustomBroadcast};
 use parking_lot::Mutex;
 use rand10::rngs::StdRng;
 use rand10::{RngExt as _, SeedableRng as _};
@@ -24,6 +24,7 @@ fn identity(n: u16) -> Identity {
         incarnation: u64::from(n),
         info: MemberInfo::new().name(&n.to_string()),
         leaves: false,
+        urgent: true,
     })
 }
 
@@ -137,6 +138,7 @@ fn invalid_and_excess_members_are_rejected() {
         incarnation: 1,
         info: MemberInfo::new().name(&"x".repeat(10_000)),
         leaves: false,
+        urgent: true,
     };
     assert!(matches!(
         admit(identity(1).with_info(talks)),
@@ -150,4 +152,46 @@ fn invalid_and_excess_members_are_rejected() {
         Err(CodecError::TooMany)
     ));
     assert!(admit(identity(7)).is_ok(), "who is known stays known");
+}
+
+/// Passes a packet from the member `from` to a member. Returns the number of its answers.
+fn receive(
+    (swim, filter): &mut (Swim, Arc<Mutex<PacketFilter>>),
+    from: u16,
+    message: Message<Identity>,
+    news: &[u16],
+) -> usize {
+    let (mut codec, mut packet) = (Codec(Arc::default()), Vec::new());
+    let header = Header {
+        src: identity(from),
+        src_incarnation: 0,
+        dst: swim.identity().clone(),
+        message,
+    };
+    let encoded = codec.encode_header(&header, &mut packet);
+    encoded.expect("encoding succeeds");
+    packet.extend((news.len() as u16).to_be_bytes());
+    for number in news {
+        let encoded = codec.encode_member(&Member::alive(identity(*number)), &mut packet);
+        encoded.expect("encoding succeeds");
+    }
+    filter.lock().sender = Some(address(from));
+    let mut effects = Effects::new();
+    drop(swim.handle_data(&packet, &mut effects));
+    std::iter::from_fn(|| effects.to_send()).count()
+}
+
+#[test]
+fn full_cluster_ignores_further_members_and_answers_probes() {
+    let (most, mut member) = (MEMBERS_MAX as u16, swim(1));
+    member.1.lock().known.insert(address(1));
+    let others: Vec<u16> = (3..=most).collect();
+    for news in others.chunks(4) {
+        receive(&mut member, 2, Message::Gossip, news);
+    }
+    assert_eq!(1 + member.0.num_members(), MEMBERS_MAX);
+
+    assert_eq!(receive(&mut member, most + 1, Message::Ping(1), &[]), 0);
+    assert_eq!(receive(&mut member, 2, Message::Ping(2), &[most + 1]), 1);
+    assert_eq!(1 + member.0.num_members(), MEMBERS_MAX);
 }

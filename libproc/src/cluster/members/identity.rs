@@ -31,6 +31,9 @@ pub(crate) struct PublishedInfo {
     pub(crate) info: MemberInfo,
     /// True if the member is leaving, so that it does not count as lost.
     pub(crate) leaves: bool,
+    /// True if the member accepts packets as urgent messages.
+    #[serde(default)]
+    pub(crate) urgent: bool,
 }
 
 /// An identity with its published information, as encoded.

@@ -115,6 +115,7 @@ impl MembersProcess {
             incarnation: node.incarnation(),
             info: state.own_info.clone().unwrap_or(info),
             leaves: false,
+            urgent: true,
         };
         let identity = Identity::unknown(node.address()).with_info(says);
         // Use the members that a crashed predecessor knew as additional seeds.
@@ -162,8 +163,18 @@ impl MembersProcess {
             self.record(notifications, ctx.node());
         }
         while let Some((to, bytes)) = effects.to_send() {
-            let bytes = bytes.into();
-            ctx.tell(&members_at(to.address), Packet { bytes });
+            let (members, packet) = (
+                members_at(to.address),
+                Packet {
+                    bytes: bytes.into(),
+                },
+            );
+            // Probes must not wait in a congested connection. The last packet of this node follows its messages.
+            if to.says.is_some_and(|says| says.urgent) && !self.swim.identity().leaves() {
+                ctx.node().tell_urgently(members.upid(), &packet);
+            } else {
+                ctx.tell(&members, packet);
+            }
         }
         while let Some((after, timer)) = effects.to_schedule() {
             ctx.after(after, |members, ctx| {
@@ -332,7 +343,8 @@ impl MembersProcess {
             let _ = self.swim.handle_timer(forget, &mut Effects::new());
         }
         let members = self.swim.iter_membership_state();
-        self.packet_filter.lock().known = members.map(|member| member.id().address).collect();
+        let known = members.map(|member| member.id().address);
+        self.packet_filter.lock().known = known.chain([self.swim.identity().address]).collect();
     }
 
     /// Publishes new information about this node.
@@ -347,6 +359,7 @@ impl MembersProcess {
             incarnation,
             info,
             leaves,
+            urgent: true,
         };
         let identity = self.swim.identity().with_info(says);
         if !leaves {

@@ -157,6 +157,7 @@ mod tests {
                 incarnation,
                 info: MemberInfo::new().name(&generation.to_string()),
                 leaves,
+                urgent: true,
             })),
         }
     }

@@ -4,6 +4,7 @@
 //! node or on others. They keep their ids, so their addresses remain valid after a restart.
 
 mod adding;
+mod instances;
 mod process;
 mod spec;
 pub(crate) mod stopper;
@@ -17,6 +18,7 @@ use std::time::Duration;
 use rand10::rngs::StdRng;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use instances::Orphans;
 pub use spec::{Backoff, ChildSpec, Restart};
 
 use crate::cluster;
@@ -112,8 +114,8 @@ pub enum ChildState {
 /// A child on another node stops itself when that node loses contact with the supervisor's node. If
 /// its placement allows another node, a replacement is started after twice the [silence
 /// limit](crate::NodeBuilder::silence) of this node. By then the lost child has stopped, provided
-/// that its node has the same limit and none of its handlers blocks. An unreachable node does not
-/// count as a restart.
+/// that its node has the same limit and none of its handlers blocks. A supervisor that is restarted on
+/// the same node waits in the same way. An unreachable node does not count as a restart.
 ///
 /// When stopped by [`stop`](actix::ActorContext::stop) or [`Shutdown`], a supervisor first stops
 /// its children, each within its grace period. When terminated, it stops all of them immediately.

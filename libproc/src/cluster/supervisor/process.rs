@@ -6,6 +6,7 @@ use actix::{Actor, ActorContext, Handler, Running};
 use rand10::RngExt as _;
 use tokio::time::Instant;
 
+use super::instances::{Instance, predecessor_of};
 use super::spec::{ChildSpec, Start};
 use super::stopper::Stopper;
 use super::tree::{Fault, Output, Phase};
@@ -15,7 +16,6 @@ use super::{
 };
 use crate::ask::AskError;
 use crate::cluster;
-use crate::cluster::life::Life;
 use crate::cluster::remote_spawn_link::{Owner, RemoteSpawnLink, TieHandle};
 use crate::cluster::spawn_on::SpawnOnError;
 use crate::cluster::system::Spawn;
@@ -32,8 +32,6 @@ use crate::table::Handle;
 
 /// Interval at which the immediate stop of a child is repeated.
 const STOP_AGAIN: Duration = Duration::from_secs(1);
-/// Additional time that a node needs to detect a lost peer, beyond the silence limit.
-const NOTICE: Duration = Duration::from_secs(1);
 
 /// A child with the data that the process part needs.
 pub(crate) struct SupervisedChild {
@@ -42,10 +40,8 @@ pub(crate) struct SupervisedChild {
     stop_handle: Option<StopHandle>,
     last_exit: Option<ExitReason>,
     last_error: Option<String>,
-    /// Earliest time for a restart, because a lost child may still be running until then.
-    not_before: Instant,
-    /// Last instance on another node.
-    life: Option<Life>,
+    /// `None` unless the child is starting or running on a node that its placement has selected.
+    instance: Option<Instance>,
     /// True if it was added at run time. Such a child is removed when it has ended permanently.
     pub(super) is_added: bool,
     /// Answer to the request that added the child, sent once it has started.
@@ -78,27 +74,17 @@ impl SupervisedChild {
             stop_handle: None,
             last_exit: None,
             last_error: None,
-            not_before: Instant::now(),
-            life: None,
+            instance: None,
             is_added: false,
             adding: None,
         }
     }
 
-    /// Returns the delay before a lost child is started on another node. By then its node has
-    /// detected the loss and stopped the child. On the same node no delay is needed, because the id
-    /// can be used only once.
-    fn delay_after_loss(&mut self, node: &Node) -> Duration {
-        let elsewhere = match &self.spec.start {
-            Start::Placed { placement, .. } => placement.node_address().is_none(),
-            Start::Local(_) => false,
-        };
-        if !elsewhere {
-            return Duration::ZERO;
+    /// Releases the instance. If it `is_lost`, it may still be running, and delays the next start.
+    fn release(&mut self, is_lost: bool) {
+        if let Some(instance) = self.instance.take().filter(|_| !is_lost) {
+            instance.ended();
         }
-        let wait = node.limits().silence * 2 + NOTICE;
-        self.not_before = Instant::now() + wait;
-        wait
     }
 }
 
@@ -160,12 +146,16 @@ impl Supervisor {
             Start::Placed {
                 kind, placement, ..
             } => {
-                let (node, placement) = (ctx.node().clone(), placement.clone());
-                let (kind, not_before) = (*kind, child.not_before);
-                let placed = async move {
-                    tokio::time::sleep_until(not_before).await;
-                    node.place(&placement, kind).await
-                };
+                if let Some(ended) = predecessor_of(ctx.node(), ctx.upid(), &child.spec.id) {
+                    ctx.defer(ended, move |supervisor, (), ctx| {
+                        let outputs = supervisor.tree.waited(index);
+                        supervisor.apply(outputs, ctx);
+                    });
+                    let outputs = self.tree.postponed(index);
+                    return self.apply(outputs, ctx);
+                }
+                let (node, placement, kind) = (ctx.node().clone(), placement.clone(), *kind);
+                let placed = async move { node.place(&placement, kind).await };
                 ctx.defer(placed, move |supervisor, place, ctx| match place {
                     Some(address) => supervisor.start_at(index, address, ctx),
                     None => supervisor.not_started(index, &SpawnOnError::NoMember, ctx),
@@ -201,9 +191,19 @@ impl Supervisor {
 
     fn start_at(&mut self, index: usize, address: std::net::SocketAddr, ctx: &mut Context<Self>) {
         let spec = &self.children[&index].spec;
-        let Start::Placed { kind, args, .. } = &spec.start else {
+        let Start::Placed {
+            kind,
+            args,
+            placement,
+        } = &spec.start
+        else {
             return;
         };
+        // A fixed node rejects a second instance, because an id can be used only once.
+        let moving = Upid::new(&spec.id, address)
+            .ok()
+            .filter(|_| !placement.is_fixed());
+        let instance = moving.map(|upid| Instance::new(ctx.node(), ctx.upid(), upid));
         let spawn = Spawn {
             kind: (*kind).to_owned(),
             id: spec.id.clone(),
@@ -221,10 +221,12 @@ impl Supervisor {
             at: ctx.at(),
             upid: ctx.upid().clone(),
             report: Some(Box::new(report)),
+            accepted: None,
         };
         // No timeout: there is either an answer or a lost connection.
         let tie = RemoteSpawnLink::start(ctx.node(), owner, address, spawn, None);
-        self.kept(index).stop_handle = Some(StopHandle::Remote(tie));
+        let child = self.kept(index);
+        (child.stop_handle, child.instance) = (Some(StopHandle::Remote(tie)), instance);
     }
 
     fn reported(
@@ -237,7 +239,6 @@ impl Supervisor {
         match (spawned, stop_handle) {
             (Ok(upid), Some(stop_handle)) => {
                 ctx.adopt(&upid);
-                self.kept(index).life = Some(ctx.node().life_of(&upid));
                 self.keep(index, upid, stop_handle);
                 self.started(index, ctx);
             }
@@ -253,26 +254,6 @@ impl Supervisor {
         child.last_error = None;
     }
 
-    /// Polls the node of a lost child, so that it can be restarted as soon as it is confirmed to
-    /// have ended.
-    fn confirm_end(&self, index: usize, ctx: &mut Context<Self>) {
-        let child = &self.children[&index];
-        let (until, Some(life)) = (child.not_before, &child.life) else {
-            return;
-        };
-        let certain = life.is_over(until.saturating_duration_since(Instant::now()));
-        ctx.defer(certain, move |supervisor, is_dead, ctx| {
-            if let Some(child) = supervisor.children.get_mut(&index)
-                && is_dead
-                && child.not_before == until
-            {
-                child.not_before = Instant::now();
-                let outputs = supervisor.tree.waited(index);
-                supervisor.apply(outputs, ctx);
-            }
-        });
-    }
-
     fn started(&mut self, index: usize, ctx: &mut Context<Self>) {
         let child = self.kept(index);
         if let (Some(adding), Some(upid)) = (child.adding.take(), &child.upid) {
@@ -286,11 +267,7 @@ impl Supervisor {
         let child = self.kept(index);
         let placed = matches!(child.spec.start, Start::Placed { .. });
         let (fault, lost) = fault_of(error, placed);
-        let at_least = if lost {
-            child.delay_after_loss(ctx.node())
-        } else {
-            Duration::ZERO
-        };
+        child.release(lost);
         let why = format!("`{}` could not be started: {error}", child.spec.id);
         tracing::warn!(child = child.spec.id, %error, "child failed to start");
         child.last_error = Some(error.to_string());
@@ -301,7 +278,7 @@ impl Supervisor {
             self.apply(outputs, ctx);
         }
         let chance = (Instant::now(), self.chance.random());
-        let outputs = self.tree.not_started(index, fault, &why, at_least, chance);
+        let outputs = self.tree.not_started(index, fault, &why, chance);
         self.apply(outputs, ctx);
         self.remove_if_over(index);
     }
@@ -355,16 +332,11 @@ impl Supervisor {
     }
 
     /// Removes a child that was added at run time and will not be restarted.
-    fn remove_if_over(&mut self, index: usize) -> bool {
-        let added = self
-            .children
-            .get(&index)
-            .is_some_and(|child| child.is_added);
-        let removed = added && self.tree.remove(index);
-        if removed {
+    fn remove_if_over(&mut self, index: usize) {
+        let child = self.children.get(&index);
+        if child.is_some_and(|child| child.is_added) && self.tree.remove(index) {
             self.children.remove(&index);
         }
-        removed
     }
 
     fn status(&self) -> Vec<ChildStatus> {
@@ -472,11 +444,7 @@ impl Handler<Exited> for Supervisor {
             reason,
             ExitReason::Disconnected | ExitReason::Unreachable | ExitReason::NoProcess
         );
-        let at_least = if lost {
-            child.delay_after_loss(ctx.node())
-        } else {
-            Duration::ZERO
-        };
+        child.release(lost);
         let fault = match reason {
             ExitReason::Stopped => Fault::None,
             _ => Fault::Own,
@@ -490,14 +458,9 @@ impl Handler<Exited> for Supervisor {
         }
         self.kept(index).last_exit = Some(reason);
         let chance = (Instant::now(), self.chance.random());
-        let outputs = self.tree.exited(index, fault, &why, at_least, chance);
+        let outputs = self.tree.exited(index, fault, &why, chance);
         self.apply(outputs, ctx);
-        if self.remove_if_over(index) {
-            return;
-        }
-        if !at_least.is_zero() {
-            self.confirm_end(index, ctx);
-        }
+        self.remove_if_over(index);
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct Limit {
 /// An action for the process part, to be carried out in order.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Output {
-    /// Start a child. Followed by [`Tree::started`] or [`Tree::not_started`].
+    /// Start a child. Followed by [`Tree::started`], [`Tree::not_started`] or [`Tree::postponed`].
     Start(usize),
     /// Stop a child. Followed by [`Tree::exited`].
     Stop(usize),
@@ -54,7 +54,7 @@ pub(crate) enum Fault {
 pub(crate) enum Phase {
     /// To be started after the children before it.
     Ready,
-    /// Waiting for its restart delay.
+    /// Waiting for its restart delay, or for the end of its previous instance.
     Waiting,
     Starting,
     Running(Instant),
@@ -75,6 +75,7 @@ pub(crate) struct Child {
     /// Number of failures in a row.
     failures: u32,
     pub(crate) restarts: u64,
+    /// False while the children behind it must wait for its first start, whatever the strategy.
     was_started: bool,
 }
 
@@ -166,27 +167,37 @@ impl Tree {
         self.advance()
     }
 
-    /// Handles a failed start. The child is retried after `at_least`.
+    /// Handles a start that must wait until [`waited`](Tree::waited) is called.
+    pub(crate) fn postponed(&mut self, index: usize) -> Vec<Output> {
+        let child = self.child(index);
+        child.must_stop = false; // nothing was started
+        child.phase = match child.wanted {
+            true => Phase::Waiting,
+            false => Phase::Stopped,
+        };
+        self.advance()
+    }
+
+    /// Handles a failed start.
     pub(crate) fn not_started(
         &mut self,
         index: usize,
         fault: Fault,
         why: &str,
-        at_least: Duration,
         (now, chance): (Instant, f64),
     ) -> Vec<Output> {
-        self.child(index).was_started = true;
-        self.over(index, fault, why, at_least, (now, chance));
+        // One unavailable node must not keep independent children from starting on other nodes.
+        self.child(index).was_started |= fault == Fault::Place;
+        self.over(index, fault, why, (now, chance));
         self.advance()
     }
 
-    /// Handles the exit of a child. If it is restarted, then after `at_least`.
+    /// Handles the exit of a child.
     pub(crate) fn exited(
         &mut self,
         index: usize,
         fault: Fault,
         why: &str,
-        at_least: Duration,
         (now, chance): (Instant, f64),
     ) -> Vec<Output> {
         let child = self.child(index);
@@ -201,7 +212,7 @@ impl Tree {
             } else {
                 fault
             };
-            self.over(index, fault, why, at_least, (now, chance));
+            self.over(index, fault, why, (now, chance));
         } else {
             child.phase = Phase::Stopped;
         }
@@ -209,26 +220,12 @@ impl Tree {
     }
 
     /// Handles a child that has stopped running, whether it was asked to or not.
-    fn over(
-        &mut self,
-        index: usize,
-        fault: Fault,
-        why: &str,
-        at_least: Duration,
-        (now, chance): (Instant, f64),
-    ) {
+    fn over(&mut self, index: usize, fault: Fault, why: &str, (now, chance): (Instant, f64)) {
         let child = self.child(index);
         if child.must_stop {
             child.must_stop = false;
             let again = child.wanted && child.restart != Restart::Temporary;
-            child.phase = match again {
-                true if at_least.is_zero() => Phase::Ready,
-                true => Phase::Waiting,
-                false => Phase::Stopped,
-            };
-            if child.phase == Phase::Waiting {
-                self.outputs.push(Output::Wait(index, at_least));
-            }
+            child.phase = if again { Phase::Ready } else { Phase::Stopped };
             return;
         }
         if let Phase::Running(since) = child.phase
@@ -236,7 +233,7 @@ impl Tree {
         {
             child.failures = 0;
         }
-        let wait = child.backoff.wait(child.failures, chance).max(at_least);
+        let wait = child.backoff.wait(child.failures, chance);
         child.failures = child.failures.saturating_add(1);
         let ran = matches!(child.phase, Phase::Running(_));
         child.phase = Phase::Waiting;
@@ -367,7 +364,7 @@ impl Tree {
                     behind = true;
                 }
                 Phase::Starting => behind = true,
-                Phase::Waiting => behind |= ordered,
+                Phase::Waiting => behind |= ordered || !child.was_started,
                 Phase::Ready | Phase::Running(_) | Phase::Stopping | Phase::Stopped => {}
             }
         }

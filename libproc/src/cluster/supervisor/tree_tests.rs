@@ -30,7 +30,7 @@ fn running(strategy: Strategy, restarts: &[Restart], now: Instant) -> Tree {
 }
 
 fn exited(tree: &mut Tree, index: usize, fault: Fault, now: Instant) -> Vec<Output> {
-    tree.exited(index, fault, "it failed", Duration::ZERO, (now, 0.0))
+    tree.exited(index, fault, "it failed", (now, 0.0))
 }
 
 const THREE: [Restart; 3] = [Restart::Permanent; 3];
@@ -146,10 +146,9 @@ fn child_on_unreachable_node_is_retried_and_blocks_later_children() {
             tree.add(Restart::Permanent, Backoff::new());
         }
         assert_eq!(tree.begin(), [Start(0)]);
-        let floor = Duration::from_secs(31);
         for round in 0..20 {
-            let outputs = tree.not_started(0, Fault::Place, "far", floor, (now, 0.0));
-            let mut expected = vec![Wait(0, floor)];
+            let outputs = tree.not_started(0, Fault::Place, "far", (now, 0.0));
+            let mut expected = vec![Wait(0, Backoff::new().wait(round, 0.0))];
             expected.extend((others && round == 0).then_some(Start(1)));
             assert_eq!(outputs, expected);
             if others && round == 0 {
@@ -160,6 +159,24 @@ fn child_on_unreachable_node_is_retried_and_blocks_later_children() {
         let dependent = (!others).then_some(Start(1));
         assert_eq!(tree.started(0, now), Vec::from_iter(dependent));
     }
+}
+
+#[test]
+fn first_start_waits_for_earlier_children_under_one_for_one() {
+    let now = Instant::now();
+    let mut tree = running(Strategy::One, &[], now);
+    for _ in 0..2 {
+        tree.add(Restart::Permanent, Backoff::new());
+    }
+    assert_eq!(tree.begin(), [Start(0)]);
+    assert_eq!(tree.postponed(0), []);
+    assert_eq!(tree.waited(0), [Start(0)]);
+    let outputs = tree.not_started(0, Fault::Own, "it panicked", (now, 0.0));
+    assert_eq!(outputs, [Wait(0, WAIT)]);
+    assert_eq!(tree.waited(0), [Start(0)]);
+    assert_eq!(exited(&mut tree, 0, Fault::Own, now), [Wait(0, WAIT * 2)]);
+    assert_eq!(tree.waited(0), [Start(0)]);
+    assert_eq!(tree.started(0, now), [Start(1)]);
 }
 
 #[test]

@@ -23,6 +23,7 @@ impl Reader<'_> {
             }
             Kind::Link => self.peer.watch(epoch, checked(frame::text(body)?)?),
             Kind::Unlink => self.peer.unwatch(epoch, checked(frame::text(body)?)?),
+            Kind::Ping if self.urgent(body).is_some() => {}
             Kind::Ping => self.peer.beat(epoch, Kind::Pong),
             Kind::Refused => {
                 let (number, body) = frame::number(body)?;
