@@ -26,6 +26,8 @@ const REQUEST: u8 = 0xc1;
 thread_local! {
     /// Tags of the ask that is being passed to its handler on this thread.
     static TAGS: Cell<Tags> = const { Cell::new(Tags::NONE) };
+    /// Deadline of this ask.
+    static UNTIL: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
 /// Properties of an ask that its receiver reads with [`take_tags`].
@@ -53,12 +55,21 @@ pub fn take_tags() -> Tags {
     TAGS.replace(Tags::NONE)
 }
 
-/// Makes the tags of an ask available to its handler until it is dropped.
+/// Returns the deadline of the ask that is being handled, for a receiver that begins its work later. `None`: the
+/// message has no deadline.
+#[doc(hidden)]
+#[must_use]
+pub fn current_deadline() -> Option<Instant> {
+    UNTIL.get()
+}
+
+/// Makes the terms of an ask available to its handler until it is dropped.
 pub(crate) struct Admitted(());
 
 impl Drop for Admitted {
     fn drop(&mut self) {
         TAGS.set(Tags::NONE);
+        UNTIL.set(None);
     }
 }
 
@@ -131,12 +142,14 @@ pub(crate) fn admit(reply: &mut Option<ReplyTo>, node: &Node) -> Option<Admitted
     let terms = reply.as_ref().and_then(ReplyTo::terms);
     let is_expired = terms.is_some_and(Terms::is_expired);
     let tags = terms.map_or(Tags::NONE, |terms| terms.tags);
+    let until = terms.and_then(|terms| terms.until);
     *reply = reply.take().map(ReplyTo::without_terms);
     if let Some(reply) = reply.take_if(|_| is_expired) {
         reply.fail(AskError::Timeout, node);
         return None;
     }
     TAGS.set(tags);
+    UNTIL.set(until);
     Some(Admitted(()))
 }
 

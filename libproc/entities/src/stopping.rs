@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use delivery::RequestId;
+use libproc::__private::current_deadline;
 use libproc::Soon;
 use libproc::prelude::*;
 use tokio::time::Instant;
@@ -85,9 +86,12 @@ impl<A: Entity> Shell<A> {
         if set_aside.len() >= HELD_MAX {
             return Soon::Later(Later::failed(AskError::Busy));
         }
-        let (answer, later) = Unhandled::new();
+        let ((answer, later), deadline) = (Unhandled::new(), current_deadline());
         let respond = move |shell: &mut Self, ctx: &mut Context<Self>| {
             let answer = answer.begin();
+            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                return answer.fail(AskError::Timeout);
+            }
             match shell.respond(message, request, ctx) {
                 Soon::Now(value) => answer.send(value),
                 Soon::Later(later) => later.forward(answer),
