@@ -193,11 +193,16 @@ impl<A: Entity> Shell<A> {
             origin = None;
         }
         self.inner.begun = origin.as_ref().and_then(Origin::request);
+        let mut begun_letter = None;
         match &origin {
-            // The letter stays in the store until the handler has stored a state to continue from.
-            Some(Origin::Letter(posted)) => self.inner.journal.attach(posted.removal()),
-            Some(origin) => self.inner.record_begin(origin),
-            None => {}
+            // The handler's first write marks the letter, and its last one removes it.
+            Some(Origin::Letter(posted)) => {
+                let (mark, begun) = posted.begun();
+                self.inner.journal.attach(mark);
+                begun_letter = Some(begun);
+            }
+            Some(Origin::Request(request)) => self.inner.remember(*request, Vec::new()),
+            Some(Origin::Reminder { .. }) | None => {}
         }
         let mut scope = AsyncScope::new(&mut self.inner, ctx);
         scope.check_lease().await;
@@ -215,13 +220,22 @@ impl<A: Entity> Shell<A> {
         };
         let pending = u32::from(message.is_none());
         match handled {
-            Ok(()) => scope.complete(state, pending).await,
+            Ok(()) => {
+                if let (Some(Origin::Letter(posted)), Some(begun)) = (&origin, &begun_letter) {
+                    let journal = &mut scope.inner.get_mut().journal;
+                    let is_marked = !journal.detach(&posted.name);
+                    journal.attach(if is_marked { begun } else { posted }.removal());
+                }
+                scope.complete(state, pending).await;
+            }
             Err(panic) => {
                 scope.finish_write().await;
                 drop(scope);
-                // A letter was removed by the handler's first write, if there was one.
                 let has_stored = self.inner.changes.load(Ordering::Relaxed) != changes;
-                self.inner.origin = origin.filter(|_| !has_stored);
+                self.inner.origin = match has_stored {
+                    true => begun_letter.map(|begun| Origin::Letter(Box::new(begun))),
+                    false => origin,
+                };
                 ctx.with(|ctx| self.abort(panic, checkpoint, ctx));
                 self.inner.pending -= pending;
             }

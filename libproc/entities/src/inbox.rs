@@ -158,7 +158,14 @@ impl<A: Entity> Shell<A> {
     fn handle_letter(&mut self, entry: &Entry, ctx: &mut Context<Self>) -> Result<(), AskError> {
         let posted = Posted::of(entry).ok_or(AskError::Undecodable)?;
         let (name, body) = (posted.letter.message.clone(), posted.letter.body.clone());
+        let is_begun = posted.letter.is_begun;
         self.inner.origin = Some(Origin::Letter(Box::new(posted)));
+        if is_begun {
+            let error = "its entity ended after the handler had stored something";
+            self.inner.record_failure(error, ctx.upid());
+            self.write(ctx);
+            return Ok(());
+        }
         let handled = ctx.handle_encoded(self, &name, &body);
         self.inner.origin = None;
         handled

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `work/KIND/KEY/mail/SENDER/EPOCH/N` | a letter: added by the commit of its sender, removed by that of its receiver |
 //! | `work/KIND/KEY/unfinished` | the entity has stored events, and has not completed what follows them |
-//! | `failed/KIND/KEY/mail/SENDER/EPOCH/N` | a letter whose handler has panicked |
+//! | `failed/KIND/KEY/mail/SENDER/EPOCH/N` | a letter whose handler has panicked, or was cut off |
 //!
 //! The order of the names is the order in which each sender has posted.
 
@@ -34,6 +34,9 @@ pub(crate) struct Letter {
     /// Message of the panic of its handler. `None`: the letter has not failed.
     #[serde(default)]
     pub(crate) error: Option<String>,
+    /// True if its `async` handler has stored something, and has not completed.
+    #[serde(default)]
+    pub(crate) is_begun: bool,
 }
 
 /// A letter in the store.
@@ -117,11 +120,25 @@ impl Posted {
         Change::Expunge { name, expected }
     }
 
+    /// Returns the change that marks the letter as begun, and the letter after this change.
+    pub(crate) fn begun(&self) -> (Change, Posted) {
+        let mut begun = self.clone();
+        (begun.version, begun.letter.is_begun) = (Version::fresh(), true);
+        let change = set(
+            &self.name,
+            begun.version,
+            encode(&begun.letter),
+            Some(self.version),
+        );
+        (change, begun)
+    }
+
     /// Returns the changes that move a letter to the failed ones, or without an `error` back from there.
     pub(crate) fn moved(&self, error: Option<String>) -> [Change; 2] {
         let (_, rest) = self.name.split_once('/').unwrap_or_default();
         let name = format!("{}{rest}", if error.is_some() { FAILED } else { WORK });
         let letter = Letter {
+            is_begun: self.letter.is_begun && error.is_some(),
             error,
             ..self.letter.clone()
         };
@@ -145,6 +162,7 @@ mod tests {
                 message: "Add".to_owned(),
                 body: ByteBuf::new(),
                 error: None,
+                is_begun: false,
             };
             letter.post(("cart", key), epoch, number).name().to_owned()
         };

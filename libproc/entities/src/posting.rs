@@ -68,6 +68,7 @@ impl<A: Entity> Scope<'_, A> {
             message: M::NAME.to_owned(),
             body: body.into(),
             error: None,
+            is_begun: false,
         };
         self.inner.journal.post(B::KIND, &key, &letter);
     }
@@ -95,7 +96,7 @@ pub(crate) async fn wake(router: Arc<Router>, key: String) {
     }
 }
 
-/// A posted message whose handler has panicked. Returned by [`Store::failed_posts`].
+/// A posted message whose handler has panicked, or was cut off. Returned by [`Store::failed_posts`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FailedPost {
@@ -105,8 +106,10 @@ pub struct FailedPost {
     pub from: String,
     /// Name of the message in its protocol.
     pub name: String,
-    /// Text of the panic.
+    /// Text of the panic, or the reason why the handler was cut off.
     pub error: String,
+    /// True if its `async` handler had stored something. These steps remain, and a retry repeats them.
+    pub is_interrupted: bool,
     posted: Posted,
 }
 
@@ -123,8 +126,8 @@ impl FailedPost {
 /// Inspect and resolve posted messages whose handlers have panicked.
 impl Store {
     /// Returns the first `most` messages that were [posted](Scope::post) to entities of the kind `A` and made their
-    /// handlers panic. These handlers have stored nothing. The messages are kept until they are retried or
-    /// discarded.
+    /// handlers panic, or whose `async` handlers were [interrupted](FailedPost::is_interrupted). The messages are kept
+    /// until they are retried or discarded.
     ///
     /// # Errors
     /// [`StorageError`] if the store cannot be read.
@@ -132,9 +135,21 @@ impl Store {
         &self,
         most: usize,
     ) -> Result<Vec<FailedPost>, StorageError> {
+        self.failed_posts_to(A::KIND, most).await
+    }
+
+    /// Like [`failed_posts`](Store::failed_posts), for the kind with this name.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be read.
+    pub async fn failed_posts_to(
+        &self,
+        kind: &str,
+        most: usize,
+    ) -> Result<Vec<FailedPost>, StorageError> {
         let (storage, mut failed) = (&self.entity_store().storage, Vec::new());
         for name in storage
-            .names_after(&mail::failed_of(A::KIND), "", most)
+            .names_after(&mail::failed_of(kind), "", most)
             .await?
         {
             let Some(entry) = storage.get(&name).await? else {
@@ -146,6 +161,7 @@ impl Store {
                 from: unescape(&posted.letter.from),
                 name: posted.letter.message.clone(),
                 error: posted.letter.error.clone().unwrap_or_default(),
+                is_interrupted: posted.letter.is_begun,
                 posted,
             });
         }
