@@ -15,6 +15,8 @@ const EARLIER_MAX: usize = 100_000;
 const EARLIER_MS: u64 = 600_000;
 /// First 32 bits of an id that contains its time. Ids of earlier releases are random.
 const DATED: u64 = 0x7265_7131;
+/// First 32 bits of an id that is the digest of a name.
+const NAMED: u64 = 0x6e61_6d31;
 /// Number of random bits of an id. The other 42 are the milliseconds since 1970.
 const RANDOM_BITS: u32 = 54;
 
@@ -31,6 +33,26 @@ impl RequestId {
         RequestId::issued_at(SteadyClock::start().now_ms())
     }
 
+    /// Returns the id of the request with this name, such as the number of an invoice or an `Idempotency-Key` of HTTP.
+    /// Equal names give equal ids, in any process.
+    ///
+    /// A name has no age. So a receiver cannot refuse a repeat that it has forgotten, and handles it as a new
+    /// request: an entity after `Entity::NAMED_REPLIES`, by default a day, and [`Replies`] after 100,000 other names.
+    #[must_use]
+    pub fn named(name: &str) -> RequestId {
+        let digest = hmac_sha256::Hash::hash(name.as_bytes());
+        let bits = digest[..12].iter().fold(u128::from(NAMED), |bits, byte| {
+            bits << 8 | u128::from(*byte)
+        });
+        RequestId::from_bits(bits)
+    }
+
+    /// Returns true if the id was created from a [name](RequestId::named).
+    #[must_use]
+    pub fn is_named(self) -> bool {
+        self.0 >> 32 == NAMED
+    }
+
     /// Returns a new id with this time, in milliseconds since 1970.
     #[doc(hidden)]
     #[must_use]
@@ -40,7 +62,7 @@ impl RequestId {
         RequestId::from_bits(u128::from(DATED) << 96 | ms << RANDOM_BITS | u128::from(random))
     }
 
-    /// Returns when the id was created, in milliseconds since 1970. `None` for an id of an earlier release.
+    /// Returns when the id was created, in milliseconds since 1970. `None` for a name, and for an id of an earlier release.
     #[must_use]
     pub fn issued_ms(self) -> Option<u64> {
         let ms = (self.to_bits() % (1 << 96)) >> RANDOM_BITS;
@@ -59,6 +81,24 @@ impl RequestId {
     #[must_use]
     pub fn from_bits(bits: u128) -> RequestId {
         RequestId((bits >> 64) as u64, bits as u64)
+    }
+}
+
+impl From<&str> for RequestId {
+    fn from(name: &str) -> RequestId {
+        RequestId::named(name)
+    }
+}
+
+impl From<&String> for RequestId {
+    fn from(name: &String) -> RequestId {
+        RequestId::named(name)
+    }
+}
+
+impl From<String> for RequestId {
+    fn from(name: String) -> RequestId {
+        RequestId::named(&name)
     }
 }
 
@@ -112,6 +152,9 @@ pub struct Replies<R> {
     /// Time of the newest id that was removed from `earlier`. `None`: no id was.
     #[serde(default)]
     forgotten_ms: Option<u64>,
+    /// Requests without a time that were handled before the latest ones, in that order.
+    #[serde(default)]
+    undated: VecDeque<RequestId>,
 }
 
 impl<R> Default for Replies<R> {
@@ -120,6 +163,7 @@ impl<R> Default for Replies<R> {
             latest: VecDeque::new(),
             earlier: VecDeque::new(),
             forgotten_ms: None,
+            undated: VecDeque::new(),
         }
     }
 }
@@ -131,9 +175,11 @@ impl<R> Replies<R> {
     pub fn get(&self, request: RequestId) -> Option<&R> {
         let mut latest = self.latest.iter().rev();
         let reply = latest.find_map(|(id, reply)| (*id == request).then_some(reply));
-        let is_forgotten =
-            |issued_ms| Some(issued_ms) <= self.forgotten_ms || self.position(request).is_ok();
-        if reply.is_none() && request.issued_ms().is_some_and(is_forgotten) {
+        let is_forgotten = || match request.issued_ms() {
+            None => self.undated.contains(&request),
+            issued_ms => issued_ms <= self.forgotten_ms || self.position(request).is_ok(),
+        };
+        if reply.is_none() && is_forgotten() {
             libproc::__private::refuse(AskError::Expired);
         }
         reply
@@ -148,20 +194,24 @@ impl<R> Replies<R> {
     /// Remembers the reply to a request.
     pub fn insert(&mut self, request: RequestId, reply: R) {
         self.latest.push_back((request, reply));
+        let is_full = self.latest.len() > REPLIES_MAX;
+        let Some((oldest, _)) = self.latest.pop_front_if(|_| is_full) else {
+            return;
+        };
+        let Some(issued_ms) = oldest.issued_ms() else {
+            let is_full = self.undated.len() == EARLIER_MAX;
+            self.undated.pop_front_if(|_| is_full);
+            return self.undated.push_back(oldest);
+        };
+        if let Err(position) = self.position(oldest) {
+            self.earlier.insert(position, oldest);
+        }
         // Reads no clock, because entities call this when they replay their events.
-        if self.latest.len() > REPLIES_MAX
-            && let Some((oldest, _)) = self.latest.pop_front()
-            && let Some(issued_ms) = oldest.issued_ms()
+        while let Some(first_ms) = self.earlier.front().and_then(|first| first.issued_ms())
+            && (self.earlier.len() > EARLIER_MAX || first_ms + EARLIER_MS < issued_ms)
         {
-            if let Err(position) = self.position(oldest) {
-                self.earlier.insert(position, oldest);
-            }
-            while let Some(first_ms) = self.earlier.front().and_then(|first| first.issued_ms())
-                && (self.earlier.len() > EARLIER_MAX || first_ms + EARLIER_MS < issued_ms)
-            {
-                self.forgotten_ms = self.forgotten_ms.max(Some(first_ms));
-                self.earlier.pop_front();
-            }
+            self.forgotten_ms = self.forgotten_ms.max(Some(first_ms));
+            self.earlier.pop_front();
         }
     }
 

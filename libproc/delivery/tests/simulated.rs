@@ -205,8 +205,9 @@ fn repeat_is_refused_once_its_reply_is_forgotten() {
             "the process has kept its state"
         );
 
+        assert_eq!(deposit("invoice-17".into()).await, Ok(1003));
         deposit_many(1001, 602_000).await;
-        for request in [first, too_late] {
+        for request in [first, too_late, "invoice-17".into()] {
             assert_eq!(deposit(request).await, Err(AskError::Expired));
         }
     });

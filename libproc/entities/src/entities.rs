@@ -223,6 +223,9 @@ impl<A: Entity> Entities<A> {
     /// often it is sent with this id. Its reply is stored with its events, and repeats get the same reply: also
     /// after the entity has moved or was deleted. After an error, call this again with the same id.
     ///
+    /// The id is a [`RequestId`], or a name such as `"invoice-17"`. A name is recognized for
+    /// [`Entity::NAMED_REPLIES`], and counts as new afterwards. Each type of message has its own names.
+    ///
     /// # Errors
     /// Like `ask_at_least_once`, and these errors in [`EntityError::Ask`]:
     /// - [`Expired`](AskError::Expired): the id is older than [`Entity::REPLIES`].
@@ -233,12 +236,16 @@ impl<A: Entity> Entities<A> {
     pub async fn ask_once<M: Wire + Clone>(
         &self,
         key: &str,
-        request: RequestId,
+        request: impl Into<RequestId>,
         message: M,
     ) -> Result<M::Result, EntityError>
     where
         A::Protocol: Accepts<M>,
     {
+        let mut request: RequestId = request.into();
+        if request.is_named() {
+            request = RequestId::named(&format!("{}/{}", M::NAME, request.to_bits()));
+        }
         self.repeat(key, Some(request), message).await
     }
 

@@ -37,6 +37,10 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
     /// of clients must differ from those of the hosts by less than this.
     const REPLIES: Duration = Duration::from_secs(600);
 
+    /// Time for which the reply to a request with a [name](crate::RequestId::named) is kept. A name has no age, so
+    /// a later repeat is handled as a new request. Each reply takes 64 bytes of the store in addition to its value.
+    const NAMED_REPLIES: Duration = Duration::from_secs(24 * 3600);
+
     /// Time after which an `async` handler is cancelled, and the entity is started again. Its ask fails with
     /// [`Lost`](libproc::AskError::Lost). `None`: no limit. A warning is logged after 30 seconds in any case.
     const HANDLER_LIMIT: Option<Duration> = None;

@@ -81,6 +81,8 @@ pub(crate) struct Readable {
     pub(crate) schemas: Schemas,
     /// [`Entity::REPLIES`] in milliseconds.
     pub(crate) replies_ms: u64,
+    /// [`Entity::NAMED_REPLIES`] in milliseconds.
+    pub(crate) named_replies_ms: u64,
     /// Returns an error if an event cannot be decoded.
     pub(crate) check_event: fn(&[u8]) -> Result<(), rmp_serde::decode::Error>,
 }
@@ -91,6 +93,7 @@ impl Readable {
             version: A::VERSION,
             schemas: Schemas::of::<A, A::Event>(),
             replies_ms: u64::try_from(A::REPLIES.as_millis()).unwrap_or(u64::MAX),
+            named_replies_ms: u64::try_from(A::NAMED_REPLIES.as_millis()).unwrap_or(u64::MAX),
             check_event: |event| decode::<A::Event>(event).map(drop),
         }
     }
@@ -203,7 +206,8 @@ impl EntityStore {
         let unfinished = self.storage.get(&names.unfinished);
         let ((past, snapshot, archives), unfinished, batches) =
             try_join3(self.past(&names, &record), unfinished, batches).await?;
-        let replies = Replies::new(readable.replies_ms, batches);
+        let replies =
+            Replies::new(readable.replies_ms, batches).named_for(readable.named_replies_ms);
         let stored_schema = Schema::from_bytes(&record.schema);
         // A higher version is declared when a field is removed on purpose.
         let Schemas {
@@ -292,8 +296,8 @@ impl EntityStore {
             replies.forget(&mut record, self.now_ms());
             let released = match record.is_blank() {
                 true => {
-                    let batch = replies.move_all(names, &mut record);
-                    self.remove(names, &record, was, batch.as_slice()).await?
+                    let batches = replies.move_all(names, &mut record);
+                    self.remove(names, &record, was, &batches).await?
                 }
                 false => {
                     let becomes = Version::fresh();
@@ -414,6 +418,7 @@ mod tests {
             version,
             schemas: Schemas::default(),
             replies_ms: 1000,
+            named_replies_ms: 1000,
             check_event: |event| decode::<u8>(event).map(drop),
         }
     }

@@ -107,7 +107,8 @@ pub(crate) struct Replied {
     pub(crate) request: RequestId,
     /// Empty: the request was begun, and has no reply yet.
     pub(crate) reply: ByteBuf,
-    /// When it was handled, or the time of its id if that is later, in milliseconds since 1970.
+    /// When it was handled, or the time of its id if that is later, in milliseconds since 1970. For a name it is
+    /// later by the additional time for which the reply is kept.
     pub(crate) at_ms: u64,
 }
 

@@ -4,6 +4,7 @@
 //! batches: variables named `replies/KIND/KEY/UNTIL-…` that never change. Hosts remove them after that time.
 //!
 //! A reply is kept for longer than its id is accepted. So an id that is accepted and unknown was never handled.
+//! Names have no age and are always accepted. Their replies are kept much longer, in batches of their own.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -54,9 +55,11 @@ pub(crate) struct Batch {
 pub(crate) struct Replies {
     /// Time for which an id is accepted, in milliseconds.
     valid_ms: u64,
+    /// Time for which the reply to a request with a name is kept, in milliseconds.
+    named_ms: u64,
     /// Each reply with the end of its batch.
     moved: HashMap<RequestId, (u64, ByteBuf)>,
-    /// End, size and requests of each batch, the oldest first.
+    /// End, size and requests of each batch, sorted by their ends.
     batches: VecDeque<(u64, usize, Vec<RequestId>)>,
     bytes: usize,
 }
@@ -69,6 +72,7 @@ impl Replies {
     pub(crate) fn new(valid_ms: u64, batches: Vec<Batch>) -> Replies {
         let mut replies = Replies {
             valid_ms,
+            named_ms: valid_ms,
             moved: HashMap::new(),
             batches: VecDeque::new(),
             bytes: 0,
@@ -77,11 +81,17 @@ impl Replies {
         replies
     }
 
+    /// Sets the time for which new replies to requests with names are kept, in milliseconds.
+    pub(crate) fn named_for(self, named_ms: u64) -> Replies {
+        Replies { named_ms, ..self }
+    }
+
     fn add(&mut self, Batch { until_ms, replies }: Batch) {
         let bytes = replies.iter().map(size).sum();
         let requests = replies.iter().map(|replied| replied.request).collect();
         self.bytes += bytes;
-        self.batches.push_back((until_ms, bytes, requests));
+        let position = self.batches.partition_point(|batch| batch.0 <= until_ms);
+        self.batches.insert(position, (until_ms, bytes, requests));
         for Replied { request, reply, .. } in replies {
             if !reply.is_empty() || !self.moved.contains_key(&request) {
                 self.moved.insert(request, (until_ms, reply));
@@ -131,10 +141,14 @@ impl Replies {
         self.forget(record, now_ms);
         let latest_ms = now_ms.saturating_add(self.valid_ms);
         let issued_ms = request.issued_ms().unwrap_or(now_ms);
+        let at_ms = match request.is_named() {
+            true => now_ms.saturating_add(self.named_ms.saturating_sub(self.valid_ms)),
+            false => issued_ms.clamp(now_ms, latest_ms),
+        };
         record.replies.push_back(Replied {
             request,
             reply: ByteBuf::from(reply),
-            at_ms: issued_ms.clamp(now_ms, latest_ms),
+            at_ms,
         });
     }
 
@@ -149,14 +163,14 @@ impl Replies {
         replied.at_ms.saturating_add(kept_ms)
     }
 
-    /// Moves the older half of the replies to a batch if a record has too many. Returns the change that stores it.
-    pub(crate) fn move_excess(&mut self, names: &Names, record: &mut Record) -> Option<Change> {
+    /// Moves the older half of the replies to batches if a record has too many. Returns the changes that store them.
+    pub(crate) fn move_excess(&mut self, names: &Names, record: &mut Record) -> Vec<Change> {
         let (count, mut bytes) = (
             record.replies.len(),
             record.replies.iter().map(size).sum::<usize>(),
         );
         if count <= RECENT_MAX && bytes <= RECENT_BYTES {
-            return None;
+            return Vec::new();
         }
         let mut moved = 0;
         while moved + 1 < count && (count - moved > RECENT_MAX / 2 || bytes > RECENT_BYTES / 2) {
@@ -166,13 +180,24 @@ impl Replies {
         self.move_first(moved, names, record)
     }
 
-    /// Moves all replies to a batch, because the record is removed. Returns the change that stores it.
-    pub(crate) fn move_all(&mut self, names: &Names, record: &mut Record) -> Option<Change> {
+    /// Moves all replies to batches, because the record is removed. Returns the changes that store them.
+    pub(crate) fn move_all(&mut self, names: &Names, record: &mut Record) -> Vec<Change> {
         self.move_first(record.replies.len(), names, record)
     }
 
-    fn move_first(&mut self, count: usize, names: &Names, record: &mut Record) -> Option<Change> {
-        let replies: Vec<Replied> = record.replies.drain(..count).collect();
+    fn move_first(&mut self, count: usize, names: &Names, record: &mut Record) -> Vec<Change> {
+        let moved = record.replies.drain(..count);
+        let (named, dated) = moved.partition(|replied| replied.request.is_named());
+        let batches = [named, dated].map(|replies| self.batch(replies, names, record));
+        batches.into_iter().flatten().collect()
+    }
+
+    fn batch(
+        &mut self,
+        replies: Vec<Replied>,
+        names: &Names,
+        record: &mut Record,
+    ) -> Option<Change> {
         let until_ms = replies.iter().map(|replied| self.end_of(replied)).max()?;
         record.batches_until_ms = record.batches_until_ms.max(until_ms);
         let version = Version::fresh();
@@ -292,6 +317,25 @@ mod tests {
             }
             assert!(expired > 0, "seed {seed}");
         }
+    }
+
+    #[test]
+    fn replies_to_names_outlast_the_others_without_retaining_them() {
+        const DAY_MS: u64 = 86_400_000;
+        let mut replies = Replies::new(VALID_MS, Vec::new()).named_for(DAY_MS);
+        let (names, mut record, now_ms) = (Names::new("cart", "a"), Record::default(), 1 << 40);
+        let (named, dated) = (RequestId::named("invoice-17"), RequestId::issued_at(now_ms));
+        replies.remember(&mut record, named, vec![7], now_ms);
+        replies.remember(&mut record, dated, vec![8; 1000], now_ms);
+        assert_eq!(replies.move_all(&names, &mut record).len(), 2);
+
+        assert_eq!(
+            replies.recall(&record, named, now_ms + DAY_MS),
+            Recalled::Replied(&[7])
+        );
+        assert_eq!(replies.bytes, REPLY_BYTES + 1);
+        let later_ms = now_ms + DAY_MS + MARGIN_MS + 1;
+        assert_eq!(replies.recall(&record, named, later_ms), Recalled::New);
     }
 
     #[test]

@@ -52,6 +52,7 @@ impl Entity for Account {
     const KIND: &'static str = "account";
     const IDLE: Duration = Duration::from_secs(20);
     const REPLIES: Duration = Duration::from_secs(90);
+    const NAMED_REPLIES: Duration = Duration::from_secs(400);
     const HANDLER_LIMIT: Option<Duration> = Some(Duration::from_secs(70));
     type Protocol = Banking;
     type Event = Event;
@@ -245,6 +246,9 @@ entity! {
         fn PostAccrue(&mut self, to: String, panics: bool) {
             scope.post::<Account, _>(&to, Accrue { amount: 1, panics });
             scope.post::<Account, _>(&to, Accrue { amount: 10, panics: false });
+        }
+        fn PostPay(&mut self, key: String, panics: bool) {
+            scope.post::<Account, _>(&key, Pay { amount: 30, to: "bob".into(), panics });
         }
         fn PlanJob(&mut self) { scope.remind("job", SECOND) }
         fn Remind(&mut self) { scope.remind("interest", SECOND) }

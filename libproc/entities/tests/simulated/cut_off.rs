@@ -4,7 +4,8 @@ use entities::{EntityError, RequestId};
 use libproc::AskError;
 
 use crate::bank::{
-    Account, Bank, Deposit, Dissolve, IS_BROKEN, PlanJob, PostAccrue, PostDissolve, REMINDED, check,
+    Account, Bank, Deposit, Dissolve, IS_BROKEN, PlanJob, PostAccrue, PostDissolve, PostPay,
+    REMINDED, check,
 };
 use crate::hosts::SECOND;
 
@@ -45,6 +46,37 @@ fn posted_handler_that_deletes_runs_once() {
         accounts.ask("eve", PostDissolve { key, to }).await.unwrap();
         lose(&bank, &host).await;
         assert_eq!((bank.total("ada").await, bank.total("bob").await), (0, 100));
+    });
+}
+
+#[test]
+fn posted_handler_that_is_cut_off_half_way_is_listed() {
+    check(HOSTS, async |bank| {
+        let pay = async |key: &str, panics| {
+            let key = key.to_owned();
+            bank.accounts
+                .ask("eve", PostPay { key, panics })
+                .await
+                .unwrap();
+        };
+        pay("completes", false).await;
+        pay("panics", true).await;
+        bank.world.sleep(15 * SECOND).await;
+        let host = bank.host_of("lost").await;
+        pay("lost", false).await;
+        lose(&bank, &host).await;
+
+        let failed = bank.store.failed_posts::<Account>(10).await.unwrap();
+        let failed: Vec<_> = failed
+            .iter()
+            .map(|post| (&*post.key, post.is_interrupted))
+            .collect();
+        assert_eq!(failed, [("lost", true), ("panics", true)]);
+        assert_eq!(
+            (bank.total("lost").await, bank.total("bob").await),
+            (-30, 90)
+        );
+        assert_eq!(bank.names("work/").await, [""; 0]);
     });
 }
 

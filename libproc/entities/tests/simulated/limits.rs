@@ -69,6 +69,68 @@ fn repeat_gets_its_reply_on_a_busy_entity_until_its_id_expires() {
 }
 
 #[test]
+fn name_of_a_request_is_recognized_until_its_reply_is_dropped() {
+    check(TWO, async |bank| {
+        let deposit = |name| bank.accounts.ask_once("ada", name, Deposit { amount: 7 });
+        let began = Instant::now();
+        assert_eq!(
+            (deposit("invoice-17").await, deposit("invoice-18").await),
+            (Ok(7), Ok(14))
+        );
+        let other_type = bank.accounts.ask_once("ada", "invoice-17", Read {});
+        assert_eq!(other_type.await.map(|account| account.total), Ok(14));
+        let other = |_| {
+            bank.accounts
+                .ask_once("ada", RequestId::new(), Deposit { amount: 0 })
+        };
+        assert!(
+            join_all((0..1100).map(other))
+                .await
+                .iter()
+                .all(Result::is_ok)
+        );
+        bank.world.crash(&bank.host_of("ada").await).await;
+        tokio::time::sleep_until(began + Account::NAMED_REPLIES - 2 * SECOND).await;
+        assert_eq!(deposit("invoice-17").await, Ok(7));
+        bank.world.sleep(70 * SECOND).await;
+        assert_eq!(deposit("invoice-17").await, Ok(21));
+    });
+}
+
+#[test]
+fn ask_that_expires_while_its_entity_closes_is_not_begun() {
+    check(&[], async |bank| {
+        let accounts = bank.store.host::<Account>().unwrap();
+        let ada = accounts.whereis("ada").await.unwrap();
+        // `Accrue` owes its reply for three seconds, which is more than half of the limit.
+        let accrue = accounts.ask(
+            "ada",
+            Accrue {
+                amount: 1,
+                panics: false,
+            },
+        );
+        let close = async {
+            bank.world.sleep(SECOND / 10).await;
+            bank.store.clone().close_within(4 * SECOND).await;
+        };
+        let late = async {
+            bank.world.sleep(SECOND / 5).await;
+            let (node, work) = (bank.world.here().await, Work { seconds: 0 });
+            tokio::join!(
+                node.ask_within(&ada, work.clone(), SECOND),
+                node.ask_within(&ada, work, 3 * SECOND),
+            )
+        };
+        let (accrued, (), late) = tokio::join!(accrue, close, late);
+        assert_eq!(
+            (accrued, late, BEGUN.get()),
+            (Ok(1), (Err(AskError::Timeout), Ok(0)), 1)
+        );
+    });
+}
+
+#[test]
 fn reply_and_posts_outlive_a_deleted_entity() {
     check(TWO, async |bank| {
         let (accounts, request) = (&bank.accounts, RequestId::new());
