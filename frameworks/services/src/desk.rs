@@ -1,5 +1,7 @@
 //! Answers to the messages and HTTP requests of clients.
 
+use std::net::SocketAddr;
+
 use api::authority::Right;
 use libproc::metrics::Families;
 use libproc::prelude::*;
@@ -10,7 +12,7 @@ use serde_json::Value;
 use crate::journal::Event;
 use crate::path::PathId;
 use crate::protocol::{
-    Abandon, AbandonSlot, Apply, Deployments, Events, Foresee, List, RIGHTS, ReattachVolume,
+    Abandon, AbandonSlot, Apply, Deployments, Events, Foresee, List, Peers, RIGHTS, ReattachVolume,
     Recreate, Remove, Restart, RestartAll, RollBack, SERVICES, SERVICES_PORT, Scale, Serving, Show,
     Stranded, Undo, Vacating, Volumes,
 };
@@ -110,6 +112,12 @@ impl Answers<Stranded> for ServiceScheduler {
 impl Answers<Volumes> for ServiceScheduler {
     fn answer(&mut self, _: Volumes, _: &mut Calls) -> TextResult<Vec<AppVolume>> {
         Ok(self.volumes())
+    }
+}
+
+impl Answers<Peers> for ServiceScheduler {
+    fn answer(&mut self, Peers { group }: Peers, _: &mut Calls) -> TextResult<Vec<SocketAddr>> {
+        Ok(self.peers(&group))
     }
 }
 

@@ -1,5 +1,7 @@
 //! Messages between `tepui services` and the scheduler of services.
 
+use std::net::SocketAddr;
+
 use libproc::protocol;
 use types::AgentId;
 
@@ -37,6 +39,8 @@ protocol! {
         message Stranded { agent_id: AgentId } -> Result<Vec<(PathId, u32)>, String>;
         /// Returns the persistent volumes of all apps, also of those that were removed.
         message Volumes {} -> Result<Vec<AppVolume>, String>;
+        /// Returns the addresses that a new instance in this group would find in `TEPUI_PEERS`.
+        message Peers { group: PathId } -> Result<Vec<SocketAddr>, String>;
         /// Changes the number of instances of an app.
         message Scale { app: PathId, instances: u32, force: bool } -> Result<Deployed, String>;
         /// Replaces all instances of an app.
@@ -80,7 +84,7 @@ protocol! {
 api::rights! {
     /// Rights that the messages need.
     RIGHTS of Serving {
-        Read: Foresee, List, Show, Vacating, Stranded, Volumes, Deployments, Events;
+        Read: Foresee, List, Show, Vacating, Stranded, Volumes, Peers, Deployments, Events;
         Write: Apply, Recreate, Scale, Restart, RestartAll, RollBack, Remove, AbandonSlot, ReattachVolume,
             Undo, Abandon;
     }

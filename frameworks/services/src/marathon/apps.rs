@@ -70,6 +70,7 @@ async fn list(handle: &FrameworkHandle<ServiceScheduler>, query: Query) -> Page 
             let mut volumes = scheduler.volumes();
             volumes.retain(|volume| volume.undecided);
             json["undecidedVolumes"] = json!(volumes);
+            json["absentSlots"] = json!(scheduler.absent_slots());
         }
         json
     };

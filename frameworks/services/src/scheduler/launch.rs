@@ -11,7 +11,7 @@ use types::{AgentId, Filters, Offer, Operation, Priority, Resources, Role};
 use super::reconcile::is_replaced;
 use super::requests::request_name;
 use super::service::variable;
-use super::{ServiceScheduler, task};
+use super::{ServiceScheduler, peers, task};
 use crate::app::App;
 use crate::deployment::Definition;
 use crate::instance::{Health, Instance, InstanceId, Place};
@@ -205,8 +205,12 @@ impl ServiceScheduler {
         batch.lasting += u32::from(!instance.preemptible);
         batch.spec.urgency = app.urgency(batch.lasting);
         calls.store(variable::instance(id), &instance);
-        let task = task::describe(app, id, &instance, &used).request(request_name(&app.id));
+        let mut task = task::describe(app, id, &instance, &used).request(request_name(&app.id));
         room.bytes += app.bytes();
+        if let Some(peers) = self.peers_variable(app) {
+            room.bytes += peers.len();
+            task = task.env(peers::VARIABLE, peers);
+        }
         room.tasks.push(task);
         *batch
             .instances_by_agent

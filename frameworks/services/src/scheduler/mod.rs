@@ -19,6 +19,7 @@ mod deploy;
 mod graph;
 mod launch;
 mod orders;
+mod peers;
 mod plan;
 mod ports;
 mod preview;
@@ -67,7 +68,7 @@ pub use change::{APPS_MAX, Change, Deployed, Impossibles};
 pub use preview::{AppChange, GroupChange, Preview};
 pub use refused::Refused;
 pub use service::{Failure, Service};
-pub use slots::{AppVolume, Fate, Home, LeftVolumes, RESTORED, SLOT_ROLE, Unused};
+pub use slots::{AbsentSlot, AppVolume, Fate, Home, LeftVolumes, RESTORED, SLOT_ROLE, Unused};
 pub(crate) use why::explain;
 
 /// Interval at which the list of agents is fetched.

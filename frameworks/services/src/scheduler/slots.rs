@@ -38,6 +38,7 @@ pub use home::{Fate, Home};
 pub(super) use listing::is_connected;
 use machines::Machine;
 pub(super) use moves::{Occupant, is_reached, moves};
+pub use obstacle::AbsentSlot;
 pub use owners::{AppVolume, Unused};
 pub use release::LeftVolumes;
 use start::{Needs, Start, start};

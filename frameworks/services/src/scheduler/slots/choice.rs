@@ -133,16 +133,20 @@ impl ServiceScheduler {
                 });
             }
         };
-        let runs = |id: &InstanceId| {
-            let instance = self.instances.get(id);
-            instance.is_some_and(|it| it.unseen_ms.is_none() && !self.is_missing(it))
-        };
-        if self.occupants_of(app, slot).iter().any(runs) {
+        if self.is_running(app, slot) {
             return Err(Refused::SlotInUse(home.name(), home.hostname.clone()));
         }
         self.abandon_volumes(app, slot, calls);
         self.touch(app, calls);
         Ok(())
+    }
+
+    /// Returns whether a slot has an instance whose agent answers.
+    pub(in crate::scheduler) fn is_running(&self, app: &PathId, slot: u32) -> bool {
+        self.occupants_of(app, slot).iter().any(|id| {
+            let instance = self.instances.get(id);
+            instance.is_some_and(|it| it.unseen_ms.is_none() && !self.is_missing(it))
+        })
     }
 
     /// Starts a slot with a volume that no instance uses, on the machine that has it. The slot abandons its other volumes.

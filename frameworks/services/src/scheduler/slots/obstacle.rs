@@ -3,10 +3,11 @@
 use api::master::AgentState;
 use sdk::Calls;
 use sdk::placement::Unplaced;
+use serde::{Deserialize, Serialize};
 use types::{ResourceName, ResourceQuantities, Resources, Scalar};
 
 use super::start::{Needs, start};
-use super::{Home, Slots, moves};
+use super::{Home, Slots, is_connected, moves};
 use crate::app::App;
 use crate::instance::Instance;
 use crate::path::PathId;
@@ -36,6 +37,18 @@ pub(super) enum Obstacle {
     Limit(ResourceName, Scalar),
 }
 
+/// An instance of an app whose volumes cannot be reached: their machine is away, or has lost them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AbsentSlot {
+    /// ID of the app.
+    pub app: PathId,
+    /// Number of the instance, from 1.
+    pub slot: u32,
+    /// Host name of the machine.
+    pub hostname: String,
+}
+
 impl Slots {
     /// Returns why it is uncertain which volumes are the newest of a slot. The slot must not start then, whatever is offered.
     pub(super) fn doubt(&self, app: &PathId, slot: u32) -> Option<Obstacle> {
@@ -61,6 +74,30 @@ impl ServiceScheduler {
                 Some(Obstacle::Inactive(it.state, it.since_ms))
             }
             Some(it) => it.blocked.clone().map(Obstacle::Blocked),
+        }
+    }
+
+    /// Returns the slots that do not run until their data returns, or a user abandons it.
+    pub(crate) fn absent_slots(&self) -> Vec<AbsentSlot> {
+        let homes = self.slots.homes.values();
+        let absent =
+            homes.filter(|home| home.has_data && self.is_in_use(home) && self.is_absent(home));
+        let described = absent.map(|home| AbsentSlot {
+            app: home.app.clone(),
+            slot: home.slot,
+            hostname: home.hostname.clone(),
+        });
+        described.collect()
+    }
+
+    fn is_absent(&self, home: &Home) -> bool {
+        match self.machine_obstacle(home) {
+            _ if self.is_running(&home.app, home.slot) => false, // the list of agents may be older than its start
+            Some(Obstacle::NotRegistered) => true,
+            Some(Obstacle::Inactive(state, _)) => !is_connected(state),
+            _ => self
+                .wanted(&home.app)
+                .is_ok_and(|app| matches!(self.lack(home, &app, &[]), Some(Obstacle::Lost(_)))),
         }
     }
 

@@ -432,6 +432,29 @@ fn original_is_recognized_under_a_new_agent_beside_a_copy() {
 }
 
 #[test]
+fn slot_is_absent_while_its_machine_is_away_or_removed() {
+    let mut world = World::new("absent");
+    let home = world.newest().0;
+    let host = world.hosts[home].agent.hostname.clone();
+    let absent = |world: &mut World| {
+        world.run();
+        let slots = world.scheduler.absent_slots().into_iter();
+        let slots = slots.map(|it| format!("{}.{} {}", it.app, it.slot, it.hostname));
+        slots.collect::<Vec<_>>()
+    };
+    world.hosts[home].agent.state = AgentState::Deactivated;
+    assert_eq!(absent(&mut world), [""; 0]);
+    world.hosts[home].agent.state = AgentState::Unreachable;
+    assert_eq!(absent(&mut world), [format!("/db.1 {host}")]);
+    world.hosts.remove(home);
+    assert_eq!(absent(&mut world), [format!("/db.1 {host}")]);
+    world.newest = None;
+    let abandoned = world.visit(|it, calls| it.abandon_slot(&path("/db"), 1, calls));
+    abandoned.unwrap();
+    assert_eq!(absent(&mut world), [""; 0]);
+}
+
+#[test]
 fn database_follows_a_new_agent_of_its_machine() {
     let mut world = World::new("registered again");
     world.register_again(world.newest().0);

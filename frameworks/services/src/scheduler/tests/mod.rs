@@ -5,6 +5,7 @@ mod disks;
 mod endings;
 mod failures;
 mod mounts;
+mod peers;
 mod removals;
 mod sequences;
 mod upgrades;
