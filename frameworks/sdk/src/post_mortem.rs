@@ -51,12 +51,25 @@ impl FailedTask {
     }
 }
 
-/// Returns the last line of an output that is not empty, up to 200 characters.
+/// Returns the last line of an output that is not empty, up to 200 characters. If the output ends with the panic of a Rust
+/// program, returns its location and message instead of the advice that follows them.
 pub fn last_line(output: &str) -> Option<String> {
     let lines = output.lines().map(str::trim);
     let line = lines.rev().find(|line| !line.is_empty())?;
+    let is_advice = line.starts_with("note: ") && line.contains("RUST_BACKTRACE");
+    let panic = is_advice.then(|| last_panic(output)).flatten();
+    let line = panic.as_deref().unwrap_or(line);
     let plain = line.chars().filter(|c| !c.is_control());
     Some(plain.take(LINE_MAX).collect())
+}
+
+/// Returns the last panic in the output of a Rust program, in one line.
+fn last_panic(output: &str) -> Option<String> {
+    let thread = output.rfind("thread '")?;
+    let lines = output[thread..].lines().map(str::trim);
+    let is_message = |line: &&str| !line.starts_with("note: ") && *line != "stack backtrace:";
+    let panic = lines.take_while(is_message).collect::<Vec<_>>().join(" ");
+    Some(panic[panic.find("panicked at ")?..].to_owned())
 }
 
 /// Returns the reason for a task's state in one line: why the cluster ended the task, or else how its command
@@ -199,6 +212,21 @@ mod tests {
         let told = line("Traceback\n  sh: 1: \u{1b}python: not found \n\n");
         assert_eq!(told.as_deref(), Some("sh: 1: python: not found"));
         assert_eq!(line("\n"), None);
+    }
+
+    #[test]
+    fn last_line_of_a_rust_program_is_its_panic() {
+        let panic = "\nthread 'main' (17) panicked at src/main.rs:9:5:\nno key\n  left: 1\n";
+        let endings = [
+            "note: run with `RUST_BACKTRACE=1` environment variable to display a backtrace\n",
+            "stack backtrace:\n   0: main\nnote: run with `RUST_BACKTRACE=full` for more\n",
+        ];
+        for ending in endings {
+            let line = last_line(&format!("{panic}{ending}")).unwrap();
+            assert_eq!(line, "panicked at src/main.rs:9:5: no key left: 1");
+            let later = last_line(&format!("{panic}{ending}no space left\n"));
+            assert_eq!(later.unwrap(), "no space left");
+        }
     }
 
     #[test]
