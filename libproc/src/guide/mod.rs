@@ -1,17 +1,17 @@
-//! The guide, from a first process to a cluster. Its chapters build on each other.
+//! The guide. It begins with a program on a cluster, and continues with the processes on which that is built.
 //!
 //! | chapter | topic |
 //! | --- | --- |
-//! | [first_process] | from an empty folder to two programs that communicate |
+//! | [deploying] | from an empty folder to actors that keep their state on a cluster |
+//! | [entities] | actors found by key: transfers, repeated requests, reminders, read models |
+//! | [single] | an entity of which the cluster always runs exactly one |
+//! | [first_process] | actors without stored state: two programs that communicate |
 //! | [messages] | protocols, and how to change them compatibly |
 //! | [asking] | answers now, later or never; waiting without blocking |
 //! | [linking] | notifications when another process exits |
 //! | [supervising] | starting and restarting other processes |
 //! | [spawning] | processes on other nodes, and addresses in messages |
 //! | [clusters] | members, groups, look-ups and placement |
-//! | [surviving] | state that survives its node: events, snapshots, replay |
-//! | [entities] | actors found by key, with one instance per cluster |
-//! | [single] | a process of which the cluster always runs exactly one |
 //! | [delivery] | messages to groups, at-least-once delivery, cancellation, large messages |
 //! | [streams] | producers that are faster than their consumers; streams as fields and answers |
 //! | [upgrading] | new messages and stored state while old and new nodes work together |
@@ -20,9 +20,9 @@
 //! | [embedding] | use beside `#[tokio::main]`, in axum handlers, and with actix |
 //! | [operating] | status pages, metrics, dead letters, security |
 //! | [tracing] | what a request has caused on all nodes, in Jaeger or Grafana Tempo |
-//! | [stopping] | SIGTERM, and the order of `close`, `drain` and `shutdown` |
 //! | [semantics] | the exact guarantees |
 //! | [coming_from] | the terms of OTP, Akka, Orleans, ractor, kameo, actix and libprocess |
+//! | [standalone] | without a cluster manager: stores, seeds, leases, and the order of [stopping] |
 //!
 //! # Frequent questions
 //! - [What happens at SIGTERM, and in which order do I stop?](stopping)
@@ -63,7 +63,11 @@ pub mod clusters {}
 
 // The examples of these chapters need crates that depend on this one, and are tested there.
 #[cfg(not(doctest))]
-#[doc = include_str!("surviving.md")]
+#[doc = include_str!("deploying.md")]
+pub mod deploying {}
+
+/// Former name of [`deploying`].
+#[cfg(not(doctest))]
 pub mod surviving {}
 
 #[cfg(not(doctest))]
@@ -113,3 +117,7 @@ pub mod semantics {}
 #[cfg(not(doctest))]
 #[doc = include_str!("coming_from.md")]
 pub mod coming_from {}
+
+#[cfg(not(doctest))]
+#[doc = include_str!("standalone.md")]
+pub mod standalone {}
