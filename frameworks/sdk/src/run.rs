@@ -245,6 +245,11 @@ impl Options {
         self
     }
 
+    /// Returns the address of the master, as it was set.
+    pub fn master_address(&self) -> &str {
+        &self.master
+    }
+
     /// Sets the address to listen on, `ip:port`. By default it is a free port at the local address
     /// for connections to the master.
     #[must_use]

@@ -25,7 +25,7 @@ pub use connect::{Connection, connect};
 pub use guard::{Admission, Guard, Target};
 pub use gzip::accepted as accepts_gzip;
 pub use messages::{MESSAGE, handle_message};
-pub use origin::{is_asked_elsewhere, is_embedded_elsewhere};
+pub use origin::{is_asked_elsewhere, is_embedded_elsewhere, is_foreign};
 pub use route::{Answer, Described, Routes};
 pub use script::names_function;
 pub use stream::{BodyStream, BrokeOff};

@@ -10,7 +10,7 @@ use super::{HeaderMap, Method, Respond, Response, StatusCode, header};
 
 /// Returns true if a page of another site sent the request, according to `Sec-Fetch-Site`, or
 /// otherwise `Origin`, which browsers add to every request that may change something.
-pub(super) fn is_foreign(headers: &HeaderMap) -> bool {
+pub fn is_foreign(headers: &HeaderMap) -> bool {
     if let Some(site) = text(headers, "sec-fetch-site") {
         return !matches!(site, "same-origin" | "none");
     }

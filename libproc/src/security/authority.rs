@@ -64,11 +64,12 @@ impl Authority {
         Authority::with_key(common_name, key)
     }
 
-    /// Creates an authority whose key is derived from `seed`.
-    pub(super) fn from_seed(
-        common_name: &str,
-        seed: &[u8; 32],
-    ) -> Result<Authority, SecurityError> {
+    /// Creates an authority whose key is derived from `seed`, which must be random and secret. Authorities with the same
+    /// name and seed accept each other's certificates, so nodes that share a secret can each issue their own.
+    ///
+    /// # Errors
+    /// If the certificate cannot be signed.
+    pub fn from_seed(common_name: &str, seed: &[u8; 32]) -> Result<Authority, SecurityError> {
         let der = Zeroizing::new([&ED25519[..], &seed[..]].concat());
         let key = KeyPair::try_from(der.as_slice()).map_err(SecurityError::certificate)?;
         Authority::with_key(common_name, key)
