@@ -101,6 +101,7 @@ impl<P: MessageTable> Adapted for P {
         name: || "actix actor",
         capacity: CAPACITY,
         overflow: Overflow::Block,
+        is_heartbeat: false,
         messages: P::MESSAGES,
         protocol: TypeId::of::<P>(),
         body: TypeId::of::<P>(),

@@ -30,6 +30,7 @@ const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone)]
 pub struct NodeBuilder {
     workers: Option<usize>,
+    reserves_worker: bool,
     advertise: Option<SocketAddr>,
     pub(crate) limits: Limits,
     pub(crate) extension: <NodeExtension as Extension>::Options,
@@ -116,6 +117,7 @@ impl NodeBuilder {
     pub(crate) fn new() -> NodeBuilder {
         NodeBuilder {
             workers: None,
+            reserves_worker: false,
             advertise: None,
             limits: Limits::default(),
             extension: Default::default(),
@@ -130,6 +132,15 @@ impl NodeBuilder {
     #[must_use]
     pub fn workers(mut self, workers: usize) -> NodeBuilder {
         self.workers = Some(workers);
+        self
+    }
+
+    /// Reserves the first worker for connections, cluster membership and processes that are
+    /// [pinned](Node::spawn_pinned) to it. Peers then do not lose this node while its handlers block. In return, each message
+    /// from the network has to wake another thread. No effect on a node with one worker.
+    #[must_use]
+    pub fn reserve_worker(mut self) -> NodeBuilder {
+        self.reserves_worker = true;
         self
     }
 
@@ -200,6 +211,9 @@ impl NodeBuilder {
         // Processes can be spawned on a worker before it runs.
         for number in 0..workers {
             node.pool().shared(number);
+        }
+        if self.reserves_worker && workers > 1 {
+            node.pool().reserve_first();
         }
         let port = Port::new(node.clone(), listener.unregister()?);
         let host = node.clone();

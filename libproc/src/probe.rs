@@ -78,6 +78,7 @@ impl<P: MessageTable> Probed for P {
         name: || "probe",
         capacity: u32::MAX,
         overflow: Overflow::Grow,
+        is_heartbeat: false,
         messages: P::MESSAGES,
         protocol: TypeId::of::<P>(),
         body: TypeId::of::<Recorder<P>>(),

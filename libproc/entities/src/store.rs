@@ -331,4 +331,5 @@ impl Actor for Background {
 
 impl Process for Background {
     type Protocol = Working;
+    const IS_HEARTBEAT: bool = true; // it renews the lease
 }

@@ -217,7 +217,7 @@ impl Peer {
         let dialed = state.dialed;
         drop(state);
         let peer = self.clone();
-        self.node.on_worker(move || {
+        self.node.on_reserved_worker(move || {
             let wait = |at: Instant| REDIAL.saturating_sub(at.elapsed());
             let wait = dialed.map_or(Duration::ZERO, wait);
             spawn_task(handshake::dial(peer, wait));

@@ -48,7 +48,7 @@ impl Worker {
             pool.sleeping.fetch_add(1, Ordering::SeqCst);
         }
         // `stop` only wakes workers that are marked as sleeping, so it may have missed this one.
-        let called = pool.injected_len.load(Ordering::SeqCst) > 0
+        let called = (!self.local.is_reserved && pool.injected_len.load(Ordering::SeqCst) > 0)
             || shared.pinned_len.load(Ordering::SeqCst) > 0
             || self.local.node.is_over();
         if !called {
@@ -64,7 +64,7 @@ impl Worker {
     /// Takes up to `most` jobs that any worker may do, at most half of them. Returns their number.
     pub(super) fn take_injected(&self, most: usize) -> usize {
         let pool = self.local.node.pool();
-        if pool.injected_len.load(Ordering::SeqCst) == 0 {
+        if self.local.is_reserved || pool.injected_len.load(Ordering::SeqCst) == 0 {
             return 0;
         }
         let mut injected = pool.injected.lock();
@@ -98,6 +98,7 @@ impl Worker {
             match job {
                 Pinned::Turn(index) => self.local.push(index | PINNED),
                 Pinned::Given(index) => self.local.push(index),
+                Pinned::Call(call) => call(),
                 Pinned::Install(index, make) => {
                     let body = taken::create(make);
                     self.local.settled.borrow_mut().insert(index, body);
@@ -106,6 +107,16 @@ impl Worker {
             }
         }
         taken
+    }
+
+    /// Moves a process from the reserved worker to any other one, or the other way round.
+    #[cold]
+    pub(super) fn hand_over(&self, index: u32) {
+        let pool = self.local.node.pool();
+        match self.local.is_reserved {
+            true => pool.inject(Job::Turn(index)),
+            false => pool.give(&pool.shared(0), vec![index]),
+        }
     }
 
     /// Gives half of the run queue to a sleeping worker if turns are expensive enough.
@@ -118,7 +129,7 @@ impl Worker {
 
     fn share_queue(&self) {
         let pool = self.local.node.pool();
-        if pool.sleeping.load(Ordering::Relaxed) == 0 {
+        if self.local.is_reserved || pool.sleeping.load(Ordering::Relaxed) == 0 {
             return;
         }
         if self.local.queue.borrow().len() < 2 {
@@ -154,7 +165,7 @@ impl Worker {
     /// Returns a sleeping worker that serves fewer connections than this one.
     pub(super) fn less_busy_worker(&self) -> Option<Arc<WorkerShared>> {
         let (pool, own) = (self.local.node.pool(), &self.local.shared);
-        if pool.sleeping.load(Ordering::Relaxed) == 0 {
+        if self.local.is_reserved || pool.sleeping.load(Ordering::Relaxed) == 0 {
             return None;
         }
         let serves = own.serves.load(Ordering::Relaxed);

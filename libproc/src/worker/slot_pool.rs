@@ -106,6 +106,7 @@ mod tests {
             name: || "",
             capacity: 1,
             overflow: Overflow::Reject,
+            is_heartbeat: false,
             messages: &[],
             protocol: TypeId::of::<P>(),
             body: TypeId::of::<P>(),

@@ -269,3 +269,47 @@ fn heartbeat_overtakes_large_messages_of_other_connections() {
         node.shutdown().await;
     });
 }
+
+/// Blocks the thread of its handler until the test releases it.
+struct Blocker(std::sync::mpsc::Receiver<()>);
+
+process! {
+    protocol Blocking for Blocker with ctx {
+        /// Opens a connection to `other` first.
+        fn Block(&mut self, other: Pid<Working>) -> bool {
+            ctx.tell(&other, Work {});
+            self.0.recv().is_ok()
+        }
+    }
+}
+
+#[test]
+fn reserved_worker_serves_connections_while_a_handler_blocks() {
+    let ran = libproc::run(async {
+        let here = Node::builder().workers(1).bind("127.0.0.1:0").await?;
+        let third = Node::builder().workers(1).bind("127.0.0.1:0").await?;
+        let there = Node::builder().workers(2).reserve_worker();
+        let there = there.bind("127.0.0.1:0").await?;
+        let pinned = there.spawn_pinned("pinned", 0, Worker::default)?;
+        let other = third.spawn("other", Worker::default());
+        let (release, released) = std::sync::mpsc::channel();
+        let blocker = there.spawn("blocker", Blocker(released));
+        let block = Block {
+            other: other.clone(),
+        };
+        let blocked = here.ask(&blocker, block);
+        // Both connections work: the accepted one, and the one that the handler has opened.
+        while third.ask(&other, Done {}).await? == 0 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        assert_eq!(here.ask(&pinned, Done {}).await, Ok(0));
+        assert_eq!(third.ask(&pinned, Done {}).await, Ok(0));
+        release.send(()).expect("the handler waits");
+        assert_eq!(blocked.await, Ok(true));
+        for node in [here, there, third] {
+            node.shutdown().await;
+        }
+        Ok(())
+    });
+    ran.expect("ports are free");
+}

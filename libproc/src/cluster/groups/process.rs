@@ -192,6 +192,7 @@ impl Actor for GroupsProcess {
 impl Process for GroupsProcess {
     type Protocol = Grouping;
     const STARTS_TRACES: bool = false;
+    const IS_HEARTBEAT: bool = true;
 }
 
 impl Handler<MemberEvent> for GroupsProcess {

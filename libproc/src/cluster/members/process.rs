@@ -449,6 +449,7 @@ impl Actor for MembersProcess {
 impl Process for MembersProcess {
     type Protocol = Gossiping;
     const STARTS_TRACES: bool = false;
+    const IS_HEARTBEAT: bool = true;
 }
 
 impl Handler<Packet> for MembersProcess {
