@@ -52,8 +52,8 @@ pub struct Later<T> {
 /// Counter of the changes that an entity has stored, and its value when a message arrived.
 pub(crate) struct Guard(Arc<AtomicU64>, u64);
 
-/// Waits for the answer of a [`Later`]. `Panicked` and `Busy` imply that nothing was stored, so they become
-/// `Interrupted` if the guard has counted a change.
+/// Waits for the answer of a [`Later`]. `Panicked`, `Busy` and `StoreFull` imply that nothing was stored, so they
+/// become `Interrupted` if the guard has counted a change.
 pub(crate) async fn outcome_of<T>(
     answer: oneshot::Receiver<Result<T, AskError>>,
     guard: Option<&Guard>,
@@ -61,7 +61,9 @@ pub(crate) async fn outcome_of<T>(
     let outcome = answer.await.unwrap_or(Err(AskError::Lost));
     let has_changed = |Guard(changes, before): &Guard| changes.load(Ordering::Relaxed) != *before;
     match outcome {
-        Err(AskError::Panicked | AskError::Busy) if guard.is_some_and(has_changed) => {
+        Err(AskError::Panicked | AskError::Busy | AskError::StoreFull)
+            if guard.is_some_and(has_changed) =>
+        {
             Err(AskError::Interrupted)
         }
         outcome => outcome,

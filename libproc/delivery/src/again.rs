@@ -68,6 +68,7 @@ pub async fn at_least_once<P: Accepts<M>, M: Wire + Clone>(
                 | AskError::Panicked
                 | AskError::Interrupted
                 | AskError::Expired
+                | AskError::StoreFull
                 | AskError::Deadlock
                 | AskError::Denied(_),
             )

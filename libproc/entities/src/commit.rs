@@ -1,5 +1,6 @@
 //! Commits with a definite outcome, for storages that may report an unknown outcome or not respond.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use libproc::AskError;
@@ -19,7 +20,8 @@ const ANSWER: Duration = Duration::from_secs(5);
 /// cannot apply them twice.
 ///
 /// # Errors
-/// When the storage does not work for `patience`. The changes may still be applied later.
+/// When the storage does not work for `patience`. The changes may still be applied later, except after
+/// [`Full`](StorageError::Full).
 pub(crate) async fn commit(
     storage: &dyn Storage,
     changes: &[Change],
@@ -28,12 +30,17 @@ pub(crate) async fn commit(
     patience: Duration,
 ) -> Result<bool, StorageError> {
     let until = Instant::now() + patience;
+    let mut is_first = true;
     loop {
         let committed = timeout_at(until, storage.commit(changes.to_vec())).await;
-        let committed = committed.unwrap_or_else(|_| Err(timed_out()));
-        if let Ok(true) = committed {
-            return Ok(true);
-        }
+        let committed = match committed.unwrap_or_else(|_| Err(timed_out())) {
+            Ok(true) => return Ok(true),
+            Err(StorageError::Full) if is_first => return Err(StorageError::Full),
+            // An earlier attempt may still arrive.
+            Err(full @ StorageError::Full) => Err(StorageError::Unknown(Arc::new(full))),
+            other => other,
+        };
+        is_first = false;
         let found = timeout(ANSWER, storage.get(name)).await;
         let found = found.unwrap_or_else(|_| Err(timed_out()));
         let error = match (

@@ -378,6 +378,7 @@ fn may_ask_again(error: &EntityError) -> bool {
                 | AskError::Panicked
                 | AskError::Interrupted
                 | AskError::Expired
+                | AskError::StoreFull
                 | AskError::Deadlock
                 | AskError::Denied(_)
         ),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use libproc::{AskError, GroupError, SpawnError};
+use libproc::{AskError, ClusterError, GroupError, SpawnError};
 use parking_lot::Mutex;
 use replog::LogError;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -65,6 +65,7 @@ impl EntityError {
                     | AskError::Busy
                     | AskError::NotAccepted
                     | AskError::Deadlock
+                    | AskError::StoreFull
             ),
         }
     }
@@ -83,6 +84,20 @@ pub enum StoreError {
     /// The name of this node's replica is missing in the list of replicas.
     #[error("the list of replicas does not contain this node's replica `{0}`")]
     UnknownReplica(String),
+    /// The number of a replica is not between 1 and the number of replicas.
+    #[error("invalid instance {instance}: the store has the instances 1 to {replicas}")]
+    InvalidInstance {
+        /// Number of this replica.
+        instance: u32,
+        /// Number of replicas.
+        replicas: u32,
+    },
+    /// The size of the store, in bytes, is out of range.
+    #[error("invalid size of the store, {0} bytes: use between 64 KiB and 4 GiB")]
+    InvalidSize(u64),
+    /// A replica cannot announce itself to the members of its cluster.
+    #[error("cannot announce the replica to the cluster")]
+    Cluster(#[from] ClusterError),
     /// A process with the required name exists already: the node hosts this kind already, or has
     /// another store.
     #[error("cannot start a process of the store")]

@@ -210,6 +210,7 @@ impl Host {
                 self.pauses.start_failed(&key, why.clone(), Instant::now());
                 return self.not_started(&key, &Err(why));
             }
+            Err(StorageError::Full) => return self.not_started(&key, &Err(NotStarted::StoreFull)),
             Err(error) => {
                 return self.not_started(&key, &Err(NotStarted::Store(error.to_string())));
             }

@@ -7,13 +7,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use state::{Change, Storage, StorageError, Version};
+use state::{Change, Entry, Storage, StorageError, Version};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::commit::commit;
 use crate::record::{decode, encode, set};
 
+/// Beginning of the names of all leases, and of their list.
+pub(crate) const LEASES: &str = "leases/";
 /// Default duration of a lease after each renewal.
 pub(crate) const LENGTH: Duration = Duration::from_secs(5);
 /// Number of renewals per duration of a lease.
@@ -34,7 +36,7 @@ pub(crate) struct Lease {
 impl Lease {
     fn new(address: SocketAddr, now: Instant) -> Lease {
         Lease {
-            id: format!("leases/{:?}", Version::fresh()),
+            id: format!("{LEASES}{:?}", Version::fresh()),
             address,
             began: now,
             until: AtomicU64::new(0),
@@ -79,6 +81,13 @@ impl Lease {
 struct LeaseContent {
     address: SocketAddr,
     length_ms: u64,
+}
+
+/// Returns the time after the removal of a lease by which its owner has stopped acting.
+pub(crate) fn expiry_of(lease: &Entry) -> Duration {
+    let content = decode::<LeaseContent>(&lease.value);
+    let length = content.map_or(LENGTH, |content| Duration::from_millis(content.length_ms));
+    length + length / 4
 }
 
 /// Acquires a lease and renews it, until all receivers of `tell` are dropped. Acquires another one

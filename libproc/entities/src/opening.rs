@@ -1,7 +1,7 @@
 //! Taking over an entity: writes this node into its record as the owner, which locks out the
 //! previous owner, and then reads its state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -35,6 +35,8 @@ pub(crate) struct EntityStore {
     routers: Mutex<BTreeMap<&'static str, Arc<Router>>>,
     /// Last known content of the variables that [`Names::removed`] names.
     removed: Mutex<BTreeMap<String, Removed>>,
+    /// Kinds whose version this node has [noted](EntityStore::note_version) in the store.
+    pub(crate) noted: Mutex<BTreeSet<&'static str>>,
     clock: SteadyClock,
     /// True while the [`Store`](crate::Store) closes.
     pub(crate) is_closing: Arc<AtomicBool>,
@@ -99,7 +101,7 @@ impl Readable {
     }
 
     /// Returns why an entity with this record cannot be read, if it cannot.
-    fn refuses(&self, record: &Record) -> Option<String> {
+    pub(crate) fn refuses(&self, record: &Record) -> Option<String> {
         if record.format > FORMAT {
             return Some("a later release of the crate `entities` has stored it".to_owned());
         }
@@ -128,6 +130,7 @@ impl EntityStore {
             sightings: Mutex::default(),
             routers: Mutex::default(),
             removed: Mutex::default(),
+            noted: Mutex::default(),
             clock: SteadyClock::start(),
             is_closing: Arc::default(),
         }
@@ -388,7 +391,7 @@ impl EntityStore {
     }
 }
 
-fn read(entry: Option<Entry>) -> Result<Record, StorageError> {
+pub(crate) fn read(entry: Option<Entry>) -> Result<Record, StorageError> {
     let Some(entry) = entry else {
         return Ok(Record::default());
     };

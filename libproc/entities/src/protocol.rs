@@ -46,6 +46,9 @@ pub enum NotStarted {
     /// The store failed.
     #[error("the store failed: {0}")]
     Store(String),
+    /// The store has no room for the entity, not even in its reserve.
+    #[error("the store is full")]
+    StoreFull,
     /// The entity exited before its first message, or keeps panicking, for this reason.
     #[error("it {0}")]
     Ended(String),
@@ -62,7 +65,10 @@ impl NotStarted {
     pub(crate) fn is_refusal(&self) -> bool {
         match self {
             NotStarted::Unreadable(_) | NotStarted::Ended(_) => true,
-            NotStarted::NoLease | NotStarted::Store(_) | NotStarted::Ask(_) => false,
+            NotStarted::NoLease
+            | NotStarted::Store(_)
+            | NotStarted::StoreFull
+            | NotStarted::Ask(_) => false,
         }
     }
 }

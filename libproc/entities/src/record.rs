@@ -15,6 +15,9 @@ use state::{Change, Entry, Version};
 /// that do not know this number can use format 1, and ignore its batches of replies and its letters.
 pub(crate) const FORMAT: u32 = 1;
 
+/// Beginning of the names of all records.
+pub(crate) const RECORDS: &str = "entities/";
+
 /// Names of the variables of one entity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Names {
@@ -44,7 +47,7 @@ impl Names {
     /// Returns the name of the record of an entity. With an empty key: the beginning of all names of this
     /// kind.
     pub(crate) fn record(kind: &str, key: &str) -> String {
-        format!("entities/{kind}/{key}")
+        format!("{RECORDS}{kind}/{key}")
     }
 
     /// Returns the beginning of the names of all batches of replies of a kind.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use libproc::{Node, Pid};
-use replog::{Log, LogError, LogOptions, NodeId, Place};
+use replog::{Log, LogError, LogOptions, NodeId, Place, UNKNOWN_ADDRESS};
 use tokio::time::sleep;
 
 use crate::served::{Remote, Serving};
@@ -119,14 +119,17 @@ impl Replicas {
             return Ok(None);
         };
         let place = Place::Directory(directory.clone());
-        let mut options = LogOptions::new(LOG, id_of(own), addresses.clone(), place);
+        // A replica without data would start a new log with only the replicas in this list.
+        let unknown = self.names.iter().map(|name| (id_of(name), UNKNOWN_ADDRESS));
+        let all = unknown.chain(addresses.clone()).collect();
+        let mut options = LogOptions::new(LOG, id_of(own), all, place);
         LOG.clone_into(&mut options.name);
         Log::open(&self.node, options).await.map(Some)
     }
 
-    /// Resolves the names again and again. When a replica has moved, tells the clients on this node,
-    /// and starts the own replica again with the new address. Never returns.
-    pub(crate) async fn follow(self, mut known: Addresses, mut log: Option<Log>, clients: Remote) {
+    /// Resolves the names again and again. When a replica has moved, tells the clients and the
+    /// replica on this node. Never returns.
+    pub(crate) async fn follow(self, mut known: Addresses, log: Option<Log>, clients: Remote) {
         loop {
             sleep(LOOK_UP).await;
             let addresses = self.addresses(&known).await;
@@ -135,13 +138,15 @@ impl Replicas {
             }
             tracing::info!("a replica of the store has another address");
             clients.set_replicas(addresses.values().copied().collect());
-            if let Some(log) = log.take() {
-                log.close().await;
+            for (id, address) in &addresses {
+                if known.get(id) != Some(address)
+                    && let Some(log) = &log
+                    && let Err(error) = log.set_address(*id, *address).await
+                {
+                    tracing::error!(%error, "the replica of this node has stopped");
+                }
             }
-            match self.open(&addresses).await {
-                Ok(opened) => (log, known) = (opened, addresses),
-                Err(error) => tracing::error!(%error, "cannot restart the replica, retrying"),
-            }
+            known = addresses;
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Locates entities: first where they were found last, then on the host they belong to.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,6 +20,8 @@ use crate::rendezvous;
 const KNOWN_MAX: usize = 65_536;
 /// Time after which a location that was not used may be dropped.
 const KNOWN_FOR: Duration = Duration::from_secs(60);
+/// Interval at which cached locations are compared with the group of hosts.
+const HOSTS_FOR: Duration = Duration::from_millis(100);
 /// Timeout of one request to a host, which may have been lost.
 const FIND: Duration = Duration::from_secs(2);
 /// Interval at which a request that can be repeated checks whether its entity was taken over, and the timeout
@@ -49,6 +51,8 @@ struct Known {
     earlier: HashMap<String, Upid>,
     since: Instant,
     searches: HashMap<String, Search>,
+    /// Addresses of the hosts, and when they were listed. `None`: not yet.
+    hosts: Option<(HashSet<SocketAddr>, Instant)>,
 }
 
 /// A search for an entity. Its callers continue one after the other, so that their messages keep their
@@ -121,6 +125,7 @@ impl Router {
                 earlier: HashMap::new(),
                 since: Instant::now(),
                 searches: HashMap::new(),
+                hosts: None,
             }),
         }
     }
@@ -179,6 +184,23 @@ impl Router {
         upid.map(Pid::assume).map_err(|_| AskError::NoProcess)
     }
 
+    /// Returns the cached location of an entity, unless its node has left the group of hosts. That node may be
+    /// exiting, and a message to it could then fail without showing whether it was handled.
+    fn cached(&self, known: &mut Known, key: &str) -> Option<Upid> {
+        let (upid, now) = (known.get(key)?, Instant::now());
+        let is_host = |hosts: &HashSet<_>| hosts.is_empty() || hosts.contains(&upid.address());
+        let is_current =
+            |(hosts, at): &(HashSet<_>, Instant)| now < *at + HOSTS_FOR && is_host(hosts);
+        if upid.address() == self.node.address() || known.hosts.as_ref().is_some_and(is_current) {
+            return Some(upid);
+        }
+        let hosts = self.node.group::<Hosting>(&self.group);
+        let hosts = hosts.iter().map(|host| host.upid().address()).collect();
+        let is_usable = is_host(&hosts);
+        known.hosts = Some((hosts, now));
+        is_usable.then_some(upid)
+    }
+
     /// Drops the cached location of an entity.
     pub(crate) fn forget(&self, key: &str) {
         let mut known = self.known.lock();
@@ -206,7 +228,7 @@ impl Router {
         let (mut turn, turns) = {
             let mut known = self.known.lock();
             if !known.searches.contains_key(key)
-                && let Some(upid) = known.get(key)
+                && let Some(upid) = self.cached(&mut known, key)
             {
                 return Ok(Located { upid, _turn: None });
             }
@@ -227,7 +249,7 @@ impl Router {
             Ok(permit) => turn.permit = permit.ok(),
             Err(_) => return Err(EntityError::NotStarted(NotStarted::Ask(AskError::Timeout))),
         }
-        let known = self.known.lock().get(key);
+        let known = self.cached(&mut self.known.lock(), key);
         let upid = match known {
             Some(upid) => upid,
             None => {
@@ -267,6 +289,9 @@ impl Router {
                         return Ok(found);
                     }
                     Ok(Ok(elsewhere)) => said = Some(elsewhere),
+                    Ok(Err(NotStarted::StoreFull)) => {
+                        return Err(EntityError::Ask(AskError::StoreFull));
+                    }
                     Ok(Err(not_started)) => {
                         if not_started.is_refusal() && !refused.contains(&host) {
                             refused.push(host);

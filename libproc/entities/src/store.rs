@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use replog::{Log, LogOptions, NodeId, Place};
 use state::Storage;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::entities::Entities;
 use crate::entity::Entity;
@@ -36,6 +36,10 @@ pub(crate) const LOG: &str = "entities.log";
 const REQUESTS: Duration = Duration::from_secs(10);
 /// Maximum for this time.
 const REQUESTS_MAX: Duration = Duration::from_secs(24 * 3600);
+/// Interval at which [`Store::ready`] checks the lease.
+const READY: Duration = Duration::from_millis(10);
+/// Time for other nodes to learn that a host has closed, and for their last requests to arrive.
+const LINGER: Duration = Duration::from_secs(1);
 /// Minimum duration of a lease. Shorter ones could expire during a normal renewal over network and
 /// disk.
 const LENGTH_MIN: Duration = Duration::from_millis(500);
@@ -50,6 +54,8 @@ protocol! {
 pub struct Store {
     node: Node,
     entity_store: Arc<EntityStore>,
+    /// The storage of `entity_store`. `None`: it is not a replicated log.
+    remote: Option<Remote>,
     length: Duration,
     local: Arc<Mutex<LocalStore>>,
 }
@@ -105,10 +111,10 @@ impl Store {
             LOG.clone_into(&mut chosen.name);
             options(&mut chosen);
             let log = Log::open(node, chosen).await?;
-            served::serve(node, log)?;
+            served::serve(node, log, None)?;
         }
         let remote = Remote::new(node, replicas.into_values().collect());
-        Ok(Store::with(node, remote))
+        Ok(Store::with_remote(node, remote))
     }
 
     /// Like [`open`](Store::open), for replicas that are known by name, as `host:port`. `own` is the
@@ -154,12 +160,25 @@ impl Store {
         let addresses = replicas.first_addresses().await;
         let log = replicas.open(&addresses).await?;
         if let Some(log) = &log {
-            served::serve(&node, log.clone())?;
+            served::serve(&node, log.clone(), None)?;
         }
         let remote = Remote::new(&node, addresses.values().copied().collect());
-        let work = Box::pin(replicas.follow(addresses, log, remote.clone()));
-        node.spawn_anonymous(Background { work: Some(work) });
-        Ok(Store::with(&node, remote))
+        run_in_background(&node, replicas.follow(addresses, log, remote.clone()));
+        Ok(Store::with_remote(&node, remote))
+    }
+
+    /// Uses the store whose [replicas](crate::Replica) are members of this node's cluster, at whichever addresses.
+    /// Sends nothing yet. The store serves requests once it was [created](Store::create).
+    #[must_use]
+    pub fn of_members(node: &Node) -> Store {
+        Store::with_remote(node, Remote::of_members(node))
+    }
+
+    fn with_remote(node: &Node, remote: Remote) -> Store {
+        Store {
+            remote: Some(remote.clone()),
+            ..Store::with(node, remote)
+        }
     }
 
     /// Uses any storage shared by all nodes that host these entities: for example a
@@ -170,6 +189,7 @@ impl Store {
         Store {
             node: node.clone(),
             entity_store: Arc::new(EntityStore::new(Arc::new(storage))),
+            remote: None,
             length: lease::LENGTH,
             local: Arc::default(),
         }
@@ -232,6 +252,26 @@ impl Store {
         Ok(Single::new(entities, name))
     }
 
+    /// Waits until this node has a valid lease, and can therefore start the entities that it hosts.
+    pub async fn ready(&self) {
+        while !self
+            .leased()
+            .borrow()
+            .as_ref()
+            .is_some_and(|lease| lease.is_valid())
+        {
+            sleep(READY).await;
+        }
+    }
+
+    /// Like [`close`](Store::close), for a node that exits next. Returns a second later, when other nodes no longer
+    /// send it requests. A request that is sent to a node while it exits fails with
+    /// [`Unreachable`](AskError::Unreachable), and cannot safely be repeated.
+    pub async fn retire(self) {
+        self.close().await;
+        sleep(LINGER).await;
+    }
+
     /// Stops all entities of this node once they have answered their requests, within 10 seconds, and
     /// their events are stored. Other nodes can then start them immediately. Without this call, they
     /// wait until the lease of this node has expired. Requests in progress can still reach other entities,
@@ -278,6 +318,17 @@ impl Store {
         &self.node
     }
 
+    /// Returns the variables of the store, for tests that inspect or disturb them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn storage(&self) -> Arc<dyn Storage> {
+        self.entity_store.storage.clone()
+    }
+
+    pub(crate) fn remote(&self) -> Option<&Remote> {
+        self.remote.as_ref()
+    }
+
     pub(crate) fn entity_store(&self) -> &Arc<EntityStore> {
         &self.entity_store
     }
@@ -306,6 +357,12 @@ impl Store {
 }
 
 type Work = futures_util::future::BoxFuture<'static, ()>;
+
+/// Runs a future until it completes or the node is shut down.
+pub(crate) fn run_in_background(node: &Node, work: impl Future<Output = ()> + Send + 'static) {
+    let work = Some(Box::pin(work) as Work);
+    node.spawn_anonymous(Background { work });
+}
 
 /// Runs a future until it completes or the node is shut down.
 struct Background {

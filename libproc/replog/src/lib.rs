@@ -45,7 +45,7 @@ mod writer;
 pub use error::{LogError, Refused};
 pub use log::Log;
 pub use loss::{Consent, Loss, MemberState, OtherMember, Verdict};
-pub use options::{BrokenDisk, LogOptions, NAME, Place, cluster_of};
+pub use options::{BrokenDisk, LogOptions, NAME, Place, UNKNOWN_ADDRESS, cluster_of};
 pub use protocol::{
     Appended, Bounds, Entries, Leadership, Reconfiguration, ReplicaStatus, Replication, Started,
     WriterId,

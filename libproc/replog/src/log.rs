@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libproc::prelude::*;
+use paxos::NodeId;
 
 use crate::codec::RecordCodec;
 use crate::error::{LogError, Refused};
@@ -12,7 +13,7 @@ use crate::loss::{Consent, Loss};
 use crate::options::{LogOptions, Place};
 use crate::protocol::{
     AskEnd, AwaitLeader, Bounds, ContinueAlone, Leadership, Look, Reconfiguration, Reconfigure,
-    ReplicaStatus, Replication, Resign,
+    ReplicaStatus, Replication, Resign, SetAddress,
 };
 use crate::reader::Reader;
 use crate::replica::{ReplicaProcess, ReplicaSetup};
@@ -112,6 +113,35 @@ impl Log {
     /// When the replica does not reply.
     pub async fn resign(&self) -> Result<(), LogError> {
         self.ask(Resign {}).await
+    }
+
+    /// Tells this replica the address of another one. A message of that replica from a further address replaces it.
+    ///
+    /// # Errors
+    /// When the replica does not reply.
+    pub async fn set_address(&self, node: NodeId, address: SocketAddr) -> Result<(), LogError> {
+        let is_pinned = false;
+        self.ask(SetAddress {
+            node,
+            address,
+            is_pinned,
+        })
+        .await
+    }
+
+    /// Like [`set_address`](Log::set_address), but messages of that replica from other addresses are ignored, until
+    /// the next call or a restart. Keeps a process that was replaced from displacing its successor.
+    ///
+    /// # Errors
+    /// When the replica does not reply.
+    pub async fn pin_address(&self, node: NodeId, address: SocketAddr) -> Result<(), LogError> {
+        let is_pinned = true;
+        self.ask(SetAddress {
+            node,
+            address,
+            is_pinned,
+        })
+        .await
     }
 
     /// Returns the first and last position of the log. Everything appended before this call is

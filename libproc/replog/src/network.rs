@@ -1,11 +1,12 @@
 //! Addresses of the replicas of a log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use libproc::{Pid, Upid};
 use paxos::NodeId;
 
+use crate::options::UNKNOWN_ADDRESS;
 use crate::protocol::Replication;
 
 /// Maximum number of stored addresses. A log has far fewer replicas.
@@ -18,6 +19,8 @@ pub(crate) struct Network {
     name: String,
     /// Given at startup, or replaced by the address of a sender.
     given: BTreeMap<NodeId, SocketAddr>,
+    /// Replicas whose address changes only with [`set`](Network::set).
+    pinned: BTreeSet<NodeId>,
     book: BTreeMap<NodeId, SocketAddr>,
     pids: BTreeMap<NodeId, Pid<Replication>>,
 }
@@ -25,12 +28,14 @@ pub(crate) struct Network {
 impl Network {
     pub(crate) fn new(
         name: &str,
-        given: BTreeMap<NodeId, SocketAddr>,
+        mut given: BTreeMap<NodeId, SocketAddr>,
         noted: BTreeMap<NodeId, SocketAddr>,
     ) -> Network {
+        given.retain(|_, address| *address != UNKNOWN_ADDRESS);
         let mut network = Network {
             name: name.to_owned(),
             given: BTreeMap::new(),
+            pinned: BTreeSet::new(),
             book: BTreeMap::new(),
             pids: BTreeMap::new(),
         };
@@ -54,6 +59,23 @@ impl Network {
         self.book.insert(node, address);
         self.pids.insert(node, Pid::assume(upid));
         true
+    }
+
+    /// Replaces the address of a replica, as if it had been given at startup. Returns true if it is new.
+    pub(crate) fn set(&mut self, node: NodeId, address: SocketAddr, is_pinned: bool) -> bool {
+        self.given.remove(&node);
+        self.pinned.remove(&node);
+        let is_new = self.note(node, address);
+        if self.address(node) == Some(address) {
+            self.given.insert(node, address);
+            self.pinned.extend(is_pinned.then_some(node));
+        }
+        is_new
+    }
+
+    /// Returns false if a replica is pinned to another address.
+    pub(crate) fn admits(&self, node: NodeId, address: SocketAddr) -> bool {
+        !self.pinned.contains(&node) || self.address(node) == Some(address)
     }
 
     /// Records the address from which a replica has sent a message. Returns true if it is new: the
@@ -88,6 +110,19 @@ impl Network {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pinned_replica_is_admitted_only_at_its_address() {
+        let address = |last| SocketAddr::from(([10, 0, 0, last], 5050));
+        let given = [(NodeId(1), UNKNOWN_ADDRESS), (NodeId(2), UNKNOWN_ADDRESS)].into();
+        let mut network = Network::new("log", given, [(NodeId(2), address(7))].into());
+        assert_eq!(*network.book(), [(NodeId(2), address(7))].into());
+        assert!(network.set(NodeId(2), address(2), false));
+        assert!(network.admits(NodeId(2), address(7)));
+        assert!(!network.set(NodeId(2), address(2), true));
+        assert!(network.admits(NodeId(2), address(2)) && !network.admits(NodeId(2), address(7)));
+        assert!(!network.note(NodeId(2), address(7)));
+    }
 
     #[test]
     fn moved_replica_is_reached_at_its_new_address() {

@@ -1,7 +1,7 @@
 //! Options of a replica.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +13,10 @@ use crate::store::{Disk, StoreOptions};
 
 /// Default name of a replica's process.
 pub const NAME: &str = "log";
+
+/// Stands in [`LogOptions::replicas`] for an address that is not known yet: see
+/// [`Log::set_address`](crate::Log::set_address).
+pub const UNKNOWN_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// Where a replica stores its records.
 #[derive(Clone)]
@@ -93,8 +97,8 @@ impl LogOptions {
                 "the list of replicas does not contain this replica ({node})"
             ));
         }
-        let places: BTreeSet<&SocketAddr> = self.replicas.values().collect();
-        if places.len() != self.replicas.len() {
+        let known = self.replicas.values().filter(|at| **at != UNKNOWN_ADDRESS);
+        if known.clone().collect::<BTreeSet<_>>().len() != known.count() {
             return wrong("two replicas have the same address".to_owned());
         }
         if self.replicas.len() > paxos::MEMBERS_MAX {

@@ -18,6 +18,9 @@ protocol! {
         message Told { envelope: Envelope };
         /// Announces addresses of replicas that the receiver may not know.
         message Introduced { cluster: ClusterId, book: BTreeMap<NodeId, SocketAddr> };
+        /// Sets the address of another replica. If it `is_pinned`, messages in the name of that replica from other
+        /// addresses are ignored.
+        message SetAddress { node: NodeId, address: SocketAddr, is_pinned: bool } -> ();
         /// Replaces the current writer. With `campaign`, a replica that is not the leader first
         /// tries to get elected if there is no leader.
         message StartWriting { campaign: bool } -> Result<Started, Refused>;

@@ -91,7 +91,7 @@ pub(super) fn failure(bytes: &mut Vec<u8>, kind: Kind, number: u64, error: &AskE
     bytes.extend_from_slice(&number.to_le_bytes());
     // Never too large: an error has a few bytes.
     finish(bytes, start, &|bytes| match error {
-        AskError::Panicked | AskError::Interrupted | AskError::Expired => {
+        AskError::Panicked | AskError::Interrupted | AskError::Expired | AskError::StoreFull => {
             body::encode(&AskError::Lost, bytes) && body::encode(error, bytes)
         }
         error => body::encode(error, bytes),
@@ -117,7 +117,12 @@ mod tests {
 
     #[test]
     fn earlier_releases_take_a_panic_for_a_lost_request() {
-        let later = [AskError::Panicked, AskError::Interrupted, AskError::Expired];
+        let later = [
+            AskError::Panicked,
+            AskError::Interrupted,
+            AskError::Expired,
+            AskError::StoreFull,
+        ];
         for error in later.into_iter().chain([AskError::Lost, AskError::Busy]) {
             let mut frame = Vec::new();
             failure(&mut frame, Kind::Failed, 7, &error);

@@ -176,6 +176,7 @@ impl PeerReply {
                 AskError::Lost
                 | AskError::Panicked
                 | AskError::Interrupted
+                | AskError::StoreFull
                 | AskError::TooLarge => outbox.failed(self.number, error),
                 error => outbox.refused(self.number, error),
             }

@@ -9,6 +9,9 @@ use uuid::Uuid;
 /// file.
 pub const NAME_MAX: usize = 512;
 
+/// Approximate size in bytes of a variable in a log, without its name and value.
+const ENTRY_WEIGHT: u64 = 64;
+
 /// Identifies one stored value of a variable. Every store creates a new version.
 ///
 /// Versions are random: a counter would start again when a variable is expunged and created anew.
@@ -47,6 +50,12 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Returns the number of bytes that this entry adds to the [weight](crate::LogStorage::weight) of a storage.
+    #[must_use]
+    pub fn weight(&self) -> u64 {
+        (self.name.len() + self.value.len()) as u64 + ENTRY_WEIGHT
+    }
+
     /// Encodes version and value, for storages that keep the name separately.
     pub(crate) fn to_record(&self) -> Vec<u8> {
         let mut record = Vec::with_capacity(Version::LEN + self.value.len());

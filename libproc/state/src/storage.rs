@@ -222,6 +222,9 @@ pub enum StorageError {
         /// Maximum size in bytes.
         limit: usize,
     },
+    /// The commit would exceed the total size that is allowed for the storage. Nothing has changed.
+    #[error("the storage has reached its size limit")]
+    Full,
     /// The storage cannot be reached or reported an error. Nothing has changed.
     #[error("could not {doing}")]
     Failed {

@@ -3,6 +3,7 @@
 //! A log has one writer at a time. If each node wrote the log itself, the writer would change with
 //! every event.
 
+mod quota;
 mod remote;
 mod server;
 
@@ -14,11 +15,18 @@ use libproc::protocol;
 use serde::{Deserialize, Serialize};
 use state::{Change, Entry, Version};
 
+pub(crate) use quota::{MAIL_PART, with_reserve};
 pub(crate) use remote::Remote;
 pub(crate) use server::serve;
 
+use crate::admin::Usage;
+use crate::loading::NotEmpty;
+
 /// Maximum size of a value or a commit in bytes, as a protection against invalid requests.
 const LARGE_MAX: u64 = 1 << 30;
+
+/// Maximum size of a snapshot in bytes, for the same reason.
+const SNAPSHOT_MAX: u64 = 8 << 30;
 
 /// Id of the process of the store on each node that has a replica.
 const SERVER: &str = "entities.store";
@@ -39,7 +47,21 @@ protocol! {
             -> Result<Vec<String>, RejectReason>;
         /// Returns the names of all variables.
         message ListNames {} -> Result<Vec<String>, RejectReason>;
+        /// Returns all variables as of one moment, as an encoded `state::Snapshot`.
+        message FetchAll {} -> Result<Parcel, RejectReason>;
+        /// Returns the size of the store. Also works if it is blank.
+        message Measure {} -> Result<Measured, RejectReason>;
+        /// Fills a store without entities from an encoded `state::Snapshot`. `None`: creates an empty store if it is
+        /// blank.
+        message Load { snapshot: Option<Parcel> } -> Result<Result<(), NotEmpty>, RejectReason>;
     }
+}
+
+/// The reply to [`Measure`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Measured {
+    pub(crate) usage: Usage,
+    pub(crate) is_blank: bool,
 }
 
 /// A value and its version.
@@ -86,6 +108,12 @@ pub(crate) enum RejectReason {
     /// The changes may or may not be applied.
     #[error("{0}")]
     Unknown(String),
+    /// The commit would exceed the quota. Nothing was changed.
+    #[error("the store is full")]
+    Full,
+    /// The store was not created yet, or a snapshot was loaded only in part.
+    #[error("the store is new or has lost its data: create it, or restore a snapshot")]
+    Blank,
 }
 
 impl From<Change> for Step {

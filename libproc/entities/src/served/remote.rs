@@ -9,13 +9,15 @@ use delivery::Parcel;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
 use parking_lot::Mutex;
-use state::{Change, Entry, Storage, StorageError};
+use state::{Change, Entry, Snapshot, Storage, StorageError};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Commit, CommitLarge, Fetch, FetchLarge, LARGE_MAX, ListNames, ListNamesAfter, RejectReason,
-    SERVER, Serving, Step, Value,
+    Commit, CommitLarge, Fetch, FetchAll, FetchLarge, LARGE_MAX, ListNames, ListNamesAfter, Load,
+    Measure, Measured, RejectReason, SERVER, SNAPSHOT_MAX, Serving, Step, Value,
 };
+use crate::loading::NotEmpty;
+use crate::members;
 use crate::record::encode;
 
 /// Timeout of one request. The replica may have been lost, and leases must be renewed in time
@@ -23,6 +25,8 @@ use crate::record::encode;
 const ANSWER: Duration = Duration::from_secs(1);
 /// Timeout of a request with data that does not fit into a message.
 const LARGE_ANSWER: Duration = Duration::from_secs(30);
+/// Timeout for saving or loading all variables.
+const SNAPSHOT_ANSWER: Duration = Duration::from_secs(1800);
 /// Size of the values in a commit, in bytes, from which on it is sent in pieces.
 const LARGE: usize = 8 << 20;
 /// Time for which requests are retried.
@@ -34,7 +38,8 @@ const AGAIN: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 pub(crate) struct Remote {
     node: Node,
-    replicas: Arc<Mutex<Vec<SocketAddr>>>,
+    /// `None`: the replicas announce themselves as members of the cluster.
+    replicas: Arc<Mutex<Option<Vec<SocketAddr>>>>,
     /// The last known leader, and the index of the replica asked last.
     leader: Arc<Mutex<(Option<SocketAddr>, usize)>>,
 }
@@ -43,24 +48,42 @@ impl Remote {
     pub(crate) fn new(node: &Node, replicas: Vec<SocketAddr>) -> Remote {
         Remote {
             node: node.clone(),
-            replicas: Arc::new(Mutex::new(replicas)),
+            replicas: Arc::new(Mutex::new(Some(replicas))),
             leader: Arc::default(),
         }
     }
 
-    /// Returns the next replica to ask: the leader if it is known, otherwise each in turn.
-    fn next(&self) -> SocketAddr {
+    pub(crate) fn of_members(node: &Node) -> Remote {
+        Remote {
+            node: node.clone(),
+            replicas: Arc::default(),
+            leader: Arc::default(),
+        }
+    }
+
+    /// Returns the addresses of the replicas that are known now.
+    pub(crate) fn replicas(&self) -> Vec<SocketAddr> {
+        let given = self.replicas.lock().clone();
+        given.unwrap_or_else(|| {
+            let replicas = members::replicas(&self.node.members());
+            replicas.values().map(|replica| replica.address).collect()
+        })
+    }
+
+    /// Returns the next replica to ask: the leader if it is known, otherwise each in turn. `None`: no replica is
+    /// known.
+    fn next(&self) -> Option<SocketAddr> {
         let mut leader = self.leader.lock();
-        leader.0.unwrap_or_else(|| {
-            let replicas = self.replicas.lock();
-            leader.1 = (leader.1 + 1) % replicas.len();
-            replicas[leader.1]
+        leader.0.or_else(|| {
+            let replicas = self.replicas();
+            leader.1 = (leader.1 + 1).checked_rem(replicas.len())?;
+            Some(replicas[leader.1])
         })
     }
 
     /// Replaces the addresses of the replicas.
     pub(crate) fn set_replicas(&self, replicas: Vec<SocketAddr>) {
-        *self.replicas.lock() = replicas;
+        *self.replicas.lock() = Some(replicas);
         self.leader.lock().0 = None;
     }
 
@@ -89,7 +112,13 @@ impl Remote {
     {
         let until = Instant::now() + PATIENCE;
         loop {
-            let address = self.next();
+            let Some(address) = self.next() else {
+                if Instant::now() + AGAIN >= until {
+                    return Err(failed(NoReplica));
+                }
+                sleep(AGAIN).await;
+                continue;
+            };
             let upid = Upid::new(SERVER, address).map_err(failed)?;
             let asked = self
                 .node
@@ -106,6 +135,7 @@ impl Remote {
                 Ok(Err(refusal @ RejectReason::Unknown(_))) if once => {
                     return Err(StorageError::Unknown(Arc::new(refusal)));
                 }
+                Ok(Err(RejectReason::Full)) => return Err(StorageError::Full),
                 Ok(Err(refusal)) => (Some(address), failed(refusal)),
                 Err(AskError::TooLarge) => return Err(failed(AskError::TooLarge)),
                 Err(error @ (AskError::Lost | AskError::Unreachable | AskError::Timeout))
@@ -124,6 +154,10 @@ impl Remote {
         }
     }
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("no member of the cluster is a replica of the store")]
+struct NoReplica;
 
 fn failed(error: impl std::error::Error + Send + Sync + 'static) -> StorageError {
     StorageError::failed("access the store", error)
@@ -171,6 +205,40 @@ impl Storage for Remote {
             true => self.clone().commit_large(changes).boxed(),
             false => self.clone().ask(Commit { changes }, true).boxed(),
         }
+    }
+}
+
+/// The store as a whole.
+impl Remote {
+    pub(crate) async fn measure(&self) -> Result<Measured, StorageError> {
+        self.clone().ask(Measure {}, false).await
+    }
+
+    /// Returns all variables as of one moment. Call [`measure`](Remote::measure) before, which finds the leader with
+    /// a short timeout.
+    pub(crate) async fn fetch_all(&self) -> Result<Vec<Entry>, StorageError> {
+        let all = self
+            .clone()
+            .ask_within(SNAPSHOT_ANSWER, || FetchAll {}, false);
+        let all = all.await?.fetch(&self.node, SNAPSHOT_MAX);
+        let all = all.await.map_err(failed)?;
+        let snapshot = libproc::blocking(move || Snapshot::decode(&all)).await;
+        Ok(snapshot.map_err(failed)?.entries)
+    }
+
+    /// Sends [`Load`]. Call [`measure`](Remote::measure) before, as for [`fetch_all`](Remote::fetch_all).
+    pub(crate) async fn load(
+        &self,
+        snapshot: Option<Bytes>,
+    ) -> Result<Result<(), NotEmpty>, StorageError> {
+        let (within, once) = match snapshot {
+            Some(_) => (SNAPSHOT_ANSWER, true),
+            None => (ANSWER, false),
+        };
+        let load = || Load {
+            snapshot: snapshot.clone().map(|bytes| Parcel::new(&self.node, bytes)),
+        };
+        self.clone().ask_within(within, load, once).await
     }
 }
 

@@ -7,12 +7,18 @@ use delivery::Parcel;
 use libproc::prelude::*;
 use libproc::{Node, SpawnError};
 use replog::{Leadership, Log, LogError};
-use state::{LogStorage, LogStorageOptions, Storage as _, StorageError};
-
-use super::{
-    Commit, CommitLarge, Fetch, FetchLarge, LARGE_MAX, LargeValue, ListNames, ListNamesAfter,
-    RejectReason, SERVER, Serving, Step, Value,
+use state::{
+    Change, Entry, LogStorage, LogStorageOptions, Snapshot, SnapshotInfo, Storage as _,
+    StorageError,
 };
+
+use super::quota::Quota;
+use super::{
+    Commit, CommitLarge, Fetch, FetchAll, FetchLarge, LARGE_MAX, LargeValue, ListNames,
+    ListNamesAfter, Load, Measure, Measured, RejectReason, SERVER, SNAPSHOT_MAX, Serving, Step,
+    Value,
+};
+use crate::loading::{self, MAIL, NotEmpty};
 use crate::record::decode;
 
 /// Pause before a replica that did not respond is asked again.
@@ -21,8 +27,18 @@ const AGAIN: Duration = Duration::from_millis(100);
 /// Timeout of requests to the log.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Starts the store of a replica.
-pub(crate) fn serve(node: &Node, log: Log) -> Result<(), SpawnError> {
+/// Interval at which a follower reads the new entries of the log.
+const FOLLOW: Duration = Duration::from_secs(1);
+
+/// Starts the store of a replica. Returns its process and its variables.
+///
+/// Only a [`Replica`](crate::Replica) has a `limit`, in bytes. Its store must be created before its first use. It keeps
+/// the variables in memory while it follows, so that it can take over at once.
+pub(crate) fn serve(
+    node: &Node,
+    log: Log,
+    limit: Option<u64>,
+) -> Result<(Pid<Serving>, LogStorage), SpawnError> {
     let here = LogStorageOptions {
         here: true,
         patience: PATIENCE,
@@ -31,17 +47,21 @@ pub(crate) fn serve(node: &Node, log: Log) -> Result<(), SpawnError> {
     let storage = LogStorage::new(node, log.clone(), here);
     let server = Server {
         log,
-        storage,
+        storage: storage.clone(),
+        limit,
+        quota: Quota::new(limit, 0),
         leader: None,
         phase: Phase::Follows,
         turn: 0,
     };
-    node.try_spawn(SERVER, server).map(drop)
+    Ok((node.try_spawn(SERVER, server)?, storage))
 }
 
 struct Server {
     log: Log,
     storage: LogStorage,
+    limit: Option<u64>,
+    quota: Quota,
     leader: Option<SocketAddr>,
     phase: Phase,
     /// Number of phase changes. Results that were requested in an earlier phase are ignored.
@@ -53,6 +73,10 @@ enum Phase {
     Follows,
     /// The replica leads the log, and the store is becoming its writer.
     Starts,
+    /// The replica leads the log, but the store was not created or loaded.
+    Blank,
+    /// The variables are being replaced.
+    Loads,
     Leads,
 }
 
@@ -88,13 +112,32 @@ impl Server {
     fn start(&mut self, ctx: &mut Context<Self>) {
         self.enter(Phase::Starts);
         let (storage, turn) = (self.storage.clone(), self.turn);
-        let started = async move { storage.start().await };
+        let started = async move {
+            storage.start().await?;
+            let mut mail = 0;
+            for prefix in MAIL {
+                mail += storage
+                    .entries_of(prefix)
+                    .await?
+                    .iter()
+                    .map(Entry::weight)
+                    .sum::<u64>();
+            }
+            Ok::<u64, StorageError>(mail)
+        };
         ctx.defer(started, move |server, started, ctx| {
             if server.turn != turn {
                 return; // lost the leadership meanwhile
             }
             match started {
-                Ok(()) => server.enter(Phase::Leads),
+                Ok(mail) => {
+                    server.quota = Quota::new(server.limit, mail);
+                    let stage = server.storage.cached(loading::STAGE);
+                    server.enter(match loading::is_blank(stage.as_ref(), server.limit.is_some()) {
+                        true => Phase::Blank,
+                        false => Phase::Leads,
+                    });
+                }
                 Err(error) => {
                     tracing::warn!(%error, "leading the store, but cannot write to it yet, retrying");
                     ctx.after(AGAIN, move |server, ctx| server.start_again(turn, ctx));
@@ -110,31 +153,87 @@ impl Server {
         }
     }
 
+    fn follow(&mut self, ctx: &mut Context<Self>) {
+        if self.phase != Phase::Follows {
+            ctx.after(FOLLOW, Self::follow);
+            return;
+        }
+        let storage = self.storage.clone();
+        ctx.defer(async move { storage.follow().await }, |_, read, ctx| {
+            if let Err(error) = read {
+                tracing::debug!(%error, "cannot read the log of the store, retrying");
+            }
+            ctx.after(FOLLOW, Self::follow);
+        });
+    }
+
+    /// Returns an error unless this replica serves requests.
+    fn check_phase(&self, ctx: &Context<Self>) -> Result<(), RejectReason> {
+        match self.phase {
+            Phase::Leads => Ok(()),
+            Phase::Blank => Err(RejectReason::Blank),
+            Phase::Loads => Err(RejectReason::Failed(
+                "a snapshot is being restored".to_owned(),
+            )),
+            Phase::Follows | Phase::Starts => {
+                let own = ctx.node().address();
+                Err(RejectReason::NotLeading(
+                    self.leader.filter(|leader| *leader != own),
+                ))
+            }
+        }
+    }
+
+    /// Converts the error of a request that began in this `turn`.
+    fn failed(&mut self, error: StorageError, turn: u64, ctx: &mut Context<Self>) -> RejectReason {
+        match error {
+            StorageError::Superseded => {
+                self.start_again(turn, ctx);
+                RejectReason::NotLeading(None)
+            }
+            StorageError::Unknown(error) => RejectReason::Unknown(error.to_string()),
+            error => RejectReason::Failed(error.to_string()),
+        }
+    }
+
     /// Executes a request if this replica leads the log, otherwise names the leader.
     fn answer<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, StorageError>> + 'static,
         ctx: &mut Context<Self>,
     ) -> Later<Result<T, RejectReason>> {
-        let (answer, later) = Later::new();
-        if self.phase != Phase::Leads {
-            let own = ctx.node().address();
-            let leader = self.leader.filter(|leader| *leader != own);
-            answer.send(Err(RejectReason::NotLeading(leader)));
-            return later;
+        let ((answer, later), turn) = (Later::new(), self.turn);
+        match self.check_phase(ctx) {
+            Ok(()) => ctx.defer(work, move |server, done, ctx| {
+                answer.send(done.map_err(|error| server.failed(error, turn, ctx)));
+            }),
+            Err(reason) => answer.send(Err(reason)),
         }
-        let turn = self.turn;
-        ctx.defer(work, move |server, done, ctx| {
-            if matches!(done, Err(StorageError::Superseded)) {
-                server.start_again(turn, ctx);
-            }
-            answer.send(done.map_err(|error| match error {
-                StorageError::Superseded => RejectReason::NotLeading(None),
-                StorageError::Unknown(error) => RejectReason::Unknown(error.to_string()),
-                error => RejectReason::Failed(error.to_string()),
-            }));
-        });
         later
+    }
+
+    /// Commits changes if this replica leads the log, and the quota allows them.
+    fn commit(
+        &mut self,
+        changes: Vec<Step>,
+        answer: Answer<Result<bool, RejectReason>>,
+        ctx: &mut Context<Self>,
+    ) {
+        if let Err(reason) = self.check_phase(ctx) {
+            return answer.send(Err(reason));
+        }
+        let changes: Vec<Change> = changes.into_iter().map(Into::into).collect();
+        let (storage, turn) = (&self.storage, self.turn);
+        let stored = |name: &str| storage.cached(name);
+        let Some(growth) = self.quota.admit(storage.weight(), &changes, stored) else {
+            return answer.send(Err(RejectReason::Full));
+        };
+        ctx.defer(storage.commit(changes), move |server, done, ctx| {
+            if server.turn == turn {
+                server.quota.settle(growth, matches!(done, Ok(true)));
+            }
+            answer.send(done.map_err(|error| server.failed(error, turn, ctx)));
+        });
     }
 }
 
@@ -143,6 +242,9 @@ impl Actor for Server {
 
     fn started(&mut self, ctx: &mut Context<Self>) {
         self.watch_leadership(None, ctx);
+        if self.limit.is_some() {
+            self.follow(ctx);
+        }
     }
 }
 
@@ -168,9 +270,9 @@ impl Handler<Fetch> for Server {
 impl Handler<Commit> for Server {
     type Result = Later<Result<bool, RejectReason>>;
     fn handle(&mut self, Commit { changes }: Commit, ctx: &mut Context<Self>) -> Self::Result {
-        let changes = changes.into_iter().map(Into::into).collect();
-        let committed = self.storage.commit(changes);
-        self.answer(committed, ctx)
+        let (answer, later) = Later::new();
+        self.commit(changes, answer, ctx);
+        later
     }
 }
 
@@ -191,19 +293,22 @@ impl Handler<FetchLarge> for Server {
 impl Handler<CommitLarge> for Server {
     type Result = Later<Result<bool, RejectReason>>;
     fn handle(&mut self, commit: CommitLarge, ctx: &mut Context<Self>) -> Self::Result {
-        let (storage, changes) = (
-            self.storage.clone(),
-            commit.changes.fetch(ctx.node(), LARGE_MAX),
-        );
-        let committed = async move {
-            let failed = |error| StorageError::failed("receive the changes", error);
-            let changes = changes.await.map_err(failed)?;
-            let changes: Vec<Step> = decode(&changes)
-                .map_err(|error| StorageError::failed("decode the changes", error))?;
-            let changes = changes.into_iter().map(Into::into).collect();
-            storage.commit(changes).await
-        };
-        self.answer(committed, ctx)
+        let (answer, later) = Later::new();
+        if let Err(reason) = self.check_phase(ctx) {
+            answer.send(Err(reason));
+            return later;
+        }
+        let changes = commit.changes.fetch(ctx.node(), LARGE_MAX);
+        ctx.defer(changes, |server, changes, ctx| {
+            let changes = changes.map_err(|error| error.to_string());
+            match changes.and_then(|changes| decode(&changes).map_err(|error| error.to_string())) {
+                Ok(changes) => server.commit(changes, answer, ctx),
+                Err(error) => answer.send(Err(RejectReason::Failed(format!(
+                    "cannot receive the changes: {error}"
+                )))),
+            }
+        });
+        later
     }
 }
 
@@ -226,4 +331,73 @@ impl Handler<ListNames> for Server {
         let names = self.storage.names();
         self.answer(names, ctx)
     }
+}
+
+impl Handler<FetchAll> for Server {
+    type Result = Later<Result<Parcel, RejectReason>>;
+    fn handle(&mut self, _: FetchAll, ctx: &mut Context<Self>) -> Self::Result {
+        let (storage, node) = (self.storage.clone(), ctx.node().clone());
+        let all = async move {
+            let (info, entries) = (SnapshotInfo::default(), storage.entries().await?);
+            let encoded = libproc::blocking(move || Snapshot { info, entries }.encode()).await;
+            Ok(Parcel::new(&node, encoded))
+        };
+        self.answer(all, ctx)
+    }
+}
+
+impl Handler<Measure> for Server {
+    type Result = Reply<Result<Measured, RejectReason>>;
+    fn handle(&mut self, _: Measure, ctx: &mut Context<Self>) -> Self::Result {
+        let is_blank = self.phase == Phase::Blank;
+        Reply(match self.check_phase(ctx) {
+            Err(reason) if !is_blank => Err(reason),
+            Ok(()) | Err(_) => Ok(Measured {
+                usage: self.quota.usage(self.storage.weight()),
+                is_blank,
+            }),
+        })
+    }
+}
+
+impl Handler<Load> for Server {
+    type Result = Later<Result<Result<(), NotEmpty>, RejectReason>>;
+    fn handle(&mut self, Load { snapshot }: Load, ctx: &mut Context<Self>) -> Self::Result {
+        let ((answer, later), is_blank) = (Later::new(), self.phase == Phase::Blank);
+        let reply = match self.check_phase(ctx) {
+            _ if is_blank => None,
+            Err(reason) => Some(Err(reason)),
+            Ok(()) if snapshot.is_none() => Some(Ok(Ok(()))),
+            Ok(()) if self.quota.is_idle() => None,
+            // A commit in progress could add an entity after the check that there is none.
+            Ok(()) => Some(Err(RejectReason::Failed("the store is in use".to_owned()))),
+        };
+        if let Some(reply) = reply {
+            answer.send(reply);
+            return later;
+        }
+        self.enter(Phase::Loads);
+        let (storage, node, turn) = (self.storage.clone(), ctx.node().clone(), self.turn);
+        let needs_creation = self.limit.is_some();
+        let loaded = async move {
+            let entries = match snapshot {
+                Some(snapshot) => receive(&node, snapshot).await?,
+                None => Vec::new(),
+            };
+            loading::load_in_parts(&storage, entries, needs_creation).await
+        };
+        ctx.defer(loaded, move |server, loaded, ctx| {
+            server.start_again(turn, ctx); // finds the new phase, and counts the mail
+            answer.send(loaded.map_err(|error| server.failed(error, turn, ctx)));
+        });
+        later
+    }
+}
+
+async fn receive(node: &Node, snapshot: Parcel) -> Result<Vec<Entry>, StorageError> {
+    let bytes = snapshot.fetch(node, SNAPSHOT_MAX).await;
+    let bytes = bytes.map_err(|error| StorageError::failed("receive the snapshot", error))?;
+    let snapshot = libproc::blocking(move || Snapshot::decode(&bytes)).await;
+    let snapshot = snapshot.map_err(|error| StorageError::failed("decode the snapshot", error))?;
+    Ok(snapshot.entries)
 }

@@ -27,7 +27,7 @@ pub(crate) fn simulation(seed: u64) -> Simulation {
     Simulation::new(seed).step(STEP)
 }
 
-fn on(disk: MemoryDisk) -> impl FnOnce(&mut LogOptions) {
+pub(crate) fn on(disk: MemoryDisk) -> impl FnOnce(&mut LogOptions) {
     move |options| {
         options.place = Place::Disk(Arc::new(disk));
         options.protocol.append_bytes = 64 << 10;

@@ -2,14 +2,19 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+mod administration;
 mod awaiting;
 mod bank;
 mod cut_off;
+mod deployed;
+mod deployment;
 mod faults;
 mod hosts;
 mod in_memory;
 mod limits;
 mod moving;
+mod planted;
+mod purse;
 mod register;
 mod telling;
 mod transfers;

@@ -52,7 +52,7 @@ use rand::rngs::StdRng;
 use crate::codec::RecordCodec;
 use crate::network::Network;
 use crate::options::{BrokenDisk, LogOptions};
-use crate::protocol::{Introduced, Leadership, ReplicaStatus, Replication, Told};
+use crate::protocol::{Introduced, Leadership, ReplicaStatus, Replication, SetAddress, Told};
 use crate::store::{LogStore, StoreReader};
 
 use commits::Pending;
@@ -376,6 +376,9 @@ impl Handler<Told> for ReplicaProcess {
             && sender.id() == self.options.name
         {
             let address = sender.address();
+            if !self.network.admits(node, address) {
+                return;
+            }
             if self.network.heard_from(node, address) {
                 self.store_addresses();
             }
@@ -395,6 +398,22 @@ impl Handler<Introduced> for ReplicaProcess {
             news |= self.network.note(node, address);
         }
         if news {
+            self.store_addresses();
+            self.gather(ctx);
+        }
+    }
+}
+
+impl Handler<SetAddress> for ReplicaProcess {
+    type Result = ();
+    fn handle(&mut self, set: SetAddress, ctx: &mut Context<Self>) {
+        let SetAddress {
+            node,
+            address,
+            is_pinned,
+        } = set;
+        if node != self.options.node && self.network.set(node, address, is_pinned) {
+            tracing::info!(replica = node.0, %address, "replica has a new address");
             self.store_addresses();
             self.gather(ctx);
         }

@@ -185,6 +185,12 @@ impl LogStorage {
         self.shared.inner.lock().view.growth()
     }
 
+    /// Returns a variable as of the last entry read, which may be outdated. Does not access the log.
+    #[must_use]
+    pub fn cached(&self, name: &str) -> Option<Entry> {
+        self.shared.inner.lock().view.get(name).cloned()
+    }
+
     /// Returns the size of the variables in bytes, as of the last entry read.
     #[must_use]
     pub fn weight(&self) -> u64 {

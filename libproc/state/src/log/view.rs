@@ -10,9 +10,6 @@ use super::record::{HEADER, Kind, Logged, Message, Piece, Saved, SessionId, Valu
 use super::{COMMIT_MAX, delta};
 use crate::Entry;
 
-/// Approximate size in bytes of a variable in the log, without its name and value.
-const ENTRY_WEIGHT: u64 = 64;
-
 /// All variables. Cheap to clone: clones share their data.
 pub(super) type Entries = OrdMap<String, Entry>;
 
@@ -267,12 +264,12 @@ impl View {
             }
         }
         for (name, entry) in made {
-            self.weight += entry.as_ref().map_or(0, weight_of);
+            self.weight += entry.as_ref().map_or(0, Entry::weight);
             let before = match entry {
                 Some(entry) => self.entries.insert(name, entry),
                 None => self.entries.remove(&name),
             };
-            self.weight -= before.as_ref().map_or(0, weight_of);
+            self.weight -= before.as_ref().map_or(0, Entry::weight);
         }
         Ok((id, Outcome::Changed(true)))
     }
@@ -346,7 +343,7 @@ impl View {
         }
         let commits = std::mem::take(commits);
         self.entries = std::mem::take(entries);
-        self.weight = self.entries.values().map(weight_of).sum();
+        self.weight = self.entries.values().map(Entry::weight).sum();
         self.base = Base::Known;
         // Each commit is applied in the state of the session that wrote it.
         let now = std::mem::replace(&mut self.session, session);
@@ -360,10 +357,6 @@ impl View {
         self.session = now;
         Ok(completed)
     }
-}
-
-fn weight_of(entry: &Entry) -> u64 {
-    (entry.name.len() + entry.value.len()) as u64 + ENTRY_WEIGHT
 }
 
 #[cfg(test)]

@@ -119,9 +119,10 @@ impl From<StorageError> for RejectReason {
             StorageError::Damaged(_) | StorageError::DamagedFile { .. } => {
                 RejectReason::Damaged(error.to_string())
             }
-            StorageError::Failed { .. } | StorageError::Disk { .. } | StorageError::Superseded => {
-                RejectReason::Again(error.to_string())
-            }
+            StorageError::Failed { .. }
+            | StorageError::Full
+            | StorageError::Disk { .. }
+            | StorageError::Superseded => RejectReason::Again(error.to_string()),
         }
     }
 }

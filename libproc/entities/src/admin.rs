@@ -1,0 +1,285 @@
+//! Administration of a store: its condition, its creation, snapshots, and lists. None of this needs the types of the
+//! entities.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use libproc::text::Chain;
+use libproc::{Pid, Upid, env};
+use replog::{Consent, Log, ReplicaStatus, Status, Verdict};
+use serde::{Deserialize, Serialize};
+use state::{Entry, Snapshot, SnapshotInfo, StorageError};
+use tokio::time::timeout;
+
+use crate::key::{escape, unescape};
+use crate::loading::{self, MAIL, NotEmpty};
+use crate::record::{Names, RECORDS};
+use crate::served::{self, MAIL_PART};
+use crate::store::{LOG, Store};
+
+/// [`SnapshotInfo::source`] of the snapshots of entities.
+const SOURCE: &str = "entities";
+/// Time for which [`Store::condition`] waits for a leader.
+const LEADER: Duration = Duration::from_secs(3);
+/// Timeout of a request for the status of a replica.
+const STATUS: Duration = Duration::from_secs(1);
+/// Timeout of [`Store::recover`], which asks the other replicas for their status.
+const RECOVER: Duration = Duration::from_secs(30);
+/// Percentage of a limit from which a store is nearly full.
+const NEARLY_FULL: u64 = 80;
+/// Maximum number of keys that are listed at once.
+const KEYS_MAX: usize = 10_000;
+
+/// The size of a store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Usage {
+    /// Size of everything that is stored, in bytes.
+    pub bytes: u64,
+    /// Size in bytes beyond which requests fail with [`StoreFull`](libproc::AskError::StoreFull). `None`: no limit.
+    pub limit: Option<u64>,
+    /// Size of the posted messages that wait or have failed, in bytes. They may take a quarter of the limit.
+    pub mail_bytes: u64,
+}
+
+impl Usage {
+    /// Returns true if the store, or the mail in it, has reached 80 % of its limit.
+    #[must_use]
+    pub fn is_nearly_full(&self) -> bool {
+        let fullest = self.bytes.max(self.mail_bytes.saturating_mul(MAIL_PART));
+        self.limit
+            .is_some_and(|limit| fullest >= limit / 100 * NEARLY_FULL)
+    }
+}
+
+/// Whether a store serves requests. Returned by [`Store::condition`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Condition {
+    /// The store works.
+    Serving(Usage),
+    /// The replicas are new, or all have lost their data. Call [`Store::create`] or [`Store::restore`].
+    Blank,
+    /// Most replicas have lost their data, and one still has it. Call [`Store::recover`].
+    MajorityLost,
+    /// No leader has replied.
+    Unavailable,
+}
+
+/// The reason why the administration of a store has failed.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum AdminError {
+    /// A snapshot was not restored, because the store has entities.
+    #[error("the store is not empty, it has {name}: restore the snapshot into a new store")]
+    NotEmpty {
+        /// One of the entities, as `KIND/KEY`.
+        name: String,
+    },
+    /// The snapshot was not taken from a store of entities.
+    #[error("this is not a snapshot of entities: use a file that was saved from their store")]
+    Foreign,
+    /// The snapshot does not fit into the store.
+    #[error(
+        "the snapshot has {bytes} bytes, and the store is limited to {limit}: increase its size"
+    )]
+    TooLarge {
+        /// Size of the snapshot's variables in bytes.
+        bytes: u64,
+        /// Size limit of the store in bytes.
+        limit: u64,
+    },
+    /// The store is [blank](Condition::Blank).
+    #[error("the store is new or has lost its data, so there is nothing to save")]
+    Blank,
+    /// The store cannot or need not continue from one replica, for this reason.
+    #[error("cannot continue from one replica: {0}")]
+    NotRecoverable(String),
+    /// The store cannot be read or written.
+    #[error("{}", Chain(.0))]
+    Storage(StorageError),
+}
+
+impl From<StorageError> for AdminError {
+    fn from(error: StorageError) -> AdminError {
+        AdminError::Storage(error)
+    }
+}
+
+/// Returns the replica with data, if most of the members have lost theirs.
+fn survivor(statuses: &[(Log, ReplicaStatus)]) -> Option<&Log> {
+    let with = |wanted: &'static [Status]| {
+        statuses
+            .iter()
+            .filter(move |(_, it)| wanted.contains(&it.status))
+    };
+    let (log, status) =
+        with(&[Status::Voting, Status::Repairing]).max_by_key(|(_, status)| status.commit)?;
+    let is_lost = 2 * with(&[Status::Recovering]).count() > status.members.len();
+    (is_lost && status.leadership.leader.is_none()).then_some(log)
+}
+
+/// # Administration
+/// Inspect, create, save and restore the store.
+impl Store {
+    /// Returns whether the store serves requests, and its size. Takes up to four seconds if it does not.
+    pub async fn condition(&self) -> Condition {
+        let Some(remote) = self.remote() else {
+            let entries = self.entity_store().storage.entries_of("").await;
+            return entries.map_or(Condition::Unavailable, |entries| {
+                let is_mail =
+                    |entry: &&Entry| MAIL.iter().any(|prefix| entry.name.starts_with(prefix));
+                Condition::Serving(Usage {
+                    bytes: entries.iter().map(Entry::weight).sum(),
+                    limit: None,
+                    mail_bytes: entries.iter().filter(is_mail).map(Entry::weight).sum(),
+                })
+            });
+        };
+        match timeout(LEADER, remote.measure()).await {
+            Ok(Ok(measured)) if measured.is_blank => Condition::Blank,
+            Ok(Ok(measured)) => Condition::Serving(measured.usage),
+            Ok(Err(_)) | Err(_) => match survivor(&self.statuses().await) {
+                Some(_) => Condition::MajorityLost,
+                None => Condition::Unavailable,
+            },
+        }
+    }
+
+    /// Returns the replicas that reply, each with its status.
+    async fn statuses(&self) -> Vec<(Log, ReplicaStatus)> {
+        let status = |address| async move {
+            let log = Log::at(self.node(), Pid::assume(Upid::new(LOG, address).ok()?));
+            let status = timeout(STATUS, log.status()).await.ok()?.ok()?;
+            Some((log, status))
+        };
+        let replicas = self
+            .remote()
+            .map(served::Remote::replicas)
+            .unwrap_or_default();
+        let statuses = join_all(replicas.into_iter().map(status)).await;
+        statuses.into_iter().flatten().collect()
+    }
+
+    /// Lets a [blank](Condition::Blank) store begin without entities. No effect on other stores.
+    ///
+    /// Do not call this at every start: after the loss of all disks, the entities would silently be empty.
+    ///
+    /// # Errors
+    /// [`AdminError::Storage`] if no leader replies within ten seconds.
+    pub async fn create(&self) -> Result<(), AdminError> {
+        match self.remote() {
+            Some(remote) => loaded(remote.load(None).await),
+            None => Ok(()),
+        }
+    }
+
+    /// Continues a store that has [lost most of its replicas](Condition::MajorityLost) from the remaining one. All others
+    /// must be running, without data. Events that only they had stored are lost, even confirmed ones.
+    ///
+    /// # Errors
+    /// [`AdminError::NotRecoverable`] with the reason.
+    pub async fn recover(&self) -> Result<(), AdminError> {
+        let refused = |why: &str| Err(AdminError::NotRecoverable(why.to_owned()));
+        let statuses = self.statuses().await;
+        let Some(log) = survivor(&statuses) else {
+            return refused(
+                "this needs one running replica with data, and a majority that runs without",
+            );
+        };
+        match timeout(RECOVER, log.continue_alone(Consent::IfAllLost)).await {
+            Ok(Ok(loss)) if loss.verdict == Verdict::Continues => Ok(()),
+            Ok(Ok(_)) => refused("another replica has data or does not reply: start all replicas"),
+            Ok(Err(error)) => refused(&Chain(&error).to_string()),
+            Err(_) => refused("the replica with data does not reply"),
+        }
+    }
+
+    /// Returns everything that the entities have stored, as of one moment. They keep running.
+    ///
+    /// # Errors
+    /// [`AdminError`] if the store cannot be read, or is blank.
+    pub async fn snapshot(&self) -> Result<Snapshot, AdminError> {
+        let mut entries = match self.remote() {
+            Some(remote) if remote.measure().await?.is_blank => return Err(AdminError::Blank),
+            Some(remote) => remote.fetch_all().await?,
+            None => self.entity_store().storage.entries().await?,
+        };
+        entries.retain(|entry| loading::is_saved(&entry.name));
+        let info = SnapshotInfo {
+            taken_ms: env::unix_ms(),
+            source: SOURCE.to_owned(),
+            program: env!("CARGO_PKG_VERSION").to_owned(),
+            ..SnapshotInfo::default()
+        };
+        Ok(Snapshot { info, entries })
+    }
+
+    /// Fills a store that is blank or has no entities from a [snapshot](Store::snapshot). If this is cut off, a
+    /// replicated store is blank. Its hosts may keep running; stop those of [other stores](Store::with) first.
+    ///
+    /// [Fencing tokens](crate::Scope::token) continue from their values in the snapshot.
+    ///
+    /// # Errors
+    /// [`AdminError`] if the store has entities, is too small or cannot be written, or the snapshot is not one of
+    /// entities.
+    pub async fn restore(&self, snapshot: &Snapshot) -> Result<(), AdminError> {
+        if snapshot.info.source != SOURCE {
+            return Err(AdminError::Foreign);
+        }
+        let snapshot = snapshot.clone();
+        let Some(remote) = self.remote() else {
+            return loaded(loading::load(&*self.entity_store().storage, snapshot.entries).await);
+        };
+        let bytes = snapshot.entries.iter().map(Entry::weight).sum();
+        if let Some(limit) = remote.measure().await?.usage.limit
+            && bytes > served::with_reserve(limit)
+        {
+            return Err(AdminError::TooLarge { bytes, limit });
+        }
+        let encoded = libproc::blocking(move || snapshot.encode()).await;
+        loaded(remote.load(Some(encoded.into())).await)
+    }
+
+    /// Returns the kinds that have entities or mail in the store, sorted.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be read.
+    pub async fn kinds(&self) -> Result<Vec<String>, StorageError> {
+        let (storage, mut kinds) = (&self.entity_store().storage, BTreeSet::new());
+        for prefix in MAIL.into_iter().chain([RECORDS]) {
+            let mut after = String::new();
+            while let Some(name) = storage.names_after(prefix, &after, 1).await?.pop() {
+                let kind = name.split('/').nth(1).unwrap_or_default();
+                // `0` follows `/`, so this skips the other names of the kind.
+                after = format!("{prefix}{kind}0").max(name.clone());
+                kinds.insert(kind.to_owned());
+            }
+        }
+        Ok(kinds.into_iter().collect())
+    }
+
+    /// Like [`Entities::keys`](crate::Entities::keys), for a kind by its name. Needs no host.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the store cannot be read.
+    pub async fn keys(
+        &self,
+        kind: &str,
+        after: &str,
+        most: usize,
+    ) -> Result<Vec<String>, StorageError> {
+        let (prefix, after) = (Names::record(kind, ""), Names::record(kind, &escape(after)));
+        let names = self
+            .entity_store()
+            .storage
+            .names_after(&prefix, &after, most.min(KEYS_MAX));
+        let key = |name: &String| unescape(&name[prefix.len()..]);
+        Ok(names.await?.iter().map(key).collect())
+    }
+}
+
+fn loaded(outcome: Result<Result<(), NotEmpty>, StorageError>) -> Result<(), AdminError> {
+    outcome?.map_err(|NotEmpty(name)| AdminError::NotEmpty { name })
+}
