@@ -46,6 +46,7 @@ pub mod launcher;
 mod life;
 mod nested;
 mod options;
+mod platform;
 mod published_ports;
 mod reconfiguration;
 mod recovery;

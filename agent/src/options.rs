@@ -373,6 +373,7 @@ impl Options {
         let info = AgentInfo {
             attributes: self.all_attributes(),
             domain: self.domain.clone(),
+            platform: Some(crate::platform::platform()),
             checkpoint: false, // set by `recover`
             volumes: false,
             images: self.containerizer.abilities().mounts,

@@ -65,6 +65,7 @@ mod options;
 mod pages;
 mod preemption;
 mod process;
+mod programs;
 mod queries;
 mod quota;
 mod recall;

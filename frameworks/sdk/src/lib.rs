@@ -107,18 +107,22 @@ mod calls;
 mod demand;
 pub mod desk;
 mod error;
+pub mod executable;
 mod executors;
 mod framework;
 pub mod http;
 mod keeping;
 mod leading;
+mod master_client;
 mod master_connection;
+mod member;
 mod order;
 pub mod placement;
 mod pool;
 mod post_mortem;
 mod prepare;
 mod process;
+pub mod programs;
 mod published_port;
 mod publishing;
 mod reporting;
@@ -146,6 +150,7 @@ pub use keeping::{
     is_used,
 };
 pub use libproc::{Node, Security};
+pub use master_client::MasterClient;
 pub use master_connection::Master;
 /// Health checks with all their options, for [`Task::health_check`].
 pub use mesos_api::{HealthCheck, HealthCheckType, HttpHealthCheck, TcpHealthCheck};

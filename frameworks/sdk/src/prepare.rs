@@ -94,7 +94,10 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
     };
     let info = FrameworkInfo {
         failover_timeout: failover_timeout(&info, &options),
-        user: info.user.or_else(submitter),
+        // For a client with a token, the user of this machine has no meaning in the cluster.
+        user: info
+            .user
+            .or_else(|| submitter().filter(|_| options.with_token.is_none())),
         hostname: info.hostname.or_else(hostname),
         ..info
     };
@@ -111,8 +114,9 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
         webui_url: info.webui_url.or(page),
         ..info
     };
-    let master: Master = match (&elected, options.http) {
-        (Some(masters), http) => {
+    let master: Master = match (&options.with_token, &elected, options.http) {
+        (Some(master), ..) => master.clone().into(),
+        (None, Some(masters), http) => {
             let mut detector = Detector::of(masters, &node).await?;
             let within = options.subscribe_timeout.unwrap_or(Duration::MAX);
             let found = tokio::time::timeout(within, detector.found()).await;
@@ -126,8 +130,8 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
                 detector.into()
             }
         }
-        (None, true) => HttpMaster::secured(&options.master, &security)?.into(),
-        (None, false) => {
+        (None, None, true) => HttpMaster::secured(&options.master, &security)?.into(),
+        (None, None, false) => {
             let invalid = |_| Error::InvalidMaster(options.master.clone());
             let upid = Upid::new(id, address).map_err(invalid)?;
             Pid::<Mastering>::assume(upid).into()
@@ -243,8 +247,10 @@ async fn bind(options: &Options, master: SocketAddr, security: Security) -> Resu
         None => {
             let ip = match (options.ip, options.served_on) {
                 (Some(ip), _) => ip,
-                // The master opens no connections to frameworks that use HTTP.
-                (None, None) if options.http => Ipv4Addr::LOCALHOST.into(),
+                // The master opens no connections to frameworks that use HTTP. The tasks of a member may.
+                (None, None) if options.http && options.with_token.is_none() => {
+                    Ipv4Addr::LOCALHOST.into()
+                }
                 (None, _) => ip_towards(master)?,
             };
             let port = options.port.or(options.served_on).unwrap_or_default();

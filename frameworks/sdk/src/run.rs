@@ -14,6 +14,7 @@ use types::FrameworkInfo;
 use crate::arguments::{Arguments, Request};
 use crate::error::{Error, ExitCode, Result};
 use crate::framework::Framework;
+use crate::http::HttpMaster;
 use crate::keeping::KeptIn;
 use crate::leading;
 use crate::prepare::{Interrupts, Prepared, prepare};
@@ -175,6 +176,8 @@ pub struct Options {
     pub(crate) subscribe_timeout: Option<Duration>,
     pub(crate) security: Option<Security>,
     pub(crate) http: bool,
+    /// The connection of a client with an access token. `None`: no token is used.
+    pub(crate) with_token: Option<HttpMaster>,
     pub(crate) kept_in: KeptIn,
     pub(crate) end_tasks: bool,
     /// `None`: an earlier state is not searched for.
@@ -197,6 +200,7 @@ impl Default for Options {
             subscribe_timeout: Some(SUBSCRIBE_TIMEOUT),
             security: None,
             http: false,
+            with_token: None,
             kept_in: KeptIn::Memory,
             end_tasks: false,
             earlier_states: None,

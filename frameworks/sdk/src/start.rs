@@ -17,6 +17,7 @@ use types::FrameworkInfo;
 use crate::calls::Calls;
 use crate::error::{Error, Result};
 use crate::framework::{Framework, Interrupt};
+use crate::master_client::MasterClient;
 use crate::master_connection::Master;
 use crate::process::{SchedulerProcess, Visit, Wiring};
 
@@ -110,6 +111,7 @@ pub(crate) fn start_any(
     let (visitor, visits) = mpsc::channel(VISITS_MAX);
     let (end, ended) = oneshot::channel();
     let state = starting.state.clone();
+    let client = MasterClient::new(node, master.clone());
     let wiring = Wiring {
         master,
         state: starting.state,
@@ -124,6 +126,7 @@ pub(crate) fn start_any(
         ended: Some(ended),
         remote: Remote {
             visits: visitor,
+            master: client,
             state,
             of: PhantomData,
         },
@@ -185,6 +188,7 @@ impl<F: Framework + ?Sized> Handle<F> {
 /// Reaches a framework that runs, from any thread: what its own threads come back through.
 pub struct Remote<F: ?Sized> {
     visits: mpsc::Sender<Visit<dyn AnyFramework>>,
+    master: MasterClient,
     state: Option<State>,
     of: PhantomData<fn(&mut F)>,
 }
@@ -193,6 +197,7 @@ impl<F: ?Sized> Clone for Remote<F> {
     fn clone(&self) -> Self {
         Remote {
             visits: self.visits.clone(),
+            master: self.master.clone(),
             state: self.state.clone(),
             of: PhantomData,
         }
@@ -210,6 +215,7 @@ impl Remote<dyn AnyFramework> {
     pub(crate) fn of<F: Framework>(self) -> Remote<F> {
         Remote {
             visits: self.visits,
+            master: self.master,
             state: self.state,
             of: PhantomData,
         }
@@ -267,6 +273,11 @@ impl<F: Framework> Remote<F> {
 }
 
 impl<F: Framework + ?Sized> Remote<F> {
+    /// Returns a client for requests to the master of the framework.
+    pub fn master(&self) -> &MasterClient {
+        &self.master
+    }
+
     /// Asks the framework to stop: see [`Framework::on_interrupted`].
     pub fn interrupt(&self, interrupt: Interrupt) -> bool {
         self.interrupt_with(interrupt, false)

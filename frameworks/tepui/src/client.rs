@@ -255,6 +255,24 @@ impl Client {
         }
     }
 
+    /// Returns a client for the functions of the SDK, which uses the access token if there is one.
+    ///
+    /// # Errors
+    /// Fails if the address of the master is invalid.
+    pub(crate) fn sdk(&self) -> Result<sdk::MasterClient> {
+        let Some(relay) = relay::current() else {
+            return Ok(sdk::MasterClient::new(&self.node, self.line()));
+        };
+        let master = sdk::HttpMaster::secured(&relay.master().to_string(), relay.security())?;
+        let master = master.authorization(Some(relay.authorization()));
+        Ok(match &self.detector {
+            Some(detector) => {
+                sdk::MasterClient::new(&self.node, master.following(detector.clone()))
+            }
+            None => sdk::MasterClient::new(&self.node, master),
+        })
+    }
+
     /// Returns the connection of a framework that uses the HTTP API.
     ///
     /// # Errors

@@ -243,6 +243,11 @@ impl Relay {
         self.access()?.client.as_ref()?.who.clone()
     }
 
+    /// Returns the security of the connections to the masters.
+    pub(crate) fn security(&self) -> &Security {
+        &self.security
+    }
+
     /// Returns the value of the `Authorization` header.
     pub(crate) fn authorization(&self) -> String {
         format!("Bearer {}", self.token)

@@ -60,6 +60,7 @@ const FOREIGN: &[&str] = &[
     "TEPUI_MPI_RANK",
     "TEPUI_PEERS",
     "TEPUI_PROGRAM",
+    "TEPUI_PROGRAM_KEY",
     "TEPUI_RECORD",
     "TEPUI_RECOVERY_TIMEOUT_MS",
     "TEPUI_SANDBOX",

@@ -30,6 +30,7 @@ pub mod executor;
 pub mod explain;
 pub mod master;
 pub mod plan;
+pub mod programs;
 pub mod scheduler;
 pub mod secrets;
 pub mod services;

@@ -17,6 +17,7 @@ use crate::audit::Entry;
 use crate::executor::Exit;
 use crate::explain::{ExplainQuery, Explanation};
 use crate::plan::TaskPlan;
+use crate::programs::{OpenedProgram, ProgramRefusal};
 use crate::scheduler::Scheduling;
 use crate::secrets::Sealed;
 use crate::services::{HeldRoutes, PortReport, ServiceInfo, ServiceSummary, TakenPorts};
@@ -259,6 +260,19 @@ protocol! {
         message RemoveSecret { name: String } -> Result<(), String>;
         /// Encrypts all secrets under the first key of the key file. Returns their number.
         message ReencryptSecrets {} -> Result<u64, String>;
+        /// Returns the [key of a program](crate::programs), encrypted for the [`Recipient`](crate::secrets::Recipient) with
+        /// this `public_key`, and the addresses of its tasks. `create`: creates the key if the program has none. `user`: the
+        /// user of its tasks. `None`: its present one, or else the default user of the client.
+        message OpenProgram {
+            role: Role,
+            name: String,
+            create: bool,
+            user: Option<String>,
+            #[serde(with = "serde_bytes")]
+            public_key: Vec<u8>,
+        } -> Result<OpenedProgram, ProgramRefusal>;
+        /// Removes the key of a program. Running tasks keep it.
+        message RemoveProgram { role: Role, name: String } -> Result<(), ProgramRefusal>;
         /// Returns the rules for what each client may do, as far as the sender may see them.
         message GetAccess {} -> AccessSummary;
         /// Changes the rules. Returns them. The error explains why this is not possible.

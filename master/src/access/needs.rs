@@ -49,6 +49,12 @@ impl MasterProcess {
                 };
                 vec![Need::within(permission, name.and_then(|name| name.role()))]
             }
+            Action::CreateProgram(program)
+            | Action::OpenProgram(program)
+            | Action::RemoveProgram(program) => vec![Need {
+                user: Some(program.user.clone()),
+                ..Need::within(Permission::RunTasks, Some(program.role.clone()))
+            }],
             Action::ReencryptSecrets | Action::MuteAlert { .. } => cluster(Permission::Operate),
             Action::SetLogLevel(_) => cluster(Permission::SetLogLevel),
             Action::ReadLog => cluster(Permission::AccessMesosLogs),

@@ -7,6 +7,7 @@ use types::{AgentId, FrameworkId, Operation, Quota, Resources, Role, TaskId};
 
 use crate::need::Need;
 use crate::process::MasterProcess;
+use crate::programs::Program;
 use crate::quota::{Quotas, Weights};
 use crate::registry::Maintenance;
 
@@ -48,6 +49,12 @@ pub(crate) enum Action {
     RemoveSecret(String),
     /// Encrypts all secrets under the first key.
     ReencryptSecrets,
+    /// Creates the key of a program.
+    CreateProgram(Program),
+    /// Reads the key of a program.
+    OpenProgram(Program),
+    /// Removes the key of a program.
+    RemoveProgram(Program),
     /// Changes the log level of the master.
     SetLogLevel(u32),
     /// Reads the log of the master.
@@ -105,6 +112,9 @@ impl MasterProcess {
             Action::SetSecret(_) | Action::RemoveSecret(_) | Action::ReencryptSecrets => {
                 client.check(Some(ROOT))
             }
+            Action::CreateProgram(program)
+            | Action::OpenProgram(program)
+            | Action::RemoveProgram(program) => client.check_user(&program.user),
             Action::EndFramework(id) => self.check_framework(id, client),
             Action::KillTask(framework, task) => self.check_task(framework, task, client),
             Action::OpenTerminal(framework, task) => client.check(self.user_of(framework, task)),
@@ -159,6 +169,9 @@ impl MasterProcess {
             Action::SetSecret(name) => audit::Action::change("set_secret", name),
             Action::RemoveSecret(name) => audit::Action::change("remove_secret", name),
             Action::ReencryptSecrets => audit::Action::change("reencrypt_secrets", "all"),
+            Action::CreateProgram(program) => audit::Action::work("create_program", &program.name),
+            Action::OpenProgram(program) => audit::Action::access("open_program", &program.name),
+            Action::RemoveProgram(program) => audit::Action::work("remove_program", &program.name),
             Action::SetLogLevel(level) => audit::Action::change("set_log_level", level),
             Action::ReadLog => audit::Action::access("read_log", "master"),
             Action::MuteAlert {

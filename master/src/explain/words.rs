@@ -135,6 +135,14 @@ pub(super) fn excluded(constraint: &Constraint, agents: u64) -> String {
         _ if is(NO_IMAGES) => {
             "cannot run images, or files with secrets: the log of the agent says why".to_owned()
         }
+        Operator::Is if constraint.field() == types::ARCH => {
+            let arch = value(constraint).unwrap_or_default();
+            format!("{have} another processor than {arch}, or an earlier version of tepui")
+        }
+        Operator::AtLeast(_) if constraint.field() == types::GLIBC => {
+            let version = value(constraint).unwrap_or_default();
+            format!("{do_not} have glibc {version} or later")
+        }
         _ if is(NO_SECRETS) => format!("{do_not} support secrets: upgrade the agent"),
         _ if is(NO_VOLUMES) => {
             format!("{do_not} support persistent volumes: upgrade the agent")

@@ -4,6 +4,7 @@
 
 mod changes;
 mod machines;
+mod programs;
 mod record;
 mod restored;
 
@@ -20,6 +21,7 @@ use crate::cluster::{Aside, Drain, ServiceChanges, ServiceRecord};
 
 pub(crate) use changes::Changes;
 pub(crate) use machines::{MachineFault, Machines, Maintenance, Window};
+pub(crate) use programs::{ProgramRecord, Programs};
 pub(crate) use record::{ACCESS, AccessRecord, Encrypted, SECRETS, SERVICES, SecretRecord};
 pub(crate) use record::{AgentRecord, FrameworkRecord, PREFIXES, Presence, Record};
 pub use restored::with_history;
@@ -96,6 +98,10 @@ pub(crate) enum Operation {
     SetSecrets(Vec<SecretRecord>),
     /// Removes a secret.
     RemoveSecret(SecretName),
+    /// Adds a program, unless it exists.
+    AddProgram(ProgramRecord),
+    /// Removes the program with this role and name.
+    RemoveProgram(Role, String),
     /// Changes services with published ports.
     SetServices(ServiceChanges),
     /// Adds changes to the history.
@@ -139,6 +145,9 @@ pub(crate) enum RegistryError {
     /// The maximum number of agents is reached.
     #[error("the maximum of {0} agents is reached")]
     Full(usize),
+    /// The maximum number of programs is reached.
+    #[error("the maximum of {0} programs is reached: remove some")]
+    TooManyPrograms(usize),
     /// The maximum number of secrets is reached.
     #[error("the maximum of {0} secrets is reached: remove some")]
     TooManySecrets(usize),
@@ -190,6 +199,7 @@ pub(crate) struct Registry {
     quotas: BTreeMap<Role, Quota>,
     /// Encrypted secrets.
     secrets: BTreeMap<SecretName, SecretRecord>,
+    programs: Programs,
     /// Services with published ports, by number.
     services: BTreeMap<u16, ServiceRecord>,
     changes: Changes,
@@ -243,6 +253,7 @@ impl Registry {
                 Record::Secret(secret) => {
                     registry.secrets.insert(secret.name.clone(), secret);
                 }
+                Record::Program(program) => registry.programs.restore(program),
                 Record::Service(record) => {
                     registry.services.insert(record.service.number, record);
                 }
@@ -292,6 +303,11 @@ impl Registry {
     /// Returns the encrypted secrets.
     pub(crate) fn secrets(&self) -> &BTreeMap<SecretName, SecretRecord> {
         &self.secrets
+    }
+
+    /// Returns the keys of programs.
+    pub(crate) fn programs(&self) -> &Programs {
+        &self.programs
     }
 
     /// Returns the services with published ports, by number.
@@ -432,6 +448,8 @@ impl Registry {
                     edits.push(record::secret(&name, None));
                 }
             }
+            Operation::AddProgram(program) => self.programs.add(program, &mut edits)?,
+            Operation::RemoveProgram(role, name) => self.programs.remove(&role, &name, &mut edits),
             Operation::SetServices(ServiceChanges { changed, removed }) => {
                 for number in removed {
                     edits.push(record::service(number, None));

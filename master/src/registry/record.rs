@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use types::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Quota, Role};
 
 use super::changes::ChangeRecord;
+use super::programs::{PROGRAMS, ProgramRecord};
 use super::{Edit, Machines};
 use crate::cluster::{self, Aside, ServiceRecord};
 
@@ -30,13 +31,14 @@ pub(crate) const SERVICES: &str = "services/";
 pub(super) const CHANGES: &str = "changes/";
 
 /// Prefixes of the names of all records.
-pub(crate) const PREFIXES: [&str; 9] = [
+pub(crate) const PREFIXES: [&str; 10] = [
     "agents/",
     "frameworks/",
     WEIGHTS,
     MACHINES,
     QUOTAS,
     SECRETS,
+    PROGRAMS,
     SERVICES,
     CHANGES,
     ACCESS,
@@ -55,6 +57,8 @@ pub(crate) enum Record {
     Quotas(BTreeMap<Role, Quota>),
     /// A secret.
     Secret(SecretRecord),
+    /// The key of a program.
+    Program(ProgramRecord),
     /// A service with published ports.
     Service(ServiceRecord),
     /// A change of the cluster.

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use api::access::{Object, Permission};
 use api::authority::Requester;
 use api::master::SecretSummary;
+use api::programs::program_of_secret;
 use api::secrets::{InvalidSecretName, MAX_SECRET_BYTES, SecretName, SecretValue, SecretValues};
 use libproc::env::unix_ms;
 use libproc::prelude::*;
@@ -96,6 +97,16 @@ pub(crate) enum SecretError {
     OtherKey(SecretName),
     #[error("the value has {0} bytes, more than the maximum of {MAX_SECRET_BYTES}")]
     TooLong(usize),
+    #[error("the name {0} is reserved for the key of a program: choose another one")]
+    Reserved(SecretName),
+    #[error(
+        "the role {role} has no program {program} that runs as the user {user}: deploy it with `tepui actors deploy`"
+    )]
+    NoProgram {
+        program: String,
+        role: Role,
+        user: String,
+    },
     #[error("the value is empty")]
     Empty,
     #[error("could not encrypt the value: this system provides no random numbers")]
@@ -114,7 +125,14 @@ impl MasterProcess {
         let framework = self.cluster.framework(framework_id)?;
         let task = framework.task(task_id)?;
         let task = Some(task).filter(|task| task.agent_id == *agent_id)?;
-        Some(self.values(names, &task.role))
+        let value = |name: &String| {
+            let value = match program_of_secret(name) {
+                Some(program) => self.key_for_task(program, framework, task),
+                None => self.value(name, &task.role),
+            };
+            Ok((name.clone(), value?))
+        };
+        Some(names.iter().map(value).collect())
     }
 
     /// Returns the secret that a task of a role gets for a name. `None`: there is none.
@@ -125,26 +143,21 @@ impl MasterProcess {
             .find_map(|name| secrets.get(name))
     }
 
-    fn values(&self, names: &[String], role: &Role) -> Result<SecretValues, SecretError> {
+    fn value(&self, name: &str, role: &Role) -> Result<SecretValue, SecretError> {
         let keys = self.options.secrets.keys()?;
-        let mut values = BTreeMap::new();
-        for text in names {
-            let name: SecretName = text.parse()?;
-            if !name.is_for(role) {
-                return Err(SecretError::Forbidden {
-                    owner: name.role().unwrap_or_default(),
-                    role: role.clone(),
-                    name,
-                });
-            }
-            let Some(record) = self.secret_meant(&name, role) else {
-                return Err(SecretError::Unknown(name.within(role)));
-            };
-            let name = record.name.clone();
-            let value = keys.decrypt(&name, &record.encrypted);
-            values.insert(text.clone(), value.ok_or(SecretError::OtherKey(name))?);
+        let name: SecretName = name.parse()?;
+        if !name.is_for(role) {
+            return Err(SecretError::Forbidden {
+                owner: name.role().unwrap_or_default(),
+                role: role.clone(),
+                name,
+            });
         }
-        Ok(values)
+        let Some(record) = self.secret_meant(&name, role) else {
+            return Err(SecretError::Unknown(name.within(role)));
+        };
+        let value = keys.decrypt(&record.name, &record.encrypted);
+        value.ok_or_else(|| SecretError::OtherKey(record.name.clone()))
     }
 
     /// Logs an error if this master lacks the key of a secret, for example after a backup was restored without it.
@@ -189,6 +202,9 @@ impl MasterProcess {
     ) -> Result<SecretRecord, SecretError> {
         let keys = self.options.secrets.keys()?;
         let name: SecretName = name.parse()?;
+        if program_of_secret(name.as_str()).is_some() {
+            return Err(SecretError::Reserved(name));
+        }
         match value.as_bytes().len() {
             0 => return Err(SecretError::Empty),
             1..=MAX_SECRET_BYTES => {}

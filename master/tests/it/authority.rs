@@ -11,7 +11,7 @@ every_message! {
     ShutdownExecutor, Acknowledge, Reconcile, ReconcileOperations, ToExecutor, SetServices, WatchPorts, GetLimitsLeft, Register,
     Reregister, Unregister, UpdateStatus, ExecutorExited, ReportHealth, ReportRoutes, Converted,
     ReportHoldings, ToFramework, FetchSecrets, ReportChanges, GetMaster, GetAgents, GetAgentPage, GetFrameworks, GetFrameworkPage, GetTasks, GetHoldings,
-    GetHoldingsPage, GetServices, GetSecrets, GetChanges, Explain, PlanTasks, GetAccess, CheckAccess, KillTask, TeardownFramework, GetPublicKey, SetSecret, RemoveSecret,
+    GetHoldingsPage, GetServices, GetSecrets, GetChanges, Explain, PlanTasks, GetAccess, CheckAccess, OpenProgram, RemoveProgram, KillTask, TeardownFramework, GetPublicKey, SetSecret, RemoveSecret,
     ReencryptSecrets, ChangeAccess, IssueToken,
 }
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::executor::MAX_NAME_BYTES;
-use crate::{AgentId, Attribute, AttributeValue, Attributes, InvalidInfo, Resources};
+use crate::{AgentId, Attribute, AttributeValue, Attributes, InvalidInfo, Platform, Resources};
 
 /// An optional feature of an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -41,6 +41,9 @@ pub struct AgentInfo {
     pub attributes: Attributes,
     /// Fault domain. `None`: unknown.
     pub domain: Option<FaultDomain>,
+    /// Processor and C library of the machine. `None`: the agent has an earlier version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub platform: Option<Platform>,
     /// True if its tasks survive a restart of the agent.
     pub checkpoint: bool,
     /// True if it can run tasks with container images. Default: true.
@@ -157,6 +160,7 @@ impl AgentInfo {
             resources,
             attributes: Attributes::new(),
             domain: None,
+            platform: None,
             checkpoint: true,
             images: true,
             secrets: true,
@@ -169,11 +173,17 @@ impl AgentInfo {
         }
     }
 
-    /// Returns the attributes for offers: those of the agent, its fault domain, and whether it
+    /// Returns the attributes for offers: those of the agent, its fault domain, its platform, and whether it
     /// cannot run container images, publish their ports, run tasks with secrets, forward connections,
     /// or keep volumes.
     pub fn attributes_in_offer(&self) -> Attributes {
-        let attributes = FaultDomain::in_offer(self.domain.as_ref(), &self.attributes);
+        let mut attributes = FaultDomain::in_offer(self.domain.as_ref(), &self.attributes);
+        if let Some(platform) = &self.platform {
+            let unset = |(name, _): &(&str, String)| self.attributes.get(name).is_none();
+            let added: Vec<_> = platform.attributes().filter(unset).collect();
+            let added = added.iter().map(|(name, value)| (*name, value.as_str()));
+            attributes = with(added, &attributes);
+        }
         let missing = MISSING.into_iter().zip([
             self.images,
             self.publishes_ports || !self.images,
@@ -196,6 +206,9 @@ impl AgentInfo {
     /// both revocable and other resources of one name.
     pub fn validate(&self) -> Result<(), InvalidInfo> {
         InvalidInfo::limit("the hostname", self.hostname.len(), MAX_NAME_BYTES)?;
+        if let Some(platform) = &self.platform {
+            InvalidInfo::limit("the architecture", platform.arch.len(), MAX_NAME_BYTES)?;
+        }
         if let Some(domain) = &self.domain {
             InvalidInfo::limit("the region", domain.region.len(), MAX_NAME_BYTES)?;
             InvalidInfo::limit("the zone", domain.zone.len(), MAX_NAME_BYTES)?;

@@ -112,13 +112,10 @@ impl Connection {
         call: Bytes,
         stream_id: Option<&str>,
     ) -> Result<Response<Incoming>, Trouble> {
-        let mut request = Request::post(to.path)
-            .header(header::HOST, &self.host)
+        let mut request = self
+            .request(to, to.path)
             .header(header::CONTENT_TYPE, ENCODING.media_type())
             .header(header::ACCEPT, ENCODING.media_type());
-        if let Some(authorization) = &to.credentials.authorization {
-            request = request.header(header::AUTHORIZATION, authorization);
-        }
         if let Some(stream_id) = stream_id {
             request = request.header(STREAM_ID, stream_id);
         }
@@ -131,6 +128,29 @@ impl Connection {
         answered
             .map_err(|_| Trouble::Silent)?
             .map_err(Trouble::Broken)
+    }
+
+    /// Sends an encoded message, without a time limit. Returns the response with its unread body.
+    pub(super) async fn post_message(
+        &mut self,
+        to: &Endpoint,
+        name: &str,
+        body: Bytes,
+    ) -> Result<Response<Incoming>, Trouble> {
+        let request = self.request(to, &format!("/messages/{name}"));
+        let request = request.header(header::CONTENT_TYPE, libproc::http::MESSAGE);
+        let request = request.body(Full::new(body))?;
+        self.sender.ready().await.map_err(Trouble::Broken)?;
+        let response = self.sender.send_request(request).await;
+        response.map_err(Trouble::Broken)
+    }
+
+    fn request(&self, to: &Endpoint, path: &str) -> hyper::http::request::Builder {
+        let request = Request::post(path).header(header::HOST, &self.host);
+        match &to.credentials.authorization {
+            Some(authorization) => request.header(header::AUTHORIZATION, authorization),
+            None => request,
+        }
     }
 }
 

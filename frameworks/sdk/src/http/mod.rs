@@ -9,6 +9,7 @@ mod caller;
 mod endpoint;
 mod event;
 mod exchange;
+mod messages;
 mod records;
 mod stream;
 
@@ -17,6 +18,7 @@ pub use self::endpoint::Endpoint;
 pub use self::records::{Ended, Opened, Records};
 
 use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
 
 use election::{Detector, Leader};
 use libproc::Security;
@@ -43,6 +45,10 @@ pub struct HttpMaster {
     credentials: Credentials,
     /// Finds the leading master, if there is an election.
     detector: Option<Detector>,
+    /// Other masters of the cluster, for clients that cannot follow the election because they are not nodes.
+    others: Vec<MasterAddress>,
+    /// The master that has answered the last message. Clones share it.
+    answered: Arc<Mutex<Option<MasterAddress>>>,
 }
 
 impl HttpMaster {
@@ -58,6 +64,8 @@ impl HttpMaster {
                 authorization: None,
             },
             detector: None,
+            others: Vec::new(),
+            answered: Arc::default(),
         })
     }
 
@@ -78,6 +86,12 @@ impl HttpMaster {
     #[must_use]
     pub fn following(mut self, detector: Detector) -> HttpMaster {
         self.detector = Some(detector);
+        self
+    }
+
+    /// Adds masters that are tried in turn when the first one does not answer.
+    pub(crate) fn or_others(mut self, others: Vec<MasterAddress>) -> HttpMaster {
+        self.others = others;
         self
     }
 
@@ -284,14 +298,18 @@ impl HttpConnection {
 
     fn broken(&mut self) -> Option<Input> {
         self.subscription = None;
-        // The last leader may be gone. Ask the election, or the first known master.
+        // The last leader may be gone. Ask the election, or the known masters in turn.
         self.next = match self.master.detector() {
             Some(detector) => {
                 detector.miss();
                 let leader = detector.leader();
                 leader.map_or_else(|| self.next.clone(), |leader| MasterAddress::of(&leader))
             }
-            None => self.master.address.clone(),
+            None => {
+                let turn = self.count as usize % (self.master.others.len() + 1);
+                let other = turn.checked_sub(1).map(|at| &self.master.others[at]);
+                other.unwrap_or(&self.master.address).clone()
+            }
         };
         Some(Input::Broken)
     }

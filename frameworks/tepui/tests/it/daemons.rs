@@ -44,7 +44,10 @@ fn cluster_can_be_started_by_hand() {
     let at = format!("--master={address}");
     let agents = place.run(&["agents", "--json", &at]).json();
     assert_eq!(agents[0]["hostname"], "box");
-    let attributes = json!({"rack": "r1", "level": 2, "@images": "no"});
+    let (arch, glibc) = (std::env::consts::ARCH, &agents[0]["attributes"]["@glibc"]);
+    assert!(glibc.as_str().unwrap().starts_with("2."), "{glibc}");
+    let attributes =
+        json!({"rack": "r1", "level": 2, "@images": "no", "@arch": arch, "@glibc": glibc});
     assert_eq!(agents[0]["attributes"], attributes);
     assert_eq!(
         (&agents[0]["total"]["cpus"], &agents[0]["total"]["mem"]),

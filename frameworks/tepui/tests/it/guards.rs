@@ -36,7 +36,11 @@ const MESSAGES: &[(&str, For, &str)] = &[
         Anyone,
         "GetMaster GetAgents GetAgentPage GetHoldings GetHoldingsPage GetLimitsLeft GetFrameworks GetFrameworkPage GetTasks GetServices GetSecrets GetPublicKey GetChanges Explain PlanTasks GetAccess CheckAccess Subscribe Register",
     ),
-    ("master", Owner, "KillTask TeardownFramework"),
+    (
+        "master",
+        Owner,
+        "KillTask TeardownFramework OpenProgram RemoveProgram",
+    ),
     (
         "master",
         Operator,

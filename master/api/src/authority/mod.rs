@@ -64,7 +64,8 @@ rights! {
             ReportHoldings, ToFramework, FetchSecrets, ReportChanges;
         Read: GetMaster, GetAgents, GetAgentPage, GetFrameworks, GetFrameworkPage, GetTasks, GetHoldings,
             GetHoldingsPage, GetServices, GetSecrets, GetChanges, Explain, PlanTasks, GetAccess, CheckAccess;
-        Write: KillTask, TeardownFramework, GetPublicKey, SetSecret, RemoveSecret, ReencryptSecrets, ChangeAccess,
+        Write: OpenProgram, RemoveProgram,
+            KillTask, TeardownFramework, GetPublicKey, SetSecret, RemoveSecret, ReencryptSecrets, ChangeAccess,
             IssueToken;
     }
 }

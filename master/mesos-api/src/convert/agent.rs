@@ -39,6 +39,7 @@ impl TryFrom<AgentInfo> for types::AgentInfo {
                 region: domain.region.name,
                 zone: domain.zone.name,
             }),
+            platform: None,
             checkpoint: message.checkpoint.unwrap_or_default(),
             images: true, // not contained in the public API
             secrets: true,

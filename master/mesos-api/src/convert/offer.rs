@@ -23,7 +23,11 @@ impl Offer {
         };
         let role = framework.has(MultiRole).then_some(&offer.role);
         let executor_ids = offer.executor_ids.iter().map(ExecutorId::from);
-        let (domain, attributes) = FaultDomain::from_offer(&offer.attributes);
+        let (domain, mut attributes) = FaultDomain::from_offer(&offer.attributes);
+        if offer.request.is_none() {
+            // Frameworks of Apache Mesos expect only the attributes that operators have set.
+            attributes = types::Platform::removed_from(attributes);
+        }
         Self {
             id: (&offer.id).into(),
             framework_id: (&offer.framework_id).into(),

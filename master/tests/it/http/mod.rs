@@ -19,6 +19,7 @@ mod mutations;
 mod operators;
 mod origins;
 mod pages;
+mod programs;
 mod quotas;
 mod refusals;
 mod requests;

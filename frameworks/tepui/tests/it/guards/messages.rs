@@ -40,6 +40,21 @@ fn changes(tried: &Tried) -> BTreeMap<&'static str, Vec<u8>> {
     );
     assert_eq!(status, 200);
     let public_key = GetPublicKey::answer_from_wire(&key).unwrap().unwrap();
+    let open_program = api::master::OpenProgram {
+        role: types::Role::any(),
+        name: "of-root".to_owned(),
+        create: true,
+        user: Some("root".to_owned()),
+        public_key: public_key.0.clone(),
+    };
+    let (status, _) = ask_as(
+        &tried.root,
+        &tried.nodes["master"],
+        "POST /messages/OpenProgram",
+        "application/msgpack",
+        &encoded(&open_program).1,
+    );
+    assert_eq!(status, 200);
     let client = Upid::new("client", "127.0.0.1:9".parse().unwrap()).unwrap();
     BTreeMap::from([
         encoded(&KillTask {
@@ -58,6 +73,11 @@ fn changes(tried: &Tried) -> BTreeMap<&'static str, Vec<u8>> {
             name: "a".to_owned(),
         }),
         encoded(&ReencryptSecrets {}),
+        encoded(&open_program),
+        encoded(&api::master::RemoveProgram {
+            role: types::Role::any(),
+            name: "of-root".to_owned(),
+        }),
         encoded(&ChangeAccess {
             change: AccessChange::Enforce(false),
         }),

@@ -1,0 +1,90 @@
+//! Requests to the leading master, from a node of the cluster or with an access token.
+
+use std::fmt;
+use std::time::Duration;
+
+use api::master::{AGENTS_PAGE, AgentSummary, GetAgentPage, GetAgents, Mastering};
+use libproc::{Accepts, AskError, Node, Wire};
+use tokio::time::timeout;
+
+use crate::master_connection::Master;
+
+/// Time limit for each page of the list of agents.
+const PAGE: Duration = Duration::from_secs(10);
+
+/// Sends requests to the leading master, over the same kind of connection as a framework.
+#[derive(Clone)]
+pub struct MasterClient {
+    node: Node,
+    master: Master,
+}
+
+impl fmt::Debug for MasterClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("MasterClient") // without the credentials
+    }
+}
+
+impl MasterClient {
+    /// Creates a client that receives answers on `node`, unless it uses HTTP.
+    pub fn new(node: &Node, master: impl Into<Master>) -> MasterClient {
+        MasterClient {
+            node: node.clone(),
+            master: master.into(),
+        }
+    }
+
+    /// Returns whether the client uses HTTP, and so may not be a node of the cluster.
+    pub fn uses_http(&self) -> bool {
+        matches!(self.master, Master::Http(_))
+    }
+
+    /// Sends a request once. After a failure, the next request goes to the next leader.
+    ///
+    /// # Errors
+    /// Fails if no master answers in time. [`AskError::NotAccepted`]: the master has an earlier version.
+    pub async fn ask<M: Wire>(&self, message: M, within: Duration) -> Result<M::Result, AskError>
+    where
+        Mastering: Accepts<M>,
+    {
+        match &self.master {
+            Master::Process(master) => self.node.ask_within(master, message, within).await,
+            Master::Elected(detector) => {
+                let found = timeout(within, detector.clone().found()).await;
+                let leader = found.map_err(|_| AskError::Timeout)?;
+                let answer = self.node.ask_within(&leader.pid, message, within).await;
+                if answer.is_err() {
+                    detector.miss();
+                }
+                answer
+            }
+            Master::Http(master) => {
+                let answer = timeout(within, master.ask(message)).await;
+                answer.unwrap_or(Err(AskError::Timeout))
+            }
+        }
+    }
+
+    /// Returns all agents, sorted by id.
+    ///
+    /// # Errors
+    /// As for [`ask`](MasterClient::ask).
+    pub async fn agents(&self) -> Result<Vec<AgentSummary>, AskError> {
+        let (mut agents, mut limit) = (Vec::<AgentSummary>::new(), AGENTS_PAGE);
+        loop {
+            let after = agents.last().map(|last| last.agent_id.clone());
+            match self.ask(GetAgentPage { after, limit }, PAGE).await {
+                Ok(page) => {
+                    let is_last = page.len() < limit;
+                    agents.extend(page);
+                    if is_last {
+                        return Ok(agents);
+                    }
+                }
+                Err(AskError::TooLarge) if limit > 1 => limit = (limit / 4).max(1),
+                Err(AskError::NotAccepted) => return self.ask(GetAgents {}, PAGE).await,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
