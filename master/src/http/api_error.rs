@@ -112,6 +112,8 @@ fn secret_status(error: &SecretError) -> StatusCode {
         SecretError::NoKey | SecretError::Exposed | SecretError::OtherKey(_) => {
             StatusCode::CONFLICT
         }
+        SecretError::Reserved(_) => StatusCode::BAD_REQUEST,
+        SecretError::NoProgram { .. } => StatusCode::NOT_FOUND,
         SecretError::KeyFile(_) | SecretError::NotRandom => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
