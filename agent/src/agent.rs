@@ -5,6 +5,7 @@ pub(crate) mod checkpointing;
 mod collecting;
 pub(crate) mod command_only;
 pub(crate) mod converting;
+mod downloading;
 mod draining;
 pub(crate) mod fetching;
 mod following;

@@ -7,6 +7,7 @@ use types::{Conversion, ExecutorInfo, Operation, OperationId, Resources, Role, T
 use crate::cluster::{Agent, Framework};
 use crate::conversion::{self, ConversionError, Requested};
 use crate::need::of_operation;
+use crate::registry::Catalog;
 use crate::validation::{Conditions, TaskError, ValidationContext};
 
 /// Result of an operation, or of one task in it.
@@ -56,8 +57,7 @@ pub(crate) enum GroupExecutor {
 /// Plans each operation on resources that were offered for a role. `ids` are those of the operations. Returns the steps, and
 /// the rest of `offered`.
 pub(crate) fn plan(
-    framework: &Framework,
-    agent: &Agent,
+    (framework, agent, uploads): (&Framework, &Agent, &Catalog),
     (role, offered, conditions): (&Role, Resources, Conditions),
     operations: Vec<Operation>,
     ids: Vec<Option<OperationId>>,
@@ -69,6 +69,7 @@ pub(crate) fn plan(
     let mut context = ValidationContext {
         framework,
         agent,
+        uploads,
         role,
         left: offered,
         conditions,
@@ -246,7 +247,12 @@ mod tests {
         let agent = agent();
         let role = Role::new(role).unwrap();
         let offered = (&role, agent.info.resources.clone(), Conditions::default());
-        let (steps, left) = plan(&framework(), &agent, offered, operations, Vec::new());
+        let (steps, left) = plan(
+            (&framework(), &agent, &Catalog::default()),
+            offered,
+            operations,
+            Vec::new(),
+        );
         let word = |step: Step| match step {
             Step::Launch { task, executor } => {
                 let with = if executor.is_some() { "+executor" } else { "" };
@@ -302,7 +308,12 @@ mod tests {
             ..Conditions::default()
         };
         let offered = (&Role::any(), agent.info.resources.clone(), lent);
-        let (steps, _) = plan(&framework(), &agent, offered, vec![launch], Vec::new());
+        let (steps, _) = plan(
+            (&framework(), &agent, &Catalog::default()),
+            offered,
+            vec![launch],
+            Vec::new(),
+        );
         assert!(matches!(
             &steps[0],
             Step::Refuse {
@@ -327,7 +338,12 @@ mod tests {
         };
         let offered = (&Role::any(), agent.info.resources.clone(), conditions);
         let launch = vec![Operation::Launch { tasks }];
-        let (steps, _) = plan(&framework(), &agent, offered, launch, Vec::new());
+        let (steps, _) = plan(
+            (&framework(), &agent, &Catalog::default()),
+            offered,
+            launch,
+            Vec::new(),
+        );
         let launched = steps.iter().map(|it| matches!(it, Step::Launch { .. }));
         assert_eq!(launched.collect::<Vec<_>>(), [false, false, true]);
     }

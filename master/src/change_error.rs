@@ -69,6 +69,9 @@ pub(crate) enum ChangeError {
     /// The secret cannot be changed.
     #[error(transparent)]
     Secret(SecretError),
+    /// The upload cannot be stored or removed.
+    #[error(transparent)]
+    Upload(api::uploads::UploadRefusal),
     /// The registry rejects the change.
     #[error("the registry rejected the operation: {0}")]
     Registry(RegistryError),

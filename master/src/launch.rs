@@ -123,7 +123,12 @@ impl MasterProcess {
             return; // cannot happen: offers are removed with their framework and agent
         };
         let before = (&role, offered.clone(), Conditions::of(offers.iter()));
-        let (steps, left) = plan(framework, agent, before, operations, operation_ids);
+        let (steps, left) = plan(
+            (framework, agent, self.catalog()),
+            before,
+            operations,
+            operation_ids,
+        );
         let launched = steps.iter().map(|step| match step {
             Step::Launch { .. } => 1,
             Step::LaunchGroup { tasks, .. } => tasks.len(),
@@ -317,6 +322,7 @@ impl MasterProcess {
         let (framework_id, task_id) = (task.framework_id.clone(), task.task_id.clone());
         tracing::debug!(framework = %framework_id, task = %task_id, agent = %task.agent_id,
             "task launched");
+        self.uploads_used(&task);
         self.cluster.add_task(task);
         self.task_added(&framework_id, &task_id);
         self.metrics.tasks_launched += 1;

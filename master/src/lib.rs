@@ -86,6 +86,7 @@ mod subscription;
 mod summaries;
 mod task_list;
 mod time_limits;
+mod uploads;
 mod validation;
 
 use api::master::Mastering;
@@ -96,7 +97,7 @@ use state::remote::Serving;
 pub use candidate::{Stand, master_of, stand};
 pub use options::Options;
 pub use registrar::RecoveryError;
-pub use registry::with_history;
+pub use registry::{uploads_in, with_history};
 pub use secrets::{KeyFileError, SecretStorage};
 
 /// Size in bytes of the send buffer for each peer: as much as one ACCEPT call can launch. Pass it
@@ -117,7 +118,7 @@ const KEPT: &str = "kept/";
 ///
 /// Panics if the node already has a master.
 pub fn start(node: &Node, options: Options) -> Pid<Mastering> {
-    spawn(node, process::MasterProcess::new(node, options))
+    spawn_alone(node, process::MasterProcess::new(node, options))
 }
 
 /// Starts a master with the registry in `state`, which keeps agents, frameworks and settings of operators
@@ -153,13 +154,23 @@ pub async fn start_from(
         audit: Some(audit::of_registry()),
     };
     keep_for_frameworks(node, state, serving);
-    Ok(spawn(node, master))
+    Ok(spawn_alone(node, master))
 }
 
 /// Lets frameworks store their state in the registry.
 fn keep_for_frameworks(node: &Node, state: &State, serving: Serving) -> Upid {
     let keeping = state::remote::serve_as(node, election::VARIABLES, state, KEPT, serving);
     keeping.upid().clone()
+}
+
+/// Starts the only master of a cluster, and the keeper of its uploads.
+fn spawn_alone(node: &Node, mut master: process::MasterProcess) -> Pid<Mastering> {
+    let files = uploads::Files::open(master.options.uploads_dir.as_deref());
+    master.store_uploads_in(files.clone(), uploads::Masters::Listed(1));
+    let master = spawn(node, master);
+    let detector = election::Detector::fixed(master.clone());
+    uploads::keeper::start(node, &files, detector, master.upid());
+    master
 }
 
 fn spawn(node: &Node, master: process::MasterProcess) -> Pid<Mastering> {

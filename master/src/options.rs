@@ -79,6 +79,10 @@ pub struct Options {
     pub access: Option<Mode>,
     /// Where secrets are stored (default: nowhere, they are refused).
     pub secrets: SecretStorage,
+    /// Directory for the files of uploads. `None`: they are kept in memory.
+    pub uploads_dir: Option<PathBuf>,
+    /// Maximum size of all uploads, in bytes. `None`: a fifth of the disk, or 512 MiB in memory.
+    pub uploads_size: Option<u64>,
     /// Maximum number of ended frameworks in the history (default: 50).
     pub max_completed_frameworks: usize,
     /// Maximum number of ended tasks in the history of a framework (default: 1,000).
@@ -132,6 +136,8 @@ impl Default for Options {
             oidc: None,
             access: None,
             secrets: SecretStorage::default(),
+            uploads_dir: None,
+            uploads_size: None,
             max_completed_frameworks: 50,
             max_completed_tasks_per_framework: 1_000,
             max_unreachable_tasks_per_framework: 1_000,

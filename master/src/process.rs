@@ -33,6 +33,7 @@ use crate::registry::{AgentRecord, Machines, RegistryLimits};
 use crate::routing::Routing;
 use crate::secrets::Recipients;
 use crate::snapshot::{ClientSnapshot, Snapshot};
+use crate::uploads::{Files, Masters, Uploading};
 
 /// Id of the allocator's process, unless it is taken.
 const ALLOCATOR: &str = "allocator";
@@ -111,6 +112,8 @@ pub(crate) struct MasterProcess {
     pub(crate) task_names: BTreeSet<String>,
     /// Services with published ports.
     pub(crate) routing: Routing,
+    /// Transfers of uploads, and the files of all masters.
+    pub(crate) uploading: Uploading,
     /// Number of agent registrations so far.
     pub(crate) sessions: u64,
     /// Number of reports of returning agents.
@@ -180,12 +183,18 @@ impl MasterProcess {
             sends_time_limits: false,
             task_names: BTreeSet::new(),
             routing: Routing::default(),
+            uploading: Uploading::new(Files::open(None), Masters::Listed(1), None),
             sessions: 0,
             reports: 0,
             http_client: None,
             unchecked: 0,
             options,
         }
+    }
+
+    /// Sets the files that this master shares with its keeper.
+    pub(crate) fn store_uploads_in(&mut self, files: Files, masters: Masters) {
+        self.uploading = Uploading::new(files, masters, self.options.uploads_size);
     }
 
     /// Returns the state at this time for a client.
@@ -370,6 +379,7 @@ impl Actor for MasterProcess {
         Self::expose_cluster(ctx);
         self.survey_again(ctx);
         self.begin_routing(ctx);
+        self.begin_uploads(ctx);
         tracing::info!(master = %self.info.id, address = %self.info.address, "master started");
     }
 

@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::authority::NotAllowed;
+use api::uploads::UploadRefusal;
 use libproc::fits_in_a_message;
 use mesos_api::convert::UsedSecrets;
-use types::{CommandInfo, Offer, PRIORITY_LABEL, Priority, TaskInfo};
+use types::{CommandInfo, Offer, PRIORITY_LABEL, Priority, TaskInfo, UploadDigest};
 use types::{ExecutorId, ExecutorInfo, InvalidInfo, MAX_TASK_DATA_BYTES, Resources, Role, TaskId};
 
 use crate::cluster::{Agent, Executor, Framework};
+use crate::registry::Catalog;
 
 /// Space for everything that is sent with a task and its framework, in bytes: ids, the role, and
 /// the resources of the agent.
@@ -69,6 +71,19 @@ pub(crate) enum TaskError {
         "the task uses secrets, which the earlier version of this agent does not support: upgrade it"
     )]
     NoSecrets,
+    /// The agent cannot fetch the uploads of the task.
+    #[error(
+        "the task uses uploads, which the earlier version of this agent does not support: upgrade it"
+    )]
+    NoUploads,
+    /// A URI begins like that of an upload.
+    #[error(
+        "invalid URI {0:?}: expected cluster://DIGEST/NAME, with a digest from `tepui uploads --json`"
+    )]
+    UploadUri(String),
+    /// The role of the task does not have an upload.
+    #[error(transparent)]
+    Upload(UploadRefusal),
     /// A different executor with this id is running.
     #[error("the executor {0} differs from the running one with this id")]
     OtherExecutor(ExecutorId),
@@ -114,6 +129,7 @@ impl Conditions {
 pub(crate) struct ValidationContext<'a> {
     pub(crate) framework: &'a Framework,
     pub(crate) agent: &'a Agent,
+    pub(crate) uploads: &'a Catalog,
     /// Role of the offer.
     pub(crate) role: &'a Role,
     pub(crate) left: Resources,
@@ -156,6 +172,7 @@ impl ValidationContext<'_> {
             return Err(TaskError::Duplicate(task.task_id.clone()));
         }
         self.check_secrets(task)?;
+        self.check_uploads(task.command.as_ref())?;
         self.check_conditions(task)?;
         if !fits_in_a_message(&(&self.framework.info, task), BESIDE_BYTES) {
             return Err(TaskError::TooLong("task"));
@@ -192,6 +209,7 @@ impl ValidationContext<'_> {
                 .map_err(|error| member(error.into()))?;
             self.check_user(task.command.as_ref()).map_err(member)?;
             self.check_secrets(task).map_err(member)?;
+            self.check_uploads(task.command.as_ref()).map_err(member)?;
             self.check_conditions(task).map_err(member)?;
             let taken = self.framework.may_run(&task.task_id)
                 || self.launched.contains(&task.task_id)
@@ -243,6 +261,23 @@ impl ValidationContext<'_> {
         }
     }
 
+    /// Checks that the role may use the uploads of a command. Agents rely on this for uploads that they have cached.
+    fn check_uploads(&self, command: Option<&CommandInfo>) -> Result<(), TaskError> {
+        let uris = command.iter().flat_map(|command| &command.uris);
+        for uri in uris.filter(|uri| uri.is_upload()) {
+            let invalid = || TaskError::UploadUri(uri.value.chars().take(200).collect());
+            let digest = UploadDigest::in_uri(&uri.value).ok_or_else(invalid)?;
+            if self.uploads.for_task(digest, self.role).is_none() {
+                let role = self.role.clone();
+                return Err(TaskError::Upload(UploadRefusal::Unknown { role, digest }));
+            }
+            if !self.agent.info.uploads {
+                return Err(TaskError::NoUploads);
+            }
+        }
+        Ok(())
+    }
+
     /// Checks the user of a command. Without one, it is the user of the framework. Some agents run
     /// all commands as one user.
     fn check_user(&self, command: Option<&CommandInfo>) -> Result<(), TaskError> {
@@ -275,7 +310,10 @@ impl ValidationContext<'_> {
         match running.or_else(|| self.started.get(id)) {
             Some(running) if *running == executor => Ok(None),
             Some(_) => Err(TaskError::OtherExecutor(id.clone())),
-            None => Ok(Some(executor)),
+            None => {
+                self.check_uploads(executor.command.as_ref())?;
+                Ok(Some(executor))
+            }
         }
     }
 }

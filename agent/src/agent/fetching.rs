@@ -9,12 +9,12 @@ use std::collections::BTreeSet;
 use api::agent::TaskOf;
 use containers::Place;
 use libproc::Context;
-use types::{ContainerId, ExecutorKind, Reason, TaskInfo, TaskState, Uri};
+use types::{ContainerId, ExecutorKind, Reason, TaskId, TaskInfo, TaskState, Uri};
 
 use crate::agent::Agent;
 use crate::agent::resolving_secrets::names;
 use crate::agent_state::{Executor, Phase, Released};
-use crate::fetcher::jobs::FetchJob;
+use crate::fetcher::jobs::{FetchJob, UploadStep};
 use crate::fetcher::{FetchStep, Request, WHO};
 use crate::helper::{Helper, JobId, Purpose};
 use crate::launcher::{Destroy, ExitStatus, Io, LaunchRequest, What};
@@ -152,6 +152,11 @@ impl Agent {
         let Some(job) = job.filter(|job| job.runs.is_none()) else {
             return; // continued when its process exits
         };
+        match self.fetching.claim_uploads(&id, job) {
+            UploadStep::Download => return self.locate_upload(id, None, ctx),
+            UploadStep::Wait => return,
+            UploadStep::Done => {}
+        }
         self.fetching.claim(&id, job);
         let Some((goal, wanted)) = job.begin_step() else {
             return; // continued when other jobs have fetched the files
@@ -198,6 +203,18 @@ impl Agent {
                 let text =
                     format!("Failed to fetch all URIs for container '{container_id}': {why}");
                 self.fetch_failed(&id, text, ctx);
+            }
+        }
+    }
+
+    /// Returns one of the tasks that wait for a job, by which the master checks its requests.
+    pub(super) fn task_of_job(&self, id: &JobId) -> Option<TaskId> {
+        let container = self.state.container(&id.container_id)?;
+        match container.activity.fetches.get(&id.number)?.purpose {
+            Purpose::Launch => container.executor.tasks.keys().next().cloned(),
+            Purpose::HandOver(batch) => {
+                let tasks = self.state.tasks_of_batch(&id.container_id, batch);
+                Some(tasks.first()?.task_id.clone())
             }
         }
     }

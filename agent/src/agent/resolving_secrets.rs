@@ -56,13 +56,7 @@ impl Agent {
         let agent_id = self.info.id.clone()?;
         let container = self.state.container(&id.container_id)?;
         let job = container.activity.fetches.get(&id.number)?;
-        let task_id = match job.purpose {
-            Purpose::Launch => container.executor.tasks.keys().next()?.clone(),
-            Purpose::HandOver(batch) => {
-                let tasks = self.state.tasks_of_batch(&id.container_id, batch);
-                tasks.first()?.task_id.clone()
-            }
-        };
+        let task_id = self.task_of_job(id)?;
         Some(FetchSecrets {
             agent_id,
             framework_id: container.framework_id.clone(),
@@ -98,7 +92,7 @@ impl Agent {
         let activity = self.state.activity(&id.container_id);
         let job = activity.and_then(|activity| activity.fetches.get(&id.number));
         if let Some(job) = job.filter(|job| job.purpose == Purpose::Launch) {
-            explain_in_output(&job.place.sandbox, &failed);
+            explain_in_output(&job.place.sandbox, "secrets", &failed);
         }
         self.fetch_failed(&id, failed, ctx);
     }
@@ -183,10 +177,10 @@ impl Agent {
 }
 
 /// Writes to the output of a task why it cannot start, as the fetcher does.
-fn explain_in_output(sandbox: &Path, why: &str) {
+pub(super) fn explain_in_output(sandbox: &Path, who: &str, why: &str) {
     for (name, text) in [
         ("stdout", String::new()),
-        ("stderr", format!("secrets: {why}\n")),
+        ("stderr", format!("{who}: {why}\n")),
     ] {
         // No process has used the sandbox yet. `create_new` never follows a link.
         let file = File::create_new(sandbox.join(name));

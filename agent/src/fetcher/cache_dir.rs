@@ -72,6 +72,13 @@ impl CacheDir {
         Ok(u64::try_from(about.st_size).unwrap_or_default())
     }
 
+    /// Links a file that the agent has created into the cache.
+    pub(crate) fn add(&self, file: &fs::File, number: u64) -> io::Result<()> {
+        let own = format!("/proc/self/fd/{}", file.as_raw_fd());
+        rustix::fs::linkat(CWD, own, CWD, self.file(number), AtFlags::SYMLINK_FOLLOW)?;
+        Ok(())
+    }
+
     /// Links a cached file into a sandbox, under a new name.
     pub(crate) fn lend(&self, number: u64, (sandbox, name): (&Path, &str)) -> io::Result<()> {
         let sandbox = enter(sandbox)?;
@@ -87,7 +94,7 @@ impl CacheDir {
     }
 }
 
-fn enter(sandbox: &Path) -> io::Result<OwnedFd> {
+pub(super) fn enter(sandbox: &Path) -> io::Result<OwnedFd> {
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::RDONLY | OFlags::CLOEXEC;
     Ok(rustix::fs::open(sandbox, flags, Mode::empty())?)
 }

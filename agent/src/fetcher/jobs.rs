@@ -1,12 +1,15 @@
 //! Fetch jobs, and the cache that they share. Each job belongs to a container.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use types::Uri;
+use tokio::sync::watch;
+use types::{UploadDigest, Uri};
 
 use super::cache::{Cache, Claim, Key};
 use super::cache_dir::CacheDir;
+use super::upload::WantedUpload;
 use super::{FetchStep, FileRequest, kept_name};
 use crate::helper::{JobId, Purpose};
 use crate::launcher::LaunchRequest;
@@ -33,6 +36,10 @@ pub(crate) struct FetchJob {
     missing: BTreeSet<usize>,
     /// Files that this job fetches for the cache.
     claimed: Vec<usize>,
+    /// Uploads that are not in the sandbox yet. They are fetched in order, before all other files.
+    uploads: VecDeque<WantedUpload>,
+    /// Set while the agent downloads the first of them.
+    download: Option<RunningDownload>,
     /// Names of secrets that the master has not sent yet. The files are fetched afterwards.
     pub(crate) secrets: BTreeSet<String>,
     /// Current step of the fetcher process. `None`: the job waits for another one.
@@ -40,7 +47,32 @@ pub(crate) struct FetchJob {
     pub(crate) purpose: Purpose,
 }
 
+#[derive(Debug)]
+struct RunningDownload {
+    /// True if other jobs wait for the file in the cache.
+    is_claimed: bool,
+    /// Dropping it ends the download.
+    alive: watch::Sender<()>,
+}
+
+/// State of the uploads of a job.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum UploadStep {
+    /// Download [the next one](FetchJob::download), and call [`Fetching::upload_arrived`].
+    Download,
+    /// A download is running, of this job or of another one.
+    Wait,
+    /// All are in the sandbox.
+    Done,
+}
+
 impl FetchJob {
+    /// Returns the upload that this job downloads, and a receiver that is closed when the job ends.
+    pub(crate) fn download(&self) -> Option<(WantedUpload, watch::Receiver<()>)> {
+        let alive = self.download.as_ref()?.alive.subscribe();
+        Some((*self.uploads.front()?, alive))
+    }
+
     /// Returns whether there are no files to fetch.
     pub(crate) fn is_empty(&self) -> bool {
         self.wanted.is_empty()
@@ -102,16 +134,26 @@ impl Fetching {
         purpose: Purpose,
     ) -> (u64, FetchJob) {
         let cached = self.cache_dir.is_some();
-        let wanted = uris.into_iter().map(|uri| FileRequest {
-            kept: (uri.cache && cached).then(|| self.number()),
-            uri,
-        });
-        let wanted: Vec<FileRequest> = wanted.collect();
+        let (mut wanted, mut missing, mut uploads) = (Vec::new(), BTreeSet::new(), VecDeque::new());
+        for uri in uris {
+            let digest = UploadDigest::in_uri(&uri.value);
+            let kept = (digest.is_some() || uri.cache && cached).then(|| self.number());
+            match (digest, kept) {
+                (Some(digest), Some(number)) => uploads.push_back(WantedUpload {
+                    digest,
+                    number,
+                    executable: uri.executable,
+                }),
+                (None, Some(_)) => missing.extend([wanted.len()]),
+                (_, None) => {}
+            }
+            wanted.push(FileRequest { uri, kept });
+        }
         let job = FetchJob {
             place,
-            missing: (0..wanted.len())
-                .filter(|at| wanted[*at].kept.is_some())
-                .collect(),
+            missing,
+            uploads,
+            download: None,
             wanted,
             claimed: Vec::new(),
             secrets: BTreeSet::new(),
@@ -119,6 +161,61 @@ impl Fetching {
             purpose,
         };
         (self.number(), job)
+    }
+
+    /// Takes uploads from the cache, up to the first one that is missing there.
+    pub(crate) fn claim_uploads(&mut self, id: &JobId, job: &mut FetchJob) -> UploadStep {
+        if job.download.is_some() {
+            return UploadStep::Wait;
+        }
+        while let Some(upload) = job.uploads.front() {
+            let key = key_of_upload(upload);
+            let claim = self.cache_dir.as_ref();
+            let claim = claim.map(|cache_dir| (cache_dir, self.cache.claim(&key, id)));
+            let is_claimed = match claim {
+                Some((_, Claim::Wait)) => return UploadStep::Wait,
+                Some((cache_dir, Claim::Here(file))) => {
+                    let name = kept_name(upload.number);
+                    let Err(error) = cache_dir.lend(file, (&job.place.sandbox, &name)) else {
+                        job.uploads.pop_front();
+                        continue;
+                    };
+                    tracing::warn!(%error, upload = key.uri, "could not use the cache");
+                    self.cache.failed(&key);
+                    cache_dir.remove(file);
+                    false
+                }
+                Some((_, Claim::Fetch)) => true,
+                Some((_, Claim::TooLarge)) | None => false,
+            };
+            let alive = watch::Sender::new(());
+            job.download = Some(RunningDownload { is_claimed, alive });
+            return UploadStep::Download;
+        }
+        UploadStep::Done
+    }
+
+    /// Adds the upload that a job has downloaded to the cache. Returns the other jobs that can continue.
+    pub(crate) fn upload_arrived(
+        &mut self,
+        job: &mut FetchJob,
+        (file, bytes): (&File, u64),
+    ) -> Vec<JobId> {
+        let is_claimed = job.download.take().is_some_and(|it| it.is_claimed);
+        let upload = job.uploads.pop_front().filter(|_| is_claimed);
+        let (Some(upload), Some(cache_dir)) = (upload, &self.cache_dir) else {
+            return Vec::new();
+        };
+        let key = key_of_upload(&upload);
+        if let Err(error) = cache_dir.add(file, upload.number) {
+            tracing::warn!(%error, upload = key.uri, "could not add a file to the cache");
+            return self.cache.failed(&key);
+        }
+        let arrived = self.cache.arrived(&key, upload.number, bytes);
+        let gone = arrived.evicted.into_iter();
+        gone.chain((!arrived.stays).then_some(upload.number))
+            .for_each(|file| cache_dir.remove(file));
+        arrived.waiting
     }
 
     /// Takes files from the cache, and decides which ones this job has to fetch for it.
@@ -159,6 +256,11 @@ impl Fetching {
         succeeded: bool,
     ) -> BTreeSet<JobId> {
         let mut waiting = BTreeSet::new();
+        if let (Some(download), Some(upload)) = (job.download.take(), job.uploads.front())
+            && download.is_claimed
+        {
+            waiting.extend(self.cache.failed(&key_of_upload(upload)));
+        }
         for at in std::mem::take(&mut job.claimed) {
             let wanted = &job.wanted[at];
             let (Some(number), Some(cache_dir)) = (wanted.kept, &self.cache_dir) else {
@@ -187,6 +289,15 @@ impl Fetching {
             }
         }
         waiting
+    }
+}
+
+/// All users share an upload: the master has checked that the role of the task may use it, and its name does not matter.
+fn key_of_upload(upload: &WantedUpload) -> Key {
+    Key {
+        user: None,
+        uri: upload.digest.uri(""),
+        executable: upload.executable,
     }
 }
 

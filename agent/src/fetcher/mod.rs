@@ -5,7 +5,7 @@
 //!
 //! Files for the cache are downloaded under a [temporary name](kept_name) first, from where the
 //! agent takes them. Cached files are linked into the sandbox by the agent, and then handled like
-//! downloaded ones.
+//! downloaded ones. The process has no credentials, so the agent itself downloads [uploads](upload).
 
 mod archive;
 pub(crate) mod cache;
@@ -13,6 +13,7 @@ pub(crate) mod cache_dir;
 mod download;
 pub(crate) mod jobs;
 mod source;
+pub(crate) mod upload;
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
@@ -211,6 +212,7 @@ impl Fetcher<'_> {
         let from: Box<dyn Read> = match &item.source {
             Source::Http(url) => Box::new(download::open(url, self.ways.ca_file.as_deref())?),
             Source::File(path) => Box::new(open(path)?),
+            Source::Upload(name) => return Err(FetchError::Scheme(name.clone())),
         };
         let mut from = Verified::new(from, item.digest.as_ref());
         write(self.meter.measure(&mut from, self.sandbox), to)?;
@@ -291,12 +293,12 @@ fn write(from: impl Read, to: &Path) -> Result<(), FetchError> {
 fn take(kept: &Path, target: &Path, uri: &Uri) -> io::Result<()> {
     let metadata = fs::metadata(kept)?;
     let mode = if uri.executable { 0o755 } else { 0o644 };
-    if metadata.nlink() == 1 {
+    let me = nix::unistd::geteuid();
+    let foreign = !me.is_root() && metadata.uid() != me.as_raw();
+    if metadata.nlink() == 1 && !foreign {
         fs::set_permissions(kept, Permissions::from_mode(mode))?;
         return fs::rename(kept, target);
     }
-    let me = nix::unistd::geteuid();
-    let foreign = !me.is_root() && metadata.uid() != me.as_raw();
     let next = kept.with_extension("own");
     let own = File::create_new(&next)?;
     if rustix::fs::ioctl_ficlone(&own, File::open(kept)?).is_err() {

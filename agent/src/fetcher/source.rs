@@ -3,7 +3,7 @@
 use std::path::{Component, Path, PathBuf};
 
 use images::Digest;
-use types::Uri;
+use types::{UploadDigest, Uri};
 
 use super::FetchError;
 
@@ -12,6 +12,8 @@ use super::FetchError;
 pub(super) enum Source {
     Http(String),
     File(PathBuf),
+    /// An upload with this name. The agent downloads it.
+    Upload(String),
 }
 
 /// A parsed URI.
@@ -27,8 +29,13 @@ pub(super) struct Item {
 impl Item {
     /// Parses a URI. Relative paths start at `home`.
     pub(super) fn of(uri: &Uri, home: Option<&Path>) -> Result<Item, FetchError> {
-        let (value, digest) = split(&uri.value)?;
-        let source = source(value, home)?;
+        let (source, digest) = match UploadDigest::split(&uri.value) {
+            Some((_, name)) => (Source::Upload(name.to_owned()), None),
+            None => {
+                let (value, digest) = split(&uri.value)?;
+                (source(value, home)?, digest)
+            }
+        };
         let target = target(uri, &source)?;
         Ok(Item {
             source,
@@ -91,6 +98,7 @@ fn target(uri: &Uri, source: &Source) -> Result<PathBuf, FetchError> {
             path.split_once('/').map_or("", |(_, path)| path)
         }
         Source::File(path) => path.to_str().unwrap_or_default(),
+        Source::Upload(name) => name,
     };
     let name = path.trim_end_matches('/').rsplit('/').next();
     match name.filter(|name| !matches!(*name, "" | "." | "..")) {

@@ -222,6 +222,10 @@ impl<F: Framework> Framework for Taped<F> {
         self.framework.services()
     }
 
+    fn uploads(&self) -> Option<Arc<[sdk::types::UploadDigest]>> {
+        self.framework.uploads()
+    }
+
     fn on_published(&mut self, published: Result<(), NotPublished>, calls: &mut Calls) {
         self.framework.on_published(published, calls);
         self.note_calls(calls);

@@ -78,6 +78,13 @@ pub trait Framework: Send + Unpin + 'static {
     /// whenever they change.
     fn on_taken_ports(&mut self, _ports: TakenPorts, _calls: &mut Calls) {}
 
+    /// Returns the [uploads](crate::uploads) that later tasks may need, which the masters then keep until the framework ends. It is
+    /// read after each event, and compared by its pointer, so return the same one until it changes. `None`: the list is left as
+    /// it is. Not available over HTTP.
+    fn uploads(&self) -> Option<Arc<[types::UploadDigest]>> {
+        None
+    }
+
     /// Returns whether [`on_failed`](Framework::on_failed) is called.
     fn explains_failures(&self) -> bool {
         false

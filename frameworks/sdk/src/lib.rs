@@ -137,6 +137,7 @@ mod start;
 mod task;
 mod task_spec;
 pub mod testing;
+pub mod uploads;
 pub mod work;
 
 pub use api::authority::NotAllowed;

@@ -25,6 +25,7 @@ use crate::post_mortem::Agents;
 use crate::publishing::Publishing;
 use crate::requests::Requests;
 use crate::session::{Ending, Input, Output, Session, Wake};
+use crate::uploads::needing::Needing;
 
 /// Time limit for the master to confirm that the framework was removed.
 const FAREWELL: Duration = Duration::from_secs(2);
@@ -47,6 +48,8 @@ pub struct SchedulerProcess<F: ?Sized> {
     pub(crate) session: Session,
     pub(crate) line: MasterConnection,
     pub(crate) publishing: Publishing,
+    /// Uploads that the master keeps for the framework.
+    pub(crate) needing: Needing,
     demand: Demand,
     waits: Waits,
     /// `None`: the framework sends no requests.
@@ -102,6 +105,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
             clock: SteadyClock::start(),
             session: Session::new(info, patience, env::rng()),
             publishing: Publishing::default(),
+            needing: Needing::default(),
             demand: Demand::default(),
             waits: Waits::default(),
             requests: None,
@@ -207,11 +211,13 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
                 self.calls.set_framework_id(Some(id));
                 self.calls.set_explaining_master(master);
                 self.publishing.forget();
+                self.needing.forget();
             }
             Event::Disconnected => {
                 self.calls.set_framework_id(None);
                 self.calls.set_explaining_master(None);
                 self.publishing.forget();
+                self.needing.forget();
                 if let Some(requests) = &mut self.requests {
                     requests.subscribed(false);
                     self.session.suppress_all();
@@ -270,6 +276,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
             }
         }
         self.publish(ctx);
+        self.keep_uploads(ctx);
         if std::mem::take(&mut self.calls.lists_agents) {
             self.survey(ctx);
         }

@@ -7,6 +7,7 @@
 //! | [`executor`] | an executor | its agent |
 //! | [`session`] | a process next to a task | the client of the session |
 //! | [`scheduler`] | the scheduler of a framework | the master |
+//! | [`uploads`] | the keeper of a master's uploads | agents, other masters |
 //!
 //! [`web_session`] carries sessions of clients that are not nodes. [`explain`] describes why tasks wait. [`secrets`]
 //! encrypts the values of secrets between two processes. [`services`] describes published ports and the routes to their
@@ -35,6 +36,7 @@ pub mod scheduler;
 pub mod secrets;
 pub mod services;
 pub mod session;
+pub mod uploads;
 pub mod web_session;
 
 /// Id of the master's process on its node.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use libproc::{Pid, protocol};
 use serde::{Deserialize, Serialize};
+use types::UploadDigest;
 use types::{AgentId, AgentInfo, Attributes, ExecutorId, ExecutorInfo, Filters, FrameworkId};
 use types::{FrameworkInfo, Holding, KillPolicy, MasterInfo, OfferId, Operation, OperationId};
 use types::{
@@ -21,6 +22,8 @@ use crate::programs::{OpenedProgram, ProgramRefusal};
 use crate::scheduler::Scheduling;
 use crate::secrets::Sealed;
 use crate::services::{HeldRoutes, PortReport, ServiceInfo, ServiceSummary, TakenPorts};
+use crate::uploads::{KeeperOrders, KeeperReport, Location, Piece, Progress};
+use crate::uploads::{UploadInfo, UploadList, UploadRefusal};
 
 protocol! {
     /// Messages to a master.
@@ -200,6 +203,27 @@ protocol! {
         /// Adds changes that the sender, an agent or a scheduler, has made for clients to the history of the cluster. The
         /// answer confirms that they are stored.
         message ReportChanges { changes: Vec<Entry> } -> ();
+
+        // Uploads: see [`uploads`](crate::uploads).
+
+        /// Returns the digests that a role has to send. The other uploads are kept for at least an hour from now.
+        message FindUploads { role: Role, digests: Vec<UploadDigest> } -> Result<Vec<UploadDigest>, UploadRefusal>;
+        /// Sends a piece of an upload. A piece that is empty, or not at the expected offset, only asks for the progress. So a
+        /// client can repeat every request, also with another leader.
+        message SendUpload { upload: UploadInfo, offset: u64, piece: Piece } -> Result<Progress, UploadRefusal>;
+        /// Removes an upload that is not needed.
+        message RemoveUpload { role: Role, digest: UploadDigest } -> Result<(), UploadRefusal>;
+        /// Returns the uploads.
+        message GetUploads {} -> Result<UploadList, UploadRefusal>;
+        /// Returns where an operator can read an upload.
+        message LocateUpload { role: Role, digest: UploadDigest } -> Result<Location, UploadRefusal>;
+        /// Sets the uploads that a framework needs. They are kept until it sets others, or ends.
+        message SetUploads { framework_id: FrameworkId, digests: Vec<UploadDigest> } -> Result<(), UploadRefusal>;
+        /// Returns where an agent can read an upload for one of its tasks.
+        message FetchUpload { agent_id: AgentId, framework_id: FrameworkId, task_id: TaskId, digest: UploadDigest }
+            -> Result<Location, UploadRefusal>;
+        /// Reports the files of a master's keeper. Returns what it has to copy and delete, after at most 10 s.
+        message ReportUploads { report: KeeperReport } -> Result<KeeperOrders, UploadRefusal>;
 
         // Sent by operators.
 

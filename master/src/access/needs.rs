@@ -56,6 +56,9 @@ impl MasterProcess {
                 ..Need::within(Permission::RunTasks, Some(program.role.clone()))
             }],
             Action::ReencryptSecrets | Action::MuteAlert { .. } => cluster(Permission::Operate),
+            Action::Upload(role, _) => of_roles(Permission::RegisterFrameworks, [role]),
+            Action::RemoveUpload(role, _) => of_roles(Permission::RemoveUploads, [role]),
+            Action::ReadUpload(_) => cluster(Permission::Operate),
             Action::SetLogLevel(_) => cluster(Permission::SetLogLevel),
             Action::ReadLog => cluster(Permission::AccessMesosLogs),
             Action::ChangeAccess(change) => self.of_access(change),

@@ -55,6 +55,12 @@ pub(crate) enum Action {
     OpenProgram(Program),
     /// Removes the key of a program.
     RemoveProgram(Program),
+    /// Sends an upload in a role. `None`: asks which uploads the role has.
+    Upload(Role, Option<api::uploads::UploadInfo>),
+    /// Removes an upload of a role.
+    RemoveUpload(Role, types::UploadDigest),
+    /// Reads the content of an upload.
+    ReadUpload(types::UploadDigest),
     /// Changes the log level of the master.
     SetLogLevel(u32),
     /// Reads the log of the master.
@@ -106,6 +112,8 @@ impl MasterProcess {
             | Action::Maintain(_)
             | Action::SetLogLevel(_)
             | Action::ReadLog
+            | Action::RemoveUpload(..)
+            | Action::ReadUpload(_)
             | Action::MuteAlert { .. }
             | Action::ChangeAccess(_)
             | Action::IssueToken(_) => client.check_operator_user(),
@@ -115,6 +123,7 @@ impl MasterProcess {
             Action::CreateProgram(program)
             | Action::OpenProgram(program)
             | Action::RemoveProgram(program) => client.check_user(&program.user),
+            Action::Upload(..) => Ok(()), // every client may start a framework
             Action::EndFramework(id) => self.check_framework(id, client),
             Action::KillTask(framework, task) => self.check_task(framework, task, client),
             Action::OpenTerminal(framework, task) => client.check(self.user_of(framework, task)),
@@ -172,6 +181,12 @@ impl MasterProcess {
             Action::CreateProgram(program) => audit::Action::work("create_program", &program.name),
             Action::OpenProgram(program) => audit::Action::access("open_program", &program.name),
             Action::RemoveProgram(program) => audit::Action::work("remove_program", &program.name),
+            Action::Upload(role, None) => audit::Action::work("find_uploads", role),
+            Action::Upload(_, Some(upload)) => audit::Action::work("upload", upload.digest)
+                .labelled(upload.name.chars().take(255).collect::<String>())
+                .with(types::format_bytes(upload.size)),
+            Action::RemoveUpload(_, digest) => audit::Action::change("remove_upload", digest),
+            Action::ReadUpload(digest) => audit::Action::access("read_upload", digest),
             Action::SetLogLevel(level) => audit::Action::change("set_log_level", level),
             Action::ReadLog => audit::Action::access("read_log", "master"),
             Action::MuteAlert {

@@ -22,6 +22,7 @@ use tokio::task::JoinHandle;
 
 use crate::ids::Ids;
 use crate::process::{MasterProcess, info_of};
+use crate::uploads::{self, Files, Masters};
 use crate::{Options, RecoveryError, registrar};
 
 use leader_announcer::LeaderAnnouncer;
@@ -49,6 +50,8 @@ pub fn stand(node: &Node, options: Options, contest: impl Contest, state: State)
         LeaderAnnouncer::new(own.clone(), detector.clone(), names)
     };
     let leader_announcer = node.spawn(election::ELECTION, leader_announcer);
+    let files = Files::open(options.uploads_dir.as_deref());
+    uploads::keeper::start(node, &files, detector.clone(), leader_announcer.upid());
     let standby = Standby::new(detector);
     let (stop, stopped) = watch::channel(false);
     let candidate = Candidate {
@@ -58,6 +61,7 @@ pub fn stand(node: &Node, options: Options, contest: impl Contest, state: State)
         state,
         leads,
         standby,
+        files,
         resign: Arc::default(),
         terms: 0,
     };
@@ -112,6 +116,8 @@ struct Candidate {
     state: State,
     leads: watch::Sender<Option<Leader>>,
     standby: Standby,
+    /// Files of uploads.
+    files: Files,
     /// Withdraws from the present election.
     resign: Arc<Mutex<Option<Resign>>>,
     terms: u64,
@@ -184,7 +190,12 @@ impl Candidate {
         let recovered = recovered
             .inspect_err(|error| complain(error, "elected, but could not recover the registry"))?;
         let options = self.options.clone();
-        let master = MasterProcess::following(&self.node, options, ids, recovered);
+        let mut master = MasterProcess::following(&self.node, options, ids, recovered);
+        let masters = match self.options.masters.len() {
+            0 => Masters::Running,
+            count => Masters::Listed(count),
+        };
+        master.store_uploads_in(self.files.clone(), masters);
         let leader = Leader::of(master.info.clone());
         self.end(&self.master_upid()).await;
         let master = crate::spawn(&self.node, master);

@@ -144,6 +144,7 @@ pub(super) fn excluded(constraint: &Constraint, agents: u64) -> String {
             format!("{do_not} have glibc {version} or later")
         }
         _ if is(NO_SECRETS) => format!("{do_not} support secrets: upgrade the agent"),
+        _ if is(types::NO_UPLOADS) => format!("{do_not} support uploads: upgrade the agent"),
         _ if is(NO_VOLUMES) => {
             format!("{do_not} support persistent volumes: upgrade the agent")
         }

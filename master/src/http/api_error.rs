@@ -87,6 +87,7 @@ impl From<ChangeError> for ApiError {
             ChangeError::Secret(error) => secret_status(error),
             ChangeError::AgentNotFound(_) => StatusCode::NOT_FOUND,
             ChangeError::BecomesGone
+            | ChangeError::Upload(_)
             | ChangeError::AgentRemoved
             | ChangeError::NotFree(_)
             | ChangeError::OverLimit(_)

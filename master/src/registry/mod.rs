@@ -7,6 +7,7 @@ mod machines;
 mod programs;
 mod record;
 mod restored;
+mod uploads;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,6 +26,8 @@ pub(crate) use programs::{ProgramRecord, Programs};
 pub(crate) use record::{ACCESS, AccessRecord, Encrypted, SECRETS, SERVICES, SecretRecord};
 pub(crate) use record::{AgentRecord, FrameworkRecord, PREFIXES, Presence, Record};
 pub use restored::with_history;
+pub use uploads::uploads_in;
+pub(crate) use uploads::{Catalog, CatalogChange, UploadKey, UploadRecord};
 
 /// A change of the registry. It takes effect after it has been stored.
 #[derive(Debug, Clone, PartialEq)]
@@ -104,6 +107,8 @@ pub(crate) enum Operation {
     RemoveProgram(Role, String),
     /// Changes services with published ports.
     SetServices(ServiceChanges),
+    /// Changes the records of uploads.
+    ChangeUploads(CatalogChange),
     /// Adds changes to the history.
     AddChanges(Vec<Entry>),
     /// Sets the rules for what each client may do.
@@ -202,6 +207,7 @@ pub(crate) struct Registry {
     programs: Programs,
     /// Services with published ports, by number.
     services: BTreeMap<u16, ServiceRecord>,
+    uploads: Catalog,
     changes: Changes,
     /// `None`: the rules were never changed.
     access: Option<AccessRecord>,
@@ -257,6 +263,7 @@ impl Registry {
                 Record::Service(record) => {
                     registry.services.insert(record.service.number, record);
                 }
+                Record::Uploads(record) => registry.uploads.restore(record),
                 Record::Change(change) => registry.changes.restore(change),
                 Record::Access(access) => registry.access = Some(access),
             }
@@ -318,6 +325,11 @@ impl Registry {
     /// Returns the rules for what each client may do. `None`: they were never changed.
     pub(crate) fn access(&self) -> Option<&AccessRecord> {
         self.access.as_ref()
+    }
+
+    /// Returns the uploads.
+    pub(crate) fn uploads(&self) -> &Catalog {
+        &self.uploads
     }
 
     /// Returns the newest changes of the cluster.
@@ -461,6 +473,7 @@ impl Registry {
                     self.services.insert(number, service);
                 }
             }
+            Operation::ChangeUploads(change) => self.uploads.apply(change, &mut edits),
             Operation::AddChanges(entries) => self.changes.add(entries, &mut edits),
             Operation::SetAccess(access) => {
                 fits(&access)?;

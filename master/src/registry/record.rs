@@ -12,6 +12,7 @@ use types::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Quota, Role};
 
 use super::changes::ChangeRecord;
 use super::programs::{PROGRAMS, ProgramRecord};
+use super::uploads::{CatalogRecord, UPLOADS};
 use super::{Edit, Machines};
 use crate::cluster::{self, Aside, ServiceRecord};
 
@@ -31,7 +32,7 @@ pub(crate) const SERVICES: &str = "services/";
 pub(super) const CHANGES: &str = "changes/";
 
 /// Prefixes of the names of all records.
-pub(crate) const PREFIXES: [&str; 10] = [
+pub(crate) const PREFIXES: [&str; 11] = [
     "agents/",
     "frameworks/",
     WEIGHTS,
@@ -40,6 +41,7 @@ pub(crate) const PREFIXES: [&str; 10] = [
     SECRETS,
     PROGRAMS,
     SERVICES,
+    UPLOADS,
     CHANGES,
     ACCESS,
 ];
@@ -61,6 +63,8 @@ pub(crate) enum Record {
     Program(ProgramRecord),
     /// A service with published ports.
     Service(ServiceRecord),
+    /// An upload, or the uploads that a framework needs.
+    Uploads(CatalogRecord),
     /// A change of the cluster.
     Change(ChangeRecord),
     /// Rules for what each client may do.

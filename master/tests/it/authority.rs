@@ -7,6 +7,7 @@ use libproc::{AskError, Denied, Node};
 use crate::world::options;
 
 every_message! {
+    SetUploads, FetchUpload, ReportUploads, GetUploads, LocateUpload, FindUploads, SendUpload, RemoveUpload,
     Subscribe, Teardown, Accept, Decline, AnswerInverseOffers, Revive, Suppress, SetRequests, Wait, Kill,
     ShutdownExecutor, Acknowledge, Reconcile, ReconcileOperations, ToExecutor, SetServices, WatchPorts, GetLimitsLeft, Register,
     Reregister, Unregister, UpdateStatus, ExecutorExited, ReportHealth, ReportRoutes, Converted,

@@ -70,6 +70,9 @@ pub struct AgentInfo {
     /// false, since agents of earlier versions ignore such operations.
     #[serde(default)]
     pub volumes: bool,
+    /// True if it fetches uploads. Default: false, since agents of earlier versions do not.
+    #[serde(default)]
+    pub uploads: bool,
     /// True if it applies the rules for what each client may do. Default: false, since agents of earlier versions ignore
     /// them.
     #[serde(default)]
@@ -109,8 +112,18 @@ pub const NO_FORWARDER: (&str, &str) = ("@forwarder", "no");
 /// Attribute in the offers of an agent on which nothing can be reserved and no volumes created.
 pub const NO_VOLUMES: (&str, &str) = ("@volumes", "no");
 
+/// Attribute in the offers of an agent that does not fetch uploads.
+pub const NO_UPLOADS: (&str, &str) = ("@uploads", "no");
+
 /// Attributes in offers that say what an agent cannot do.
-const MISSING: [(&str, &str); 5] = [NO_IMAGES, NO_BRIDGE, NO_SECRETS, NO_FORWARDER, NO_VOLUMES];
+const MISSING: [(&str, &str); 6] = [
+    NO_IMAGES,
+    NO_BRIDGE,
+    NO_SECRETS,
+    NO_FORWARDER,
+    NO_VOLUMES,
+    NO_UPLOADS,
+];
 
 impl FaultDomain {
     /// Splits the attributes in an offer into the fault domain of the agent and its own attributes.
@@ -169,13 +182,14 @@ impl AgentInfo {
             shares_gpus: false,
             only_user: None,
             volumes: true,
+            uploads: true,
             applies_rules: true,
         }
     }
 
     /// Returns the attributes for offers: those of the agent, its fault domain, its platform, and whether it
     /// cannot run container images, publish their ports, run tasks with secrets, forward connections,
-    /// or keep volumes.
+    /// keep volumes, or fetch uploads.
     pub fn attributes_in_offer(&self) -> Attributes {
         let mut attributes = FaultDomain::in_offer(self.domain.as_ref(), &self.attributes);
         if let Some(platform) = &self.platform {
@@ -190,6 +204,7 @@ impl AgentInfo {
             self.secrets,
             self.forwards,
             self.volumes,
+            self.uploads,
         ]);
         let missing: Vec<_> = missing.filter(|(_, able)| !able).collect();
         if missing.is_empty() {

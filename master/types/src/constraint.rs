@@ -213,6 +213,12 @@ impl Constraint {
         Constraint::new(field, "UNLIKE", Some(no)).expect("a field, an operator and a pattern")
     }
 
+    /// Returns a constraint for agents that fetch uploads.
+    pub fn supports_uploads() -> Constraint {
+        let (field, no) = crate::NO_UPLOADS;
+        Constraint::new(field, "UNLIKE", Some(no)).expect("a field, an operator and a pattern")
+    }
+
     /// Returns the constraints for a task with secrets at these places, names of variables or paths of files: agents of
     /// earlier versions do not support secrets, and files need a container.
     pub fn for_secrets<'a>(places: impl IntoIterator<Item = &'a str>) -> Vec<Constraint> {

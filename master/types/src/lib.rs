@@ -69,11 +69,12 @@ mod shared_list;
 mod state;
 mod status;
 mod task;
+mod upload;
 mod value;
 
 pub use agent::{
     AgentCapability, AgentInfo, FaultDomain, NO_BRIDGE, NO_FORWARDER, NO_IMAGES, NO_SECRETS,
-    NO_VOLUMES,
+    NO_UPLOADS, NO_VOLUMES,
 };
 pub use attributes::{Attribute, AttributeValue, Attributes, MAX_ATTRIBUTES};
 pub use bytes_size::{format_bytes, parse_bytes};
@@ -119,4 +120,5 @@ pub use set::{MAX_SET_ITEMS, Set};
 pub use state::TaskState;
 pub use status::{ContainerStatus, MAX_MESSAGE_BYTES, Source, TaskStatus};
 pub use task::{KillPolicy, MAX_STATUSES, MAX_TASK_DURATION, Task, TaskInfo};
+pub use upload::{InvalidUploadDigest, UploadDigest};
 pub use value::Value;

@@ -11,7 +11,7 @@ use crate::{
 use crate::{
     InvalidInfo, Labels, Opaque, ResourceLimits, ResourceName, ResourceQuantities, Resources,
 };
-use crate::{Role, TaskId, TaskState, TaskStatus, UpdateId};
+use crate::{Role, TaskId, TaskState, TaskStatus, UpdateId, UploadDigest};
 
 /// Maximum number of statuses kept for a task. Older ones are dropped.
 pub const MAX_STATUSES: usize = 16;
@@ -125,6 +125,9 @@ pub struct Task {
     /// Container, checks and names of secrets, encoded as messages of the v1 API. Agents and executors decode them.
     #[serde(default, skip_serializing_if = "Opaque::is_empty")]
     pub opaque: Opaque,
+    /// Uploads that its command or its executor names. The masters keep them while the task runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uploads: Vec<UploadDigest>,
 }
 
 impl TaskInfo {
@@ -150,6 +153,13 @@ impl TaskInfo {
             limits: ResourceLimits::new(),
             opaque: Opaque::new(),
         }
+    }
+
+    /// Returns the command of the task, or that of its executor.
+    fn commands(&self) -> impl Iterator<Item = &CommandInfo> {
+        let executor = self.executor.as_ref();
+        let of_executor = executor.and_then(|executor| executor.command.as_ref());
+        self.command.iter().chain(of_executor)
     }
 
     /// Returns the resources of the task and its executor.
@@ -308,6 +318,7 @@ impl Task {
             discovery: info.discovery.clone(),
             limits: info.limits.clone(),
             opaque: info.opaque.clone(),
+            uploads: info.commands().flat_map(CommandInfo::uploads).collect(),
         }
     }
 

@@ -50,6 +50,9 @@ pub(super) fn allows_none(constraint: &Constraint, agents: &str) -> String {
         field if field == NO_SECRETS.0 => {
             format!("none of {agents} supports secrets: upgrade them")
         }
+        field if field == types::NO_UPLOADS.0 => {
+            format!("none of {agents} supports uploads: upgrade them")
+        }
         field if field == NO_VOLUMES.0 => {
             format!("none of {agents} supports persistent volumes: upgrade them")
         }

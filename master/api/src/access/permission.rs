@@ -134,6 +134,7 @@ permissions! {
     UseSchedulers = use_schedulers (-) Owner "use schedulers";
     SetSecrets = set_secrets (-) Manage "change secrets";
     SetComposeSecrets = set_compose_secrets (-) Run "change secrets of Compose projects";
+    RemoveUploads = remove_uploads (-) Run "remove uploads";
     GrantAccess = grant_access (-) Manage "change grants";
     IssueTokens = issue_tokens (-) Admin "issue tokens";
     Operate = operate (-) Admin "operate the cluster";

@@ -57,6 +57,10 @@ macro_rules! rights {
 rights! {
     /// Rights for messages to a master.
     MASTER of Mastering {
+        Schedule: SetUploads;
+        Serve: FetchUpload, ReportUploads;
+        Read: GetUploads, LocateUpload;
+        Write: FindUploads, SendUpload, RemoveUpload;
         Schedule: Subscribe, Teardown, Accept, Decline, AnswerInverseOffers, Revive, Suppress, SetRequests, Wait,
             Kill, ShutdownExecutor, Acknowledge, Reconcile, ReconcileOperations, ToExecutor, SetServices, WatchPorts,
             GetLimitsLeft;
@@ -118,7 +122,12 @@ pub fn hears_executors(process: &str, message: &str) -> bool {
 
 /// Processes on the node of a master that accept messages of all users of the machine, and check
 /// permissions themselves.
-const FOR_USERS: [&str; 3] = [crate::MASTER, "election", "variables"];
+const FOR_USERS: [&str; 4] = [
+    crate::MASTER,
+    "election",
+    "variables",
+    crate::uploads::KEEPER,
+];
 /// Messages about the state of a master's replicated log and node, which change nothing.
 const STATUS: [(&str, &str); 6] = [
     ("registry", "AskEnd"),

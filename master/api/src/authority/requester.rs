@@ -257,6 +257,11 @@ impl Requester {
         !is_named && !has_acls
     }
 
+    /// Returns whether the caller has the secret or a certificate of a node, with which it could act as a master.
+    pub fn is_node(&self) -> bool {
+        self.is_node && !self.has_principal && self.client.is_none()
+    }
+
     /// Returns whether the ACLs of Apache Mesos are applied.
     pub fn has_acls(&self) -> bool {
         let rules = self.grants.rules();

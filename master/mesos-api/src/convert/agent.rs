@@ -48,6 +48,7 @@ impl TryFrom<AgentInfo> for types::AgentInfo {
             shares_gpus: false,
             only_user: None,
             volumes: true,
+            uploads: true,
             applies_rules: true,
         })
     }

@@ -216,6 +216,7 @@ impl TryFrom<Task> for types::Task {
             state: message.state.into(),
             statuses: all(message.statuses, types::TaskStatus::try_from).at("statuses")?,
             first_status_ms: None, // not part of the public record
+            uploads: Vec::new(),
             status_update_state: message.status_update_state.map(Into::into),
             status_update_id: update_id.transpose().at("status_update_uuid")?,
             labels: message.labels.unwrap_or_default().try_into().at("labels")?,
