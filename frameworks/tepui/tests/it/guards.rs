@@ -52,6 +52,14 @@ const MESSAGES: &[(&str, For, &str)] = &[
         "Teardown Accept Decline AnswerInverseOffers Revive Suppress SetRequests Wait Kill ShutdownExecutor Acknowledge Reconcile \
          ReconcileOperations ToExecutor SetServices WatchPorts Reregister Converted ReportHoldings Unregister UpdateStatus ExecutorExited ReportHealth ReportRoutes ToFramework FetchSecrets ReportChanges",
     ),
+    ("master", Anyone, "GetUploads FindUploads SendUpload"),
+    (
+        "master",
+        Operator,
+        "RemoveUpload LocateUpload ReportUploads",
+    ),
+    ("master", Node, "SetUploads FetchUpload"),
+    ("uploads", Node, "ReadPiece CheckUpload"),
     ("allocator", Operator, "GetRounds GetRoles GetTakingOffers"),
     (
         "variables",

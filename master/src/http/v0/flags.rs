@@ -43,6 +43,8 @@ fn of(options: &Options) -> Flags {
         excluded_from_shares,
         gpus_for_gpu_frameworks,
         gang_hold: _,
+        uploads_dir: _,
+        uploads_size: _,
         weights,
         roles,
         external_log_file,

@@ -29,6 +29,8 @@ use crate::security::{DaemonSecurityFlags, SECRETS_KEY_FILE, warn_if_readable};
 
 /// Name of the registry in the work directory and in ZooKeeper.
 const REGISTRY: &str = "registry";
+/// Name of the directory with the uploads, in the work directory.
+pub(crate) const UPLOADS: &str = "uploads";
 
 /// Runs a master, which knows all agents and offers their resources to frameworks.
 ///
@@ -89,6 +91,10 @@ pub(crate) struct Args {
     /// masters, in ZooKeeper, or in the work directory [default: lasting if one of them is set]
     #[arg(long, value_name = "KIND", env = "MESOS_REGISTRY")]
     registry: Option<Registry>,
+    /// Maximum size of all uploads, such as 20GB. Each master stores all of them [default: a fifth of the disk of the work
+    /// directory, or 512MB in memory without one]
+    #[arg(long, value_name = "SIZE", env = "MESOS_UPLOADS_SIZE", value_parser = flags::bytes)]
+    uploads_size: Option<u64>,
     /// Maximum time for a framework to answer an offer, such as 30secs [default: 5mins, but only if other frameworks
     /// could use the resources]
     #[arg(long, value_name = "DURATION", env = "MESOS_OFFER_TIMEOUT",
@@ -348,6 +354,8 @@ fn options(args: Args) -> Result<master::Options> {
         oidc: args.access.oidc()?,
         access: args.access.mode(),
         secrets,
+        uploads_dir: args.work_dir.map(|directory| directory.join(UPLOADS)),
+        uploads_size: args.uploads_size,
         external_log_file: args.external_log_file,
         console_read_only: args.console_read_only,
         log: crate::logging::switch(),

@@ -17,8 +17,8 @@ use types::{CommandInfo, FrameworkId, TaskId};
 use super::{Tried, ask_as, things_of_root};
 use crate::users::other;
 
-/// A message that creates a key pair, which all users may do.
-const HARMLESS: &str = "GetPublicKey";
+/// Messages that all users may send: they create a key pair, or send files for their own tasks.
+const HARMLESS: [&str; 3] = ["GetPublicKey", "FindUploads", "SendUpload"];
 
 fn encoded<M: Wire>(message: &M) -> (&'static str, Vec<u8>) {
     let mut body = Vec::new();
@@ -73,6 +73,10 @@ fn changes(tried: &Tried) -> BTreeMap<&'static str, Vec<u8>> {
             name: "a".to_owned(),
         }),
         encoded(&ReencryptSecrets {}),
+        encoded(&api::master::RemoveUpload {
+            role: types::Role::any(),
+            digest: types::UploadDigest::new([0; 32]),
+        }),
         encoded(&open_program),
         encoded(&api::master::RemoveProgram {
             role: types::Role::any(),
@@ -130,7 +134,7 @@ fn each_message_over_http_needs_a_permission_or_is_for_nodes() {
         };
         match right {
             Right::Read => continue,
-            Right::Write if name == HARMLESS => continue,
+            Right::Write if HARMLESS.contains(&name) => continue,
             Right::Write => {}
             // Such as `Stop`: not even root can send them.
             _ => {
