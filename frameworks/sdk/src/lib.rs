@@ -116,6 +116,7 @@ mod leading;
 mod master_client;
 mod master_connection;
 mod member;
+mod needed_uploads;
 mod order;
 pub mod placement;
 mod pool;
@@ -155,6 +156,7 @@ pub use master_client::MasterClient;
 pub use master_connection::Master;
 /// Health checks with all their options, for [`Task::health_check`].
 pub use mesos_api::{HealthCheck, HealthCheckType, HttpHealthCheck, TcpHealthCheck};
+pub use needed_uploads::NeededUploads;
 pub use order::in_order;
 pub use pool::OfferPool;
 pub use post_mortem::{FailedTask, last_line, reason};

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use api::master::{AGENTS_PAGE, AgentSummary, GetAgentPage, GetAgents, Mastering};
-use libproc::{Accepts, AskError, Node, Wire};
+use api::master::{AGENTS_PAGE, AgentSummary, GetAgentPage, GetAgents, GetMaster, Mastering};
+use libproc::{Accepts, AskError, Node, Pid, Wire};
 use tokio::time::timeout;
 
 use crate::master_connection::Master;
@@ -48,11 +48,11 @@ impl MasterClient {
         Mastering: Accepts<M>,
     {
         match &self.master {
-            Master::Process(master) => self.node.ask_within(master, message, within).await,
+            Master::Process(master) => self.ask_node(master, message, within).await,
             Master::Elected(detector) => {
                 let found = timeout(within, detector.clone().found()).await;
                 let leader = found.map_err(|_| AskError::Timeout)?;
-                let answer = self.node.ask_within(&leader.pid, message, within).await;
+                let answer = self.ask_node(&leader.pid, message, within).await;
                 if answer.is_err() {
                     detector.miss();
                 }
@@ -63,6 +63,28 @@ impl MasterClient {
                 answer.unwrap_or(Err(AskError::Timeout))
             }
         }
+    }
+
+    async fn ask_node<M: Wire>(
+        &self,
+        master: &Pid<Mastering>,
+        message: M,
+        within: Duration,
+    ) -> Result<M::Result, AskError>
+    where
+        Mastering: Accepts<M>,
+    {
+        let answer = self.node.ask_within(master, message, within).await;
+        if matches!(answer, Err(AskError::NotAccepted)) && !self.leads(master, within).await {
+            return Err(AskError::Unreachable);
+        }
+        answer
+    }
+
+    /// Returns whether a master leads. A standby accepts no request, whatever its version is.
+    async fn leads(&self, master: &Pid<Mastering>, within: Duration) -> bool {
+        let asked = self.node.ask_within(master, GetMaster {}, within);
+        asked.await.is_ok()
     }
 
     /// Returns all agents, sorted by id.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use mesos_api::{ContainerInfo, NetworkInfo};
 use serde::{Deserialize, Serialize};
-use types::{Offer, Priority, Resources, Uri};
+use types::{Offer, Priority, Resources, UploadDigest, Uri};
 
 use crate::placement::{Constraint, Fleet, Unplaced};
 use crate::published_port::{BRIDGE, PublishedPort};
@@ -87,6 +87,7 @@ static ONE_PER_AGENT: LazyLock<Constraint> =
     LazyLock::new(|| Constraint::per_agent(std::num::NonZero::<u32>::MIN));
 static RUNS_IMAGES: LazyLock<Constraint> = LazyLock::new(Constraint::runs_images);
 static PUBLISHES_PORTS: LazyLock<Constraint> = LazyLock::new(Constraint::publishes_ports);
+static SUPPORTS_UPLOADS: LazyLock<Constraint> = LazyLock::new(Constraint::supports_uploads);
 static SUPPORTS_SECRETS: LazyLock<Constraint> =
     LazyLock::new(|| Constraint::for_secrets(["VARIABLE"]).swap_remove(0));
 
@@ -128,7 +129,16 @@ impl TaskSpec {
     /// Returns the constraints that the user has set. Clients also send those that follow from other fields.
     pub fn own_constraints(&self) -> impl Iterator<Item = &Constraint> {
         let is_own = |constraint: &&Constraint| !self.implied().any(|it| it == *constraint);
-        self.constraints.iter().filter(is_own)
+        let own = self.constraints.iter().filter(is_own);
+        own.filter(|constraint| **constraint != *SUPPORTS_UPLOADS)
+    }
+
+    /// Adds the constraint for agents that can fetch the files with these URIs: earlier ones cannot fetch uploads.
+    pub fn require_agents_for<'a>(&mut self, uris: impl IntoIterator<Item = &'a str>) {
+        let mut uploads = uris.into_iter().filter_map(UploadDigest::in_uri);
+        if uploads.next().is_some() && !self.constraints.contains(&*SUPPORTS_UPLOADS) {
+            self.constraints.push(SUPPORTS_UPLOADS.clone());
+        }
     }
 
     /// Returns the constraints that follow from other fields: an image, secrets or published ports need agents that

@@ -50,7 +50,7 @@ pub use identity::{GetFramework, Identifying, identity_of};
 pub use owner::{GetOwner, OWNER, Owning};
 pub use process::{Answers, Desk, GRANTS};
 pub use refusal::Refusal;
-pub use serve::{LABEL, open, run, serve};
+pub use serve::{KEEPS_UPLOADS, LABEL, open, run, serve};
 
 pub(crate) use standby::Standby;
 
@@ -73,6 +73,9 @@ pub trait Served: Framework + Sized {
     /// [`check_access`](Calls::check_access) or [`claim`](Calls::claim). Debug builds panic if one is missing. The console
     /// then forwards the changes of all users, and otherwise only those of users who may act as the user of the framework.
     const CHECKS_USERS: bool = false;
+    /// True if the framework lists the uploads that its clients name in [`Framework::uploads`](crate::Framework::uploads). It
+    /// then has the label [`KEEPS_UPLOADS`].
+    const KEEPS_UPLOADS: bool = false;
     /// True if the framework names the actions of its clients with [`Calls::audit`]. Debug builds panic if one is missing.
     /// Otherwise the audit log contains the name of the message, or the method and path of the request.
     const NAMES_ACTIONS: bool = false;

@@ -14,6 +14,8 @@ use crate::start::Remote;
 
 /// Label with the id of the process that serves the API. Clients and the console find it there.
 pub const LABEL: &str = "tepui.desk";
+/// Label of frameworks that tell the masters which uploads they need. Commands check it before they upload files.
+pub const KEEPS_UPLOADS: &str = "tepui.keeps-uploads";
 
 /// Runs a framework and its API on this thread, until the framework ends.
 ///
@@ -43,6 +45,9 @@ pub async fn serve<F: Served>(
     if F::CHECKS_USERS {
         labels = labels.with(CHECKS_CLIENTS, "yes");
         labels = labels.with(APPLIES_RULES, "yes");
+    }
+    if F::KEEPS_UPLOADS {
+        labels = labels.with(KEEPS_UPLOADS, "yes");
     }
     let info = FrameworkInfo { labels, ..info };
     run_beside(framework, info, options.served_as(F::ID, F::PORT), beside).await
