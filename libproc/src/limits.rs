@@ -30,6 +30,8 @@ pub(crate) struct Limits {
     pub(crate) connections: usize,
     pub(crate) stay_awake: Duration,
     pub(crate) ask: Duration,
+    /// True if peers may send the frame `Many`.
+    pub(crate) many: bool,
 }
 
 impl Default for Limits {
@@ -40,6 +42,7 @@ impl Default for Limits {
             connections: CONNECTIONS,
             stay_awake: STAY_AWAKE,
             ask: ASK,
+            many: true,
         }
     }
 }
@@ -94,6 +97,15 @@ impl crate::NodeBuilder {
     #[must_use]
     pub fn ask_limit(mut self, limit: Duration) -> Self {
         self.limits.ask = limit;
+        self
+    }
+
+    /// Greets peers like a node of an earlier release, which does not know the frame `Many`. For tests.
+    #[cfg(feature = "sim")]
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_many(mut self) -> Self {
+        self.limits.many = false;
         self
     }
 }

@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use common::alone;
-use common::raw::{ask, frame, letter};
+use common::raw::{ask, frame, letter, many};
 use conversation::{Choice, PREFACE, Shapes, converse, hello, subject};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -108,7 +108,7 @@ const NAMES: [&[u8]; 6] = [b"Add", b"Shapes", b"Greet", b"Hold", b"Unknown", b""
 
 fn any_frame(rng: &mut StdRng) -> Vec<u8> {
     let number = one(rng, &[0, 1, 2, u64::MAX, 1 << 20]);
-    match rng.random_range(0..20) {
+    match rng.random_range(0..23) {
         0 => frame(1, one(rng, &IDS)),
         1 => frame(2, one(rng, &IDS)),
         2 => frame(3, one(rng, &NAMES)),
@@ -128,6 +128,15 @@ fn any_frame(rng: &mut StdRng) -> Vec<u8> {
         16 => frame(one(rng, &[11, 12]), b""),
         17 => frame(13, b""),
         18 => frame(15, &one(rng, &[0, number]).to_le_bytes()),
+        19..22 => {
+            let count = one(rng, &[0, 1, 2, 3, 40, 1024, 1025]);
+            let (processes, asks) = (rng.random_range(1..4), rng.random_bool(0.5));
+            let receiver = |_| (rng.random_range(0..processes), asks.then_some(number));
+            let receivers: Vec<_> = (0..count).map(receiver).collect();
+            let mut body = body(rng);
+            body.truncate(10 * BODY_MAX / count.max(1));
+            many(&receivers, rng.random_range(0..3), &body)
+        }
         _ => frame(rng.random(), &noise(rng, 100)),
     }
 }

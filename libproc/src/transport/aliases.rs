@@ -23,10 +23,13 @@ impl Peer {
     /// Takes over the queued messages of `other`, which turned out to be the same node. `other`
     /// accepts no further messages. Returns false if it has a connection of its own.
     pub(crate) fn take_over(self: &Arc<Self>, other: &Peer) -> bool {
-        let Some(waiting) = other.retire_as_duplicate() else {
+        let Some(mut waiting) = other.retire_as_duplicate() else {
             return false;
         };
         let mut state = self.lock();
+        if state.needs_single_frames() {
+            waiting.outbox.expand();
+        }
         state.outbox.take_over(waiting.outbox);
         state.asks.extend(waiting.asks);
         for (id, mut watchers) in waiting.links {

@@ -61,6 +61,8 @@ pub(crate) enum Kind {
     Pause = 17,
     /// Ends a pause.
     Resume = 18,
+    /// One message for several processes. Sent only to peers that support it.
+    Many = 19,
 }
 
 impl Kind {
@@ -85,7 +87,8 @@ impl Kind {
             | Kind::Failed
             | Kind::Exited
             | Kind::Forget
-            | Kind::Trace => false,
+            | Kind::Trace
+            | Kind::Many => false,
         }
     }
 
@@ -109,6 +112,7 @@ impl Kind {
             16 => Kind::Trace,
             17 => Kind::Pause,
             18 => Kind::Resume,
+            19 => Kind::Many,
             kind => return Err(BadFrame::Kind(kind)),
         })
     }
@@ -147,6 +151,8 @@ pub(crate) enum BadFrame {
     TooMany,
     Unread,
     Window,
+    /// A frame `Many` has unknown flags, no receivers, or too many.
+    Receivers,
     /// This node has panicked while it processed a valid frame.
     Panicked,
 }
@@ -164,6 +170,7 @@ impl fmt::Display for BadFrame {
             BadFrame::TooMany => f.write_str("too many names were defined"),
             BadFrame::Unread => f.write_str("the peer does not read its answers"),
             BadFrame::Window => f.write_str("the peer exceeded the flow control window"),
+            BadFrame::Receivers => f.write_str("a frame has an invalid list of receivers"),
             BadFrame::Panicked => f.write_str("processing a frame panicked"),
         }
     }
@@ -267,6 +274,6 @@ mod tests {
     fn frame_kinds_keep_their_wire_numbers() {
         let kinds = (0..=u8::MAX).filter_map(|number| Some((number, Kind::of(number).ok()?)));
         assert!(kinds.clone().all(|(number, kind)| kind as u8 == number));
-        assert_eq!(kinds.count(), 18);
+        assert_eq!(kinds.count(), 19);
     }
 }

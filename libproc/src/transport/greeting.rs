@@ -46,6 +46,9 @@ pub(super) struct Hello {
     /// True if the dialer supports the frames `Pause` and `Resume`.
     #[serde(default)]
     pub(super) pauses: bool,
+    /// True if the dialer supports the frame `Many`.
+    #[serde(default)]
+    pub(super) many: bool,
 }
 
 /// The fields of [`Hello`] that are the same in all versions.
@@ -95,6 +98,9 @@ pub(super) struct Welcome {
     /// True if the answerer supports the frames `Pause` and `Resume`.
     #[serde(default)]
     pub(super) pauses: bool,
+    /// True if the answerer supports the frame `Many`.
+    #[serde(default)]
+    pub(super) many: bool,
 }
 
 /// Why a handshake failed.

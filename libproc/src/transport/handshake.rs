@@ -48,6 +48,8 @@ pub(crate) struct NewConnection {
     pub(crate) caller: Caller,
     /// True if the peer supports the frames `Pause` and `Resume`.
     pub(crate) pauses: bool,
+    /// True if the peer supports the frame `Many`.
+    pub(crate) many: bool,
     /// `None` if the peer has dialed.
     pub(crate) handshake: Option<Handshake>,
 }
@@ -191,13 +193,14 @@ async fn greet(peer: &Peer, knocks: bool) -> Result<(Option<NewConnection>, Welc
             && may_claim(node, to, *own, &caller)
     });
     let GreetingStream { stream, unread } = greetings;
-    let pauses = welcome.pauses;
+    let (pauses, many) = (welcome.pauses, welcome.many);
     let met = welcome.accepted.then_some(NewConnection {
         stream,
         unread,
         incarnation,
         caller,
         pauses,
+        many,
         handshake: Some(handshake),
     });
     Ok((met, welcome))
@@ -221,6 +224,7 @@ async fn exchange(
         label: own_label(scheme),
         knocks,
         pauses: true,
+        many: node.limits().many,
     };
     let hello = greetings.send(PREFACE, encode(&hello)?).await?;
     if !proves {
@@ -287,6 +291,7 @@ pub(super) async fn answer(node: &Node, stream: Stream, unread: BytesMut) -> io:
         address: (!is_itself).then(|| node.address()),
         connected,
         pauses: true,
+        many: node.limits().many,
     })?;
     let prove = |Proven { key, received }: Proven| {
         let proof = key.prove(Side::Answerer, &[&said, &received, &welcome]);
@@ -303,6 +308,7 @@ pub(super) async fn answer(node: &Node, stream: Stream, unread: BytesMut) -> io:
             incarnation: hello.incarnation,
             caller,
             pauses: hello.pauses,
+            many: hello.many,
             handshake: None,
         };
         peer.connected(met, false);

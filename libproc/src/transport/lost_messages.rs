@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 
 use super::frame::{self, Address, Kind, NO_SENDER};
+use super::many;
 use super::outbox::Outbox;
 use crate::dead::{self, DeadReason};
 use crate::node::Node;
@@ -58,10 +59,7 @@ fn addresses<'a>(chunks: impl Iterator<Item = &'a [u8]>) -> Vec<Address> {
             rest = &rest[frame.length()..];
             match frame.kind {
                 Kind::Forget => addresses.clear(),
-                Kind::Tell | Kind::Ask if addresses.len() < REPORTED_MAX => {
-                    addresses.extend(frame::address(frame.body).map(|(address, _)| address));
-                }
-                _ => {}
+                _ => addresses.extend(many::addresses(frame).take(REPORTED_MAX - addresses.len())),
             }
         }
     }

@@ -16,7 +16,8 @@
 //!
 //! - Sending: `sending` puts messages into the `outbox` of a `peer`, encoded by `encode` as
 //!   described in `frame`, or collects them in a `batch`. `numbers` assigns short numbers to process
-//!   ids and message names.
+//!   ids and message names. `sending/broadcast` sends a message to several processes of a peer in one
+//!   frame, whose format is in `many`.
 //!   `peer/writing` writes the outbox, and `peer/room` lets senders wait for room in it.
 //! - Receiving: `reader` decodes frames into messages, with the numbers in `peer_numbers`.
 //!   `held_messages` keeps those whose receiver is busy.
@@ -37,6 +38,7 @@ mod handshake;
 mod held_messages;
 mod linking;
 mod lost_messages;
+mod many;
 mod numbers;
 mod outbox;
 mod peer;
@@ -54,4 +56,6 @@ pub use encode::fits_in_a_message;
 pub(crate) use linking::PeerWatch;
 pub use peer::Backlog;
 pub(crate) use peer::{Peer, PeerStats, send_when_room};
-pub(crate) use sending::{Outgoing, PeerReply, forget_peers, read_answer, send};
+pub(crate) use sending::{
+    Outgoing, PeerReply, Recipient, forget_peers, read_answer, send, send_many,
+};

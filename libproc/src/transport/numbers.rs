@@ -42,6 +42,13 @@ impl Numbers {
         self.to.len() >= TABLE_MAX || self.from.len() >= TABLE_MAX || self.names.len() >= NAMES_MAX
     }
 
+    /// Returns true if the numbers are not [full](Numbers::is_full) after a message to this many new receivers.
+    pub(super) fn has_room_for(&self, receivers: usize) -> bool {
+        self.to.len() + receivers < TABLE_MAX
+            && self.from.len() + 1 < TABLE_MAX
+            && self.names.len() + 1 < NAMES_MAX
+    }
+
     /// Returns the header of a message that has the same receiver, sender and name as the last one.
     #[inline]
     pub(super) fn last_header(

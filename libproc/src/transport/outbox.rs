@@ -1,6 +1,7 @@
 //! The outbox of a peer: encoded frames that wait to be sent. Ordered frames are kept in chunks,
 //! control frames separately, because they overtake them.
 
+mod broadcast;
 mod urgent;
 
 use std::collections::VecDeque;
@@ -54,6 +55,8 @@ pub(crate) struct Outbox {
     numbers: Numbers,
     /// High-water mark for ordered frames, in bytes. Beyond it, messages are refused.
     high_water: usize,
+    /// Bytes that the frames `Many` from before the handshake would have as single frames.
+    expansion: usize,
 }
 
 /// A chunk of ordered frames.
@@ -101,6 +104,7 @@ impl Outbox {
             consumed: 0,
             numbers: Numbers::default(),
             high_water,
+            expansion: 0,
         }
     }
 
@@ -452,6 +456,7 @@ impl Outbox {
         self.chunks.extend(other.chunks);
         self.queued += other.queued;
         self.owed += other.owed;
+        self.expansion += other.expansion;
     }
 
     /// Returns the chunk to write to.

@@ -90,6 +90,8 @@ pub(super) struct State {
     pub(super) awaiting: Vec<Connecting>,
     /// True if the peer supports the frames `Pause` and `Resume`.
     pauses: bool,
+    /// True if the peer supports the frame `Many`.
+    many: bool,
     /// Processes of the peer that accept no messages for now.
     paused: HashSet<Box<str>>,
     dialed: Option<Instant>,
@@ -137,6 +139,7 @@ impl State {
             behind_held: BehindHeld::default(),
             awaiting: Vec::new(),
             pauses: false,
+            many: false,
             paused: HashSet::new(),
             dialed: None,
             since: None,
@@ -163,6 +166,21 @@ impl State {
                 let _ = sender.send(Ok(())); // it may have stopped waiting
             }
         }
+    }
+
+    /// Returns true if the peer is connected, and does not support the frame `Many`.
+    pub(super) fn needs_single_frames(&self) -> bool {
+        self.phase == Phase::Connected && !self.many
+    }
+
+    /// Decides whether a frame `Many` with `count` receivers and a message of `length` bytes may be queued.
+    pub(super) fn admit_many(&mut self, count: usize, length: usize) -> bool {
+        !self.outbox.is_busy()
+            && match self.phase {
+                Phase::Connected => self.many,
+                Phase::Idle | Phase::Dialing => self.outbox.reserve_expansion(count, length),
+                Phase::Retired => false,
+            }
     }
 
     /// Returns true if the peer accepts no messages for the process `id`.
@@ -252,6 +270,7 @@ impl Peer {
             incarnation,
             caller,
             pauses,
+            many,
             handshake,
         } = met;
         let mut state = self.state.lock();
@@ -268,7 +287,10 @@ impl Peer {
         state.epoch += 1;
         state.since = Some(Instant::now());
         state.incarnation = incarnation;
-        state.pauses = pauses;
+        (state.pauses, state.many) = (pauses, many);
+        if !many {
+            state.outbox.expand();
+        }
         let epoch = state.epoch;
         state.wake_connecting();
         drop(state);

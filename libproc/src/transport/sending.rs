@@ -1,5 +1,7 @@
 //! Sends messages to peers, and matches answers with asks.
 
+mod broadcast;
+
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::panic::catch_unwind;
@@ -16,6 +18,8 @@ use crate::node::Node;
 use crate::pid::Upid;
 use crate::protocol::Wire;
 use crate::worker::panic_text;
+
+pub(crate) use broadcast::{Recipient, send_many};
 
 /// Set in the number of an ask whose sender only waits until the message is handled. Nodes of earlier
 /// releases return the number as it is, and send the complete answer.

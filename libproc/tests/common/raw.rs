@@ -114,6 +114,18 @@ pub fn ask(to: u32, name: u16, number: u64, body: &[u8]) -> Vec<u8> {
     frame(5, &[&head.concat()[..], body].concat())
 }
 
+/// Returns a message from outside any process to several receivers, each with the number of its ask, if any.
+pub fn many(receivers: &[(u32, Option<u64>)], name: u16, body: &[u8]) -> Vec<u8> {
+    let mut bytes = [&u32::MAX.to_le_bytes()[..], &name.to_le_bytes()].concat();
+    bytes.push(receivers.iter().any(|(_, ask)| ask.is_some()).into());
+    bytes.extend((receivers.len() as u16).to_le_bytes());
+    for (to, ask) in receivers {
+        bytes.extend(to.to_le_bytes());
+        bytes.extend(ask.iter().flat_map(|ask| ask.to_le_bytes()));
+    }
+    frame(19, &[&bytes[..], body].concat())
+}
+
 /// Returns true if the node closes the connection, whatever it sends before.
 pub async fn is_ended(stream: &mut TcpStream) -> bool {
     let mut rest = Vec::new();

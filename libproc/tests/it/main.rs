@@ -37,6 +37,8 @@ mod links;
 mod links_simulation;
 mod logs;
 #[cfg(feature = "sim")]
+mod many_simulation;
+#[cfg(feature = "sim")]
 mod members_simulation;
 mod metrics;
 mod mistakes;

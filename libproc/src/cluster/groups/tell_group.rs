@@ -8,7 +8,9 @@ use crate::protocol::{Accepts, Wire};
 /// # Messages to groups
 impl Node {
     /// Sends `message` to all processes in a group, as known to this node. Assumes that they accept
-    /// protocol `P`. Delivered to each of them at most once. Returns the number of recipients.
+    /// protocol `P`. Delivered to each of them at most once, and sent once per node.
+    ///
+    /// Returns the number of processes for which the message was queued: see [`tell_many`](Node::tell_many).
     ///
     /// ```
     /// use libproc::prelude::*;
@@ -24,11 +26,7 @@ impl Node {
     /// # Ok(()) }) }
     /// ```
     pub fn tell_group<P: Accepts<M>, M: Wire + Clone>(&self, group: &str, message: &M) -> usize {
-        let members = self.group::<P>(group);
-        for member in &members {
-            self.tell(member, message.clone());
-        }
-        members.len()
+        self.tell_many(&self.group::<P>(group), message)
     }
 }
 
@@ -36,10 +34,6 @@ impl<A: Process> Context<A> {
     /// Like [`Node::tell_group`], with this process as the sender. Also sends to this process if it
     /// is in the group.
     pub fn tell_group<P: Accepts<M>, M: Wire + Clone>(&self, group: &str, message: &M) -> usize {
-        let members = self.node().group::<P>(group);
-        for member in &members {
-            self.tell(member, message.clone());
-        }
-        members.len()
+        self.tell_many(&self.node().group::<P>(group), message)
     }
 }

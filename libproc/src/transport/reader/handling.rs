@@ -68,6 +68,7 @@ impl Reader<'_> {
                 }
                 self.message(body, Some(reply))?;
             }
+            Kind::Many => self.many(body)?,
             Kind::Reply => {
                 let (number, body) = frame::number(body)?;
                 let answered = self.peer.answered(epoch, number, body);
@@ -119,7 +120,7 @@ impl Reader<'_> {
     }
 
     /// Records which process has to answer an ask of an `async` handler.
-    fn asked(&mut self, address: Address, ask: u64) {
+    pub(super) fn asked(&mut self, address: Address, ask: u64) {
         if let Some(target) = self.peer_numbers.target(address.to as usize)
             && self.node.resolve(target)
             && let Some(at) = target.at
@@ -179,6 +180,19 @@ impl Reader<'_> {
             let (asker, message) = asker.with_body(frame::number(body)?.1);
             (reply, body) = (Some(asker), message);
         }
+        self.decode((address, header), body, reply, context)
+    }
+
+    /// Decodes a message into the current run, or reports why that is not possible. With a `header`, following
+    /// frames that have the same one need no look-up.
+    #[inline(always)]
+    pub(super) fn decode(
+        &mut self,
+        (address, header): (Address, Option<[u8; frame::ADDRESS]>),
+        body: &[u8],
+        reply: Option<ReplyTo>,
+        context: Option<TraceContext>,
+    ) -> Result<(), BadFrame> {
         let (reason, error, reply) = match self.peer_numbers.find(&self.node, address)? {
             Delivery::Message(from, protocol, decode) => {
                 self.last = header.map(|header| Last {
@@ -258,17 +272,23 @@ impl Reader<'_> {
         self.taken += frame.length() as u64;
         if let Kind::Tell | Kind::Ask = frame.kind {
             let (address, rest) = frame::address(frame.body)?;
-            let reply = match frame.kind {
-                Kind::Ask => Some(self.reply_to(frame::number(rest)?.0)),
+            let ask = match frame.kind {
+                Kind::Ask => Some(frame::number(rest)?.0),
                 _ => None,
             };
-            let reply = reply.map(|reply| ReplyTo(Asker::Peer(reply)));
-            let (to, from, name) = self.peer_numbers.describe(address);
-            tracing::warn!(%to, %from, %name, %panic, "undecodable message: its `Deserialize` implementation panicked");
-            let error = AskError::Undecodable;
-            self.not_delivered(address, DeadReason::Undecodable, error, reply);
+            self.decoding_panicked(address, ask, panic);
         }
         Ok(self.position + frame.length())
+    }
+
+    /// Reports a message whose `Deserialize` implementation has panicked, and fails its ask.
+    #[cold]
+    pub(super) fn decoding_panicked(&self, address: Address, ask: Option<u64>, panic: &str) {
+        let reply = ask.map(|ask| ReplyTo(Asker::Peer(self.reply_to(ask))));
+        let (to, from, name) = self.peer_numbers.describe(address);
+        tracing::warn!(%to, %from, %name, %panic, "undecodable message: its `Deserialize` implementation panicked");
+        let error = AskError::Undecodable;
+        self.not_delivered(address, DeadReason::Undecodable, error, reply);
     }
 }
 

@@ -4,7 +4,7 @@ use super::Reader;
 use crate::dead::DeadReason;
 use crate::envelope::Sender;
 use crate::transport::frame::{self, Kind};
-use crate::transport::lost_messages;
+use crate::transport::{lost_messages, many};
 
 impl Reader<'_> {
     /// Reports the messages that were held back or not yet processed when the connection ended.
@@ -13,22 +13,18 @@ impl Reader<'_> {
         let arrived = std::mem::take(&mut self.arrived);
         let mut messages = 0;
         for frame in frame::all(&held).chain(frame::all(&arrived)) {
-            match frame.kind {
-                Kind::Tell | Kind::Ask => messages += 1,
-                // These define numbers for later messages. Errors no longer matter.
-                Kind::To | Kind::From | Kind::Name | Kind::Forget => drop(self.ordered(frame)),
-                _ => {}
+            // These define numbers for later messages. Errors no longer matter.
+            if let Kind::To | Kind::From | Kind::Name | Kind::Forget = frame.kind {
+                drop(self.ordered(frame));
             }
-            let (Kind::Tell | Kind::Ask, Ok((address, _))) =
-                (frame.kind, frame::address(frame.body))
-            else {
-                continue;
-            };
-            let known = self.peer_numbers.check(address).is_ok();
-            if known && messages <= lost_messages::REPORTED_MAX as u64 {
-                let (to, from, name) = self.peer_numbers.describe(address);
-                let from = Sender::Remote(from.clone());
-                self.node.report_here(reason, to, &from, name);
+            for address in many::addresses(frame) {
+                messages += 1;
+                let known = self.peer_numbers.check(address).is_ok();
+                if known && messages <= lost_messages::REPORTED_MAX as u64 {
+                    let (to, from, name) = self.peer_numbers.describe(address);
+                    let from = Sender::Remote(from.clone());
+                    self.node.report_here(reason, to, &from, name);
+                }
             }
         }
         self.node.dead_office().add(reason, messages);
