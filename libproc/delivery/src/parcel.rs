@@ -1,5 +1,7 @@
 //! Parcels: data of any size, which the receiver fetches in pieces.
 
+mod cache;
+
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -9,8 +11,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use libproc::Blob;
 use libproc::prelude::*;
+use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
+
+use cache::{Caching, Piece};
 
 /// Size of a piece in bytes. Other messages can be sent between two pieces.
 pub const PIECE: usize = 1 << 20;
@@ -28,7 +33,10 @@ protocol! {
     }
 }
 
-/// A field of a message that refers to data of any size, for one receiver.
+/// Keeps the data of a parcel until the last clone is dropped.
+type Hold = Arc<AssertUnwindSafe<oneshot::Sender<()>>>;
+
+/// A field of a message that refers to data of any size, for one receiver or [many](Parcel::shared).
 ///
 /// The data remains with the sender while its program has the parcel or a clone, as it does while it repeats a
 /// request. After that, it remains until it is fetched, which must start within a minute. Messages
@@ -67,9 +75,12 @@ protocol! {
 pub struct Parcel {
     carrier: Upid,
     length: u64,
-    /// Keeps the data until the last clone is dropped. `None` in a parcel that was decoded.
+    /// Random number by which nodes find their copy of a shared parcel. `None`: the parcel is not shared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    key: Option<u64>,
+    /// `None` in a parcel that was decoded.
     #[serde(skip)]
-    _held: Option<Arc<AssertUnwindSafe<oneshot::Sender<()>>>>,
+    hold: Option<Hold>,
 }
 
 impl PartialEq for Parcel {
@@ -84,13 +95,28 @@ impl Parcel {
     /// Creates a parcel. `node` keeps the data until it is fetched.
     #[must_use]
     pub fn new(node: &Node, bytes: impl Into<Bytes>) -> Parcel {
-        let bytes = bytes.into();
+        Parcel::carried(node, bytes.into(), None)
+    }
+
+    /// Creates a parcel for many receivers. Each node fetches it once, and keeps it in memory for its
+    /// processes.
+    ///
+    /// The data and all its copies are dropped with the last clone of the returned parcel, and later
+    /// fetches fail. So keep it until the receivers have answered.
+    #[must_use]
+    pub fn shared(node: &Node, bytes: impl Into<Bytes>) -> Parcel {
+        let key = libproc::env::rng().random();
+        Parcel::carried(node, bytes.into(), Some(key))
+    }
+
+    fn carried(node: &Node, bytes: Bytes, key: Option<u64>) -> Parcel {
         let length = bytes.len() as u64;
         let (held, released) = oneshot::channel();
         let carrier = Carrier {
             bytes,
             released: Some(released),
             is_held: true,
+            is_shared: key.is_some(),
             was_received: false,
             was_asked: true,
         };
@@ -98,7 +124,8 @@ impl Parcel {
         Parcel {
             carrier,
             length,
-            _held: Some(Arc::new(AssertUnwindSafe(held))),
+            key,
+            hold: Some(Arc::new(AssertUnwindSafe(held))),
         }
     }
 
@@ -135,9 +162,15 @@ impl Parcel {
     /// disk.
     #[must_use]
     pub fn pieces(self, node: &Node) -> Pieces {
+        let carrier = Pid::assume(self.carrier);
+        let key = self
+            .key
+            .filter(|_| carrier.upid().address() != node.address());
         Pieces {
             node: node.clone(),
-            carrier: Pid::assume(self.carrier),
+            cache: key.and_then(|key| cache::open(node, key, &carrier)),
+            carrier,
+            _hold: self.key.and(self.hold),
             length: self.length,
             asked: 0,
             coming: VecDeque::new(),
@@ -149,6 +182,10 @@ impl Parcel {
 pub struct Pieces {
     node: Node,
     carrier: Pid<Carrying>,
+    /// `None`: the pieces are fetched from the carrier.
+    cache: Option<Pid<Caching>>,
+    /// Keeps a shared parcel while it is fetched on the node of its sender.
+    _hold: Option<Hold>,
     length: u64,
     asked: u64,
     /// Requested pieces with their sizes.
@@ -161,9 +198,8 @@ impl Pieces {
     pub async fn next(&mut self) -> Option<Result<Blob, AskError>> {
         while self.coming.len() < WINDOW && self.asked < self.length {
             let length = (self.length - self.asked).min(PIECE as u64);
-            let fetch = Fetch { from: self.asked };
-            let piece = self.node.ask_within(&self.carrier, fetch, WITHIN);
-            self.coming.push_back((length as usize, Box::pin(piece)));
+            let piece = self.request(self.asked);
+            self.coming.push_back((length as usize, piece));
             self.asked += length;
         }
         let Some((length, piece)) = self.coming.pop_front() else {
@@ -180,6 +216,16 @@ impl Pieces {
         }
         Some(piece)
     }
+
+    /// Requests the piece that begins at byte `from`.
+    fn request(&self, from: u64) -> BoxFuture<'static, Result<Blob, AskError>> {
+        let Some(cache) = &self.cache else {
+            return Box::pin(self.node.ask_within(&self.carrier, Fetch { from }, WITHIN));
+        };
+        let index = from / PIECE as u64;
+        let piece = self.node.ask(cache, Piece { index });
+        Box::pin(async { piece.await? })
+    }
 }
 
 /// Process that keeps the data of a parcel.
@@ -188,6 +234,7 @@ struct Carrier {
     /// Completes when the sender has dropped all clones of the parcel. `None` once the process has started.
     released: Option<oneshot::Receiver<()>>,
     is_held: bool,
+    is_shared: bool,
     /// True if the last receiver has fetched all pieces.
     was_received: bool,
     was_asked: bool,
@@ -195,7 +242,7 @@ struct Carrier {
 
 impl Carrier {
     fn exit_if_idle(&mut self, ctx: &mut Context<Self>) {
-        if self.was_received || !std::mem::take(&mut self.was_asked) {
+        if self.is_shared || self.was_received || !std::mem::take(&mut self.was_asked) {
             return ctx.terminate();
         }
         ctx.after(IDLE, Self::exit_if_idle);

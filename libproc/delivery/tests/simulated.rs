@@ -231,3 +231,37 @@ fn parcel_can_be_fetched_again_while_its_sender_has_it() {
             assert_eq!(client.process_count(), 0);
         });
 }
+
+#[test]
+fn shared_parcel_is_fetched_once_per_node_and_ends_with_its_handle() {
+    sim::run(5, async |world| {
+        let client = world.start("client").await;
+        let servers = [world.start("one").await, world.start("two").await];
+        let mut workers = Vec::new();
+        for node in servers.iter().chain([&client]) {
+            workers.extend((0..3).map(|_| node.spawn_anonymous(Worker::default())));
+        }
+        let length = 5 * PIECE as u64 + 3;
+        let load = Parcel::shared(&client, vec![1; length as usize]);
+        let weigh = Weigh { load };
+        for _ in 0..2 {
+            for sum in client.ask_many(&workers, &weigh) {
+                assert_eq!(sum.await, Ok(Ok(length)));
+            }
+        }
+        let mut readings = client.daemon().readings().into_iter();
+        let sent = readings.find(|(name, _)| name.ends_with("bytes_sent"));
+        assert_eq!(sent.unwrap().1.as_u64().unwrap() / length, 2);
+
+        let mut encoded = Vec::new();
+        assert!(weigh.to_wire(&mut encoded));
+        drop(weigh);
+        world.sleep(SECOND).await;
+        let late = Weigh::from_wire(&encoded).unwrap();
+        assert!(client.ask(&workers[0], late).await.unwrap().is_err());
+        world.sleep(SECOND).await;
+        for node in servers.iter().chain([&client]) {
+            assert_eq!(node.process_count(), 3, "only the workers are left");
+        }
+    });
+}
