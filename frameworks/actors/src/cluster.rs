@@ -13,8 +13,9 @@ use crate::directory::Directory;
 use crate::error::SpawnError;
 use crate::kinds::Kinds;
 use crate::losses::{self, Losses};
-use crate::overseer::{Args, Overseer, Places};
+use crate::overseer::{Args, Overseer, Places, Spawn};
 use crate::protocol::{id_of, number_of};
+use crate::team::Team;
 
 /// Maximum size of an actor's encoded arguments, in bytes.
 const ARGS_MAX: usize = 8 << 20;
@@ -90,6 +91,35 @@ impl Cluster {
         constraints: &[Constraint],
         args: impl IntoIterator<Item = A::Args>,
     ) -> Result<Vec<Pid<A::Protocol>>, SpawnError> {
+        self.start::<A>(need, constraints, args, false).await
+    }
+
+    /// Starts a team: one actor for each element of `args`, whose position is its rank. Returns once all
+    /// of them are running.
+    ///
+    /// A team starts as a whole or not at all, and holds no resources while it waits. Afterwards its members
+    /// are supervised one by one: see [`spawn`](Cluster::spawn). A restarted member keeps its rank.
+    ///
+    /// # Errors
+    /// Returns a [`SpawnError`] at once if the agents could never run all members at the same time, and
+    /// otherwise as [`spawn_all`](Cluster::spawn_all) does.
+    pub async fn team<A: Spawnable>(
+        &self,
+        need: &Resources,
+        constraints: &[Constraint],
+        args: impl IntoIterator<Item = A::Args>,
+    ) -> Result<Team<A::Protocol>, SpawnError> {
+        let pids = self.start::<A>(need, constraints, args, true).await?;
+        Ok(Team::new(self.directory.clone(), pids))
+    }
+
+    async fn start<A: Spawnable>(
+        &self,
+        need: &Resources,
+        constraints: &[Constraint],
+        args: impl IntoIterator<Item = A::Args>,
+        is_team: bool,
+    ) -> Result<Vec<Pid<A::Protocol>>, SpawnError> {
         if !self.kinds.has(A::KIND) {
             return Err(SpawnError::UnknownKind(A::KIND.to_owned()));
         }
@@ -97,11 +127,16 @@ impl Cluster {
         Upid::new(id_of(A::KIND, u64::MAX), anywhere)
             .map_err(|_| SpawnError::InvalidKind(A::KIND.to_owned()))?;
         let args: Result<Vec<Args>, SpawnError> = args.into_iter().map(encode).collect();
-        let (args, kind, need) = (args?, Arc::<str>::from(A::KIND), need.clone());
-        let (constraints, (spawned, places)) = (constraints.to_vec(), oneshot::channel());
-        self.overseer.run(move |overseer, ctx| {
-            overseer.spawn(&kind, &need, &constraints, args, spawned, ctx);
-        });
+        let spawn = Spawn {
+            kind: Arc::from(A::KIND),
+            need: need.clone(),
+            constraints: constraints.to_vec(),
+            args: args?,
+            is_team,
+        };
+        let (spawned, places) = oneshot::channel();
+        self.overseer
+            .run(move |overseer, ctx| overseer.spawn(spawn, spawned, ctx));
         let Places { first, addresses } = places.await.map_err(|_| SpawnError::Ending)??;
         let places = (first..).zip(addresses);
         Ok(places

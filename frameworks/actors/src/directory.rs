@@ -1,5 +1,7 @@
 //! Sends messages to actors at their current address, from the program and from its hosts.
 
+mod many;
+
 use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;

@@ -57,6 +57,7 @@ mod overseer;
 mod program;
 pub mod protocol;
 mod scheduler;
+mod team;
 mod trust;
 mod worker;
 
@@ -66,6 +67,7 @@ pub use error::{Error, Result, SpawnError};
 pub use fleet::{Limits, Loss};
 pub use losses::Losses;
 pub use program::{Program, is_host};
+pub use team::Team;
 
 /// Commonly used items, for `use actors::prelude::*`.
 pub mod prelude {
@@ -73,5 +75,5 @@ pub mod prelude {
     pub use sdk::placement::Constraint;
     pub use types::Resources;
 
-    pub use crate::{Cluster, Program, SpawnError};
+    pub use crate::{Cluster, Program, SpawnError, Team};
 }

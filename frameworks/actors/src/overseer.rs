@@ -26,7 +26,7 @@ use crate::protocol::{Excuse, Find, Hosting, Join, Leave, Overseeing, Place, Rep
 use crate::scheduler::Scheduler;
 use waiting::{Waiting, tell};
 
-pub(crate) use waiting::{Found, Places};
+pub(crate) use waiting::{Found, Places, Spawn};
 
 /// Interval at which the fleet checks for due actions.
 const TICK: Duration = Duration::from_millis(100);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,14 +63,20 @@ pub struct Loss {
     pub why: String,
 }
 
-/// Identifies actors with the same kind, resources and constraints.
-pub(super) type Key = (Arc<str>, Resources, Vec<String>);
+/// Identifies actors with the same kind, resources and constraints. Each team is a class of its own, with the number
+/// of its first member.
+pub(super) type Key = (Arc<str>, Resources, Vec<String>, Option<ActorNumber>);
+
+/// Kind, resources and constraints of actors.
+pub(super) type Wanted<'a> = (&'a Arc<str>, &'a Resources, &'a [Constraint]);
 
 #[derive(Debug)]
 pub(super) struct Class {
     pub(super) key: Key,
     pub(super) constraints: Vec<Constraint>,
     pub(super) waiting: BTreeSet<ActorNumber>,
+    /// The members, if the actors are a team that has not started. Then all of them wait, or all have reserved room.
+    pub(super) team: Option<Range<ActorNumber>>,
     count: usize,
 }
 
@@ -108,6 +115,8 @@ pub(super) enum State {
     Waits,
     /// Failed, and waiting for its restart.
     Rests,
+    /// Has room on a host, and waits until the hosts of its whole team have registered.
+    Reserved(HostNumber),
     /// Assigned to a host, but not confirmed to be running.
     Placed(HostNumber),
     Runs(HostNumber),
@@ -116,7 +125,7 @@ pub(super) enum State {
 impl State {
     pub(super) fn host(self) -> Option<HostNumber> {
         match self {
-            State::Placed(host) | State::Runs(host) => Some(host),
+            State::Reserved(host) | State::Placed(host) | State::Runs(host) => Some(host),
             State::Waits | State::Rests => None,
         }
     }
@@ -136,13 +145,24 @@ impl Fleet {
         args: Vec<Arc<[u8]>>,
         now: Duration,
     ) -> Result<(ActorNumber, Vec<Output>), Impossible> {
+        self.add_actors((kind, need, constraints), args, false, now)
+    }
+
+    pub(super) fn add_actors(
+        &mut self,
+        (kind, need, constraints): Wanted<'_>,
+        args: Vec<Arc<[u8]>>,
+        is_team: bool,
+        now: Duration,
+    ) -> Result<(ActorNumber, Vec<Output>), Impossible> {
         if args.len() > ACTORS_MAX.saturating_sub(self.actors.len()) {
             return Err(Impossible::TooMany);
         }
-        self.check(need, constraints)?;
         let first = self.next_actor;
+        let team = is_team.then(|| first..first + args.len() as u64);
+        self.check(need, constraints, team.as_ref())?;
         if !args.is_empty() {
-            let class = self.class(kind, need, constraints);
+            let class = self.class((kind, need, constraints), team);
             for args in args {
                 self.take_in(class, args, now);
             }
@@ -173,12 +193,12 @@ impl Fleet {
 
     fn class(
         &mut self,
-        kind: &Arc<str>,
-        need: &Resources,
-        constraints: &[Constraint],
+        (kind, need, constraints): Wanted<'_>,
+        team: Option<Range<ActorNumber>>,
     ) -> ClassNumber {
         let words = constraints.iter().map(ToString::to_string).collect();
-        let key: Key = (kind.clone(), need.clone(), words);
+        let first = team.as_ref().map(|team| team.start);
+        let key: Key = (kind.clone(), need.clone(), words, first);
         if let Some(number) = self.keys.get(&key) {
             return *number;
         }
@@ -189,6 +209,7 @@ impl Fleet {
             key,
             constraints: constraints.to_vec(),
             waiting: BTreeSet::new(),
+            team,
             count: 0,
         };
         self.classes.insert(number, class);
@@ -222,7 +243,8 @@ impl Fleet {
             State::Runs(host) if self.hosts.get(&host).is_some_and(|host| host.is_up()) => {
                 Ok(Some(host))
             }
-            State::Runs(_) | State::Placed(_) | State::Waits | State::Rests => Ok(None),
+            State::Runs(_) | State::Placed(_) | State::Reserved(_) => Ok(None),
+            State::Waits | State::Rests => Ok(None),
         }
     }
 
@@ -289,14 +311,19 @@ impl Fleet {
         }
     }
 
-    /// Stops an actor permanently. Returns false if it does not exist.
+    /// Stops an actor permanently, and its whole team if that has not started. Returns false if it does
+    /// not exist.
     pub fn stop(&mut self, number: ActorNumber, now: Duration) -> (bool, Vec<Output>) {
+        if self.stop_team_of(number, now) {
+            return (true, self.done());
+        }
         let Some(actor) = self.actors.get_mut(&number) else {
             return (false, Vec::new());
         };
         actor.unwanted = true;
         match actor.state {
             State::Waits | State::Rests => self.remove(number, End::Stopped),
+            State::Reserved(_) => self.end(number, None, now),
             // The host is unreachable: the actor ends with it.
             State::Placed(host) | State::Runs(host) => match self.hosts.get(&host) {
                 Some(there) if there.is_up() => self.outputs.push(Output::Stop(host, number)),
@@ -395,7 +422,7 @@ impl Fleet {
     }
 
     /// Frees the resources that an actor uses on its host.
-    fn vacate(&mut self, number: ActorNumber, now: Duration) {
+    pub(super) fn vacate(&mut self, number: ActorNumber, now: Duration) {
         let Some(actor) = self.actors.get(&number) else {
             return;
         };
@@ -427,7 +454,7 @@ impl Fleet {
     pub(super) fn refuse_impossible(&mut self) {
         let why = |class: &Class| {
             Some(
-                self.check(class.need(), &class.constraints)
+                self.check(class.need(), &class.constraints, class.team.as_ref())
                     .err()?
                     .to_string(),
             )

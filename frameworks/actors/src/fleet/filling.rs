@@ -2,6 +2,7 @@
 //! and satisfies the constraints.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use sdk::placement::{self, Constraint};
 use types::Offer;
@@ -16,7 +17,10 @@ impl Fleet {
         if self.is_gathering() {
             return;
         }
-        let waiting = self.classes.iter().filter(|(_, c)| !c.waiting.is_empty());
+        // Without offers no host is launched, so the time is not used.
+        self.place_teams(&mut [], Duration::ZERO);
+        let waiting = self.classes.iter();
+        let waiting = waiting.filter(|(_, it)| !it.waiting.is_empty() && it.team.is_none());
         let waiting: Vec<ClassNumber> = waiting.map(|(number, _)| *number).collect();
         for number in waiting {
             self.fill_class(number);
@@ -111,12 +115,17 @@ impl Class {
 pub(super) struct Siblings(Vec<(Constraint, placement::Siblings)>);
 
 impl Siblings {
+    /// Returns one constraint, without any sibling.
+    pub(super) fn none(constraint: &Constraint) -> Siblings {
+        Siblings(vec![(constraint.clone(), placement::Siblings::default())])
+    }
+
     pub(super) fn allow(&self, place: &Offer) -> bool {
         let mut constraints = self.0.iter();
         constraints.all(|(constraint, siblings)| constraint.fits(place, siblings))
     }
 
-    fn add(&mut self, place: &Offer) {
+    pub(super) fn add(&mut self, place: &Offer) {
         for (constraint, siblings) in &mut self.0 {
             siblings.add(constraint, place);
         }

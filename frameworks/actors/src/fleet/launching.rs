@@ -18,9 +18,9 @@ const AFTER_FALSE_START: Duration = Duration::from_millis(200);
 const GATHERING: Duration = Duration::from_secs(3);
 
 /// An offer with the hosts to be started on it.
-struct Room {
-    offer: Offer,
-    left: Resources,
+pub(super) struct Room {
+    pub(super) offer: Offer,
+    pub(super) left: Resources,
     hosts: Vec<(HostNumber, Resources)>,
 }
 
@@ -39,16 +39,14 @@ impl Fleet {
         }
         self.gather(now);
         self.fill();
+        if now >= self.not_before && !self.is_gathering() {
+            self.place_teams(&mut rooms, now);
+        }
         while now >= self.not_before
             && self.hosts.len() < self.limits.most as usize
             && let Some((index, total)) = self.next_host(&rooms)
         {
-            let (room, number) = (&mut rooms[index], self.next_host);
-            self.next_host += 1;
-            room.left -= &total;
-            room.hosts.push((number, total.clone()));
-            let host = Host::new(&room.offer, total, now);
-            self.hosts.insert(number, host);
+            self.launch(&mut rooms[index], total, now);
             self.gather(now);
             self.fill();
         }
@@ -56,6 +54,22 @@ impl Fleet {
             self.outputs.push(Output::Launch { offer, hosts });
         }
         self.done()
+    }
+
+    /// Adds a host with these resources to an offer, and returns its number.
+    pub(super) fn launch(
+        &mut self,
+        room: &mut Room,
+        total: Resources,
+        now: Duration,
+    ) -> HostNumber {
+        let number = self.next_host;
+        self.next_host += 1;
+        room.left -= &total;
+        room.hosts.push((number, total.clone()));
+        let host = Host::new(&room.offer, total, now);
+        self.hosts.insert(number, host);
+        number
     }
 
     /// Returns the index of the offer for the next host, and the host's resources.
@@ -69,7 +83,7 @@ impl Fleet {
             return self.emptiest(rooms, fits);
         }
         for (number, class) in &self.classes {
-            if class.waiting.is_empty() {
+            if class.waiting.is_empty() || class.team.is_some() {
                 continue;
             }
             let siblings = self.siblings(*number);
@@ -113,7 +127,7 @@ impl Fleet {
     }
 
     /// Returns whether the agent of an offer has an unreachable host.
-    fn is_silent(&self, offer: &Offer) -> bool {
+    pub(super) fn is_silent(&self, offer: &Offer) -> bool {
         let silent = |host: &Host| matches!(host.phase, Phase::Silent(_));
         self.neighbours(offer).any(silent)
     }
@@ -148,7 +162,7 @@ impl Fleet {
     /// Returns the resources of a host on what is left of an offer:
     /// [`Limits::host`](super::Limits::host) as far as available, and at least what an actor needs.
     /// `None` if that does not fit.
-    fn size(&self, left: &Resources, need: &Resources) -> Option<Resources> {
+    pub(super) fn size(&self, left: &Resources, need: &Resources) -> Option<Resources> {
         let mut total = need.clone();
         for wanted in self.limits.host.iter() {
             let (name, wanted) = (&wanted.name, self.limits.host.scalar(&wanted.name));
@@ -192,10 +206,15 @@ impl Fleet {
         };
         (host.phase, host.idle_since) = (Phase::Up, now);
         (self.false_starts, self.is_explained) = (0, false);
-        let actors: Vec<_> = host.actors.iter().copied().collect();
+        let is_placed = |actor: &ActorNumber| {
+            let actor = self.actors.get(actor);
+            actor.is_some_and(|actor| actor.state == State::Placed(number))
+        };
+        let actors: Vec<_> = host.actors.iter().copied().filter(is_placed).collect();
         if !actors.is_empty() {
             self.to_start.insert(number, actors);
         }
+        self.start_teams();
         (true, self.done())
     }
 

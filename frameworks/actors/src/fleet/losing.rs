@@ -29,7 +29,9 @@ impl Fleet {
         };
         let unheard = host.is_to_come();
         host.phase = Phase::Leaving;
-        for actor in host.actors.clone() {
+        self.displace_teams(number, now);
+        let actors = self.hosts.get(&number).map(|host| host.actors.clone());
+        for actor in actors.unwrap_or_default() {
             match unheard {
                 true => self.displace(actor, now),
                 false => self.lose(actor, why, now),

@@ -9,6 +9,7 @@ mod losing;
 mod possible;
 #[cfg(test)]
 mod properties;
+mod teams;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -181,7 +182,7 @@ impl Fleet {
         let waiting = self
             .classes
             .values()
-            .filter(|class| !class.waiting.is_empty());
+            .filter(|class| !class.waiting.is_empty() && class.team.is_none());
         for class in waiting.filter(|_| !self.is_gathering()) {
             // Small hosts are better than none.
             let need = match self.waited(class, now) < SMALLER_AFTER {
@@ -203,6 +204,11 @@ impl Fleet {
                 missing,
                 Vec::new(),
             ));
+        }
+        for (number, class) in self.classes.iter().filter(|_| !self.is_gathering()) {
+            if class.team.is_some() && !class.waiting.is_empty() {
+                requests.extend(self.team_request(*number, now));
+            }
         }
         requests
     }

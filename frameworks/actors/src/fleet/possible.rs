@@ -1,12 +1,16 @@
 //! Detects requirements that no known agent could ever satisfy. These are rejected immediately; all
 //! others wait.
 
+use std::ops::Range;
+
 use api::master::{AgentState, AgentSummary};
-use sdk::placement::{self, Constraint};
+use sdk::placement::{self, Constraint, Operator};
 use types::{Offer, Resource, ResourceName, Resources, Value};
 
 use super::actor::Class;
-use super::{ACTORS_MAX, Fleet, Output};
+use super::filling::Siblings;
+use super::teams::{Site, distribute};
+use super::{ACTORS_MAX, ActorNumber, Fleet, Output};
 
 /// The reason why no known agent could run an actor.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -27,6 +31,42 @@ pub enum Impossible {
     /// The program would exceed [`ACTORS_MAX`].
     #[error("a program can have up to {ACTORS_MAX} actors")]
     TooMany,
+    /// The suitable agents do not have resources for all members of a team, even when they are idle.
+    #[error(
+        "a team has {members} members that need {need} each, and the suitable agents have room for {room}, even when \
+        nothing runs on them: use fewer or smaller members, or add agents"
+    )]
+    TeamTooLarge {
+        /// Number of members.
+        members: u32,
+        /// Resources of each member.
+        need: Resources,
+        /// Number of members that would fit.
+        room: u32,
+    },
+    /// The agents have resources for all members of a team, but a constraint allows fewer.
+    #[error(
+        "a team has {members} members, and the constraint {constraint} allows {room} on the suitable agents: use \
+        fewer members, relax the constraint, or add agents"
+    )]
+    TeamConstraint {
+        /// Number of members.
+        members: u32,
+        /// The constraint that compares the places of the members.
+        constraint: Box<Constraint>,
+        /// Number of members that would fit.
+        room: u32,
+    },
+    /// A team needs more hosts than [`Limits::most`](super::Limits::most).
+    #[error(
+        "a team needs {hosts} hosts, and the program may have {most}: raise Limits::most or Limits::host"
+    )]
+    TeamHosts {
+        /// Number of hosts that the team needs.
+        hosts: u32,
+        /// Maximum number of hosts of the program.
+        most: u32,
+    },
 }
 
 impl Fleet {
@@ -41,13 +81,15 @@ impl Fleet {
         self.done()
     }
 
-    /// Checks that an agent could run these actors, including agents that may reconnect.
+    /// Checks that an agent could run these actors, including agents that may reconnect. With a `team`, the
+    /// agents must be able to run all of its members at the same time.
     pub(super) fn check(
         &self,
         need: &Resources,
         constraints: &[Constraint],
+        team: Option<&Range<ActorNumber>>,
     ) -> Result<(), Impossible> {
-        self.check_on(need, constraints, |state| match state {
+        self.check_on(need, constraints, team, |state| match state {
             AgentState::Active | AgentState::Disconnected => true,
             AgentState::Deactivated
             | AgentState::Draining
@@ -59,13 +101,19 @@ impl Fleet {
     /// Checks that a currently active agent could run actors of this class.
     pub(super) fn check_active(&self, class: &Class) -> Result<(), Impossible> {
         let is_active = |state| state == AgentState::Active;
-        self.check_on(class.need(), &class.constraints, is_active)
+        self.check_on(
+            class.need(),
+            &class.constraints,
+            class.team.as_ref(),
+            is_active,
+        )
     }
 
     fn check_on(
         &self,
         need: &Resources,
         constraints: &[Constraint],
+        team: Option<&Range<ActorNumber>>,
         counts: impl Fn(AgentState) -> bool,
     ) -> Result<(), Impossible> {
         if need.is_empty() {
@@ -82,22 +130,26 @@ impl Fleet {
         if agents.is_empty() {
             return Ok(());
         }
-        let enough = |agent: &&&AgentSummary| {
-            let mut names = need.iter().map(|resource| &resource.name);
-            names.all(|name| agent.total.scalar(name) >= need.scalar(name))
-        };
-        let enough = agents.iter().filter(enough);
-        let mut places: Vec<Offer> = enough.map(|agent| place_of(agent)).collect();
+        let places = agents.iter().map(|it| (place_of(it), capacity(it, need)));
+        let mut places: Vec<(Offer, u32)> = places.filter(|(_, room)| *room > 0).collect();
         if places.is_empty() {
             return Err(Impossible::TooLarge(need.clone()));
         }
         for constraint in constraints.iter().filter(|c| c.is_of_agent()) {
-            places.retain(|place| constraint.fits(place, &placement::Siblings::default()));
+            places.retain(|(place, _)| constraint.fits(place, &placement::Siblings::default()));
             if places.is_empty() {
                 return Err(Impossible::Constraint(constraint.clone()));
             }
         }
-        Ok(())
+        let Some(members) = team.map(|team| (team.end - team.start) as u32) else {
+            return Ok(());
+        };
+        check_room(&places, need, constraints, members)?;
+        let hosts = members.div_ceil(self.members_per_host(need));
+        match self.limits.most {
+            most if hosts > most => Err(Impossible::TeamHosts { hosts, most }),
+            _ => Ok(()),
+        }
     }
 
     /// Returns why actors of this class are waiting, as a single line.
@@ -126,8 +178,83 @@ impl Fleet {
             true => String::new(),
             false => format!(" and satisfies {}", among.join(" and ")),
         };
-        format!("no suitable agent has {} free{among}", class.need())
+        let need = class.need();
+        match class.team {
+            Some(_) => format!(
+                "a team starts as a whole, and not each of its {} members finds an agent that has {need} free{among}",
+                class.waiting.len()
+            ),
+            None => format!("no suitable agent has {need} free{among}"),
+        }
     }
+}
+
+/// Returns the number of actors for which an idle agent has resources.
+fn capacity(agent: &AgentSummary, need: &Resources) -> u32 {
+    let times = |Resource { name, .. }: &Resource| {
+        agent.total.scalar(name).thousandths() / need.scalar(name).thousandths().max(1)
+    };
+    let times = need.iter().map(times).min().unwrap_or(0);
+    u32::try_from(times).unwrap_or(u32::MAX)
+}
+
+/// Checks that agents, each with its capacity, have room for all members of a team. Constraints are checked one at a
+/// time, so that no team is refused which could start.
+fn check_room(
+    places: &[(Offer, u32)],
+    need: &Resources,
+    constraints: &[Constraint],
+    members: u32,
+) -> Result<(), Impossible> {
+    let capacities = places.iter().map(|(_, capacity)| *capacity);
+    let room = capacities.fold(0, u32::saturating_add);
+    if room < members {
+        let need = need.clone();
+        return Err(Impossible::TeamTooLarge {
+            members,
+            need,
+            room,
+        });
+    }
+    let sites = places.iter().map(|(place, capacity)| Site {
+        place,
+        capacity: *capacity,
+        crowd: 0,
+    });
+    let sites: Vec<_> = sites.collect();
+    for constraint in constraints.iter().filter(|it| it.is_of_siblings()) {
+        let room = match constraint.operator() {
+            Operator::Unique | Operator::MaxPer(_) => {
+                let shares = distribute(&sites, &mut Siblings::none(constraint), members);
+                shares.into_iter().sum()
+            }
+            Operator::Cluster => largest_cluster(&sites, constraint, members),
+            _ => members,
+        };
+        if room < members {
+            return Err(Impossible::TeamConstraint {
+                members,
+                constraint: Box::new(constraint.clone()),
+                room,
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Returns the largest capacity of sites that share a value of a `CLUSTER` constraint. Stops looking at `enough`.
+fn largest_cluster(sites: &[Site<'_>], constraint: &Constraint, enough: u32) -> u32 {
+    let mut largest = 0;
+    for first in sites {
+        let mut siblings = Siblings::none(constraint);
+        siblings.add(first.place);
+        let alike = sites.iter().filter(|site| siblings.allow(site.place));
+        largest = largest.max(alike.map(|site| site.capacity).fold(0, u32::saturating_add));
+        if largest >= enough {
+            break;
+        }
+    }
+    largest
 }
 
 /// Returns the fields of an agent that constraints refer to, as an offer.

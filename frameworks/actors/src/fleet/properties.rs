@@ -1,7 +1,8 @@
 //! Property test: for any sequence of events, no actor runs twice at the same time and no host
-//! exceeds its resources. After the last failure, all actors run again.
+//! exceeds its resources, and a team starts as a whole. After the last failure, all actors run again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ enum Action {
     Spawn {
         count: usize,
         tenths: u64,
+        is_team: bool,
     },
     Offer {
         agent: u8,
@@ -38,7 +40,11 @@ enum Action {
 
 fn action() -> impl Strategy<Value = Action> {
     prop_oneof![
-        (1..6_usize, 1..15_u64).prop_map(|(count, tenths)| Action::Spawn { count, tenths }),
+        (1..6_usize, 1..15_u64, any::<bool>()).prop_map(|(count, tenths, is_team)| Action::Spawn {
+            count,
+            tenths,
+            is_team
+        }),
         (0..4_u8, 1..4_u8).prop_map(|(agent, cpus)| Action::Offer { agent, cpus }),
         any::<usize>().prop_map(Action::Join),
         any::<usize>().prop_map(Action::Join),
@@ -74,6 +80,8 @@ struct World {
     hosts: BTreeMap<HostNumber, Actual>,
     notifications: VecDeque<Notification>,
     wanted: BTreeSet<ActorNumber>,
+    /// The members of each team that has not started.
+    teams: Vec<Range<ActorNumber>>,
 }
 
 impl World {
@@ -94,17 +102,29 @@ impl World {
             hosts: BTreeMap::new(),
             notifications: VecDeque::new(),
             wanted: BTreeSet::new(),
+            teams: Vec::new(),
         }
     }
 
     fn apply(&mut self, action: Action) {
         match action {
-            Action::Spawn { count, tenths } => {
+            Action::Spawn {
+                count,
+                tenths,
+                is_team,
+            } => {
                 let need = Resources::new().cpus(tenths as f64 / 10.0);
                 let (kind, args) = (Arc::from("worker"), vec![Arc::from([]); count]);
-                let spawned = self.fleet.spawn(&kind, &need, &[], args, self.now);
+                let spawn = if is_team {
+                    Fleet::spawn_team
+                } else {
+                    Fleet::spawn
+                };
+                let spawned = spawn(&mut self.fleet, &kind, &need, &[], args, self.now);
                 let (first, outputs) = spawned.unwrap();
-                self.wanted.extend(first..first + count as u64);
+                let numbers = first..first + count as u64;
+                self.wanted.extend(numbers.clone());
+                self.teams.extend(is_team.then_some(numbers));
                 self.execute(outputs);
             }
             Action::Offer { agent, cpus } => self.offer(agent, cpus.into()),
@@ -128,7 +148,10 @@ impl World {
             Action::Stop(index) => {
                 let wanted: Vec<_> = self.wanted.iter().copied().collect();
                 if let Some(actor) = pick(&wanted, index) {
-                    self.wanted.remove(&actor);
+                    let team = self.teams.iter().find(|team| team.contains(&actor));
+                    for member in team.cloned().unwrap_or(actor..actor + 1) {
+                        self.wanted.remove(&member);
+                    }
                     let (_, outputs) = self.fleet.stop(actor, self.now);
                     self.execute(outputs);
                 }
@@ -215,7 +238,26 @@ impl World {
         running.map(|(number, _)| *number).collect()
     }
 
+    /// Checks that one step starts or ends all members of a team that has not started, or none.
+    fn check_teams(&mut self, outputs: &[Output]) {
+        let (mut started, mut ended) = (BTreeSet::new(), BTreeSet::new());
+        for output in outputs {
+            match output {
+                Output::Start(_, actors) => started.extend(actors.iter().copied()),
+                Output::Gone(actor, _) => _ = ended.insert(*actor),
+                _ => {}
+            }
+        }
+        self.teams.retain(|team| {
+            let counts = [&started, &ended].map(|actors| actors.range(team.clone()).count());
+            let all = team.clone().count();
+            assert!([[0, 0], [all, 0], [0, all]].contains(&counts), "{team:?}");
+            counts == [0, 0]
+        });
+    }
+
     fn execute(&mut self, outputs: Vec<Output>) {
+        self.check_teams(&outputs);
         for output in outputs {
             match output {
                 Output::Launch { offer, hosts } => {

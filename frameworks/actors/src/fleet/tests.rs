@@ -9,21 +9,21 @@ use types::{Offer, Resources};
 
 use super::*;
 
-const SECOND: Duration = Duration::from_secs(1);
+pub(super) const SECOND: Duration = Duration::from_secs(1);
 
-fn cpus(cpus: f64) -> Resources {
+pub(super) fn cpus(cpus: f64) -> Resources {
     Resources::new().cpus(cpus)
 }
 
 /// Returns an offer of an agent whose machine has the same name.
-fn offer(agent: &str, cpus_free: f64) -> Offer {
+pub(super) fn offer(agent: &str, cpus_free: f64) -> Offer {
     Offer {
         hostname: agent.to_owned(),
         ..testing::offer(agent, cpus(cpus_free))
     }
 }
 
-fn fleet(limits: Limits) -> Fleet {
+pub(super) fn fleet(limits: Limits) -> Fleet {
     Fleet::new(Limits {
         host: cpus(1.0),
         ..limits
@@ -43,7 +43,7 @@ fn spawn(
 }
 
 /// Returns the launched hosts, with their agents.
-fn launched(outputs: &[Output]) -> Vec<(String, HostNumber)> {
+pub(super) fn launched(outputs: &[Output]) -> Vec<(String, HostNumber)> {
     let hosts = |output: &Output| match output {
         Output::Launch { offer, hosts } => hosts
             .iter()
@@ -155,7 +155,7 @@ fn impossible_actors_are_rejected_once_agents_are_known() {
     assert_eq!(fleet.agents(vec![agent("a", 4.0)]), refused);
 }
 
-fn agent(name: &str, total: f64) -> AgentSummary {
+pub(super) fn agent(name: &str, total: f64) -> AgentSummary {
     AgentSummary {
         agent_id: name.parse().unwrap(),
         hostname: name.to_owned(),

@@ -75,7 +75,7 @@ impl Fleet {
             let kind = self.classes.get(&actor.class).map_or("", |c| c.kind());
             let count = match actor.state {
                 State::Runs(_) => &mut running,
-                State::Placed(_) | State::Waits | State::Rests => &mut waiting,
+                State::Reserved(_) | State::Placed(_) | State::Waits | State::Rests => &mut waiting,
             };
             *count.entry(kind.to_owned()).or_insert(0) += 1;
             restarts += actor.restarts;
@@ -127,7 +127,7 @@ impl Fleet {
             state: match actor.state {
                 State::Waits => "waiting",
                 State::Rests => "resting",
-                State::Placed(_) => "starting",
+                State::Reserved(_) | State::Placed(_) => "starting",
                 State::Runs(_) => "running",
             }
             .to_owned(),

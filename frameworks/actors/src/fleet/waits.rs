@@ -85,6 +85,7 @@ impl Fleet {
         match actor.state {
             State::Runs(_) => None,
             State::Placed(host) => Some(format!("host {host} is starting it")),
+            State::Reserved(_) => Some("the hosts of its team are starting".to_owned()),
             State::Rests => {
                 let why = actor.failure.as_deref().unwrap_or("unknown reason");
                 Some(format!("it failed and will be restarted: {why}"))

@@ -12,7 +12,7 @@ use types::Resources;
 
 use super::{Args, LOOK, Overseer};
 use crate::error::SpawnError;
-use crate::fleet::{ActorNumber, End, Shortage};
+use crate::fleet::{ActorNumber, End, Fleet, Shortage};
 use crate::losses::Listener;
 use crate::protocol::{Place, id_of, number_of};
 
@@ -20,6 +20,16 @@ use crate::protocol::{Place, id_of, number_of};
 pub(crate) type Spawned = oneshot::Sender<Result<Places, SpawnError>>;
 /// Receives the address of one actor.
 pub(crate) type Found = oneshot::Sender<Result<Place, SpawnError>>;
+
+/// Actors of one kind that a program starts.
+pub(crate) struct Spawn {
+    pub(crate) kind: Arc<str>,
+    pub(crate) need: Resources,
+    pub(crate) constraints: Vec<Constraint>,
+    pub(crate) args: Vec<Args>,
+    /// True if they start together or not at all.
+    pub(crate) is_team: bool,
+}
 
 /// Addresses of actors with consecutive numbers.
 pub(crate) struct Places {
@@ -109,17 +119,15 @@ impl Waiting {
 /// Requests of the user's code.
 impl Overseer {
     /// Spawns actors of one kind. If one cannot be started, the others are stopped.
-    pub(crate) fn spawn(
-        &mut self,
-        kind: &Arc<str>,
-        need: &Resources,
-        constraints: &[Constraint],
-        args: Vec<Args>,
-        spawned: Spawned,
-        ctx: &mut Context<Self>,
-    ) {
-        let (count, now) = (args.len(), self.now());
-        let (first, outputs) = match self.fleet.spawn(kind, need, constraints, args, now) {
+    pub(crate) fn spawn(&mut self, spawn: Spawn, spawned: Spawned, ctx: &mut Context<Self>) {
+        let (count, now) = (spawn.args.len(), self.now());
+        let add = match spawn.is_team {
+            true => Fleet::spawn_team,
+            false => Fleet::spawn,
+        };
+        let (kind, need, constraints) = (&spawn.kind, &spawn.need, &spawn.constraints);
+        let (first, outputs) = match add(&mut self.fleet, kind, need, constraints, spawn.args, now)
+        {
             Ok(taken) => taken,
             Err(impossible) => return drop(spawned.send(Err(impossible.into()))),
         };
