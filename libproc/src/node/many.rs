@@ -95,8 +95,10 @@ impl Node {
         message: &M,
         reply: &mut dyn FnMut() -> Option<ReplyTo>,
     ) -> usize {
+        let current = |to: &Pid<P>| self.successor(to).unwrap_or_else(|| to.clone());
+        let to: Vec<Pid<P>> = to.iter().map(current).collect();
         let (mut queued, mut elsewhere) = (0, Vec::new());
-        for to in to {
+        for to in &to {
             if self.is_elsewhere(to.upid()) {
                 elsewhere.push(Recipient::new(to.upid(), reply()));
             } else {
