@@ -121,8 +121,11 @@ impl Reader<'_> {
 
     /// Records which process has to answer an ask of an `async` handler.
     pub(super) fn asked(&mut self, address: Address, ask: u64) {
-        if let Some(target) = self.peer_numbers.target(address.to as usize)
-            && self.node.resolve(target)
+        let Some(target) = self.peer_numbers.target(address.to as usize) else {
+            return;
+        };
+        self.node.forget_gone(target); // the process may have been restarted since the last message
+        if self.node.resolve(target)
             && let Some(at) = target.at
         {
             self.peer.asked(self.epoch, ask, at);
