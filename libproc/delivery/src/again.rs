@@ -6,6 +6,8 @@ use libproc::__private::{Request, Tags};
 use libproc::{Accepts, AskError, Node, Pid, Wire};
 use tokio::time::{Instant, sleep};
 
+/// Longest time limit. Longer ones, such as `Duration::MAX`, would overflow the clock.
+const LONGEST: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 /// Initial pause between attempts. It doubles with each attempt, up to `AGAIN_MAX`.
 const AGAIN: Duration = Duration::from_millis(20);
 const AGAIN_MAX: Duration = Duration::from_secs(1);
@@ -48,7 +50,7 @@ pub async fn at_least_once<P: Accepts<M>, M: Wire + Clone>(
     message: M,
     within: Duration,
 ) -> Result<M::Result, AskError> {
-    let until = Instant::now() + within;
+    let until = Instant::now() + within.min(LONGEST);
     let mut pause = AGAIN;
     loop {
         let request = Request {

@@ -176,6 +176,13 @@ fn slow_handler_is_not_repeated() {
             assert_eq!(deposit(7).await, Ok(2));
             assert_eq!(deposit(9).await, Err(AskError::Timeout));
             assert_eq!(deposit(0).await, Ok(6));
+            let unlimited = at_least_once(
+                &client,
+                &account,
+                DepositTwice { seconds: 9 },
+                Duration::MAX,
+            );
+            assert_eq!(unlimited.await, Ok(8));
         });
     });
 }

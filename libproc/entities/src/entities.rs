@@ -16,6 +16,8 @@ use crate::router::Router;
 
 /// Default timeout of an ask.
 const WITHIN: Duration = Duration::from_secs(30);
+/// Longest time limit. Longer ones, such as `Duration::MAX`, would overflow the clock.
+const LONGEST: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 /// Total time for which a message is retried.
 const AT_LEAST_ONCE: Duration = Duration::from_secs(60);
 /// Pause before a message that may have been handled is sent again.
@@ -37,7 +39,7 @@ impl<'a> Sending<'a> {
     fn within(within: Duration) -> Sending<'a> {
         Sending {
             from: None,
-            until: Instant::now() + within,
+            until: Instant::now() + within.min(LONGEST),
             request: None,
             is_repeated: false,
         }

@@ -192,6 +192,9 @@ fn slow_handler_is_begun_once_and_expired_asks_not_at_all() {
         bank.total("a").await;
         assert_eq!((answers.iter().flatten().count(), BEGUN.take()), (2, 3));
 
+        let unlimited = accounts.ask_within("a", Work { seconds: 40 }, std::time::Duration::MAX);
+        assert_eq!(unlimited.await, Ok(40));
+
         // `HANDLER_LIMIT` ends a handler, and later requests are answered.
         let work = |seconds| accounts.ask_within("a", Work { seconds }, 200 * SECOND);
         let answers = tokio::join!(work(69), work(71), work(1));
