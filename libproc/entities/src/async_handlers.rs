@@ -5,7 +5,6 @@
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
-use std::sync::atomic::Ordering;
 
 use futures_util::future::{BoxFuture, FutureExt as _};
 use libproc::prelude::*;
@@ -13,6 +12,7 @@ use libproc::{AsyncContext, Soon};
 
 use crate::async_scope::{AsyncOn, AsyncScope};
 use crate::entity::Entity;
+use crate::open_letters::Work;
 use crate::scope::Scope;
 use crate::shell::{Inner, Origin, Shell};
 
@@ -24,6 +24,8 @@ pub(crate) struct Queued<A: Entity> {
     /// Name of its message. `None`: [`Scope::run_async`] has started it, and it counts as pending.
     message: Option<&'static str>,
     origin: Option<Origin>,
+    /// Set if the handler of a letter has begun it.
+    work: Option<Work>,
     run: Run<A>,
 }
 
@@ -128,6 +130,7 @@ impl<A: Entity> Scope<'_, A> {
         self.inner.queued.push_back(Queued {
             message,
             origin,
+            work: self.inner.inbox.work.clone(),
             run: Box::new(run),
         });
     }
@@ -178,15 +181,15 @@ impl<A: Entity> Shell<A> {
         let Queued {
             message,
             mut origin,
+            work,
             run,
         } = queued;
-        let (checkpoint, changes) = (
-            self.inner.checkpoint(),
-            self.inner.changes.load(Ordering::Relaxed),
-        );
+        let was_open = self.inner.take_letter(work);
+        let open_name = was_open.as_ref().map(|posted| posted.name.clone());
+        origin = was_open.map(Origin::Letter).or(origin);
+        let checkpoint = self.inner.checkpoint();
         self.inner.journal.begin();
         self.inner.deletes = Some(false);
-        self.inner.inbox.is_other_message = message.is_some();
         if let Some(Origin::Reminder { name, panics }) = &origin
             && !self.inner.journal.attach_forget(name, *panics)
         {
@@ -230,8 +233,8 @@ impl<A: Entity> Shell<A> {
             }
             Err(panic) => {
                 scope.finish_write().await;
+                let has_stored = scope.has_stored();
                 drop(scope);
-                let has_stored = self.inner.changes.load(Ordering::Relaxed) != changes;
                 self.inner.origin = match has_stored {
                     true => begun_letter.map(|begun| Origin::Letter(Box::new(begun))),
                     false => origin,
@@ -240,12 +243,14 @@ impl<A: Entity> Shell<A> {
                 self.inner.pending -= pending;
             }
         }
+        if let Some(name) = open_name {
+            ctx.with(|ctx| self.inner.closed_letter(name, ctx));
+        }
     }
 
     fn end_async(&mut self, is_letter: bool, ctx: &mut Context<Self>) {
         let inner = &mut self.inner;
-        (inner.is_handling, inner.begun) = (false, None);
-        (inner.deletes, inner.inbox.is_other_message) = (None, false);
+        (inner.is_handling, inner.begun, inner.deletes) = (false, None, None);
         inner.note_unfinished();
         let is_done = inner.journal.is_settled() && !inner.has_panicked();
         if is_done && inner.is_closing {

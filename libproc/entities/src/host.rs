@@ -110,6 +110,8 @@ struct Running {
     refused: Vec<SocketAddr>,
     lease: Arc<Lease>,
     controls: Controls,
+    /// True if it was notified of mail, so that it may leave letters behind.
+    was_woken: bool,
 }
 
 impl Host {
@@ -272,6 +274,7 @@ impl Host {
                 refused,
                 lease,
                 controls,
+                was_woken: false,
             });
             self.pauses.started(key);
             tell(waiting, &Ok(address));
@@ -283,6 +286,7 @@ impl Host {
         let Some(entity) = self.entities.get_mut(&key) else {
             return;
         };
+        let was_woken = matches!(entity, Entity::Running(running) if running.was_woken);
         let (epoch, failed) = match entity {
             Entity::Starting {
                 epoch,
@@ -306,9 +310,12 @@ impl Host {
         let (entity_store, names) = (self.entity_store.clone(), Names::new(self.kind.name, &key));
         let replies_ms = self.kind.readable.replies_ms;
         let released = async move { entity_store.release(&names, epoch, replies_ms).await };
-        ctx.defer(released, |host, released, ctx| {
+        ctx.defer(released, move |host, released, ctx| {
             if let Err(error) = released {
                 tracing::warn!(key, %error, "cannot release an entity after its exit: other nodes must wait until the lease expires");
+            }
+            if was_woken {
+                host.wake_for_remaining_mail(key.clone(), ctx);
             }
             host.left(key, ctx);
         });

@@ -13,6 +13,7 @@ use state::{Entry, Storage, StorageError};
 
 use crate::entity::Entity;
 use crate::mail::{self, Posted};
+use crate::open_letters::{OpenLetter, OpenLetters, Work};
 use crate::shell::{Inner, Origin, Shell};
 
 /// Maximum number of letters that are read at once.
@@ -31,10 +32,11 @@ pub(crate) struct Inbox {
     next: Option<String>,
     /// True while a letter waits for its `async` handler.
     pub(crate) is_handling: bool,
-    /// The letter whose handler replies later, and had stored nothing when it returned.
-    open: Option<Box<Posted>>,
-    /// True while the handler of a message runs, which is therefore no continuation of the open letter.
-    pub(crate) is_other_message: bool,
+    open: OpenLetters,
+    /// True while the round waits for open letters.
+    is_held_up: bool,
+    /// The work of the letter whose handler or continuation is running. `None`: other code is, or none.
+    pub(crate) work: Option<Work>,
     /// Senders with a letter that this version of the entity cannot decode. Their later letters wait too.
     blocked: BTreeSet<String>,
 }
@@ -60,48 +62,70 @@ impl<A: Entity> Inner<A> {
         }
     }
 
-    /// Removes a letter whose handler has returned `reply`. If the handler has only begun to wait for something, the
-    /// letter stays until the entity stores something or replies, and later ones wait for the reply.
+    /// Removes a letter whose handler has returned `reply`, unless it has only begun to wait for something.
     pub(crate) fn handled_letter<R: Send + 'static>(
         &mut self,
         posted: Box<Posted>,
         reply: Soon<R>,
-        has_begun_work: bool,
+        runs_async: bool,
         ctx: &mut Context<Shell<A>>,
     ) -> Soon<R> {
+        let letter = OpenLetter {
+            posted,
+            work: self.inbox.work.take().unwrap_or_default(),
+            owes_reply: matches!(reply, Soon::Later(_)),
+            runs_async,
+        };
+        let is_open = letter.has_work() && !self.journal.has_changed() && !self.is_closing;
+        let open_name = is_open.then(|| letter.posted.name.clone());
+        match is_open {
+            true => self.inbox.open.open(letter),
+            false => self.journal.add(letter.posted.removal()),
+        }
         let Soon::Later(later) = reply else {
-            self.journal.add(posted.removal());
             return reply;
         };
-        let is_open = has_begun_work && !self.journal.has_changed() && !self.is_closing;
-        if is_open {
-            self.journal.carry(posted.removal());
-            (self.inbox.open, self.inbox.is_handling) = (Some(posted), true);
-        } else {
-            self.journal.add(posted.removal());
-        }
         // Counts as a promised answer, so that a closing host waits for it.
         let promised = self.changes.clone();
         ctx.defer(later, move |shell, _, ctx| {
             drop(promised);
-            if is_open && !shell.inner.is_over() {
-                let inner = &mut shell.inner;
-                (inner.inbox.open, inner.inbox.is_handling) = (None, false);
-                inner.journal.require_carried();
-                shell.write(ctx);
-                shell.handle_mail(ctx);
+            if let Some(name) = open_name {
+                // An error means that the entity stops.
+                let _ = shell.enter(ctx, |_, scope| scope.inner.inbox.open.replied(&name));
             }
         });
         Soon::Later(Later::failed(AskError::Lost)) // nobody waits for the reply to a letter
     }
 
-    /// Called after a handler has failed. Returns the open letter if the failure counts as its own. If the entity
-    /// ends for another reason, the letter stays for the next instance.
-    pub(crate) fn failed_letter(&mut self, is_intact: bool) -> Option<Origin> {
-        let is_own = self.origin.is_none() && !self.inbox.is_other_message;
-        let stays = (is_own || !is_intact) && self.journal.drop_carried();
-        let posted = self.inbox.open.take_if(|_| stays && is_own);
-        posted.map(Origin::Letter)
+    /// Called after each handler and continuation. Removes its letter if it `has_acted`, and all letters whose work
+    /// is over.
+    pub(crate) fn close_letters(&mut self, has_acted: bool, ctx: &mut Context<Shell<A>>) {
+        let own = self.inbox.work.take().filter(|_| has_acted);
+        let mut own = own.and_then(|work| self.inbox.open.close(&work));
+        while let Some(posted) = own.take().or_else(|| self.inbox.open.close_completed()) {
+            self.journal.add(posted.removal());
+            self.closed_letter(posted.name, ctx);
+        }
+        self.continue_round(ctx);
+    }
+
+    /// Returns the open letter that `work` belongs to. The caller removes it, and then calls
+    /// [`closed_letter`](Inner::closed_letter).
+    pub(crate) fn take_letter(&mut self, work: Option<Work>) -> Option<Box<Posted>> {
+        self.inbox.open.close(&work?)
+    }
+
+    /// Called when the removal of a letter that was open is in the journal.
+    pub(crate) fn closed_letter(&mut self, name: String, ctx: &mut Context<Shell<A>>) {
+        self.hold(ctx, |inner, _| inner.inbox.open.removed(name));
+        self.continue_round(ctx);
+    }
+
+    fn continue_round(&mut self, ctx: &mut Context<Shell<A>>) {
+        if self.inbox.is_held_up && !self.inbox.open.blocks_mail() {
+            self.inbox.is_held_up = false;
+            ctx.local().run(Shell::handle_mail);
+        }
     }
 
     /// Reads the next page of this round, or the first of the next one.
@@ -111,6 +135,7 @@ impl<A: Entity> Inner<A> {
         let next = next.or_else(|| std::mem::take(&mut inbox.is_due).then(String::new));
         inbox.is_reading = next.is_some();
         let Some(after) = next else { return };
+        inbox.open.begin_page();
         let prefix = mail::letters_to(A::KIND, &self.key);
         let page = read_page(self.entity_store.storage.clone(), prefix, after);
         ctx.defer(page, |shell, page, ctx| {
@@ -129,7 +154,7 @@ impl<A: Entity> Inner<A> {
 }
 
 impl<A: Entity> Shell<A> {
-    /// Handles the rest of the page. Called again after a letter with an `async` handler.
+    /// Handles the rest of the page. Called again after a letter that later ones wait for.
     pub(crate) fn handle_mail(&mut self, ctx: &mut Context<Self>) {
         while let Some(entry) = self.inner.inbox.letters.pop_front() {
             let inner = &mut self.inner;
@@ -138,7 +163,7 @@ impl<A: Entity> Shell<A> {
                 return; // the next instance reads the letters again
             }
             let sender = mail::sender_of(&entry.name);
-            if inner.inbox.blocked.contains(sender) {
+            if inner.inbox.blocked.contains(sender) || inner.inbox.open.knows(&entry.name) {
                 continue;
             }
             if let Err(error) = self.handle_letter(&entry, ctx) {
@@ -148,7 +173,9 @@ impl<A: Entity> Shell<A> {
                 );
                 self.inner.inbox.blocked.insert(sender.to_owned());
             }
-            if self.inner.inbox.is_handling {
+            let inbox = &mut self.inner.inbox;
+            inbox.is_held_up = !inbox.is_handling && inbox.open.blocks_mail();
+            if inbox.is_handling || inbox.is_held_up {
                 return;
             }
         }
@@ -166,8 +193,9 @@ impl<A: Entity> Shell<A> {
             self.write(ctx);
             return Ok(());
         }
+        self.inner.inbox.work = Some(Work::default());
         let handled = ctx.handle_encoded(self, &name, &body);
-        self.inner.origin = None;
+        (self.inner.origin, self.inner.inbox.work) = (None, None);
         handled
     }
 }

@@ -23,19 +23,21 @@ type Asker = Box<dyn FnOnce(Option<&[u8]>) + Send>;
 pub(crate) type Promised = HashMap<RequestId, Vec<Asker>>;
 
 impl<A: Entity> Inner<A> {
-    /// Returns the reply to a request that was handled before. Ends the handler if there is none, and the request
-    /// must not be handled either.
-    fn replied<R: DeserializeOwned>(&mut self, request: RequestId) -> Option<R> {
+    /// Returns the reply to a request that was handled before, or `None` if it is new.
+    fn recall<R: DeserializeOwned>(&mut self, request: RequestId) -> Result<Option<R>, AskError> {
         match self.journal.recall(request, self.entity_store.now_ms()) {
-            Recalled::New => None,
-            Recalled::Begun if self.begun == Some(request) => None,
-            Recalled::Begun => refuse(AskError::Interrupted),
-            Recalled::Replied(reply) => {
-                Some(decode(reply).unwrap_or_else(|_| refuse(AskError::Undecodable)))
-            }
-            Recalled::Expired => refuse(AskError::Expired),
-            Recalled::Full => refuse(AskError::Busy),
+            Recalled::New => Ok(None),
+            Recalled::Begun if self.begun == Some(request) => Ok(None),
+            Recalled::Begun => Err(AskError::Interrupted),
+            Recalled::Replied(reply) => decode(reply).map(Some).map_err(|_| AskError::Undecodable),
+            Recalled::Expired => Err(AskError::Expired),
+            Recalled::Full => Err(AskError::Busy),
         }
+    }
+
+    /// Like [`recall`](Inner::recall), and ends the handler if the request must not be handled.
+    fn replied<R: DeserializeOwned>(&mut self, request: RequestId) -> Option<R> {
+        self.recall(request).unwrap_or_else(|error| refuse(error))
     }
 
     pub(crate) fn remember(&mut self, request: RequestId, reply: Vec<u8>) {
@@ -154,7 +156,8 @@ impl<A: Entity> Scope<'_, A> {
     /// ```
     ///
     /// The limits are those of `ask_once`. Beyond them, the handler ends here and stores nothing, and the ask fails
-    /// with [`Expired`](AskError::Expired) or [`Busy`](AskError::Busy).
+    /// with [`Expired`](AskError::Expired) or [`Busy`](AskError::Busy). Call this before the handler changes the state:
+    /// otherwise the entity must be started again, as after a panic.
     pub fn once<R: Serialize + DeserializeOwned>(
         &mut self,
         state: &mut A,
@@ -191,9 +194,20 @@ impl<A: Entity> AsyncScope<'_, A> {
     }
 
     /// Returns the reply to a request that was handled before. Ends the handler beyond the limits of [`Scope::once`].
+    ///
+    /// # Panics
+    /// Beyond these limits, if the handler has stored something. Its ask then fails with
+    /// [`Interrupted`](AskError::Interrupted).
     #[must_use]
     pub fn replied<R: DeserializeOwned>(&self, request: RequestId) -> Option<R> {
-        self.inner.lock().replied(request)
+        let recalled = self.inner.lock().recall(request);
+        recalled.unwrap_or_else(|error| {
+            assert!(
+                !self.has_stored(),
+                "the handler cannot continue with its request: {error}"
+            );
+            refuse(error)
+        })
     }
 
     /// Remembers the reply to a request, together with all events since the last `await`.

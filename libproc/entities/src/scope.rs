@@ -68,10 +68,11 @@ impl<A: Entity> Scope<'_, A> {
     ) {
         let to = to.clone();
         self.inner.pending += 1;
+        let work = self.inner.inbox.work.clone();
         self.inner.hold(self.ctx, move |_, ctx| {
             let asked = ctx.ask_within(&to, message, within);
             ctx.defer(asked, |shell: &mut Shell<A>, answer, ctx| {
-                shell.resume(ctx, |state, scope| then(state, answer, scope));
+                shell.resume(work, ctx, |state, scope| then(state, answer, scope));
             });
         });
     }
@@ -90,9 +91,10 @@ impl<A: Entity> Scope<'_, A> {
         F: Future<Output: Send> + Send + 'static,
     {
         self.inner.pending += 1;
+        let work = self.inner.inbox.work.clone();
         self.inner.hold(self.ctx, move |_, ctx| {
             ctx.defer(what, |shell: &mut Shell<A>, output, ctx| {
-                shell.resume(ctx, |state, scope| then(state, output, scope));
+                shell.resume(work, ctx, |state, scope| then(state, output, scope));
             });
         });
     }
@@ -183,8 +185,5 @@ impl<A: Entity> Scope<'_, A> {
     /// Stops the entity once all events are stored. The next message starts it again.
     pub fn stop(&mut self) {
         (self.inner.is_closing, self.inner.is_stopped) = (true, true);
-        if !self.inner.inbox.is_other_message {
-            self.inner.journal.require_carried(); // or each instance would stop at the same letter
-        }
     }
 }

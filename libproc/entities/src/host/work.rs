@@ -60,6 +60,22 @@ impl Host {
         }
     }
 
+    /// Starts an entity again that has ended, if it has left letters behind.
+    pub(super) fn wake_for_remaining_mail(&self, key: String, ctx: &mut Context<Self>) {
+        if self.closing.has_begun() {
+            return;
+        }
+        let prefix = mail::letters_to(self.kind.name, &key);
+        let letters = self.entity_store.storage.names_after(&prefix, "", 1);
+        let router = self.entity_store.router(ctx.node(), self.kind.name);
+        let woken = async move {
+            if letters.await.is_ok_and(|letters| !letters.is_empty()) {
+                posting::wake(router, key).await;
+            }
+        };
+        ctx.defer(woken, |_, (), _| {});
+    }
+
     /// Removes the expired replies of the entities that belong to this host.
     pub(super) fn sweep_replies(&mut self, ctx: &mut Context<Self>) {
         let (entity_store, kind) = (self.entity_store.clone(), self.kind.name);
@@ -83,9 +99,10 @@ impl Host {
 impl Handler<Wake> for Host {
     type Result = bool;
     fn handle(&mut self, Wake { key }: Wake, _: &mut Context<Self>) -> bool {
-        let Some(Entity::Running(running)) = self.entities.get(&key) else {
+        let Some(Entity::Running(running)) = self.entities.get_mut(&key) else {
             return false;
         };
+        running.was_woken = true;
         (running.controls.wake)();
         true
     }

@@ -250,6 +250,38 @@ entity! {
         fn PostPay(&mut self, key: String, panics: bool) {
             scope.post::<Account, _>(&key, Pay { amount: 30, to: "bob".into(), panics });
         }
+        /// Adds 1 after three seconds, in one of several ways. Stores nothing before.
+        fn CreditSoon(&mut self, way: u8, panics: bool) {
+            let credit = move |account: &mut Account, scope: &mut Scope<'_, Account>| {
+                assert!(!panics, "as planned");
+                scope.keep(account, Event::Changed(1));
+            };
+            match way {
+                0 => scope.defer(sleep(3 * SECOND), move |account, (), scope| credit(account, scope)),
+                1 => scope.defer(sleep(SECOND), move |_, (), scope| {
+                    scope.defer(sleep(2 * SECOND), move |account, (), scope| credit(account, scope));
+                }),
+                _ => scope.run_async(move |account, scope| Box::pin(async move {
+                    sleep(3 * SECOND).await;
+                    scope.with(|scope| credit(account, scope));
+                })),
+            }
+        }
+        fn PostCredits(&mut self, to: String, way: u8, panics: bool, count: u32) {
+            (0..count).for_each(|_| scope.post::<Account, _>(&to, CreditSoon { way, panics }));
+        }
+        /// Posts messages that each delete their receiver, and forward its total.
+        fn PostCloses(&mut self, key: String, count: u32) {
+            for _ in 0..count {
+                scope.post::<Account, _>(&key, Deposit { amount: 1 });
+                scope.post::<Account, _>(&key, Close { to: "bob".into() });
+            }
+        }
+        async fn DebitThenOnce(&mut self, request: RequestId) {
+            scope.keep(self, Event::Debited(Payment { request: RequestId::new(), to: "bob".into(), amount: 5 }));
+            scope.stored().await;
+            scope.once(self, request, async |_, _| ()).await;
+        }
         fn PlanJob(&mut self) { scope.remind("job", SECOND) }
         fn Remind(&mut self) { scope.remind("interest", SECOND) }
     }

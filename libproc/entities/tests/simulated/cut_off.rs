@@ -3,10 +3,7 @@
 use entities::{EntityError, RequestId};
 use libproc::AskError;
 
-use crate::bank::{
-    Account, Bank, Deposit, Dissolve, IS_BROKEN, PlanJob, PostAccrue, PostDissolve, PostPay,
-    REMINDED, check,
-};
+use crate::bank::*;
 use crate::hosts::SECOND;
 
 const HOSTS: &[&str] = &["a", "b"];
@@ -90,6 +87,100 @@ fn posted_handler_that_replies_later_survives_its_node() {
         lose(&bank, "a").await;
         assert_eq!(bank.total("ada").await, 11);
         assert_eq!(bank.names("work/").await, [""; 0]);
+    });
+}
+
+#[test]
+fn posted_work_survives_its_node_while_other_messages_store_events() {
+    check(HOSTS, async |bank| {
+        let accounts = &bank.accounts;
+        for way in 0..4 {
+            let (to, panics, count) = (format!("key{way}"), false, 2);
+            let (key, host) = (to.clone(), bank.host_of(&to).await);
+            match way {
+                3 => accounts.ask("eve", PostAccrue { to, panics }).await,
+                _ => {
+                    accounts
+                        .ask(
+                            "eve",
+                            PostCredits {
+                                to,
+                                way,
+                                panics,
+                                count,
+                            },
+                        )
+                        .await
+                }
+            }
+            .unwrap();
+            let deposit = async {
+                bank.world.sleep(SECOND / 2).await;
+                accounts
+                    .ask_once(&key, RequestId::new(), Deposit { amount: 100 })
+                    .await
+            };
+            tokio::join!(deposit, lose(&bank, &host)).0.unwrap();
+            assert_eq!(
+                bank.total(&key).await,
+                if way == 3 { 111 } else { 102 },
+                "{key}"
+            );
+        }
+        assert_eq!(bank.names("work/").await, [""; 0]);
+        assert_eq!(bank.names("failed/").await, [""; 0]);
+    });
+}
+
+#[test]
+fn posted_work_takes_effect_once_or_is_listed() {
+    check(HOSTS, async |bank| {
+        for (way, count) in [(0, 150), (1, 150), (2, 5)] {
+            for (panics, count) in [(true, 1), (false, count)] {
+                let to = format!("key{way}");
+                let post = PostCredits {
+                    to,
+                    way,
+                    panics,
+                    count,
+                };
+                bank.accounts.ask("eve", post).await.unwrap();
+            }
+        }
+        bank.world.sleep(40 * SECOND).await;
+        let totals = [
+            bank.total("key0").await,
+            bank.total("key1").await,
+            bank.total("key2").await,
+        ];
+        let failed = bank.store.failed_posts::<Account>(10).await.unwrap();
+        assert_eq!((totals, failed.len()), ([150, 150, 5], 3));
+        assert_eq!(bank.names("work/").await, [""; 0]);
+    });
+}
+
+#[test]
+fn mail_continues_at_once_after_its_receiver_has_ended() {
+    check(HOSTS, async |bank| {
+        let (key, count) = ("ada".into(), 20);
+        bank.accounts
+            .ask("eve", PostCloses { key, count })
+            .await
+            .unwrap();
+        // The search for mail alone would take five seconds for each.
+        bank.world.sleep(20 * SECOND).await;
+        assert_eq!(bank.total("bob").await, 20);
+    });
+}
+
+#[test]
+fn expired_id_after_a_stored_step_interrupts_the_handler() {
+    check(HOSTS, async |bank| {
+        let request = RequestId::issued_at(1);
+        let asked = bank.accounts.ask("ada", DebitThenOnce { request }).await;
+        assert_eq!(asked, Err(EntityError::Ask(AskError::Interrupted)));
+        bank.world.sleep(7 * SECOND).await;
+        assert_eq!(bank.total("bob").await, 5);
     });
 }
 
