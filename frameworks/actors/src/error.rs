@@ -19,7 +19,7 @@ pub enum SpawnError {
     /// The name of the kind is not valid in a process id.
     #[error("invalid kind `{0}`: it must be valid in the id of an actor")]
     InvalidKind(String),
-    /// The arguments cannot be encoded, or are too large.
+    /// The arguments cannot be encoded, or exceed 8 MiB.
     #[error("cannot send the arguments: {0}")]
     BadArgs(String),
     /// No agent of the cluster could ever run the actor.

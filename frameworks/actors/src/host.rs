@@ -15,7 +15,7 @@ use crate::error::SpawnError;
 use crate::fleet::{ActorNumber, HostNumber};
 use crate::kinds::Kinds;
 use crate::overseer::Found;
-use crate::protocol::{Excuse, Find, Greet, HOST, Hosting, Join, Leave, Overseeing};
+use crate::protocol::{Excuse, Find, HOST, Hosting, Join, Leave, Overseeing};
 use crate::protocol::{Place, Recipe, Report, Start, Stop};
 use crate::worker::Worker;
 
@@ -115,10 +115,10 @@ impl Host {
         }
         self.places.remove(&id);
         let asked = ctx.ask(&self.overseer, Find { id: id.clone() });
-        ctx.defer(asked, move |host, answer, ctx| {
+        ctx.defer(asked, move |host, answer, _| {
             let place = match answer {
                 Ok(Ok(place)) => {
-                    host.remember(id, &place, ctx);
+                    host.remember(id, &place);
                     Ok(place)
                 }
                 Ok(Err(end)) => Err(end.map_or(SpawnError::NoSuchActor(id), SpawnError::Gone)),
@@ -128,15 +128,11 @@ impl Host {
         });
     }
 
-    fn remember(&mut self, id: String, place: &Place, ctx: &Context<Self>) {
+    fn remember(&mut self, id: String, place: &Place) {
         if self.places.len() >= PLACES_MAX {
             self.places.clear();
         }
         self.places.insert(id, place.clone());
-        // A connection is served by the thread that opens it, which must not be one that actors can block.
-        if let Ok(other) = Upid::new(HOST, place.upid.address()) {
-            ctx.tell(&Pid::<Hosting>::assume(other), Greet {});
-        }
     }
 
     /// Reports that a request has made an actor panic.
@@ -238,11 +234,6 @@ impl Handler<Stop> for Host {
             worker.run(move |worker, ctx| worker.stop(actor, ctx.node()));
         }
     }
-}
-
-impl Handler<Greet> for Host {
-    type Result = ();
-    fn handle(&mut self, _: Greet, _: &mut Context<Self>) {}
 }
 
 impl Handler<Leave> for Host {

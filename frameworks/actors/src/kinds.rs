@@ -6,9 +6,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use libproc::{Node, SpawnOnError, Spawnable, Upid};
 
-/// The kinds, by name.
+use crate::entity_kinds::EntityKinds;
+
+/// The kinds of a program.
 #[derive(Clone, Default)]
-pub(crate) struct Kinds(BTreeMap<&'static str, Kind>);
+pub(crate) struct Kinds {
+    actors: BTreeMap<&'static str, Kind>,
+    pub(crate) entities: EntityKinds,
+}
 
 #[derive(Clone, Copy)]
 struct Kind {
@@ -19,17 +24,17 @@ struct Kind {
 impl Kinds {
     pub(crate) fn add<A: Spawnable>(&mut self) {
         let (offer, spawn) = (Node::offer::<A>, spawn::<A>);
-        self.0.insert(A::KIND, Kind { offer, spawn });
+        self.actors.insert(A::KIND, Kind { offer, spawn });
     }
 
     pub(crate) fn has(&self, kind: &str) -> bool {
-        self.0.contains_key(kind)
+        self.actors.contains_key(kind)
     }
 
     /// Registers all kinds on a node, so that the program and actors on other nodes can start them
     /// there.
     pub(crate) fn offer(&self, node: &Node) {
-        self.0.values().for_each(|kind| (kind.offer)(node));
+        self.actors.values().for_each(|kind| (kind.offer)(node));
     }
 
     /// Creates an actor from encoded arguments, and pins it to a thread of the node.
@@ -42,7 +47,7 @@ impl Kinds {
         thread: usize,
     ) -> Result<Upid, SpawnOnError> {
         let unknown = || SpawnOnError::UnknownKind(kind.to_owned());
-        (self.0.get(kind).ok_or_else(unknown)?.spawn)(node, id, args, thread)
+        (self.actors.get(kind).ok_or_else(unknown)?.spawn)(node, id, args, thread)
     }
 }
 

@@ -35,6 +35,9 @@
 //! }
 //! ```
 //!
+//! Actors end with `main`. *Entities* keep their state: [`Program::entity`] registers them, and `tepui actors deploy` starts
+//! hosts for them. [`libproc::guide::deploying`] begins with such a program.
+//!
 //! [`fleet`] makes all decisions and does no I/O. `README.md` is the user's guide.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
@@ -44,19 +47,29 @@
 #[doc = include_str!("../README.md")]
 pub struct Manual;
 
+#[cfg(doctest)]
+#[doc = include_str!("../../../libproc/src/guide/deploying.md")]
+struct Deploying;
+
 mod builds;
 mod cluster;
 mod directory;
+mod entity_kinds;
 mod error;
 pub mod fleet;
+mod gateway;
 mod host;
+mod joining;
 mod kinds;
 mod losses;
+pub mod member;
 mod operator_service;
 mod overseer;
 mod program;
 pub mod protocol;
+mod resident;
 mod scheduler;
+mod stderr_log;
 mod team;
 mod trust;
 mod worker;
@@ -68,9 +81,12 @@ pub use fleet::{Limits, Loss};
 pub use losses::Losses;
 pub use program::{Program, is_host};
 pub use team::Team;
+/// The crates below this one, so that a program needs no other dependency.
+pub use {delivery, entities, libproc};
 
 /// Commonly used items, for `use actors::prelude::*`.
 pub mod prelude {
+    pub use entities::{Entities, Entity, EntityError, Scope, Single, entity};
     pub use libproc::prelude::*;
     pub use sdk::placement::Constraint;
     pub use types::Resources;

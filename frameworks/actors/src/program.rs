@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use std::process::exit;
 use std::time::Duration;
 
+use entities::Entity;
 use libproc::{Node, Pid, SecurityError, Spawnable, Upid};
+use sdk::programs::{KEY_VARIABLE, ProgramKey};
 use sdk::{Options, Task};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
@@ -19,15 +21,18 @@ use crate::directory::Directory;
 use crate::error::{Error, Result};
 use crate::fleet::{Fleet, HostNumber, Limits};
 use crate::host::{Host, Quit};
+use crate::joining::Wanted;
 use crate::kinds::Kinds;
+use crate::member::{Access, Protection, Settings};
 use crate::operator_service::OperatorService;
 use crate::overseer::Overseer;
 use crate::protocol::{ACTORS, HOST, LABEL, OVERSEER};
+use crate::resident;
 use crate::scheduler::{Scheduler, task_of};
 use crate::trust::{HostCredentials, Trust};
 
-/// Environment variable with the [`HostConfig`] of a host. Only set on hosts.
-const VARIABLE: &str = "TEPUI_ACTORS_HOST";
+/// Environment variable with the [`HostConfig`] of a host, or the [`Settings`] of a deployed one. Only set on hosts.
+const VARIABLE: &str = Settings::VARIABLE;
 /// Default time without contact after which a host and its program consider each other lost.
 const SILENCE: Duration = Duration::from_secs(5);
 /// How long a host that is asked to stop lets its actors answer requests. Shorter than the time after
@@ -40,11 +45,18 @@ const SHUTDOWN: Duration = Duration::from_millis(500);
 const FAILOVER: Duration = Duration::from_secs(60);
 /// Stack size of the threads of a host, in bytes: that of a main thread on Linux.
 const STACK: usize = 8 << 20;
+/// Exit code of a Rust program that has panicked.
+const PANICKED: i32 = 101;
 
-/// Returns true if this process was started on an agent to host actors. Code before
+/// Returns true if this process was started on an agent to host actors or entities. Code before
 /// [`Program::run`] also runs on every host.
 pub fn is_host() -> bool {
     env::var_os(VARIABLE).is_some()
+}
+
+/// Returns true if this process is a host of a deployment.
+fn is_deployed() -> bool {
+    env::var(VARIABLE).is_ok_and(|value| Settings::from_variable(&value).is_some())
 }
 
 /// A program with actors.
@@ -62,13 +74,16 @@ pub struct Program {
 
 /// Instructions of the program for a host.
 #[derive(Serialize, Deserialize)]
-struct HostConfig {
+pub(crate) struct HostConfig {
     number: HostNumber,
     overseer: Upid,
     ip: IpAddr,
     workers: usize,
     silence: Duration,
     pass: HostCredentials,
+    /// If set, the host joins the deployment of the program, with its key in place of `pass`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deployment: Option<Protection>,
 }
 
 impl Program {
@@ -95,6 +110,22 @@ impl Program {
     #[must_use]
     pub fn kind<A: Spawnable>(mut self) -> Program {
         self.kinds.add::<A>();
+        self
+    }
+
+    /// Registers a type of entities. They run on the hosts that `tepui actors deploy` starts, and keep their state. A program with
+    /// entities must be deployed before it is [run](Program::run).
+    #[must_use]
+    pub fn entity<A: Entity>(mut self) -> Program {
+        self.kinds.entities.add::<A>(None);
+        self
+    }
+
+    /// Registers a single: the only entity of its type, with the key `name`. It always runs on one of the deployed hosts, even
+    /// if it receives no messages.
+    #[must_use]
+    pub fn single<A: Entity>(mut self, name: impl Into<String>) -> Program {
+        self.kinds.entities.add::<A>(Some(name.into()));
         self
     }
 
@@ -162,13 +193,14 @@ impl Program {
     }
 
     /// Runs `main`, and ends all hosts when it returns. On an agent this function runs actors
-    /// instead, and does not return.
+    /// or entities instead, and does not return.
     ///
     /// # Errors
     /// Returns errors of `main`, and fails if there is no master or the connection to it is lost
-    /// permanently.
+    /// permanently. A program with entities fails before `main` if it is not deployed.
     pub fn run(self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
         match env::var(VARIABLE) {
+            Ok(_) if is_deployed() => resident::run(&self.info.name, self.kinds.entities),
             Ok(config) => self.host(&config),
             Err(_) => libproc::run(async { Ok(self.run_async(main).await) })?,
         }
@@ -179,6 +211,14 @@ impl Program {
     /// # Errors
     /// See [`run`](Program::run).
     pub async fn run_async(self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
+        if is_deployed() {
+            let (name, kinds) = (self.info.name, self.kinds.entities);
+            // The thread ends the process, unless it panics.
+            let host = std::thread::Builder::new().stack_size(STACK);
+            let host = host.spawn(move || resident::run(&name, kinds))?;
+            let _ = libproc::blocking(|| host.join().is_ok()).await;
+            exit(PANICKED)
+        }
         let (begin, begun) = oneshot::channel();
         let (finish, finished) = oneshot::channel::<Result>();
         let (end, ended) = oneshot::channel();
@@ -211,6 +251,7 @@ impl Program {
         let path = self.own_words.first().filter(|_| is_own).cloned();
         let builds = BuildCheck::new(Build::own(), path);
         let options = self.options.clone().unwrap_or_else(Options::from_env);
+        let masters = options.master_address().to_owned();
         let (met, meeting) = oneshot::channel();
         let beside = |node: &Node, scheduler| drop(met.send((node.clone(), scheduler)));
         let scheduling = sdk::run_beside(Scheduler::default(), self.info.clone(), options, beside);
@@ -221,7 +262,9 @@ impl Program {
             met = meeting => met?,
         };
         let work = async {
-            let node = self.begin(&beside, scheduler.clone(), builds).await;
+            let node = self
+                .begin(&beside, scheduler.clone(), builds, &masters)
+                .await;
             let (cluster, overseer) = node?;
             beside.spawn(ACTORS, OperatorService(overseer));
             let node = cluster.node.clone();
@@ -252,7 +295,7 @@ impl Program {
     /// Fails if the node for its hosts cannot be started.
     pub async fn start(&self, node: &Node, master: impl Into<sdk::Master>) -> Result<Cluster> {
         let handle = sdk::start(node, master, Scheduler::default(), self.info.clone())?;
-        let begun = self.begin(node, handle.remote(), BuildCheck::default());
+        let begun = self.begin(node, handle.remote(), BuildCheck::default(), "this cluster");
         let (cluster, overseer) = begun.await?;
         // A node may have several programs. Operators reach the first one.
         let _ = node.try_spawn(ACTORS, OperatorService(overseer));
@@ -265,12 +308,9 @@ impl Program {
         beside: &Node,
         scheduler: sdk::Remote<Scheduler>,
         builds: BuildCheck,
+        masters: &str,
     ) -> Result<(Cluster, libproc::Local<Overseer>)> {
-        let trust = Trust::like(beside.security())?;
-        let ip = beside.address().ip();
-        let builder = Node::builder().silence(self.silence);
-        let builder = builder.security(trust.credentials(ip)?.security()?);
-        let node = builder.bind(&SocketAddr::new(ip, 0).to_string()).await?;
+        let (node, trust) = self.bind(beside, scheduler.master(), masters).await?;
         self.kinds.offer(&node);
         let limits = Limits {
             // Both sides have to notice the loss, and the host needs time to end.
@@ -307,6 +347,46 @@ impl Program {
         Ok((cluster, overseer))
     }
 
+    /// Starts the node of a run. If the program has entities, the node joins its deployment.
+    async fn bind(
+        &self,
+        beside: &Node,
+        master: &sdk::MasterClient,
+        masters: &str,
+    ) -> Result<(Node, Trust)> {
+        let ip = beside.address().ip();
+        let bind = async |trust: &Trust| -> Result<Node> {
+            let builder = Node::builder().silence(self.silence);
+            let builder = builder.security(trust.security(ip)?);
+            Ok(builder.bind(SocketAddr::new(ip, 0)).await?)
+        };
+        if self.kinds.entities.is_empty() {
+            let trust = Trust::like(beside.security())?;
+            return Ok((bind(&trust).await?, trust));
+        }
+        self.kinds.entities.check_names()?;
+        let wanted = Wanted {
+            master,
+            cluster: masters,
+            role: self.info.roles.first().cloned().unwrap_or_else(Role::any),
+            name: &self.info.name,
+            path: self.own_words.first().map_or("PATH", String::as_str),
+            kinds: self.kinds.entities.names(),
+        };
+        let opened = wanted.open().await?;
+        let trust = Trust::Deployed {
+            access: Box::new(Access::new(&opened.key, Protection::of(beside.security()))),
+            name: self.info.name.clone(),
+            user: opened.user.clone(),
+        };
+        let node = bind(&trust).await?;
+        if let Err(error) = wanted.join(&node, opened.seeds()).await {
+            node.shutdown().await;
+            return Err(error);
+        }
+        Ok((node, trust))
+    }
+
     /// Runs actors until the program ends this host or loses contact with it.
     fn host(self, config: &str) -> Result {
         // The host has to end before the program starts its actors elsewhere.
@@ -317,7 +397,8 @@ impl Program {
                 eprintln!("stopping this host: {why}");
                 exit(0)
             });
-            match self.open_host(config, Build::own(), quit).await {
+            let key = ProgramKey::from_env();
+            match self.open_host(config, key, Build::own(), quit).await {
                 Ok(node) => {
                     libproc::stop_signal().await;
                     // The program starts no more actors here. Those that are running answer their
@@ -339,11 +420,12 @@ impl Program {
     #[doc(hidden)]
     pub async fn pretend_host(self, task: &TaskInfo, stopped: impl Future) -> Result {
         let command = task.command.as_ref();
-        let config = command.and_then(|command| command.environment.0.get(VARIABLE));
-        let config = config.ok_or_else(|| Error::new("the task is not a host"))?;
+        let variable = |name| command.and_then(|command| command.environment.0.get(name));
+        let config = variable(VARIABLE).ok_or_else(|| Error::new("the task is not a host"))?;
+        let key = variable(KEY_VARIABLE).and_then(|key| key.parse().ok());
         let (quits, mut quit) = mpsc::unbounded_channel();
         let quits = Box::new(move |why: &str| drop(quits.send(why.to_owned())));
-        let node = self.open_host(config, None, quits).await?;
+        let node = self.open_host(config, key, None, quits).await?;
         tokio::select! {
             _ = stopped => {}
             _ = quit.recv() => {}
@@ -352,12 +434,29 @@ impl Program {
         Ok(())
     }
 
-    async fn open_host(self, config: &str, build: Option<Build>, quit: Quit) -> Result<Node> {
+    async fn open_host(
+        self,
+        config: &str,
+        key: Option<ProgramKey>,
+        build: Option<Build>,
+        quit: Quit,
+    ) -> Result<Node> {
         let config: HostConfig = serde_json::from_str(config)?;
         let builder = Node::builder()
             .workers(1 + config.workers)
-            .silence(config.silence)
-            .security(config.pass.security()?);
+            .reserve_worker()
+            .silence(config.silence);
+        let builder = match (config.deployment, key) {
+            (None, _) => builder.security(config.pass.security()?),
+            (Some(protection), Some(key)) => builder
+                .security(Access::new(&key, protection).security(config.ip)?)
+                .seeds([config.overseer.address()]),
+            (Some(_), None) => {
+                return Err(Error::new(
+                    "the agent did not pass the key of the program: upgrade the agent",
+                ));
+            }
+        };
         let here = SocketAddr::new(config.ip, 0).to_string();
         let node = builder.bind(&here).await?;
         self.kinds.offer(&node);
@@ -401,10 +500,11 @@ impl Launcher {
             workers: need.total_cpus().as_f64().ceil().max(1.0) as usize,
             silence: self.silence,
             pass: self.trust.credentials(ip)?,
+            deployment: self.trust.deployment(),
         };
         let config = serde_json::to_string(&config).expect("config can be serialized");
         let mut words = self.words.clone();
-        let mut task = Task::new(need).id(task_of(number));
+        let mut task = self.trust.grant(Task::new(need).id(task_of(number)));
         if let Some(uri) = &self.fetch {
             task = task.uri(Uri {
                 value: uri.clone(),

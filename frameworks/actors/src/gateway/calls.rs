@@ -1,0 +1,133 @@
+//! Converts between JSON and the messages, replies and state of one kind of entities.
+//!
+//! JSON is decoded into the type of each message. A conversion to MessagePack without that type would break values that the two
+//! formats write differently, such as addresses and maps with numbers as keys.
+
+use std::panic::AssertUnwindSafe;
+
+use bytes::Bytes;
+use entities::{CheckError, Entities, Entity, RequestId, Store};
+use futures_util::FutureExt as _;
+use futures_util::future::LocalBoxFuture;
+use hyper::StatusCode;
+use libproc::{Accepts, MessageTable as _, MessageVisitor, Node, Wire};
+
+use super::Outcome;
+use super::failure::Failure;
+
+type Answer = LocalBoxFuture<'static, Outcome>;
+
+/// Sends the message in a body to the entity with a key. With an id, the entity handles it once.
+pub(super) type Sender = Box<dyn Fn(String, Option<RequestId>, Bytes) -> Answer>;
+
+/// The requests that one kind of entities answers.
+pub(crate) struct Calls {
+    messages: Vec<(&'static str, Sender)>,
+    state: Box<dyn Fn(String) -> Answer>,
+}
+
+impl Calls {
+    pub(crate) fn of<A: Entity>(node: &Node, store: &Store) -> Calls {
+        let mut collector = Collector::<A> {
+            entities: Entities::of(node),
+            messages: Vec::new(),
+        };
+        A::Protocol::visit_messages(&mut collector);
+        let store = store.clone();
+        Calls {
+            messages: collector.messages,
+            state: Box::new(move |key| Box::pin(state::<A>(store.clone(), key))),
+        }
+    }
+
+    /// Returns the names of the messages.
+    pub(super) fn names(&self) -> Vec<&'static str> {
+        self.messages.iter().map(|(name, _)| *name).collect()
+    }
+
+    pub(super) fn message(&self, name: &str) -> Option<&Sender> {
+        let mut messages = self.messages.iter();
+        messages.find_map(|(own, send)| (*own == name).then_some(send))
+    }
+
+    /// Returns the stored state of an entity. Does not start it.
+    pub(super) async fn state(&self, key: String) -> Outcome {
+        // This runs `Entity::apply`.
+        let state = AssertUnwindSafe((self.state)(key)).catch_unwind().await;
+        let text = "the entity panicked while its events were applied: see the log of the hosts";
+        state.unwrap_or_else(|_| Err(Failure::internal(text)))
+    }
+}
+
+struct Collector<A: Entity> {
+    entities: Entities<A>,
+    messages: Vec<(&'static str, Sender)>,
+}
+
+impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
+    fn visit<M: Wire + Clone>(&mut self)
+    where
+        A::Protocol: Accepts<M>,
+    {
+        let entities = self.entities.clone();
+        let send: Sender = Box::new(move |key, request, body| {
+            let entities = entities.clone();
+            Box::pin(async move {
+                let message = parse::<M>(&body)?;
+                drop(body);
+                let reply = match request {
+                    Some(request) => entities.ask_once(&key, request, message).await?,
+                    None => entities.ask(&key, message).await?,
+                };
+                serde_json::to_vec(&reply).map_err(|error| {
+                    Failure::internal(format!(
+                        "the message was handled, but its reply cannot be written as JSON: {error}"
+                    ))
+                })
+            })
+        });
+        self.messages.push((M::NAME, send));
+    }
+}
+
+/// Decodes a message. Unlike nodes, which may be of other versions, clients must not send unknown fields: a misspelled
+/// one would silently get its default.
+fn parse<M: Wire>(body: &[u8]) -> Result<M, Failure> {
+    let invalid =
+        |why: &dyn std::fmt::Display| Failure::invalid(format!("invalid {}: {why}", M::NAME));
+    let body = match body.trim_ascii() {
+        [] => b"{}",
+        [b'{', ..] => body,
+        _ => return Err(invalid(&"the body must be a JSON object with its fields")),
+    };
+    let (mut json, mut unknown) = (serde_json::Deserializer::from_slice(body), None);
+    let message = serde_ignored::deserialize(&mut json, |path| {
+        unknown.get_or_insert_with(|| path.to_string().replace(".?", ""));
+    });
+    match (
+        message.and_then(|message| json.end().map(|()| message)),
+        unknown,
+    ) {
+        (Ok(message), None) => Ok(message),
+        (Ok(_), Some(field)) => Err(invalid(&format_args!("unknown field `{field}`"))),
+        (Err(error), Some(field)) => Err(invalid(&format_args!(
+            "unknown field `{field}`, and {error}"
+        ))),
+        (Err(error), None) => Err(invalid(&error)),
+    }
+}
+
+async fn state<A: Entity>(store: Store, key: String) -> Outcome {
+    let kind = A::KIND;
+    match store.read::<A>(&key).await {
+        Ok(Some(state)) => serde_json::to_vec(&state).map_err(|error| {
+            Failure::internal(format!("{kind}/{key} cannot be written as JSON: {error}"))
+        }),
+        Ok(None) => {
+            let text = format!("{kind}/{key} has not stored anything");
+            Err(Failure::new(StatusCode::NOT_FOUND, text))
+        }
+        Err(error @ CheckError::Storage(_)) => Err(Failure::unavailable(error)),
+        Err(error) => Err(Failure::internal(error.to_string())),
+    }
+}

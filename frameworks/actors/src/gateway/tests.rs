@@ -1,0 +1,133 @@
+//! Requests to the gateway of a host.
+
+use std::time::Duration;
+
+use super::server::{BODY_MAX, CONNECTIONS_MAX};
+use crate::member::Protection;
+use crate::resident::tests::{Account, Clerk, Client, Deployment, kinds_of, run_test, send};
+
+const FIVE: &str = r#"{"amount": 5}"#;
+
+#[test]
+fn requests_get_their_reply_or_the_reason() {
+    let routing = r#"{"routing":{"ports":{"80":"10.0.0.1"}}}"#;
+    let long = format!("POST /account/{}/Total", "k".repeat(300));
+    let (full, large) = (" ".repeat(BODY_MAX), " ".repeat(3 * BODY_MAX));
+    #[rustfmt::skip]
+    let cases = [
+        ("GET /", "", 200, r#""clerk":[]"#),
+        ("GET /account/ada", "", 404, "account/ada has not stored anything"),
+        ("POST /account/ada/Deposit", FIVE, 200, "5"),
+        ("GET /account/ada", "", 200, r#"{"total":5}"#),
+        ("POST /account/zo%C3%AB%40a.org%2F1%20+/Deposit", FIVE, 200, "5"),
+        ("GET /account/zo%c3%ab@a.org%2f1%20%2B", "", 200, r#"{"total":5}"#),
+        ("POST /account/ada/Echo", routing, 200, r#"{"ports":{"80":"10.0.0.1"}}"#),
+        ("POST /account/ada/Echo", "", 200, "null"),
+        // Repeats get the first reply.
+        ("POST /account/bob/Deposit\nIdempotency-Key: invoice-1", FIVE, 200, "5"),
+        ("POST /account/bob/Deposit\nIdempotency-Key: invoice-2", FIVE, 200, "10"),
+        ("POST /account/bob/Deposit\nIdempotency-Key: \"invoice-1\"", FIVE, 200, "5"),
+        ("POST /account/bob/Total", &full, 200, "10"),
+        // None of these is handled.
+        ("POST /account/ada/Deposit", "", 400, "invalid Deposit: missing field `amount`"),
+        ("POST /account/ada/Deposit", r#"{"amount": 5, "too": 1}"#, 400, "unknown field `too`"),
+        ("POST /account/ada/Deposit", r#"{"amout": 5}"#, 400, "unknown field `amout`, and missing"),
+        ("POST /account/ada/Echo", r#"{"routing":{"ports":{},"a":1}}"#, 400, "field `routing.a`"),
+        ("POST /account/ada/Deposit", r#"{"amount": -5}"#, 400, "expected u32"),
+        ("POST /account/ada/Deposit", r#"{"amount": 5, "amount": 6}"#, 400, "duplicate field"),
+        ("POST /account/ada/Deposit", r#"{"amount": 5} {}"#, 400, "trailing characters"),
+        ("POST /account/ada/Deposit", r#"{"amount": 5"#, 400, "EOF"),
+        ("POST /account/ada/Deposit", "[5]", 400, "must be a JSON object"),
+        ("POST /account/ada/Deposit", "amount=5", 400, "must be a JSON object"),
+        ("POST /account/ada/Deposit?amount=6", FIVE, 400, "has a query"),
+        ("POST /account/ada/Deposit\nIdempotency-Key:", FIVE, 400, "Idempotency-Key"),
+        ("POST /account/ada/Deposit\nIdempotency-Key: a\nIdempotency-Key: b", FIVE, 400, "once"),
+        ("POST /account//Deposit", FIVE, 400, "the key is empty"),
+        ("POST /account/%FF/Deposit", FIVE, 400, "UTF-8"),
+        (&long, "", 400, "too long"),
+        ("POST /account/ada/Deposit\nOrigin: http://other.example", FIVE, 403, "another site"),
+        ("POST /acount/ada/Deposit", FIVE, 404, "its kinds are account, clerk"),
+        ("POST /account/ada/deposit", FIVE, 404, "its messages are Deposit, Total"),
+        ("POST /account/a/b/Deposit", FIVE, 404, "%2F"),
+        ("GET /clerk/other", "", 404, "use the key `main`"),
+        ("GET /metrics", "", 404, "unknown path"),
+        ("GET /account/ada/Total", "", 405, "POST"),
+        ("DELETE /account/ada", "", 405, "GET /KIND/KEY"),
+        ("POST /account/ada/Deposit", &large, 413, "1 MiB"),
+        ("POST /account/ada/Panic", "", 500, "panicked"),
+        ("POST /account/ada/Pairs", "", 500, "was handled, but its reply"),
+        ("GET /account/ada", "", 200, r#"{"total":5}"#),
+    ];
+    run_test(async {
+        let mut kinds = kinds_of::<Account>();
+        kinds.add::<Clerk>(Some("main".to_owned()));
+        let host = Deployment::new(Protection::None).start(kinds).await?;
+        for (head, body, status, part) in cases {
+            let response = send(&host, head, body).await;
+            let fits = response.0 == status && response.1.contains(part);
+            assert!(fits, "{head}: {response:?}");
+        }
+        // The single starts without a message.
+        while send(&host, "GET /clerk/main", "").await.1 != r#"{"starts":1}"# {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        host.stop().await;
+        Ok(())
+    });
+}
+
+#[test]
+fn secured_cluster_requires_the_token_except_for_health_checks() {
+    run_test(async {
+        let mut deployment = Deployment::new(Protection::Tls);
+        let host = deployment.start(kinds_of::<Account>()).await?;
+        let token = deployment.instance.access.token();
+        let wrong = [
+            "Bearer",
+            "Bearer 00",
+            &format!("Basic {token}"),
+            &format!("Bearer {token}0"),
+        ];
+        for request in [
+            "GET /",
+            "GET /account/ada",
+            "POST /account/ada/Deposit",
+            "GET /no/such",
+        ] {
+            let (status, body) = send(&host, request, FIVE).await;
+            assert!(status == 401 && body.contains("tepui actors token bank"));
+            for wrong in wrong {
+                let head = format!("{request}\nAuthorization: {wrong}");
+                assert_eq!(send(&host, &head, FIVE).await.0, 401);
+            }
+        }
+        let head = format!("POST /account/ada/Deposit\nAuthorization: Bearer {token}");
+        assert_eq!(send(&host, &head, FIVE).await, (200, "5".to_owned()));
+        host.stop().await;
+        Ok(())
+    });
+}
+
+#[test]
+fn too_many_connections_are_refused_and_the_host_stays_healthy() {
+    run_test(async {
+        let mut deployment = Deployment::new(Protection::None);
+        let host = deployment.start(kinds_of::<Account>()).await?;
+        let mut open = Vec::new();
+        while open.len() < CONNECTIONS_MAX {
+            let mut client = Client::connect(host.http).await;
+            // The connection of the first health check may still count.
+            if client.send("GET /", "").await.0 == 200 {
+                open.push(client);
+            }
+        }
+        let (status, body) = send(&host, "POST /account/ada/Deposit", FIVE).await;
+        assert!(status == 503 && body.contains("not handled"), "{body}");
+        assert_eq!(send(&host, "GET /health", "").await.0, 200);
+        open.pop();
+        while send(&host, "GET /", "").await.0 != 200 {}
+        assert_eq!(send(&host, "POST /account/ada/Total", "").await.1, "0");
+        host.stop().await;
+        Ok(())
+    });
+}
