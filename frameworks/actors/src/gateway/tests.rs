@@ -125,8 +125,11 @@ fn too_many_connections_are_refused_and_the_host_stays_healthy() {
         assert!(status == 503 && body.contains("not handled"), "{body}");
         assert_eq!(send(&host, "GET /health", "").await.0, 200);
         open.pop();
-        while send(&host, "GET /", "").await.0 != 200 {}
-        assert_eq!(send(&host, "POST /account/ada/Total", "").await.1, "0");
+        let mut total = (503, String::new());
+        while total.0 == 503 {
+            total = send(&host, "POST /account/ada/Total", "").await;
+        }
+        assert_eq!(total, (200, "0".to_owned()));
         host.stop().await;
         Ok(())
     });
