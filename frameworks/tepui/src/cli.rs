@@ -13,7 +13,7 @@ use crate::commands::{
     actors, admin, agent, agents, attach, bench, certs, changes, check, completions, compose, cp,
     cron, debug, demo, example, exec, explain, forwarder, frameworks, hadoop, hidden, java_library,
     jobs, keygen, kill, log, logs, man, master, mpi, ps, run, secrets, services, simulate,
-    snapshot, status, teardown, top, up, volumes,
+    snapshot, status, teardown, top, up, uploads, volumes,
 };
 use crate::logging::LogFlags;
 use crate::{exit, habits, misplaced, output, settings};
@@ -190,6 +190,7 @@ pub(crate) enum Command {
     #[command(alias = "stop")]
     Kill(kill::Args),
     Secrets(Box<secrets::Args>),
+    Uploads(Box<uploads::Args>),
     #[command(aliases = ["node", "nodes"])]
     Agents(agents::Args),
     Explain(explain::Args),
@@ -266,6 +267,7 @@ impl Command {
             Command::Cp(args) => cp::run(&args),
             Command::Kill(args) => kill::run(&args),
             Command::Secrets(args) => secrets::run(&args),
+            Command::Uploads(args) => uploads::run(&args),
             Command::Agents(args) => agents::run(&args),
             Command::Explain(args) => explain::run(&args),
             Command::Simulate(args) => simulate::run(&args),

@@ -48,6 +48,7 @@ pub(crate) mod teardown;
 mod token;
 pub(crate) mod top;
 pub(crate) mod up;
+pub(crate) mod uploads;
 pub(crate) mod volumes;
 
 use std::future::Future;

@@ -38,3 +38,4 @@ mod schedulers;
 mod three_masters;
 mod troubleshooting;
 mod upgrade;
+mod uploads;

@@ -31,6 +31,8 @@ pub(super) struct Content {
     pub(super) maintenance: bool,
     /// Number of secrets. Their values are encrypted.
     pub(super) secrets: usize,
+    /// Number of uploads whose content is included.
+    pub(super) uploads: usize,
     /// States of schedulers, by name.
     pub(super) schedulers: BTreeMap<String, SchedulerContent>,
     /// Number of variables.
@@ -154,6 +156,7 @@ impl Content {
         add(self.quotas.len(), "quota", "quotas");
         add(self.weights.len(), "weight", "weights");
         add(self.secrets, "secret", "secrets");
+        add(self.uploads, "upload", "uploads");
         add(sum(|scheduler| scheduler.apps), "app", "apps");
         add(sum(|scheduler| scheduler.jobs), "job", "jobs");
         add(

@@ -1,7 +1,6 @@
 //! `tepui snapshot inspect`: shows what a snapshot contains.
 
-use std::io::Read as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
@@ -12,6 +11,7 @@ use state::{Snapshot, SnapshotInfo};
 
 use super::apps::definitions;
 use super::content::{Content, counted};
+use super::file::read;
 use crate::{flags, format, output, table};
 
 /// Verifies a snapshot, and shows what it contains.
@@ -39,7 +39,7 @@ pub(super) struct Args {
 /// # Errors
 /// Fails if the file is not a complete and intact snapshot, or lacks the app.
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
-    let Snapshot { info, entries } = read(&args.file)?;
+    let (Snapshot { info, entries }, uploads) = read(&args.file)?;
     if let Some(path) = &args.app {
         let found = definitions(&entries, path);
         let found = found.with_context(|| {
@@ -51,28 +51,15 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         output::json(&found)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let content = Content::of(&entries);
+    let content = Content {
+        uploads: uploads.digests().len(),
+        ..Content::of(&entries)
+    };
     match args.json {
         true => output::json(&as_json(&info, &content))?,
         false => output::line(&described(&info, &content, unix_ms()))?,
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Reads a snapshot.
-///
-/// # Errors
-/// Fails if the file is not a complete and intact snapshot.
-pub(super) fn read(file: &Path) -> Result<Snapshot> {
-    let snapshot = match file == Path::new("-") {
-        true => {
-            let mut bytes = Vec::new();
-            std::io::stdin().read_to_end(&mut bytes)?;
-            Snapshot::decode(&bytes)
-        }
-        false => Snapshot::read(file),
-    };
-    snapshot.with_context(|| format!("could not use {}", file.display()))
 }
 
 pub(super) fn as_json(info: &SnapshotInfo, content: &Content) -> serde_json::Value {
@@ -106,6 +93,9 @@ fn described(info: &SnapshotInfo, content: &Content, now_ms: u64) -> String {
         if !text.is_empty() {
             rows.push((name, text));
         }
+    }
+    if content.uploads > 0 {
+        rows.push(("uploads", content.uploads.to_string()));
     }
     if content.maintenance {
         rows.push(("maintenance", "scheduled".to_owned()));

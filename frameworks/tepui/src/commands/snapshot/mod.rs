@@ -2,6 +2,7 @@
 
 mod apps;
 mod content;
+mod file;
 mod homes;
 mod inspect;
 mod moving;
@@ -9,6 +10,7 @@ mod place;
 mod restore;
 mod save;
 mod schedules;
+mod uploads;
 mod work_dir;
 
 use std::process::ExitCode;
@@ -20,8 +22,8 @@ pub(crate) use work_dir::WorkDir;
 /// Saves the state of a cluster or a scheduler to a file, shows what is in it, and restores it.
 ///
 /// A snapshot of a cluster contains what its masters store: registered agents, quotas, weights, the
-/// maintenance schedule, and the state of schedulers that store it with the masters. Sandboxes, images
-/// and settings files are not included.
+/// maintenance schedule, the state of schedulers that store it with the masters, and the uploads that
+/// schedulers need. Sandboxes, images and settings files are not included.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

@@ -13,11 +13,11 @@ use sdk::KeptIn;
 use state::Entry;
 
 use super::content::{Content, counted, is_of_scheduler};
+use super::file::{SavedUploads, read};
 use super::homes::keep_present;
-use super::inspect::read;
 use super::place::{PlaceFlags, open_state, registry_of};
-use super::schedules;
 use super::work_dir::WorkDir;
+use super::{schedules, uploads};
 use crate::client::Client;
 use crate::{format, logging, output};
 
@@ -67,8 +67,11 @@ enum CronJobs {
 /// Fails if the file is damaged, or the place has a state and --replace is missing.
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
     super::super::alone(async {
-        let snapshot = read(&args.file)?;
-        let content = Content::of(&snapshot.entries);
+        let (snapshot, mut saved) = read(&args.file)?;
+        let content = Content {
+            uploads: saved.digests().len(),
+            ..Content::of(&snapshot.entries)
+        };
         let of_scheduler = is_of_scheduler(&snapshot.entries);
         if of_scheduler != args.place.state.is_some() {
             match of_scheduler {
@@ -91,9 +94,9 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
             Some(CronJobs::Enabled) | None => snapshot.entries,
         };
         let advice = match (&args.place.work_dir, &args.place.state) {
-            (Some(directory), _) => into_work_dir(args, directory, entries).await?,
+            (Some(directory), _) => into_work_dir(args, directory, entries, &mut saved).await?,
             (None, Some(state)) => into_state(args, state, entries).await?,
-            (None, None) => into_cluster(args, entries).await?,
+            (None, None) => into_cluster(args, entries, &mut saved).await?,
         };
         output::line(&format!("restored {}, saved {taken}", content.text()))?;
         output::line(&advice)?;
@@ -125,7 +128,11 @@ fn check(args: &Args, place: &str, present: &[Entry], restored: &[Entry]) -> Res
     Ok(())
 }
 
-async fn into_cluster(args: &Args, entries: Vec<Entry>) -> Result<String> {
+async fn into_cluster(
+    args: &Args,
+    entries: Vec<Entry>,
+    saved: &mut SavedUploads,
+) -> Result<String> {
     args.place
         .master
         .token
@@ -141,6 +148,7 @@ async fn into_cluster(args: &Args, entries: Vec<Entry>) -> Result<String> {
     let fetched = state::remote::fetch_snapshot(node, &registry, |_, _| ()).await;
     let (present, _) = fetched.map_err(failed)?;
     check(args, "the cluster", &present, &entries)?;
+    uploads::restore_into_cluster(saved, &entries, &client).await?;
     let (entries, notes) = keep_present(&present, &entries).await?;
     let entries = with_history(&present, entries, restoration(args)).await;
     let entries = entries.map_err(failed)?;
@@ -150,11 +158,18 @@ async fn into_cluster(args: &Args, entries: Vec<Entry>) -> Result<String> {
         + "The leading master starts again with it. Schedulers that store their state with the masters restart, too.")
 }
 
-async fn into_work_dir(args: &Args, path: &Path, entries: Vec<Entry>) -> Result<String> {
+async fn into_work_dir(
+    args: &Args,
+    path: &Path,
+    entries: Vec<Entry>,
+    saved: &mut SavedUploads,
+) -> Result<String> {
     let directory = WorkDir::new(path);
     let shown = path.display().to_string();
     let present = directory.entries().await?;
     check(args, &shown, &present, &entries)?;
+    let written = uploads::restore_into_work_dir(saved, path);
+    written.with_context(|| format!("could not write the uploads into {shown}"))?;
     let (entries, mut text) = keep_present(&present, &entries).await?;
     let restoration = restoration(args);
     audit::record(&restoration, Purpose::Change);

@@ -1,25 +1,28 @@
 //! `tepui snapshot save`: saves a snapshot.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::master::FrameworkState;
-use archives::{Access, Shown};
+use api::uploads::UploadInfo;
+use archives::{Access, OutputFile, Shown};
 use libproc::env::unix_ms;
 use state::{Entry, Snapshot, SnapshotInfo};
 
 use super::content::Content;
+use super::file;
 use super::inspect::as_json;
 use super::place::{PlaceFlags, open_state, registry_of};
+use super::uploads::{self, Origin};
 use super::work_dir::WorkDir;
 use crate::client::Client;
 use crate::output::{self, Existing};
 
 /// Saves a snapshot of the cluster, also while it runs.
 ///
-/// Contains what the masters store, as of one moment. The file is readable by its owner only, because
-/// definitions of apps and jobs can contain secrets. An existing file is replaced.
+/// Contains what the masters store, as of one moment, with the uploads that schedulers need. The file is readable by its
+/// owner only, because definitions of apps and jobs can contain secrets. An existing file is replaced.
 ///
 /// Schedulers that store their state in files of their own are not included: they are listed, and can be
 /// saved with --state on their machine, while they are stopped.
@@ -38,6 +41,9 @@ pub(super) struct Args {
     /// Print JSON, as `inspect` does
     #[arg(long)]
     json: bool,
+    /// Leave out the content of uploads. Apps and jobs that need them then only start in a cluster that has them
+    #[arg(long)]
+    no_uploads: bool,
     #[command(flatten)]
     place: PlaceFlags,
 }
@@ -49,11 +55,12 @@ pub(super) struct Args {
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
     super::super::alone(async {
         let place = &args.place;
-        let (snapshot, missing) = match (&place.work_dir, &place.state) {
+        let (snapshot, missing, origin) = match (&place.work_dir, &place.state) {
             (Some(directory), _) => {
                 let entries = WorkDir::new(directory).entries().await?;
                 let source = format!("stopped master in {}", directory.display());
-                (snapshot(entries, source, String::new()), Vec::new())
+                let origin = Some(Origin::WorkDir(directory));
+                (snapshot(entries, source, String::new()), Vec::new(), origin)
             }
             (None, Some(state)) => {
                 let (opened, node) = open_state(state, &place.master).await?;
@@ -61,16 +68,30 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
                 let entries = read.with_context(|| format!("could not read {state}"))?;
                 node.shutdown().await;
                 let source = format!("scheduler with its state in {state}");
-                (snapshot(entries, source, String::new()), Vec::new())
+                (snapshot(entries, source, String::new()), Vec::new(), None)
             }
             (None, None) => of_cluster(args).await?,
         };
         if snapshot.entries.is_empty() {
             bail!("nothing is stored in this place: {}", snapshot.info.source);
         }
-        let (file, encoded) = (&args.file, snapshot.encode());
-        let printed = output::file(file, Access::Private, Existing::Replaced, &encoded)?;
-        let content = Content::of(&snapshot.entries);
+        let (file, origin) = (&args.file, origin.filter(|_| !args.no_uploads));
+        let needed = match origin {
+            Some(_) => uploads::needed(&snapshot.entries)?,
+            None => Vec::new(),
+        };
+        let (printed, lost) = match origin.filter(|_| !needed.is_empty()) {
+            Some(origin) => write_with_uploads(file, &snapshot, &needed, &origin).await?,
+            None => {
+                let encoded = snapshot.encode();
+                let printed = output::file(file, Access::Private, Existing::Replaced, &encoded)?;
+                (printed, Vec::new())
+            }
+        };
+        let content = Content {
+            uploads: needed.len() - lost.len(),
+            ..Content::of(&snapshot.entries)
+        };
         match args.json {
             _ if printed => output::note(&format!("tepui: saved {}", content.text())),
             true => output::json(&as_json(&snapshot.info, &content))?,
@@ -82,8 +103,39 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
                  save its state on its machine with --state"
             ));
         }
+        if !lost.is_empty() {
+            bail!(
+                "the snapshot is saved, but without {}",
+                lost.join("; and without ")
+            );
+        }
         Ok(ExitCode::SUCCESS)
     })
+}
+
+/// Writes a snapshot with uploads. Returns whether the file is standard output, and the uploads that are not available.
+async fn write_with_uploads(
+    path: &Path,
+    snapshot: &Snapshot,
+    needed: &[UploadInfo],
+    origin: &Origin<'_>,
+) -> Result<(bool, Vec<String>)> {
+    let failed = |error| output::not_written(path, &error);
+    let mut to = OutputFile::create(path, Access::Private).map_err(failed)?;
+    file::write_start(&mut to, snapshot).map_err(failed)?;
+    let mut lost = Vec::new();
+    for upload in needed {
+        let saved = uploads::save(upload, origin, &mut to).await;
+        // A text, so that a closed pipe is not taken for a success.
+        let name = &upload.name;
+        let saved =
+            saved.map_err(|error| anyhow!("could not save the upload {name}: {error:#}"))?;
+        lost.extend(saved.err().map(|why| format!("the upload {name}: {why}")));
+    }
+    let printed = to.is_stdout();
+    file::write_end(&mut to).map_err(failed)?;
+    to.finish().map_err(failed)?;
+    Ok((printed, lost))
 }
 
 fn snapshot(entries: Vec<Entry>, source: String, cluster: String) -> Snapshot {
@@ -98,8 +150,8 @@ fn snapshot(entries: Vec<Entry>, source: String, cluster: String) -> Snapshot {
     }
 }
 
-/// Returns a snapshot of the running cluster, and the schedulers that it does not include.
-async fn of_cluster(args: &Args) -> Result<(Snapshot, Vec<String>)> {
+/// Returns a snapshot of the running cluster, the schedulers that it does not include, and where its uploads are.
+async fn of_cluster(args: &Args) -> Result<(Snapshot, Vec<String>, Option<Origin<'static>>)> {
     args.place
         .master
         .token
@@ -124,5 +176,6 @@ async fn of_cluster(args: &Args) -> Result<(Snapshot, Vec<String>)> {
     });
     let missing = others.collect();
     let source = format!("master {address}");
-    Ok((snapshot(entries, source, cluster), missing))
+    let origin = Some(Origin::Cluster(client));
+    Ok((snapshot(entries, source, cluster), missing, origin))
 }

@@ -1,0 +1,167 @@
+//! The file of a snapshot, with the uploads that schedulers need.
+//!
+//! Without uploads, the file is a [`Snapshot`] of version 1, which all releases read. Version 2 wraps that, with little-endian
+//! numbers:
+//!
+//! | bytes | content |
+//! | --- | --- |
+//! | 8, 4 | `TEPUISNP`, version |
+//! | 8, … | length, and the snapshot of version 1 |
+//! | 1, 32, 8, … | for each upload: 1, its SHA-256, its size, its content |
+//! | 1 | 0 |
+
+use std::fs::File;
+use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+use api::uploads::Hasher;
+use state::{Snapshot, SnapshotError};
+use types::UploadDigest;
+
+/// Start of a file of version 2.
+const HEADER: &[u8; 12] = b"TEPUISNP\x02\0\0\0";
+const UPLOAD: u8 = 1;
+const END: u8 = 0;
+
+/// Writes the start of a file with uploads.
+pub(super) fn write_start(to: &mut dyn Write, snapshot: &Snapshot) -> io::Result<()> {
+    let encoded = snapshot.encode();
+    to.write_all(HEADER)?;
+    to.write_all(&(encoded.len() as u64).to_le_bytes())?;
+    to.write_all(&encoded)
+}
+
+/// Writes the start of an upload. Its content has to follow.
+pub(super) fn write_upload(to: &mut dyn Write, digest: UploadDigest, size: u64) -> io::Result<()> {
+    to.write_all(&[UPLOAD])?;
+    to.write_all(digest.as_bytes())?;
+    to.write_all(&size.to_le_bytes())
+}
+
+/// Writes the end of a file with uploads.
+pub(super) fn write_end(to: &mut dyn Write) -> io::Result<()> {
+    to.write_all(&[END])
+}
+
+trait Source: Read + Seek {}
+
+impl<T: Read + Seek> Source for T {}
+
+/// The uploads in a file, whose digests were verified.
+pub(super) struct SavedUploads {
+    source: Box<dyn Source>,
+    /// Digest, offset and size of each.
+    index: Vec<(UploadDigest, u64, u64)>,
+}
+
+impl SavedUploads {
+    /// Returns the digests.
+    pub(super) fn digests(&self) -> Vec<UploadDigest> {
+        self.index.iter().map(|(digest, ..)| *digest).collect()
+    }
+
+    /// Copies the content of an upload.
+    pub(super) fn copy(&mut self, digest: UploadDigest, to: &mut dyn Write) -> io::Result<()> {
+        let found = self.index.iter().find(|(saved, ..)| *saved == digest);
+        let (_, offset, size) = *found.ok_or(io::ErrorKind::NotFound)?;
+        self.source.seek(SeekFrom::Start(offset))?;
+        io::copy(&mut self.source.by_ref().take(size), to).map(drop)
+    }
+}
+
+/// Reads and verifies a snapshot.
+///
+/// # Errors
+/// Fails if the file is not a complete and intact snapshot.
+pub(super) fn read(file: &Path) -> Result<(Snapshot, SavedUploads)> {
+    let read = open(file).map_err(SnapshotError::Io).and_then(decode);
+    read.with_context(|| format!("could not use {}", file.display()))
+}
+
+/// Opens a file. A pipe is read into memory, because nothing is restored before all of it is verified.
+fn open(path: &Path) -> io::Result<Box<dyn Source>> {
+    let mut bytes = Vec::new();
+    if path == Path::new("-") {
+        io::stdin().read_to_end(&mut bytes)?;
+    } else {
+        let mut file = File::open(path)?;
+        if file.metadata()?.is_file() {
+            return Ok(Box::new(file));
+        }
+        file.read_to_end(&mut bytes)?;
+    }
+    Ok(Box::new(Cursor::new(bytes)))
+}
+
+fn decode(mut source: Box<dyn Source>) -> Result<(Snapshot, SavedUploads), SnapshotError> {
+    let (mut bytes, mut index) = (Vec::new(), Vec::new());
+    let header = HEADER.len() as u64;
+    source.by_ref().take(header).read_to_end(&mut bytes)?;
+    if bytes != HEADER {
+        source.read_to_end(&mut bytes)?;
+        return Ok((Snapshot::decode(&bytes)?, SavedUploads { source, index }));
+    }
+    let length = u64::from_le_bytes(array(&mut source)?);
+    bytes.clear();
+    source.by_ref().take(length).read_to_end(&mut bytes)?;
+    if (bytes.len() as u64) < length {
+        return Err(SnapshotError::Truncated);
+    }
+    let snapshot = Snapshot::decode(&bytes)?;
+    loop {
+        match array(&mut source)? {
+            [UPLOAD] => {}
+            [END] if source.read(&mut [0])? == 0 => break,
+            _ => return Err(SnapshotError::Damaged),
+        }
+        let digest = UploadDigest::new(array(&mut source)?);
+        let size = u64::from_le_bytes(array(&mut source)?);
+        index.push((digest, source.stream_position()?, size));
+        match Hasher::read(&mut source.by_ref().take(size))? {
+            (_, read) if read < size => return Err(SnapshotError::Truncated),
+            (found, _) if found != digest => return Err(SnapshotError::Damaged),
+            _ => {}
+        }
+    }
+    Ok((snapshot, SavedUploads { source, index }))
+}
+
+fn array<const N: usize>(source: &mut dyn Read) -> Result<[u8; N], SnapshotError> {
+    let mut bytes = [0; N];
+    match source.read_exact(&mut bytes) {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(SnapshotError::Truncated),
+        read => Ok(read.map(|()| bytes)?),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_with_uploads_is_rejected_if_any_byte_is_missing_or_changed() {
+        let snapshot = Snapshot {
+            info: state::SnapshotInfo::default(),
+            entries: Vec::new(),
+        };
+        let (digest, mut bytes) = (Hasher::digest_of(b"tool"), Vec::new());
+        write_start(&mut bytes, &snapshot).unwrap();
+        write_upload(&mut bytes, digest, 4).unwrap();
+        bytes.extend(b"tool");
+        write_end(&mut bytes).unwrap();
+        let decoded = |bytes: &[u8]| decode(Box::new(Cursor::new(bytes.to_vec())));
+        let ((read, mut uploads), mut content) = (decoded(&bytes).unwrap(), Vec::new());
+        uploads.copy(digest, &mut content).unwrap();
+        assert_eq!((read, &content[..]), (snapshot.clone(), &b"tool"[..]));
+        for at in 0..bytes.len() {
+            assert!(decoded(&bytes[..at]).is_err(), "cut at {at}");
+            let mut changed = bytes.clone();
+            changed[at] ^= 1;
+            assert!(decoded(&changed).is_err(), "changed at {at}");
+        }
+        assert_eq!(decoded(&snapshot.encode()).unwrap().1.digests(), []);
+        let earlier = Snapshot::decode(&bytes);
+        assert!(matches!(earlier, Err(SnapshotError::Version(2))));
+    }
+}
