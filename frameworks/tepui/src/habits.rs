@@ -211,6 +211,11 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         "`tepui secrets` without a command lists them",
     ),
     (
+        "uploads",
+        &["list", "ls"],
+        "`tepui uploads` without a command lists them",
+    ),
+    (
         "secrets",
         &["get", "show"],
         "the values of secrets cannot be read back: only tasks receive them",

@@ -30,4 +30,5 @@ mod reregistration;
 mod secrets;
 mod services;
 mod tasks;
+mod uploads;
 mod world;

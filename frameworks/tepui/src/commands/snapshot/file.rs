@@ -110,7 +110,7 @@ fn decode(mut source: Box<dyn Source>) -> Result<(Snapshot, SavedUploads), Snaps
     }
     let snapshot = Snapshot::decode(&bytes)?;
     loop {
-        match array(&mut source)? {
+        match array::<1>(&mut source)? {
             [UPLOAD] => {}
             [END] if source.read(&mut [0])? == 0 => break,
             _ => return Err(SnapshotError::Damaged),

@@ -120,7 +120,7 @@ async fn write_with_uploads(
     needed: &[UploadInfo],
     origin: &Origin<'_>,
 ) -> Result<(bool, Vec<String>)> {
-    let failed = |error| output::not_written(path, &error);
+    let failed = |error: std::io::Error| output::not_written(path, &error);
     let mut to = OutputFile::create(path, Access::Private).map_err(failed)?;
     file::write_start(&mut to, snapshot).map_err(failed)?;
     let mut lost = Vec::new();

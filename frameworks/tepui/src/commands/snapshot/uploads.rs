@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use api::master::LocateUpload;
-use api::uploads::{Download, Hasher, UploadInfo, UploadRefusal};
+use api::uploads::{Download, DownloadError, Hasher, UploadInfo, UploadRefusal};
 use sdk::uploads::{Content, Uploads};
 use state::Entry;
 
@@ -71,7 +71,7 @@ pub(super) async fn save(
             };
             write_upload(to, digest, size)?;
             let mut download = Download::new(&client.node, location);
-            let failed = |error| anyhow!("{error}: try again, or add --no-uploads");
+            let failed = |error: DownloadError| anyhow!("{error}: try again, or add --no-uploads");
             while let Some(piece) = download.piece().await.map_err(failed)? {
                 to.write_all(&piece)?;
             }
