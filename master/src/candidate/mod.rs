@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use api::master::Mastering;
-use election::{Candidacy, Contest, Electing, Leader, Resign, Standing};
+use election::{Candidacy, Contest, Detector, Electing, Leader, Resign, Standing};
 use libproc::{ExitReason, Node, Pid, Process, Upid};
 use state::State;
 use state::remote::Serving;
@@ -51,7 +51,8 @@ pub fn stand(node: &Node, options: Options, contest: impl Contest, state: State)
     };
     let leader_announcer = node.spawn(election::ELECTION, leader_announcer);
     let files = Files::open(options.uploads_dir.as_deref());
-    uploads::keeper::start(node, &files, detector.clone(), leader_announcer.upid());
+    let any_leader = any_leader(Detector::told(own.clone()), detector.clone());
+    uploads::keeper::start(node, &files, any_leader, leader_announcer.upid());
     let standby = Standby::new(detector);
     let (stop, stopped) = watch::channel(false);
     let candidate = Candidate {
@@ -80,6 +81,24 @@ pub fn stand(node: &Node, options: Options, contest: impl Contest, state: State)
         stop,
         task,
     }
+}
+
+/// Returns a detector that also reports the master on this node, which that of a [`Contest`] need not do.
+fn any_leader(mut own: Detector, mut others: Detector) -> Detector {
+    let (found, leader) = watch::channel(None);
+    drop(tokio::spawn(async move {
+        loop {
+            let (here, there) = (own.leader(), others.leader());
+            found.send_replace(here.clone().or_else(|| there.clone()));
+            tokio::select! {
+                biased;
+                () = found.closed() => return,
+                _ = own.other_than(here.as_ref()) => {}
+                _ = others.other_than(there.as_ref()) => {}
+            }
+        }
+    }));
+    Detector::told(leader)
 }
 
 /// A candidate, and its master while it leads.

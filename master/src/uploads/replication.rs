@@ -27,6 +27,8 @@ const IDLE_MS: u64 = 10_000;
 pub(super) const SILENT_MS: u64 = 25_000;
 /// Time for the keepers to find a new leader.
 pub(super) const SETTLING_MS: u64 = 5_000;
+/// Time after its election for which a leader lets clients wait for a majority of the keepers. Then it refuses uploads.
+pub(super) const MAJORITY_MS: u64 = 15_000;
 /// Time after its election before a leader deletes files that it has not removed itself. A master that is started with the wrong
 /// registry can be stopped before it does harm.
 pub(super) const UNKNOWN_FILES_MS: u64 = 600_000;
@@ -227,7 +229,7 @@ impl Replication {
         now: Now,
     ) -> Result<Vec<UploadKey>, UploadRefusal> {
         if self.keepers.len() < self.majority() {
-            return Err(if self.is_settling(now) {
+            return Err(if now.steady_ms < MAJORITY_MS {
                 UploadRefusal::Busy
             } else {
                 UploadRefusal::NoMajority {

@@ -9,7 +9,9 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use types::{Role, UploadDigest};
 
-use super::replication::{Masters, Now, Replication, SETTLING_MS, Step, TRANSFERS_MAX};
+use super::replication::{
+    MAJORITY_MS, Masters, Now, Replication, SETTLING_MS, Step, TRANSFERS_MAX,
+};
 use super::retention::{self, FRESH_MS, UNUSED_MS};
 use crate::registry::{Catalog, CatalogChange, UploadKey, UploadRecord};
 
@@ -400,7 +402,7 @@ impl Stage {
 fn upload_without_a_majority_is_refused_before_it_is_sent() {
     let mut new = Stage::new(Masters::Listed(3), 1, 0);
     assert_eq!(new.piece(&upload(1, "a"), 0), Err(UploadRefusal::Busy));
-    let mut settled = Stage::new(Masters::Listed(3), 1, SETTLING_MS);
+    let mut settled = Stage::new(Masters::Listed(3), 1, MAJORITY_MS);
     let refusal = settled.piece(&upload(1, "a"), 0).unwrap_err().to_string();
     let text = "an upload must be stored on 2 masters, which is possible on only 1: start the other masters, or upgrade them";
     assert_eq!(refusal, text);
