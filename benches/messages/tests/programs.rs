@@ -70,6 +70,18 @@ fn remote_benchmark_starts_and_stops_its_own_server() {
 }
 
 #[test]
+fn broadcast_benchmark_compares_both_ways_to_send() {
+    let directory = tempfile::tempdir().unwrap();
+    let json = directory.path().join("b.json");
+    let what = ["broadcast", "--rounds=1", "--broadcasts=2", "--json"];
+    let arguments = [&what[..], &[json.to_str().unwrap()]].concat();
+    let output = run(env!("CARGO_BIN_EXE_remote"), &arguments);
+    assert!(output.status.success(), "{output:?}");
+    let by: Vec<Value> = rows(&json).iter().map(|row| row["by"].clone()).collect();
+    assert_eq!(by, ["per node", "singly"]);
+}
+
+#[test]
 fn closed_output_is_not_an_error() {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);

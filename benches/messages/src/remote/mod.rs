@@ -1,5 +1,6 @@
 //! Measures messages between two OS processes, compared with raw sockets in the same run.
 
+pub mod broadcast;
 mod case;
 mod echo;
 mod floor;

@@ -71,6 +71,13 @@ Examples:
   tepui bench remote --cases=round-trip,ask-100 --json=-
 ")]
     Remote(remote::Args),
+    /// One message to many actors on several nodes: sent once per node, compared with once per actor
+    #[command(after_help = "\
+Examples:
+  tepui bench broadcast
+  tepui bench broadcast --bytes=100 --actors=1000
+")]
+    Broadcast(remote::broadcast::Args),
     /// Receive the messages of `tepui bench remote` from another machine, until Ctrl-C
     #[command(after_help = "\
 Examples:
@@ -197,6 +204,7 @@ fn run(args: &Args) -> Result<ExitCode> {
     match &args.what {
         What::Actors(args) => actors::run(args, || itself("actors"))?,
         What::Remote(args) => remote::run(args, || itself("serve"))?,
+        What::Broadcast(args) => remote::broadcast::run(args, || itself("serve"))?,
         What::Serve(args) => remote::serve(args)?,
         What::Tasks(args) => tasks::run(&tepui()?, args)?,
         What::Agent(args) => agents::run(&tepui()?, args)?,
