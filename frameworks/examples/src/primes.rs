@@ -113,15 +113,15 @@ async fn count(args: &Args, cluster: &Cluster) -> actors::Result {
     let need: Resources = format!("mem:{}", args.mem).parse()?;
     let end = 10_u64.pow(args.power);
     let stretches = stretches(end, args.workers);
-    let workers = cluster.spawn_all::<Sieve>(&need, &[], stretches).await?;
+    let team = cluster.team::<Sieve>(&need, &[], stretches).await?;
+    let workers = team.pids();
     let places = workers.iter().map(|worker| worker.upid().address());
     let hosts = places.collect::<BTreeSet<_>>().len();
     println!("{} actors on {hosts} hosts", workers.len());
     let mut lost = 0;
     for _ in 0..args.rounds {
         let began = Instant::now();
-        let counts = cluster.ask_all(workers.iter().map(|worker| (worker, Count {})));
-        let total: u64 = counts.await?.iter().sum();
+        let total: u64 = team.ask(Count {}).await?.iter().sum();
         let took = began.elapsed().as_secs_f64();
         let restarts = cluster.stats().await?.restarts;
         if restarts > lost {

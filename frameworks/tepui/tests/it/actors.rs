@@ -71,4 +71,22 @@ fn program_names_resources_that_no_agent_has() {
     assert_eq!(refused.code, Some(1));
     let expected = "no agent has mem:100, even when nothing runs on it";
     assert!(refused.stderr.contains(expected), "{}", refused.stderr);
+
+    let team = |workers| {
+        cluster.run(&[
+            "example",
+            "primes",
+            workers,
+            "--power=3",
+            "--mem=20",
+            "--hosts=0",
+        ])
+    };
+    let refused = team("--workers=4");
+    assert_eq!(refused.code, Some(1));
+    let expected =
+        "a team has 4 members that need mem:20 each, and the suitable agents have room for 3";
+    assert!(refused.stderr.contains(expected), "{}", refused.stderr);
+    let fits = team("--workers=3");
+    assert_eq!(fits.code, Some(0), "{}", fits.stderr);
 }
