@@ -1,9 +1,8 @@
-//! Identifies the build of a program, so that no host runs another one unnoticed.
+//! Identifies the build of a program whose executable is not sent, so that no host runs another one unnoticed.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::path::Path;
 
-use ring::digest::{Context, SHA256};
+use sdk::uploads::Content;
 use serde::{Deserialize, Serialize};
 
 /// SHA-256 of an executable.
@@ -13,18 +12,9 @@ pub(crate) struct Build(#[serde(with = "serde_bytes")] Vec<u8>);
 impl Build {
     /// Returns the build of this process, even if its file was replaced. `None`: the file cannot be read.
     pub(crate) fn own() -> Option<Build> {
-        let file = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?));
-        file.and_then(Build::of).ok()
-    }
-
-    fn of(mut executable: impl Read) -> io::Result<Build> {
-        let (mut digest, mut buffer) = (Context::new(&SHA256), vec![0; 1 << 16]);
-        loop {
-            match executable.read(&mut buffer)? {
-                0 => return Ok(Build(digest.finish().as_ref().to_vec())),
-                length => digest.update(&buffer[..length]),
-            }
-        }
+        let content = Content::of_file(Path::new("/proc/self/exe"));
+        let content = content.or_else(|_| Content::of_file(&std::env::current_exe()?));
+        Some(Build(content.ok()?.digest().as_bytes().to_vec()))
     }
 }
 
@@ -83,9 +73,8 @@ impl BuildCheck {
 mod tests {
     use super::*;
 
-    /// Returns builds that differ in their last byte only.
-    fn build(last: u8) -> Option<Build> {
-        Build::of(io::repeat(0).take(100_000).chain(&[last][..])).ok()
+    fn build(number: u8) -> Option<Build> {
+        Some(Build(vec![number; 32]))
     }
 
     #[test]

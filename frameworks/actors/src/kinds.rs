@@ -27,6 +27,10 @@ impl Kinds {
         self.actors.insert(A::KIND, Kind { offer, spawn });
     }
 
+    pub(crate) fn has_actors(&self) -> bool {
+        !self.actors.is_empty()
+    }
+
     pub(crate) fn has(&self, kind: &str) -> bool {
         self.actors.contains_key(kind)
     }

@@ -69,6 +69,7 @@ mod program;
 pub mod protocol;
 mod resident;
 mod scheduler;
+mod sending;
 mod stderr_log;
 mod team;
 mod trust;

@@ -24,9 +24,9 @@ use crate::losses::LossNotifier;
 use crate::program::Launcher;
 use crate::protocol::{Excuse, Find, Hosting, Join, Leave, Overseeing, Place, Report};
 use crate::scheduler::Scheduler;
-use waiting::{Waiting, tell};
+use waiting::Waiting;
 
-pub(crate) use waiting::{Found, Places, Spawn};
+pub(crate) use waiting::{Found, Places, Spawn, tell};
 
 /// Interval at which the fleet checks for due actions.
 const TICK: Duration = Duration::from_millis(100);

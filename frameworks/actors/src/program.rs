@@ -13,7 +13,7 @@ use sdk::programs::{KEY_VARIABLE, ProgramKey};
 use sdk::{Options, Task};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
-use types::{FrameworkInfo, Resources, Role, TaskInfo, Uri};
+use types::{FrameworkInfo, Resources, Role, TaskInfo};
 
 use crate::builds::{Build, BuildCheck};
 use crate::cluster::Cluster;
@@ -29,6 +29,7 @@ use crate::overseer::Overseer;
 use crate::protocol::{ACTORS, HOST, LABEL, OVERSEER};
 use crate::resident;
 use crate::scheduler::{Scheduler, task_of};
+use crate::sending::Source;
 use crate::trust::{HostCredentials, Trust};
 
 /// Environment variable with the [`HostConfig`] of a host, or the [`Settings`] of a deployed one. Only set on hosts.
@@ -81,6 +82,9 @@ pub(crate) struct HostConfig {
     workers: usize,
     silence: Duration,
     pass: HostCredentials,
+    /// True if the agent has verified the executable, so that the host need not hash it.
+    #[serde(default)]
+    is_sent: bool,
     /// If set, the host joins the deployment of the program, with its key in place of `pass`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deployment: Option<Protection>,
@@ -176,16 +180,16 @@ impl Program {
     }
 
     /// Sets the command that starts hosts: a program and its arguments. By default, this executable
-    /// with the same arguments, and hosts of another build are rejected. With a command or
-    /// [`fetch`](Program::fetch), they are accepted with a warning.
+    /// is uploaded, and runs with the same arguments. With a command or [`fetch`](Program::fetch), nothing is
+    /// uploaded, and hosts of another build are accepted with a warning.
     #[must_use]
     pub fn command<W: Into<String>>(mut self, words: impl IntoIterator<Item = W>) -> Program {
         self.command = Some(words.into_iter().map(Into::into).collect());
         self
     }
 
-    /// Sets where agents get the executable if they do not have it at the same path: a shared path
-    /// or a URL. Each host downloads it into its sandbox.
+    /// Sets where agents get the executable, in place of an upload: a shared path or a URL. Each host
+    /// downloads it into its sandbox.
     #[must_use]
     pub fn fetch(mut self, uri: impl Into<String>) -> Program {
         self.fetch = Some(uri.into());
@@ -246,11 +250,10 @@ impl Program {
     }
 
     /// Runs the scheduler and the overseer until `main` returns.
-    async fn supervise(self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
-        let is_own = self.command.is_none() && self.fetch.is_none();
-        let path = self.own_words.first().filter(|_| is_own).cloned();
-        let builds = BuildCheck::new(Build::own(), path);
+    async fn supervise(mut self, main: impl AsyncFnOnce(Cluster) -> Result) -> Result {
         let options = self.options.clone().unwrap_or_else(Options::from_env);
+        let (options, info) = options.for_user(self.info.clone()).await?;
+        self.info = info;
         let masters = options.master_address().to_owned();
         let (met, meeting) = oneshot::channel();
         let beside = |node: &Node, scheduler| drop(met.send((node.clone(), scheduler)));
@@ -262,9 +265,7 @@ impl Program {
             met = meeting => met?,
         };
         let work = async {
-            let node = self
-                .begin(&beside, scheduler.clone(), builds, &masters)
-                .await;
+            let node = self.begin(&beside, scheduler.clone(), true, &masters).await;
             let (cluster, overseer) = node?;
             beside.spawn(ACTORS, OperatorService(overseer));
             let node = cluster.node.clone();
@@ -295,31 +296,41 @@ impl Program {
     /// Fails if the node for its hosts cannot be started.
     pub async fn start(&self, node: &Node, master: impl Into<sdk::Master>) -> Result<Cluster> {
         let handle = sdk::start(node, master, Scheduler::default(), self.info.clone())?;
-        let begun = self.begin(node, handle.remote(), BuildCheck::default(), "this cluster");
+        let begun = self.begin(node, handle.remote(), false, "this cluster");
         let (cluster, overseer) = begun.await?;
         // A node may have several programs. Operators reach the first one.
         let _ = node.try_spawn(ACTORS, OperatorService(overseer));
         Ok(cluster)
     }
 
-    /// Starts the node to which hosts connect, and its overseer.
+    /// Starts the node to which hosts connect, and its overseer. `has_executable`: false if hosts are simulated.
     async fn begin(
         &self,
         beside: &Node,
         scheduler: sdk::Remote<Scheduler>,
-        builds: BuildCheck,
+        has_executable: bool,
         masters: &str,
     ) -> Result<(Cluster, libproc::Local<Overseer>)> {
         let (node, trust) = self.bind(beside, scheduler.master(), masters).await?;
         self.kinds.offer(&node);
+        let mut source = Source::new(
+            &self.own_words,
+            self.command.as_deref(),
+            self.fetch.as_deref(),
+        );
+        // A program without kinds of actors only starts the hosts that it asks for.
+        let builds = if has_executable && (self.kinds.has_actors() || self.limits.least > 0) {
+            Box::pin(source.prepare(&scheduler, &self.info)).await?
+        } else {
+            BuildCheck::default()
+        };
         let limits = Limits {
             // Both sides have to notice the loss, and the host needs time to end.
             certainty: 2 * self.silence + Duration::from_secs(1),
             ..self.limits.clone()
         };
         let launcher = Launcher {
-            words: self.command.as_ref().unwrap_or(&self.own_words).clone(),
-            fetch: self.fetch.clone(),
+            source: source.clone(),
             silence: self.silence,
             trust,
         };
@@ -335,7 +346,7 @@ impl Program {
         let overseer = overseer.await?;
         let local = overseer.clone();
         scheduler
-            .ask(move |scheduler, _| scheduler.serve(local))
+            .ask(move |scheduler, _| scheduler.serve(local, &source))
             .await;
         let kinds = self.kinds.clone();
         let cluster = Cluster {
@@ -398,7 +409,7 @@ impl Program {
                 exit(0)
             });
             let key = ProgramKey::from_env();
-            match self.open_host(config, key, Build::own(), quit).await {
+            match self.open_host(config, key, Build::own, quit).await {
                 Ok(node) => {
                     libproc::stop_signal().await;
                     // The program starts no more actors here. Those that are running answer their
@@ -425,7 +436,7 @@ impl Program {
         let key = variable(KEY_VARIABLE).and_then(|key| key.parse().ok());
         let (quits, mut quit) = mpsc::unbounded_channel();
         let quits = Box::new(move |why: &str| drop(quits.send(why.to_owned())));
-        let node = self.open_host(config, key, None, quits).await?;
+        let node = self.open_host(config, key, || None, quits).await?;
         tokio::select! {
             _ = stopped => {}
             _ = quit.recv() => {}
@@ -438,7 +449,7 @@ impl Program {
         self,
         config: &str,
         key: Option<ProgramKey>,
-        build: Option<Build>,
+        build: fn() -> Option<Build>,
         quit: Quit,
     ) -> Result<Node> {
         let config: HostConfig = serde_json::from_str(config)?;
@@ -461,6 +472,7 @@ impl Program {
         let node = builder.bind(&here).await?;
         self.kinds.offer(&node);
         let overseer = Pid::assume(config.overseer);
+        let build = if config.is_sent { None } else { build() };
         Host::new(config.number, overseer, build, quit).spawn(&node, self.kinds, config.workers)?;
         Ok(node)
     }
@@ -475,8 +487,7 @@ fn own_words() -> Vec<String> {
 
 /// Creates the tasks of hosts.
 pub(crate) struct Launcher {
-    words: Vec<String>,
-    fetch: Option<String>,
+    source: Source,
     silence: Duration,
     trust: Trust,
 }
@@ -500,25 +511,13 @@ impl Launcher {
             workers: need.total_cpus().as_f64().ceil().max(1.0) as usize,
             silence: self.silence,
             pass: self.trust.credentials(ip)?,
+            is_sent: self.source.is_sent(),
             deployment: self.trust.deployment(),
         };
         let config = serde_json::to_string(&config).expect("config can be serialized");
-        let mut words = self.words.clone();
-        let mut task = self.trust.grant(Task::new(need).id(task_of(number)));
-        if let Some(uri) = &self.fetch {
-            task = task.uri(Uri {
-                value: uri.clone(),
-                executable: true,
-                extract: false,
-                cache: true,
-                output_file: Some(HOST.to_owned()),
-            });
-            if let Some(program) = words.first_mut() {
-                *program = format!("./{HOST}");
-            }
-        }
+        let task = self.trust.grant(Task::new(need).id(task_of(number)));
         let name = format!("host {number}");
         let task = task.env("RUST_MIN_STACK", STACK.to_string());
-        Ok(task.argv(words).name(name).env(VARIABLE, config))
+        Ok(self.source.apply(task).name(name).env(VARIABLE, config))
     }
 }

@@ -1,14 +1,17 @@
 //! The framework of a program. It forwards offers and status updates to the overseer, which makes
 //! all decisions.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::master::AgentSummary;
 use libproc::Local;
 use sdk::prelude::*;
+use types::{AgentProperties, Constraint, Siblings, UploadDigest};
 
 use crate::fleet::HostNumber;
 use crate::overseer::Overseer;
+use crate::sending::Source;
 
 /// Intervals at which the list of agents is updated: while no actor is waiting, and while some are
 /// and their user needs to know why.
@@ -23,20 +26,61 @@ pub(crate) struct Scheduler {
     /// Received before the overseer was started.
     agents: Option<Vec<AgentSummary>>,
     requests: Vec<TaskRequest>,
+    /// Constraints for the agents that can run the executable. The overseer does not get other agents or their offers.
+    constraints: Vec<Constraint>,
+    /// The executable, if it is an upload.
+    uploads: Option<Arc<[UploadDigest]>>,
+    /// Why agents may lack the executable.
+    caveat: Option<String>,
 }
 
 impl Scheduler {
     /// Forwards all events to this overseer from now on.
-    pub(crate) fn serve(&mut self, overseer: Local<Overseer>) {
-        if let Some(agents) = self.agents.take() {
-            overseer.run(move |overseer, ctx| overseer.agents(agents, ctx));
-        }
+    pub(crate) fn serve(&mut self, overseer: Local<Overseer>, source: &Source) {
         self.overseer = Some(overseer);
+        self.constraints = source.constraints().to_vec();
+        self.uploads = source.upload().map(|digest| Arc::from([digest]));
+        self.caveat = source.caveat();
+        if let Some(agents) = self.agents.take() {
+            self.set_agents(agents);
+        }
+    }
+
+    /// Updates the agents of the cluster.
+    pub(crate) fn set_agents(&mut self, mut agents: Vec<AgentSummary>) {
+        let Some(overseer) = &self.overseer else {
+            self.agents = Some(agents);
+            return;
+        };
+        agents.retain(|agent| {
+            self.can_host(AgentProperties {
+                id: &agent.agent_id,
+                hostname: &agent.hostname,
+                attributes: &agent.attributes,
+            })
+        });
+        overseer.run(move |overseer, ctx| overseer.agents(agents, ctx));
+    }
+
+    fn can_host(&self, agent: AgentProperties<'_>) -> bool {
+        let fits = |constraint: &Constraint| constraint.fits_agent(agent, &Siblings::default());
+        self.constraints.iter().all(fits)
+    }
+
+    /// Adds to the reason for the end of a host why its agent may lack the executable.
+    fn with_caveat(&self, why: String) -> String {
+        match &self.caveat {
+            Some(caveat) => format!("{why}; {caveat}"),
+            None => why,
+        }
     }
 
     /// Sets the hosts for which offers are needed.
     pub(crate) fn want(&mut self, requests: Vec<TaskRequest>) {
         self.requests = requests;
+        for request in &mut self.requests {
+            request.constraints.extend(self.constraints.iter().cloned());
+        }
     }
 }
 
@@ -56,6 +100,10 @@ impl Framework for Scheduler {
         Some(requests.unwrap_or_default())
     }
 
+    fn uploads(&self) -> Option<Arc<[UploadDigest]>> {
+        self.uploads.clone()
+    }
+
     fn explains_failures(&self) -> bool {
         true
     }
@@ -65,16 +113,15 @@ impl Framework for Scheduler {
     }
 
     fn on_agents(&mut self, agents: Vec<AgentSummary>, _: &mut Calls) {
-        match &self.overseer {
-            Some(overseer) => overseer.run(move |overseer, ctx| overseer.agents(agents, ctx)),
-            None => self.agents = Some(agents),
-        }
+        self.set_agents(agents);
     }
 
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
-        match &self.overseer {
-            Some(overseer) => overseer.run(move |overseer, ctx| overseer.offers(offers, ctx)),
-            None => offers.iter().for_each(|offer| calls.decline(offer)),
+        let is_usable = |offer: &Offer| self.overseer.is_some() && self.can_host(offer.into());
+        let (usable, others): (Vec<_>, Vec<_>) = offers.into_iter().partition(is_usable);
+        others.iter().for_each(|offer| calls.decline(offer));
+        if let Some(overseer) = self.overseer.as_ref().filter(|_| !usable.is_empty()) {
+            overseer.run(move |overseer, ctx| overseer.offers(usable, ctx));
         }
     }
 
@@ -95,6 +142,7 @@ impl Framework for Scheduler {
             None => failed.reason(),
         };
         if let Some(overseer) = &self.overseer {
+            let why = self.with_caveat(why);
             overseer.run(move |overseer, _| overseer.explain(why));
         }
     }

@@ -82,3 +82,9 @@ fn options(master: Option<String>, security: Option<sdk::Security>, http: bool) 
         None => options,
     }
 }
+
+/// Returns the path of this program and its arguments. Agents have `tepui` at the same path, so it need not be uploaded.
+fn installed_command() -> std::io::Result<Vec<String>> {
+    let path = std::env::current_exe()?.to_string_lossy().into_owned();
+    Ok([path].into_iter().chain(std::env::args().skip(1)).collect())
+}

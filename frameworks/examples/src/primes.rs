@@ -103,6 +103,7 @@ pub fn main(args: Args) -> anyhow::Result<ExitCode> {
     let options = crate::options(args.master.clone(), args.security.clone(), false);
     let program = Program::new("primes").kind::<Sieve>().options(options);
     let counted = program
+        .command(crate::installed_command()?)
         .hosts(args.hosts)
         .run(async |cluster| count(&args, &cluster).await);
     counted.map_err(|error| anyhow::Error::from_boxed(error.into_inner()))?;

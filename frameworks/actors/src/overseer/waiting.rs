@@ -223,7 +223,7 @@ impl Overseer {
 }
 
 /// Prints a message for the user: to the log if the program has one, otherwise to standard error.
-pub(super) fn tell(text: &str) {
+pub(crate) fn tell(text: &str) {
     match tracing::dispatcher::has_been_set() {
         true => tracing::warn!("{text}"),
         false => eprintln!("{text}"),

@@ -67,6 +67,7 @@ pub fn main(args: Args) -> anyhow::Result<ExitCode> {
     let options = crate::options(args.master.clone(), args.security.clone(), false);
     let program = Program::new("topology").kind::<Task>().options(options);
     let ran = program
+        .command(crate::installed_command()?)
         .hosts(args.hosts)
         .run(async |cluster| run(&args, &cluster).await);
     ran.map_err(|error| anyhow::Error::from_boxed(error.into_inner()))?;
