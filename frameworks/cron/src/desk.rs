@@ -23,6 +23,7 @@ impl Served for Timetable {
     const WHAT: &'static str = "timetable";
     const RIGHTS: &'static [(&'static str, Right)] = RIGHTS;
     const CHECKS_USERS: bool = true;
+    const KEEPS_UPLOADS: bool = true;
     const NAMES_ACTIONS: bool = true;
     const PAGES: &'static str =
         "Jobs by the clock, on the paths of Chronos: /v1/scheduler/jobs, /v1/scheduler/iso8601";

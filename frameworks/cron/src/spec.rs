@@ -192,6 +192,7 @@ impl Spec {
         ];
         let of_chronos = of_chronos.map(|(name, value)| (name.to_owned(), value));
         task.env.extend(of_chronos);
+        task.require_agents_for(files.iter().map(|file| file.value.as_str()));
         jobs::spec::Spec {
             name: Some(name.clone()),
             task,

@@ -25,6 +25,7 @@ impl Served for Queue {
     const WHAT: &'static str = "queue of jobs";
     const RIGHTS: &'static [(&'static str, Right)] = RIGHTS;
     const CHECKS_USERS: bool = true;
+    const KEEPS_UPLOADS: bool = true;
     const NAMES_ACTIONS: bool = true;
     const PAGES: &'static str =
         "Jobs, on the paths of Retz: /jobs, /job/ID, /apps, /app/ID, /status, /ping";

@@ -244,6 +244,12 @@ impl Spec {
         self.command.bytes() + self.task.bytes() + files.chain(uris).sum::<usize>()
     }
 
+    /// Returns the URIs of all files to download into the sandbox.
+    pub(crate) fn file_uris(&self) -> impl Iterator<Item = &str> {
+        let uris = self.uris.iter().map(|file| &file.value);
+        self.files.iter().chain(uris).map(String::as_str)
+    }
+
     /// Returns all files to download into the sandbox.
     pub(crate) fn all_files(&self) -> Vec<Uri> {
         let files = self.files.iter().map(|file| extracted(file));

@@ -29,6 +29,7 @@ impl Served for ServiceScheduler {
     const WHAT: &'static str = "scheduler of services";
     const RIGHTS: &'static [(&'static str, Right)] = RIGHTS;
     const CHECKS_USERS: bool = true;
+    const KEEPS_UPLOADS: bool = true;
     const NAMES_ACTIONS: bool = true;
     const PAGES: &'static str =
         "Services, on the paths of Marathon: /v2/apps, /v2/groups, /v2/events, /ping";

@@ -1,21 +1,25 @@
-//! Packs local files into a job that may start after this program has ended. They travel in an
-//! environment variable, and are unpacked before the command starts.
+//! Packs local files into a job that may start after this program has ended. Small ones travel in an
+//! environment variable, so that the definition also works in other clusters. Others become an upload.
 
+use std::io::{self, BufWriter, Cursor, Write};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
-use archives::{Packer, name_of};
+use archives::{PackError, Packer, name_of};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use sdk::Command;
+use sdk::uploads::Content;
 
 use crate::copying;
 
 /// Variable with the packed files.
 const VARIABLE: &str = "TEPUI_FILES";
-/// Maximum size of the packed files, in bytes of Base64. Schedulers store them with the job.
+/// Name of the upload. Agents unpack it because of its ending.
+const ARCHIVE: &str = "tepui-files.tar.gz";
+/// Maximum size of the variable, in bytes of Base64. Schedulers store them with the job.
 const PACKED_MAX: usize = 56 << 10;
 /// Unpacks the files and unsets the variable.
 const UNPACK: &str =
@@ -25,60 +29,67 @@ const UNPACK: &str =
 const EXECUTE: &str = "; exec ";
 
 /// The files of a job.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(crate) struct JobFiles {
-    /// Files that agents fetch: URLs and paths on the agents.
+    /// Files that agents fetch: URLs, paths on the agents, and the upload.
     pub(crate) uris: Vec<String>,
-    /// Local files, packed.
+    /// Local files, packed for the variable.
     packed: Option<String>,
+    /// Local files that have to be uploaded before the job is submitted.
+    pub(crate) upload: Option<Content>,
 }
 
 impl JobFiles {
-    /// Packs files with a relative path. Agents fetch the others.
+    /// Packs files with a relative path for a command. Agents fetch the others.
     ///
     /// # Errors
-    /// Fails if a file cannot be read, or they are too large together.
-    pub(crate) fn pack(files: &[String]) -> Result<JobFiles> {
+    /// Fails if a file cannot be read.
+    pub(crate) fn pack(files: &[String], command: &Command) -> Result<JobFiles> {
         // A relative path that does not exist here may be below --frameworks-home on the agents.
         let travels = |file: &&String| {
             let path = Path::new(file);
             !file.contains("://") && path.is_relative() && path.exists()
         };
         let (here, there): (Vec<&String>, Vec<&String>) = files.iter().partition(travels);
-        let packed = match here.is_empty() {
-            true => None,
-            false => Some(packed(&here)?),
-        };
-        Ok(JobFiles {
+        let mut all = JobFiles {
             uris: there.into_iter().cloned().collect(),
-            packed,
-        })
+            ..JobFiles::default()
+        };
+        if here.is_empty() {
+            return Ok(all);
+        }
+        // The program of an image cannot unpack the variable.
+        if !matches!(command, Command::Image(_)) {
+            all.packed = packed(&here)?;
+        }
+        if all.packed.is_none() {
+            let content = archived(&here)?;
+            all.uris.push(content.uri());
+            all.upload = Some(content);
+        }
+        Ok(all)
     }
 
-    /// Returns a command that unpacks the files first.
-    ///
-    /// # Errors
-    /// Fails if there are packed files and the command is that of an image, which does not unpack them.
-    pub(crate) fn unpacked_by(&self, command: Command) -> Result<Command> {
-        Ok(match command {
-            command if self.packed.is_none() => command,
-            Command::Shell(line) => Command::Shell(format!("{UNPACK}\n{line}")),
-            Command::Argv(words) => {
+    /// Returns a command that unpacks the files in the variable first.
+    pub(crate) fn unpacked_by(&self, command: Command) -> Command {
+        match command {
+            Command::Shell(line) if self.packed.is_some() => {
+                Command::Shell(format!("{UNPACK}\n{line}"))
+            }
+            Command::Argv(words) if self.packed.is_some() => {
                 let script = format!("{UNPACK}; exec \"$@\"");
                 let shell = ["sh".to_owned(), "-c".to_owned(), script, "sh".to_owned()];
                 Command::Argv(shell.into_iter().chain(words).collect())
             }
-            Command::Image(_) => {
-                bail!("--file needs a command to unpack local files: add it after `--`")
-            }
-        })
+            command => command,
+        }
     }
 
     /// Like [`unpacked_by`](JobFiles::unpacked_by), but a program with arguments becomes a single line, so that ids with
     /// the arguments of a command stay short.
     ///
     /// # Errors
-    /// Also fails if an argument contains a NUL byte.
+    /// Fails if an argument contains a NUL byte.
     pub(crate) fn unpacked_in_line(&self, command: Command) -> Result<Command> {
         match command {
             Command::Argv(words) if self.packed.is_some() => {
@@ -86,7 +97,7 @@ impl JobFiles {
                 let program = program.context("the command contains a NUL byte")?;
                 Ok(Command::Shell(format!("{UNPACK}{EXECUTE}{program}")))
             }
-            command => self.unpacked_by(command),
+            command => Ok(self.unpacked_by(command)),
         }
     }
 
@@ -108,8 +119,41 @@ pub(crate) fn typed(command: &str) -> &str {
     line.or_else(words).unwrap_or(command)
 }
 
-fn packed(files: &[&String]) -> Result<String> {
-    let mut archive = Packer::new(GzEncoder::new(Vec::new(), Compression::best()));
+/// Returns the files as the value of [`VARIABLE`]. `None`: they are too large.
+fn packed(files: &[&String]) -> Result<Option<String>> {
+    // Packing ends as soon as the buffer is full.
+    let mut buffer = Cursor::new(vec![0; PACKED_MAX / 4 * 3].into_boxed_slice());
+    match write_archive(files, &mut buffer, Compression::best()) {
+        Ok(()) => {
+            let length = buffer.position() as usize;
+            Ok(Some(STANDARD.encode(&buffer.get_ref()[..length])))
+        }
+        Err(_) if buffer.position() as usize == buffer.get_ref().len() => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the files as an archive to upload.
+fn archived(files: &[&String]) -> Result<Content> {
+    let failed = || {
+        let directory = std::env::temp_dir();
+        let directory = directory.display();
+        format!("could not pack the files in {directory} (TMPDIR selects another directory)")
+    };
+    let file = tempfile::NamedTempFile::new().with_context(failed)?;
+    match write_archive(files, BufWriter::new(file.as_file()), Compression::fast()) {
+        Err(error) if matches!(error.downcast_ref(), Some(PackError::Write(_))) => {
+            return Err(error.context(failed()));
+        }
+        written => written?,
+    }
+    // The content keeps the file open after it is deleted.
+    let content = Content::of_file(file.path()).with_context(failed)?;
+    Ok(content.named(ARCHIVE))
+}
+
+fn write_archive(files: &[&String], to: impl Write, level: Compression) -> Result<()> {
+    let mut archive = Packer::new(GzEncoder::new(to, level));
     for file in files {
         let path = Path::new(file);
         let mut name = name_of(path);
@@ -123,16 +167,14 @@ fn packed(files: &[&String]) -> Result<String> {
     if let Some(missing) = archive.missing.first() {
         bail!("{missing}");
     }
-    copying::explain(&archive);
-    let text = STANDARD.encode(archive.finish()?.finish()?);
-    if text.len() > PACKED_MAX {
-        let (is, most) = (text.len() >> 10, PACKED_MAX >> 10);
-        bail!(
-            "the files of a job may have {most} KB when compressed, and these have {is} KB: put \
-             them where agents can fetch them, and pass a URL, or the absolute path of a file or directory on the agents"
-        );
-    }
-    Ok(text)
+    // The notes are printed for the archive that is used only.
+    let mut notes = Packer::new(io::sink());
+    notes.skipped = std::mem::take(&mut archive.skipped);
+    notes.leading_out = std::mem::take(&mut archive.leading_out);
+    let finished = archive.finish()?.finish().and_then(|mut to| to.flush());
+    finished.map_err(PackError::Write)?;
+    copying::explain(&notes);
+    Ok(())
 }
 
 #[cfg(test)]
@@ -149,16 +191,16 @@ mod tests {
             "/etc/hosts".to_owned(),
             "http://a/b".to_owned(),
         ];
-        let files = JobFiles::pack(&named).unwrap();
-        assert_eq!(files.uris, named[1..]);
         let cat = || Command::Argv(vec!["cat".to_owned(), "main.rs".to_owned()]);
+        let files = JobFiles::pack(&named, &cat()).unwrap();
+        assert_eq!(files.uris, named[1..]);
         let line = Command::Shell("cat main.rs; echo \"$TEPUI_FILES\"".to_owned());
         for command in [
             files.unpacked_by(line),
             files.unpacked_by(cat()),
-            files.unpacked_in_line(cat()),
+            files.unpacked_in_line(cat()).unwrap(),
         ] {
-            let words = match command.unwrap() {
+            let words = match command {
                 Command::Shell(line) => vec!["sh".to_owned(), "-c".to_owned(), line],
                 command => command.words().to_vec(),
             };
@@ -182,7 +224,7 @@ mod tests {
         let text = packed(&[&path("data"), &path("data/latest.csv")]).unwrap();
         let run = Process::new("sh")
             .args(["-c", UNPACK])
-            .env(VARIABLE, text)
+            .env(VARIABLE, text.unwrap())
             .current_dir(&there)
             .status();
         assert!(run.unwrap().success());
@@ -199,7 +241,7 @@ mod tests {
             packed: Some(String::new()),
             ..JobFiles::default()
         };
-        let line = |command: Result<Command>| command.unwrap().line();
+        let line = |command: Command| command.line();
         let pipe = files.unpacked_by(Command::Shell("cat a | wc".to_owned()));
         assert_eq!(typed(&line(pipe)), "cat a | wc");
         let words = |words: &[&str]| Command::Argv(words.iter().map(ToString::to_string).collect());
@@ -208,16 +250,37 @@ mod tests {
             "cat a"
         );
         assert_eq!(typed("sh -c true"), "sh -c true");
-        let grep = files.unpacked_in_line(words(&["grep", "a b", "$X"]));
+        let grep = files
+            .unpacked_in_line(words(&["grep", "a b", "$X"]))
+            .unwrap();
         assert_eq!(typed(&line(grep)), "grep 'a b' '$X'");
-        assert!(files.unpacked_by(Command::Image(Vec::new())).is_err());
     }
 
     #[test]
-    fn missing_files_are_left_to_agents_and_large_ones_refused() {
+    fn large_files_and_those_for_an_image_become_an_upload() {
+        let (line, image) = (Command::Shell("ls".to_owned()), Command::Image(Vec::new()));
+        for (file, command, is_upload) in [
+            ("src/main.rs", &line, false),
+            ("src/main.rs", &image, true),
+            ("src/commands/services", &image, true),
+            ("src/commands", &line, true),
+            ("no/such", &image, false),
+        ] {
+            let files = JobFiles::pack(&[file.to_owned()], command).unwrap();
+            let uri = files.upload.as_ref().map(Content::uri);
+            assert_eq!(uri.is_some(), is_upload, "{file}");
+            if is_upload {
+                assert_eq!(files.uris, Vec::from_iter(uri));
+                assert_eq!(files.variable(), None);
+                assert_eq!(files.unpacked_by(command.clone()), *command);
+            }
+        }
+    }
+
+    #[test]
+    fn missing_files_are_left_to_agents() {
         let there = vec!["no/such".to_owned()];
-        assert_eq!(JobFiles::pack(&there).unwrap().uris, there);
-        let error = JobFiles::pack(&["src".to_owned()]).unwrap_err().to_string();
-        assert!(error.contains("56 KB"), "{error}");
+        let files = JobFiles::pack(&there, &Command::Shell("ls".to_owned()));
+        assert_eq!(files.unwrap().uris, there);
     }
 }

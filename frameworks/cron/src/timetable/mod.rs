@@ -95,6 +95,7 @@ pub struct Timetable {
     /// An offer that is kept for a run that is due within moments.
     held: Option<Offer>,
     alarm: Alarm,
+    uploads: sdk::NeededUploads,
     /// Jobs of a client that are about to be added, with the id of the request.
     pub(crate) uploaded: Option<(u64, Vec<Spec>)>,
 }
@@ -173,6 +174,14 @@ impl Framework for Timetable {
 
     fn on_agents(&mut self, agents: Vec<AgentSummary>, _: &mut Calls) {
         self.queue.set_agents(agents);
+        let files = self.jobs.values().flat_map(|job| &job.spec.files);
+        let files = files.map(|file| file.value.as_str());
+        // Runs keep the files of the job that has started them, also after it was replaced.
+        self.uploads.set(files.chain(self.queue.needed_files()));
+    }
+
+    fn uploads(&self) -> Option<std::sync::Arc<[types::UploadDigest]>> {
+        self.uploads.list()
     }
 
     fn explains_failures(&self) -> bool {

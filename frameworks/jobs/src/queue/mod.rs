@@ -125,6 +125,7 @@ pub struct Queue<O = Submitted> {
     /// Number of runs that have not ended, and of launched ones.
     open: u64,
     active: u64,
+    uploads: sdk::NeededUploads,
     pub(crate) ended_runs: EndedRuns,
 }
 
@@ -149,6 +150,7 @@ impl<O> Default for Queue<O> {
             last_end: None,
             open: 0,
             active: 0,
+            uploads: sdk::NeededUploads::default(),
             ended_runs: EndedRuns::default(),
         }
     }
@@ -268,6 +270,11 @@ impl<O: Origin> Queue<O> {
         self.jobs.get(&id)
     }
 
+    /// Returns the URIs of the files that jobs need which have not ended.
+    pub fn needed_files(&self) -> impl Iterator<Item = &str> {
+        open_files(&self.jobs)
+    }
+
     /// Returns the id of the job with a key.
     pub fn by_key(&self, key: &str) -> Option<JobId> {
         self.keys.get(key).copied()
@@ -308,6 +315,11 @@ impl<O: Origin> Queue<O> {
         });
         take_back(tasks, calls);
     }
+}
+
+fn open_files<O: Origin>(jobs: &BTreeMap<JobId, Job<O>>) -> impl Iterator<Item = &str> {
+    let open = jobs.values().filter(|job| !job.is_over());
+    open.flat_map(|job| job.spec.file_uris())
 }
 
 /// Name of the variable that stores a run.
@@ -365,6 +377,13 @@ impl Framework for Queue {
 
     fn on_agents(&mut self, agents: Vec<AgentSummary>, _: &mut Calls) {
         self.agents.told(agents);
+        let of_apps = self.apps.values().flat_map(|app| &app.files);
+        let of_jobs = open_files(&self.jobs);
+        self.uploads.set(of_jobs.chain(of_apps.map(String::as_str)));
+    }
+
+    fn uploads(&self) -> Option<Arc<[types::UploadDigest]>> {
+        self.uploads.list()
     }
 
     fn explains_failures(&self) -> bool {

@@ -105,6 +105,14 @@ impl Queue {
         calls.audit([Action::work("submit_job", &name)]);
         for spec in &mut specs {
             self.settle_user(spec, calls)?;
+            let of_app = self
+                .apps
+                .get(&spec.app)
+                .into_iter()
+                .flat_map(|app| &app.files);
+            let uris = spec.uris.iter().map(|file| &file.value);
+            let all = spec.files.iter().chain(uris).chain(of_app);
+            spec.task.require_agents_for(all.map(String::as_str));
         }
         let dependencies = self.check(&specs)?;
         let beside = |list: &Vec<Dependency>| {

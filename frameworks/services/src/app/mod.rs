@@ -255,7 +255,7 @@ impl App {
         let secrets = self.given_secrets().into_iter();
         let forwards = self.service().is_some();
         let forwards = forwards.then(Constraint::forwards_connections);
-        TaskSpec {
+        let mut spec = TaskSpec {
             need: self.need(),
             image: docker.map(|docker| docker.image.clone()),
             network: self.joined_network().or(bridge).map(str::to_owned),
@@ -266,7 +266,9 @@ impl App {
             constraints: self.constraints.iter().cloned().chain(forwards).collect(),
             run_as: self.user.clone(),
             ..TaskSpec::default()
-        }
+        };
+        spec.require_agents_for(self.file_uris());
+        spec
     }
 
     /// Returns the command of an instance.
@@ -284,6 +286,12 @@ impl App {
                 None => Command::Argv(words),
             },
         }
+    }
+
+    /// Returns the URIs of the files to fetch into the sandbox.
+    pub(crate) fn file_uris(&self) -> impl Iterator<Item = &str> {
+        let fetch = self.fetch.iter().map(|fetch| &fetch.uri);
+        self.uris.iter().chain(fetch).map(String::as_str)
     }
 
     /// Returns the files to fetch into the sandbox.

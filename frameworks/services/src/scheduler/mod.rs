@@ -37,6 +37,7 @@ mod task;
 mod tests;
 mod unused;
 mod updates;
+mod uploads;
 mod vacating;
 mod why;
 
@@ -109,6 +110,7 @@ pub struct ServiceScheduler {
     timers: Timers<PathId>,
     /// Apps whose ports all machines publish.
     published: PublishedApps,
+    uploads: sdk::NeededUploads,
     journal: Journal,
     pub(crate) ended_deployments: EndedDeployments,
 }
@@ -146,6 +148,7 @@ impl ServiceScheduler {
             slots: Slots::default(),
             timers: Timers::default(),
             published: PublishedApps::default(),
+            uploads: sdk::NeededUploads::default(),
             journal: Journal::default(),
             ended_deployments: EndedDeployments::default(),
         }
@@ -250,6 +253,10 @@ impl Framework for ServiceScheduler {
         Some(self.published.list())
     }
 
+    fn uploads(&self) -> Option<Arc<[types::UploadDigest]>> {
+        self.uploads.list()
+    }
+
     fn on_published(&mut self, published: Result<(), NotPublished>, _: &mut Calls) {
         self.published.answered(published);
     }
@@ -302,6 +309,7 @@ impl Framework for ServiceScheduler {
         self.reconcile_absent(&agents, calls);
         self.reconcile_returned(&agents, calls);
         self.survey = Survey::of(agents);
+        self.list_uploads();
     }
 
     fn on_timer(&mut self, _: u64, calls: &mut Calls) {

@@ -126,6 +126,10 @@ impl<F: DeskFlag> Client<F> {
         }
     }
 
+    pub(super) fn flag(&self) -> &F {
+        &self.flag
+    }
+
     fn desk(&self) -> Pid<Protocol<F>> {
         self.desk.borrow().clone()
     }

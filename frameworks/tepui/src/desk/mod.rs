@@ -5,6 +5,7 @@ mod client;
 mod find;
 mod standby;
 mod start;
+mod uploading;
 
 pub(crate) use client::{Client, DeskFlag};
 pub(crate) use start::{Kept, StartFlags};

@@ -35,6 +35,7 @@ mod publishing;
 mod recovery;
 mod replacing_masters;
 mod schedulers;
+mod sending;
 mod three_masters;
 mod troubleshooting;
 mod upgrade;

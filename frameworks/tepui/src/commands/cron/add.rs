@@ -24,7 +24,7 @@ use crate::{commands, flags, output};
 /// The schedule has the form of a crontab, such as '30 3 * * mon-fri' or @daily, or of an ISO 8601 interval:
 /// R[COUNT]/[START]/PERIOD, such as R/2026-12-18T03:00:00Z/P1D. Without a start it begins at once.
 ///
-/// Files with a relative path are packed with the job, up to 56 KB. Agents fetch URLs and absolute paths
+/// Files with a relative path are copied from this machine. Agents fetch URLs and absolute paths
 /// themselves.
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("per_agent", |arg| arg.hide(true)))]
@@ -101,13 +101,16 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
-    let mut job = args.spec()?;
+    let (mut job, upload) = args.job()?;
     let existing = match args.replace {
         true => Existing::Changes,
         false => Existing::Stays,
     };
     commands::alone(async {
         let client = Client::new(&args.cron).await?;
+        if let Some(content) = &upload {
+            client.upload(content, <[_]>::first).await?;
+        }
         if job.task.run_as.is_none() {
             job.task.run_as = client.submitter().await;
         }
@@ -126,8 +129,8 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
 }
 
 impl Args {
-    /// Returns the job that the options describe.
-    pub(super) fn spec(&self) -> Result<Spec> {
+    /// Returns the job that the options describe, and the upload that it needs.
+    pub(super) fn job(&self) -> Result<(Spec, Option<sdk::uploads::Content>)> {
         let when = match &self.schedule {
             Some(repeating) => When::Schedule {
                 repeating: repeating.clone(),
@@ -140,10 +143,11 @@ impl Args {
             schedule::Schedule::parse_new(repeating, zone.as_deref(), now_ms)?;
         }
         let mut task = self.task.spec()?;
-        let files = JobFiles::pack(&self.task.files)?;
+        let command = script::job_command(&self.task, &self.command)?;
+        let files = JobFiles::pack(&self.task.files, &command)?;
         task.env.extend(files.variable());
         task.timeout = self.timeout;
-        let command = files.unpacked_in_line(script::job_command(&self.task, &self.command)?)?;
+        let command = files.unpacked_in_line(command)?;
         let mut arguments = command.words().to_vec();
         let command = match command {
             Command::Image(_) => String::new(), // stands for the program of the image
@@ -177,7 +181,7 @@ impl Args {
         spec.retries.first = self.retry_wait;
         spec.retries.longest = self.retry_wait;
         spec.validate()?;
-        Ok(spec)
+        Ok((spec, files.upload))
     }
 }
 

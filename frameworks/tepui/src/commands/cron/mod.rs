@@ -72,7 +72,7 @@ impl Args {
     #[cfg(test)]
     pub(crate) fn added(&self) -> Result<::cron::spec::Spec> {
         match &self.command {
-            Command::Add(args) => args.spec(),
+            Command::Add(args) => Ok(args.job()?.0),
             other => panic!("{other:?} adds no job"),
         }
     }

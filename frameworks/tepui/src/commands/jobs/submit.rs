@@ -9,6 +9,7 @@ use anyhow::{Result, bail};
 use jobs::ids::{JobId, Target};
 use jobs::protocol::{Apps, Submit};
 use jobs::spec::{After, Array, Indices, Spec};
+use sdk::uploads::Content;
 
 use super::client::{Client, JobsFlag};
 use super::user::user_or_default;
@@ -21,7 +22,7 @@ use crate::{commands, flags, output};
 
 /// Submits a job to the queue, and prints its number.
 ///
-/// Files with a relative path are packed with the job, up to 56 KB. Agents fetch URLs and absolute paths
+/// Files with a relative path are copied from this machine. Agents fetch URLs and absolute paths
 /// themselves.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -126,19 +127,23 @@ struct JobFlags {
 
 impl Args {
     /// Returns the job that the options describe.
+    #[cfg(test)]
     pub(super) fn spec(&self) -> Result<Spec> {
-        self.job.spec(&self.command)
+        Ok(self.job.spec(&self.command)?.0)
     }
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
-    let specs = match &args.from {
-        Some(path) => file::read(path)?,
-        None => vec![args.spec()?],
+    let (specs, upload) = match &args.from {
+        Some(path) => (file::read(path)?, None),
+        None => {
+            let (spec, upload) = args.job.spec(&args.command)?;
+            (vec![spec], upload)
+        }
     };
     commands::alone(async {
         let client = Client::new(&args.jobs).await?;
-        let ids = submit(&client, specs).await?;
+        let ids = submit(&client, specs, upload).await?;
         match args.json {
             true => output::json(&ids)?,
             false => ids
@@ -150,11 +155,11 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
 }
 
 pub(super) fn run_and_wait(args: &RunArgs) -> Result<ExitCode> {
-    let spec = args.job.spec(&args.command)?;
+    let (spec, upload) = args.job.spec(&args.command)?;
     let single = spec.array.is_none();
     commands::alone(async {
         let client = Client::new(&args.jobs).await?;
-        let ids = submit(&client, vec![spec]).await?;
+        let ids = submit(&client, vec![spec], upload).await?;
         let Some(job) = ids.first().copied() else {
             bail!("the queue did not accept the job");
         };
@@ -182,7 +187,14 @@ pub(super) fn run_and_wait(args: &RunArgs) -> Result<ExitCode> {
     })
 }
 
-async fn submit(client: &Client, mut jobs: Vec<Spec>) -> Result<Vec<JobId>> {
+async fn submit(
+    client: &Client,
+    mut jobs: Vec<Spec>,
+    upload: Option<Content>,
+) -> Result<Vec<JobId>> {
+    if let Some(content) = &upload {
+        client.upload(content, <[_]>::first).await?;
+    }
     if let Some(user) = client.submitter().await {
         let apps = client.ask(Apps {}).await?;
         let said = |app: &str| apps.iter().any(|it| it.id == app && it.run_as.is_some());
@@ -195,10 +207,11 @@ async fn submit(client: &Client, mut jobs: Vec<Spec>) -> Result<Vec<JobId>> {
 }
 
 impl JobFlags {
-    fn spec(&self, words: &[String]) -> Result<Spec> {
+    /// Returns the job, and the upload that it needs.
+    fn spec(&self, words: &[String]) -> Result<(Spec, Option<Content>)> {
         let mut task = self.task.spec()?;
-        let files = JobFiles::pack(&self.task.files)?;
         let command = script::job_command(&self.task, words)?;
+        let files = JobFiles::pack(&self.task.files, &command)?;
         let of_command = |_| Spec::new(command.clone()).title();
         let title = script::title(&command).or_else(|| files.variable().map(of_command));
         task.env.extend(files.variable());
@@ -236,12 +249,12 @@ impl JobFlags {
             at_once: indices.map_or(0, |indices| indices.at_once),
             after: self.after.clone(),
             at_most_once: self.at_most_once,
-            ..Spec::new(files.unpacked_by(command)?)
+            ..Spec::new(files.unpacked_by(command))
         };
         spec.files = files.uris;
         spec.retries.most = self.retries;
         spec.retries.first = self.retry_wait;
         spec.validate()?;
-        Ok(spec)
+        Ok((spec, files.upload))
     }
 }

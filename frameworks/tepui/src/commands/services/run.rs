@@ -15,14 +15,16 @@ use types::Priority;
 
 use super::apply::{Removal, apply};
 use super::change::ChangeFlags;
+use super::client::Client;
 use super::published;
+use crate::commands;
 use crate::job_files::JobFiles;
 use crate::task_flags::TaskFlags;
 use crate::{command_words, flags, hints};
 
 /// Keeps a number of instances of a command running.
 ///
-/// Files with a relative path are packed with the app, up to 56 KB. Agents fetch URLs and absolute paths
+/// Files with a relative path are copied from this machine. Agents fetch URLs and absolute paths
 /// themselves.
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("cpus", |arg| arg.default_value("1")))]
@@ -83,7 +85,21 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: Args) -> Result<ExitCode> {
-    let app = app(&args)?.to_string();
+    let (app, upload) = app_with_upload(&args)?;
+    if let Some(content) = &upload {
+        // A scheduler in the role `*` has a second role, for instances with persistent volumes.
+        let has_data = args.task.data_volumes().next().is_some();
+        commands::alone(async {
+            let client = Client::new(&args.change.services).await?;
+            let sent = client.upload(content, |roles| {
+                let of_data = roles.iter().find(|role| !role.is_any());
+                let of_others = roles.iter().find(|role| role.is_any());
+                of_data.filter(|_| has_data).or(of_others).or(of_data)
+            });
+            sent.await.map(|()| ExitCode::SUCCESS)
+        })?;
+    }
+    let app = app.to_string();
     let mut published = args.task.published.iter().filter(|it| is_everywhere(it));
     if args.instances > 1
         && args.task.data_volumes().next().is_some()
@@ -98,9 +114,16 @@ pub(super) fn run(args: Args) -> Result<ExitCode> {
 const IMAGE_HEALTH: &str = "image";
 
 /// Describes the app in the JSON of Marathon.
+#[cfg(test)]
 pub(super) fn app(args: &Args) -> Result<Value> {
+    Ok(app_with_upload(args)?.0)
+}
+
+/// Describes the app in the JSON of Marathon. Also returns the upload that it needs.
+fn app_with_upload(args: &Args) -> Result<(Value, Option<sdk::uploads::Content>)> {
     let task = &args.task;
-    let files = JobFiles::pack(&task.files)?;
+    let command = command_words::command(&args.command, task.image.is_some());
+    let files = JobFiles::pack(&task.files, &command)?;
     if task.image.is_none() {
         hints::warn_missing_file(&args.command, &task.files);
     }
@@ -124,7 +147,6 @@ pub(super) fn app(args: &Args) -> Result<Value> {
     let constraints = constraints.iter().map(ToString::to_string);
     let split = |text: String| text.splitn(3, ':').map(str::to_owned).collect::<Vec<_>>();
     let mut spec = task.spec_without_data()?;
-    let command = command_words::command(&args.command, task.image.is_some());
     spec.validate(&command)?;
     spec.env.extend(files.variable());
     let need = &spec.need;
@@ -222,12 +244,12 @@ pub(super) fn app(args: &Args) -> Result<Value> {
         Priority::Normal => {}
         Priority::High => app["urgent"] = json!(true),
     }
-    match files.unpacked_by(command)? {
+    match files.unpacked_by(command) {
         Command::Shell(line) => app["cmd"] = json!(line),
         Command::Image(words) if words.is_empty() => {}
         Command::Image(words) | Command::Argv(words) => app["args"] = json!(words),
     }
-    Ok(app)
+    Ok((app, files.upload))
 }
 
 /// Describes a mounted directory in the JSON of Marathon.

@@ -1,0 +1,70 @@
+//! Decides which uploads the masters have to keep for the apps.
+
+use std::sync::Arc;
+
+use super::{Service, ServiceScheduler};
+use crate::app::App;
+
+/// Number of the latest definitions of an app whose uploads are kept, so that it can be rolled back.
+const DEFINITIONS: usize = 3;
+
+impl ServiceScheduler {
+    /// Updates the needed uploads: those of recent definitions, of running instances, and of the definitions to which
+    /// deployments in progress would return.
+    pub(super) fn list_uploads(&mut self) {
+        let recent = self.services.values().flat_map(recent);
+        let running = self.instances.values().filter_map(|instance| {
+            let service = self.services.get(&instance.app)?;
+            service.definition_of(instance)
+        });
+        let deployments = self.deployments.values();
+        let before = deployments.flat_map(|it| it.before.values().chain(it.held.values()));
+        let before = before.flatten().map(|definition| &definition.app);
+        let apps = recent.chain(running).chain(before);
+        self.uploads.set(apps.flat_map(|app| app.file_uris()));
+    }
+}
+
+/// Returns the latest definitions of an app. Versions that keep its files, such as those that scale it, do not count.
+fn recent(service: &Service) -> Vec<&Arc<App>> {
+    let wanted = service.wanted.iter().map(|wanted| &wanted.app);
+    let mut apps: Vec<_> = wanted.chain(service.history.values().rev()).collect();
+    apps.dedup_by(|a, b| a.file_uris().eq(b.file_uris()));
+    apps.truncate(DEFINITIONS);
+    apps
+}
+
+#[cfg(test)]
+mod tests {
+    use sdk::{Calls, Framework as _};
+    use serde_json::json;
+    use types::{Role, UploadDigest};
+
+    use super::*;
+    use crate::scheduler::Change;
+
+    #[test]
+    fn uploads_of_the_last_three_definitions_are_needed() {
+        let digest = |number| UploadDigest::new([number; 32]);
+        let (mut scheduler, mut calls) = (ServiceScheduler::new(Role::any()), Calls::default());
+        assert_eq!(scheduler.uploads(), None);
+        for (number, instances) in [(1, 1), (2, 1), (3, 1), (4, 1), (4, 2), (4, 3), (4, 0)] {
+            let uri = digest(number).uri("bank");
+            let mut app = json!({"id": "/bank", "cmd": "./bank", "instances": instances});
+            match number % 2 {
+                0 => app["fetch"] = json!([{"uri": uri}, {"uri": "http://files/a"}]),
+                _ => app["uris"] = json!([uri]),
+            }
+            let change = Change {
+                force: true,
+                ..Change::of([serde_json::from_value(app).unwrap()])
+            };
+            scheduler.change(change, &mut calls).unwrap();
+        }
+        scheduler.on_agents(Vec::new(), &mut calls);
+        let needed = scheduler.uploads().unwrap();
+        assert_eq!(needed[..], [2, 3, 4].map(digest));
+        scheduler.on_agents(Vec::new(), &mut calls);
+        assert!(Arc::ptr_eq(&needed, &scheduler.uploads().unwrap()));
+    }
+}
