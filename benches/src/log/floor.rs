@@ -13,7 +13,7 @@ use crate::measure::latency::Latency;
 const FILE: u64 = 16 << 20;
 
 /// Writes and flushes one entry after another. Returns the number per second and their latencies.
-pub(super) fn measure(place: &Path, size: usize, time: Duration) -> Result<(f64, Latency)> {
+pub(crate) fn measure(place: &Path, size: usize, time: Duration) -> Result<(f64, Latency)> {
     let path = place.join("floor");
     fs::write(&path, vec![0; FILE as usize])?;
     let file = File::options().write(true).open(&path)?;

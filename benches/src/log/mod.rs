@@ -8,7 +8,7 @@
 mod appends;
 mod catch_up;
 mod failover;
-mod floor;
+pub(crate) mod floor;
 mod replicas;
 mod restart;
 mod variables;
@@ -127,14 +127,14 @@ fn say(args: &Args, line: &str) -> Result<()> {
 }
 
 /// Returns quantiles in microseconds as JSON.
-fn quantiles(latency: &Latency) -> Json {
+pub(crate) fn quantiles(latency: &Latency) -> Json {
     let micros = |quantile| (latency.at(quantile) / 1000).into();
     let quantiles = QUANTILES.map(|(name, quantile)| (format!("{name}_us"), micros(quantile)));
     Json::Object(quantiles.into_iter().collect())
 }
 
 /// Returns quantiles as text.
-fn quantiles_text(latency: &Latency) -> String {
+pub(crate) fn quantiles_text(latency: &Latency) -> String {
     let quantile = |(name, quantile): (&str, f64)| {
         format!("{name} {:.3} ms", latency.at(quantile) as f64 / 1e6)
     };
@@ -142,6 +142,6 @@ fn quantiles_text(latency: &Latency) -> String {
 }
 
 /// Returns a rate and its latencies as JSON.
-fn rated(per_second: f64, latency: &Latency) -> Json {
+pub(crate) fn rated(per_second: f64, latency: &Latency) -> Json {
     json!({"per_second": per_second, "latency": quantiles(latency)})
 }

@@ -16,8 +16,8 @@ use anyhow::{Context, Result};
 use benches::api::{calls, schedulers, state};
 use benches::measure::output::exit_code;
 use benches::{
-    actors, agents, allocation, containers, cron, forwarding, jobs, log, masters, remote, services,
-    spawn, tasks,
+    actors, agents, allocation, containers, cron, entities, forwarding, jobs, log, masters, remote,
+    services, spawn, tasks,
 };
 use clap::Parser;
 
@@ -149,6 +149,13 @@ Examples:
   tepui bench spawn --actors=100000 --hosts=5
 ")]
     Spawn(spawn::Args),
+    /// Stored events and posted messages of entities, with three replicas that flush to disk
+    #[command(after_help = "\
+Examples:
+  tepui bench entities
+  tepui bench entities --workloads=transfer --once --hosts=3 --json
+")]
+    Entities(entities::Args),
     /// Rounds of the allocator with and without quotas, sorting of frameworks, and arithmetic of resources, with the
     /// workloads of benchmarks of Apache Mesos
     #[command(after_help = "\
@@ -216,6 +223,7 @@ fn run(args: &Args) -> Result<ExitCode> {
         What::WebServer(args) => forwarding::serve(args)?,
         What::Cron(args) => cron::run(&tepui()?, args)?,
         What::Spawn(args) => spawn::run(&tepui()?, args)?,
+        What::Entities(args) => entities::run(args)?,
         What::State(args) => state::run(&tepui()?, args)?,
         What::Calls(args) => calls::run(&tepui()?, args)?,
         What::Failover(args) => masters::run(&tepui()?, args)?,
@@ -276,6 +284,16 @@ mod tests {
         };
         let lost = released::lost(Args::command(), ours);
         assert!(lost.is_empty(), "{lost:#?}");
+    }
+
+    #[test]
+    fn totals_of_the_entities_benchmark_add_up() {
+        let line =
+            "tepui-bench entities --workloads=transfer --outstanding=8 --keys=20 --seconds=1";
+        let What::Entities(args) = Args::parse_from(line.split(' ')).what else {
+            panic!("another benchmark was parsed");
+        };
+        entities::run(&args).expect("it checks the totals");
     }
 
     #[test]
