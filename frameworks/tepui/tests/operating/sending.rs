@@ -12,7 +12,7 @@ use crate::manual;
 
 /// Directory of the user, on `n4`. The other machines have a `/var/lib` of their own.
 const HOME: &str = "/var/lib/dev";
-const RESULT: &str = "100 counters say Ok(42)\n";
+const RESULT: &str = "100 counters say 42\n";
 
 /// Returns a command line for a user who has these variables, and no others of the cluster.
 fn as_user(variables: &str, text: &str) -> String {
