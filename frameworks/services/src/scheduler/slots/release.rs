@@ -35,10 +35,13 @@ impl ServiceScheduler {
             let is_surplus =
                 |it: &Resource| home.has(it) && (deletes || !it.is_persistent_volume());
             let need = machine.holdings.filter(is_surplus);
+            // The master tells requests apart by name, and a slot can have abandoned homes, or copies on other agents.
+            let (slot, mark, agent) = (home.name(), &home.mark, &home.agent_id);
+            let name = format!("resources of {slot}-{mark} on {agent}");
             (!need.is_empty()).then(|| TaskRequest {
                 role: self.slot_role(),
                 constraints: vec![at(&home.agent_id)],
-                ..TaskRequest::new(format!("resources of {}", home.name()), need, 1)
+                ..TaskRequest::new(name, need, 1)
             })
         })
     }
