@@ -53,6 +53,7 @@ struct Deploying;
 
 mod builds;
 mod cluster;
+pub mod deployment;
 mod directory;
 mod entity_kinds;
 mod error;

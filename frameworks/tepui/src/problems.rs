@@ -3,6 +3,7 @@
 mod agents;
 mod frameworks;
 mod masters;
+mod programs;
 
 use api::master::{AgentSummary, FrameworkSummary};
 use api::services::PublishedSummary;
@@ -11,6 +12,8 @@ use serde::Serialize;
 use services::scheduler::AppVolume;
 
 use crate::format;
+
+pub(crate) use programs::{Program, StoreState};
 
 /// Maximum number of problems of one kind that are printed.
 const PRINTED_MAX: usize = 5;
@@ -75,6 +78,7 @@ pub(crate) struct Facts<'a> {
     /// Expiration of the leader's certificate, in seconds since 1970. `None`: it has none.
     pub(crate) certificate_expires: Option<u64>,
     pub(crate) services: &'a [Service],
+    pub(crate) programs: &'a [Program],
     /// Volumes that may contain other data of an instance than the volume that it uses.
     pub(crate) undecided: &'a [AppVolume],
     /// Names of connected schedulers that have not listed their services, with the reason.
@@ -86,6 +90,7 @@ impl Facts<'_> {
     /// Returns all problems, those with the largest impact first.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let mut all = self.of_services();
+        all.extend(self.of_programs());
         all.extend(self.of_published_ports());
         all.extend(self.of_volumes());
         all.extend(self.of_schedulers());

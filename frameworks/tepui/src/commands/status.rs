@@ -1,8 +1,10 @@
 //! `tepui status`: problems, and a summary of the cluster.
 
+use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use actors::deployment::{self, StoreShape};
 use anyhow::Result;
 use api::master::{FrameworkState, FrameworkSummary};
 use api::master::{GetMaster, MasterSummary};
@@ -11,12 +13,12 @@ use futures_util::future::join_all;
 use hyper::StatusCode;
 use libproc::env::unix_ms;
 use serde_json::Value;
-use services::scheduler::AppVolume;
+use services::scheduler::{AbsentSlot, AppVolume};
 use types::{FrameworkId, ResourceName};
 
 use crate::client::{Client, MasterFlag};
 use crate::operator::{Operator, Refusal};
-use crate::problems::{self, Facts, Service, Unlisted};
+use crate::problems::{self, Facts, Program, Service, Unlisted};
 use crate::views::MasterView;
 use crate::{exit, format, masters, output, relay, table};
 
@@ -68,6 +70,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             master_started_ms: master.started_ms,
             certificate_expires: master.certificate_expires,
             services: &listed.services,
+            programs: &listed.programs,
             undecided: &listed.undecided,
             unlisted: &listed.unlisted,
             are_masters_unknown,
@@ -105,6 +108,7 @@ async fn ensemble(client: &Client, operator: &Operator) -> Option<Vec<MasterStat
 #[derive(Default)]
 struct Listed {
     services: Vec<Service>,
+    programs: Vec<Program>,
     undecided: Vec<AppVolume>,
     unlisted: Vec<(String, Unlisted)>,
 }
@@ -123,6 +127,7 @@ async fn services(operator: &Operator, frameworks: &[FrameworkSummary]) -> Liste
         match answer {
             Ok(listed) => {
                 all.services.extend(listed.services);
+                all.programs.extend(listed.programs);
                 all.undecided.extend(listed.undecided);
             }
             Err(why) => all.unlisted.push((name.clone(), why)),
@@ -143,10 +148,60 @@ async fn services_of(operator: &Operator, id: &FrameworkId) -> Result<Listed, Un
     let apps = answer["apps"].as_array();
     let services = apps.and_then(|apps| apps.iter().map(service).collect());
     let unreadable = || Unlisted::Failed("the answer is not a list of apps".to_owned());
+    let absent: Vec<AbsentSlot> =
+        serde_json::from_value(answer["absentSlots"].clone()).unwrap_or_default();
+    let all = apps.map_or(&[][..], Vec::as_slice);
+    let programs = join_all(
+        all.iter()
+            .map(|app| program(operator, id, app, all, &absent)),
+    )
+    .await;
     Ok(Listed {
+        programs: programs.into_iter().flatten().collect(),
         services: services.ok_or_else(unreadable)?,
         undecided: serde_json::from_value(answer["undecidedVolumes"].clone()).unwrap_or_default(),
         unlisted: Vec::new(),
+    })
+}
+
+/// Asks the replicas of a deployed program for their state. `None`: `app` is not a store, or its first deployment has not
+/// started hosts yet.
+async fn program(
+    operator: &Operator,
+    scheduler: &FrameworkId,
+    app: &Value,
+    all: &[Value],
+    absent: &[AbsentSlot],
+) -> Option<Program> {
+    let name = app["labels"][deployment::LABEL].as_str()?;
+    let shape = StoreShape::of_labels(&serde_json::from_value(app["labels"].clone()).ok()?)?;
+    let id = app["id"].as_str()?;
+    let (group, _) = id.rsplit_once('/')?;
+    let hosts = format!("{group}/{}", deployment::HOSTS);
+    all.iter().find(|app| app["id"] == hosts.as_str())?;
+    let path = format!("/schedulers/{scheduler}/v2/apps{id}");
+    let page = tokio::time::timeout(SCHEDULER, operator.page(&path)).await;
+    let page = page.ok().and_then(Result::ok).unwrap_or_default();
+    let tasks = page["app"]["tasks"].as_array().into_iter().flatten();
+    let addresses = tasks.filter_map(|task| {
+        let ip = task["ipAddresses"][0]["ipAddress"].as_str()?.parse().ok()?;
+        let port = task["ports"][deployment::HTTP_PORT]
+            .as_u64()?
+            .try_into()
+            .ok()?;
+        Some(SocketAddr::new(ip, port))
+    });
+    let addresses: Vec<SocketAddr> = addresses.collect();
+    Some(Program {
+        name: name.to_owned(),
+        group: group.to_owned(),
+        replicas: shape.replicas,
+        absent: absent
+            .iter()
+            .filter(|it| it.app.as_str() == id)
+            .cloned()
+            .collect(),
+        state: super::actors::store_state(&addresses).await,
     })
 }
 

@@ -153,6 +153,7 @@ fn problems_with_the_largest_impact_come_first() {
         registered_ms: 0,
     }];
     let facts = Facts {
+        programs: &[],
         agents: &agents,
         frameworks: &frameworks,
         masters: &masters,

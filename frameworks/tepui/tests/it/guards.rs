@@ -96,7 +96,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
     (
         "services",
         Anyone,
-        "Foresee List Show Vacating Stranded Volumes Deployments Events",
+        "Foresee List Show Vacating Stranded Volumes Peers Deployments Events",
     ),
     (
         "services",

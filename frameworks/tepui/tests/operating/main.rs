@@ -27,6 +27,7 @@ mod processes;
 mod server;
 mod teams;
 
+mod actors;
 mod address;
 mod compose;
 mod credentials;

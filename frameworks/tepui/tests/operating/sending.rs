@@ -1,4 +1,4 @@
-//! Programs and files reach machines that share no file: the example of the README, and `--file`.
+//! Programs and files reach machines that share no file: a program with actors, and `--file`.
 
 use std::fs;
 use std::path::Path;

@@ -87,7 +87,7 @@ pub(super) async fn scheduler(client: &Client, master: &Master) -> Result<Option
 ///
 /// # Errors
 /// Fails if the master does not answer, or does not know the scheduler.
-pub(super) async fn role(client: &Client, master: &Master) -> Result<Role> {
+pub(in crate::commands) async fn role(client: &Client, master: &Master) -> Result<Role> {
     let found = scheduler(client, master).await?;
     let role = found.and_then(|it| it.roles.into_iter().next());
     role.with_context(|| {

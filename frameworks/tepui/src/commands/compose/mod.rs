@@ -20,7 +20,8 @@ mod up;
 mod users;
 mod volumes;
 
-pub(super) use volumes::note_kept_directories;
+pub(super) use deployed::role;
+pub(super) use volumes::{await_deletion, note_kept_directories};
 
 use std::process::ExitCode;
 

@@ -168,7 +168,7 @@ pub(super) async fn check_machines(master: &Master, views: &[&AppView]) -> Resul
 ///
 /// # Errors
 /// Fails if a volume is kept, its machine is away, or the deletion takes too long.
-pub(super) async fn await_deletion(
+pub(in crate::commands) async fn await_deletion(
     client: &Client,
     master: &Master,
     group: &PathId,

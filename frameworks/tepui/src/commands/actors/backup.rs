@@ -1,0 +1,132 @@
+//! `tepui actors backup` and `restore`: copy the store of a program to a file, and back.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use archives::{Access, Shown};
+use entities::{AdminError, Condition, Snapshot};
+
+use super::deployed::{Apps, Cluster, Member};
+use crate::commands::services::ServicesFlag;
+use crate::output::{self, Existing};
+
+/// Saves all entities and posts of a deployed program, as they are at one moment. The program continues.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  tepui actors backup bank bank.backup
+")]
+pub(super) struct BackupArgs {
+    /// Name of the program
+    program: String,
+    /// File to write, or to replace
+    file: PathBuf,
+    #[command(flatten)]
+    services: ServicesFlag,
+}
+
+/// Loads a backup into a store without entities, or makes a store serve again that has lost volumes.
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("source").required(true))]
+#[command(after_help = "\
+Examples:
+  tepui actors restore bank bank.backup
+  tepui actors restore bank --from-remaining    # after the loss of two replicas of three
+  tepui actors restore bank --empty             # after the loss of all, without a backup
+")]
+pub(super) struct RestoreArgs {
+    /// Name of the program
+    program: String,
+    /// File of `tepui actors backup`
+    #[arg(group = "source")]
+    file: Option<PathBuf>,
+    /// Continue with the data of the remaining replicas. The last confirmed events may be missing
+    #[arg(long, group = "source")]
+    from_remaining: bool,
+    /// Continue without data, after all replicas have lost theirs
+    #[arg(long, group = "source")]
+    empty: bool,
+    #[command(flatten)]
+    services: ServicesFlag,
+}
+
+pub(super) async fn backup(args: &BackupArgs) -> Result<()> {
+    let cluster = Cluster::connect(&args.services).await?;
+    let (apps, member) = cluster.open(&args.program).await?;
+    let taken = async {
+        member.check(&apps).await?;
+        anyhow::Ok(member.store.snapshot().await?)
+    };
+    let taken = taken.await;
+    let mut snapshot = member.leave(taken).await?;
+    snapshot.info.cluster.clone_from(&apps.name);
+    api::VERSION.clone_into(&mut snapshot.info.program);
+    let (name, encoded) = (&apps.name, snapshot.encode());
+    let saved = format!("saved {name} ({} bytes)", encoded.len());
+    match output::file(&args.file, Access::Private, Existing::Replaced, &encoded)? {
+        true => output::note(&format!("tepui: {saved}")),
+        false => output::line(&format!("{saved} to {}", Shown(&args.file)))?,
+    }
+    Ok(())
+}
+
+/// Reads a backup of the program `name`.
+pub(super) fn read(file: &Path, name: &str) -> Result<Snapshot> {
+    let snapshot =
+        Snapshot::read(file).with_context(|| format!("could not read {}", Shown(file)))?;
+    if snapshot.info.cluster != name {
+        let (file, other) = (Shown(file), &snapshot.info.cluster);
+        bail!(
+            "{file} is a backup of {other:?}, not of the program {name}: name a file of `tepui actors backup {name}`"
+        );
+    }
+    Ok(snapshot)
+}
+
+/// Loads a backup into a store without entities.
+pub(super) async fn load(member: &Member, apps: &Apps, backup: &Snapshot) -> Result<()> {
+    let name = &apps.name;
+    member.store.restore(backup).await.map_err(|error| match error {
+        AdminError::NotEmpty { .. } => anyhow!(
+            "{name} has entities, which a backup never replaces: run `tepui actors remove {name} --delete-data`, and then `tepui \
+             actors deploy` with --restore=FILE"
+        ),
+        AdminError::TooLarge { bytes, limit } => anyhow!(
+            "the backup needs {bytes} bytes, and the store of {name} has {limit}: deploy it with a larger --store-size"
+        ),
+        error => anyhow!("could not restore {name}: {error}"),
+    })
+}
+
+pub(super) async fn restore(args: &RestoreArgs) -> Result<()> {
+    let name = &args.program;
+    let backup = args
+        .file
+        .as_deref()
+        .map(|file| read(file, name))
+        .transpose()?;
+    let cluster = Cluster::connect(&args.services).await?;
+    if cluster.apps(name).await?.store.is_none() {
+        bail!("{name} is not deployed: run `tepui actors deploy PATH --restore=FILE`");
+    }
+    let (apps, member) = cluster.open(name).await?;
+    let restored = async {
+        match (member.condition().await, &backup) {
+            (Condition::Blank | Condition::Serving(_), Some(backup)) => {
+                load(&member, &apps, backup).await?
+            }
+            (Condition::Serving(_), None) => {
+                bail!("the store of {name} serves, and has lost no data: nothing was changed")
+            }
+            (Condition::Blank, None) if args.empty => member.store.create().await?,
+            (Condition::MajorityLost, None) if args.from_remaining => {
+                member.store.recover().await?
+            }
+            (other, _) => return Err(apps.not_serving(&other)),
+        }
+        member.check(&apps).await
+    };
+    let restored = restored.await;
+    member.leave(restored).await?;
+    output::line(&format!("the store of {name} is restored"))
+}

@@ -1,0 +1,80 @@
+//! `tepui actors`: deploys, shows and scales programs with actors.
+
+mod backup;
+mod deploy;
+mod deployed;
+mod gateway;
+mod progress;
+mod remove;
+mod replica;
+mod rollout;
+mod room;
+mod runs;
+mod show;
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use clap::Subcommand;
+
+pub(super) use replica::store_state;
+
+/// Examples at the end of the help.
+const EXAMPLES: &str = "\
+Examples:
+  tepui actors deploy target/release/bank -p 8000    # runs its entities on the cluster, or upgrades them
+  tepui actors ask bank account/ada Deposit '{\"amount\": 100}'
+  tepui actors show bank account/ada                 # the state of an entity
+  tepui actors backup bank bank.backup
+  tepui example primes --power=10                    # a program with ten thousand actors
+  tepui actors list                                  # in another terminal: programs and their hosts
+  tepui actors show primes                           # its actors
+  tepui actors scale primes 5                        # keeps at least five hosts from now on
+  tepui actors list --json | jq '.[].hosts[].actors'
+";
+
+/// Deploys, shows and scales programs that run their actors on the cluster.
+///
+/// The entities of a deployed program keep their state, and run until you remove it: see docs/ACTORS.md. Other actors run as
+/// long as `main`, which is started like any other program: frameworks/actors/README.md explains how to write one.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    Deploy(Box<deploy::Args>),
+    List(show::ListArgs),
+    Show(show::ShowArgs),
+    Scale(show::ScaleArgs),
+    Ask(gateway::AskArgs),
+    Token(gateway::TokenArgs),
+    Backup(backup::BackupArgs),
+    Restore(backup::RestoreArgs),
+    Remove(remove::Args),
+    #[command(hide = true)]
+    Store(replica::Args),
+}
+
+/// Runs the subcommand.
+///
+/// # Errors
+/// Fails if the cluster does not answer or refuses, or the program does not exist.
+pub(crate) fn run(args: &Args) -> Result<ExitCode> {
+    let done = match &args.command {
+        Command::Deploy(args) => super::alone(deploy::run(args)),
+        Command::List(args) => super::alone(show::list(args)),
+        Command::Show(args) => super::alone(show::show(args)),
+        Command::Scale(args) => super::alone(show::scale(args)),
+        Command::Ask(args) => super::alone(gateway::ask(args)),
+        Command::Token(args) => super::alone(gateway::token(args)),
+        Command::Backup(args) => super::alone(backup::backup(args)),
+        Command::Restore(args) => super::alone(backup::restore(args)),
+        Command::Remove(args) => super::alone(remove::run(args)),
+        Command::Store(args) => super::alone(replica::run(args)),
+    };
+    done.map(|()| ExitCode::SUCCESS)
+}

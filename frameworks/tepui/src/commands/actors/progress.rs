@@ -1,0 +1,207 @@
+//! Carries out the change of one app of a program: waits for it, explains a failure, and undoes it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::Result;
+use api::explain::{ExplainQuery, Explanation};
+use api::master::Explain;
+use libproc::env::Instant;
+use sdk::FailedTask;
+use services::path::PathId;
+use services::protocol::{Deployments, RollBack, Show, Undo};
+use services::scheduler::{Deployed, Failure};
+use services::view::AppView;
+
+use super::deployed::Cluster;
+use super::rollout::{FAILURES, Rollout, Setback};
+use super::room::{self, Part};
+use crate::client::pid_at;
+use crate::follow::{STDERR, Sandbox};
+use crate::{output, tasks};
+
+/// Interval at which an app is checked.
+const LOOK: Duration = Duration::from_millis(100);
+/// Time after which it is printed what an app waits for.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Maximum time to wait for the end of a rollback.
+const ROLLBACK: Duration = Duration::from_secs(60);
+/// Bytes to read from the end of a failed host's standard error. Enough for a backtrace.
+const TAIL: u32 = 32 << 10;
+
+/// A change that has not succeeded.
+pub(super) struct Failed {
+    /// The reason, as complete sentences.
+    pub(super) text: String,
+    /// True if a later change has replaced this one, which must not be undone.
+    pub(super) is_superseded: bool,
+    /// The last view of the app.
+    view: AppView,
+    change: Deployed,
+}
+
+impl Cluster {
+    /// Waits until all instances of a changed app are ready. Returns its last view.
+    pub(super) async fn follow(
+        &self,
+        part: Part,
+        app: &PathId,
+        change: Deployed,
+    ) -> Result<Result<AppView, Box<Failed>>> {
+        let (since, mut rollout) = (Instant::now(), Rollout::new(change));
+        let mut printed = BTreeSet::new();
+        loop {
+            let view = self
+                .services
+                .ask_patiently(Show { app: app.clone() })
+                .await?;
+            let waiting = self.waiting(app).await;
+            match rollout.look(&view, &waiting, since.elapsed()) {
+                Some(Ok(())) => return Ok(Ok(view)),
+                Some(Err(setback)) => {
+                    return Ok(Err(Box::new(Failed {
+                        text: self.describe(part, &view, &setback).await,
+                        is_superseded: setback == Setback::Superseded,
+                        view,
+                        change,
+                    })));
+                }
+                None => {}
+            }
+            // Failures are reported at the end, and their text changes with each second until the next attempt.
+            if since.elapsed() > PATIENCE
+                && view
+                    .failure
+                    .as_ref()
+                    .is_none_or(|it| it.at_ms < change.version.0)
+            {
+                for wait in view
+                    .waits
+                    .iter()
+                    .filter(|wait| printed.insert((*wait).clone()))
+                {
+                    output::note(&format!("{app}: {wait}"));
+                }
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+
+    /// Asks the master why instances of an app wait for resources. Empty if none does, or the master does not answer.
+    async fn waiting(&self, app: &PathId) -> Vec<Explanation> {
+        let query = ExplainQuery {
+            name: Some(format!("app {app}")),
+            framework_id: self.services.framework().await,
+            ..ExplainQuery::default()
+        };
+        let answer = self.master.try_ask(Explain { query }).await;
+        answer.ok().and_then(Result::ok).unwrap_or_default()
+    }
+
+    async fn describe(&self, part: Part, view: &AppView, setback: &Setback) -> String {
+        let app = &view.app.id;
+        match setback {
+            Setback::Fails(failure) => {
+                let reason = self.last_words(failure).await;
+                let reason = reason
+                    .as_deref()
+                    .unwrap_or(&failure.message)
+                    .trim_end_matches('.');
+                let what = match part {
+                    Part::Host => "the new version",
+                    Part::Replica => "a replica of the store",
+                };
+                format!("{what} failed {FAILURES} times: {reason}.")
+            }
+            Setback::NoRoom(explanation) => {
+                let replicas = view.tasks.iter().filter(|_| part == Part::Replica);
+                let taken: Vec<&str> = replicas.map(|task| task.host.as_str()).collect();
+                let agents = self.master.agents().await.unwrap_or_default();
+                output::note(&format!("{explanation}\n"));
+                let advice = room::advice(part, &view.app, &self.role, &agents, &taken);
+                format!(
+                    "{}.",
+                    advice.unwrap_or_else(|| format!("no agent has room for {app}"))
+                )
+            }
+            Setback::Stalled(time) => {
+                let (seconds, waits) = (time.as_secs(), view.waits.join("; "));
+                format!("{app} has made no progress for {seconds} s: {waits}.")
+            }
+            Setback::Superseded => {
+                format!(
+                    "another change of {app} has replaced this one: see `tepui services show {app}`."
+                )
+            }
+        }
+    }
+
+    /// Returns the reason that a failed task has printed. `None`: it has not exited by itself, or its output cannot be read.
+    /// The scheduler only adds this line to its message some time after the failure.
+    async fn last_words(&self, failure: &Failure) -> Option<String> {
+        let framework_id = self.services.framework().await?;
+        let task_id = failure.task_id.parse().ok()?;
+        let found = tasks::one_task(&self.master, &framework_id, &task_id)
+            .await
+            .ok()??;
+        let update = found
+            .task
+            .statuses
+            .last()
+            .filter(|it| it.exit_code.is_some())?
+            .clone();
+        let sandbox = Sandbox {
+            node: self.master.node.clone(),
+            agent: pid_at(api::AGENT, found.agent?.upid().address()),
+            framework_id,
+            task_id,
+        };
+        let size = sandbox.read(STDERR, 0, 0).await.ok()?.size;
+        let tail = sandbox
+            .read(STDERR, size.saturating_sub(TAIL.into()), TAIL)
+            .await
+            .ok()?;
+        let stderr = Some(String::from_utf8_lossy(&tail.data).into_owned());
+        FailedTask { update, stderr }.last_line()
+    }
+
+    /// Returns an app to the definition that was in service before a change. Returns its view afterwards.
+    pub(super) async fn roll_back(&self, failed: &Failed) -> Result<AppView> {
+        let (view, change) = (&failed.view, failed.change);
+        let app = view.app.id.clone();
+        let back = if view.config == change.version {
+            // Unlike `Undo`, this skips the definitions of earlier changes that were interrupted.
+            let (app, version, force) = (app.clone(), None, true);
+            Some(
+                self.services
+                    .ask(RollBack {
+                        app,
+                        version,
+                        force,
+                    })
+                    .await?,
+            )
+        } else if view.deployment == Some(change.id) {
+            Some(self.services.ask(Undo { id: change.id }).await?) // only the number of instances has changed
+        } else {
+            None
+        };
+        if let Some(back) = back {
+            self.await_end(back, ROLLBACK).await?;
+        }
+        self.services.ask_patiently(Show { app }).await
+    }
+
+    /// Waits until the deployment of a change has ended. Returns false if that takes longer than `within`.
+    pub(super) async fn await_end(&self, change: Deployed, within: Duration) -> Result<bool> {
+        let since = Instant::now();
+        while since.elapsed() < within {
+            let open = self.services.ask_patiently(Deployments {}).await?;
+            if open.iter().all(|deployment| deployment.id != change.id) {
+                return Ok(true);
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,157 @@
+//! `tepui actors store`: one replica of the store of a deployed program, and its HTTP port.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actors::deployment::DATA;
+use actors::member::Instance;
+use anyhow::{Context as _, Result, anyhow};
+use entities::{Condition, Replica, ReplicaOptions, Store};
+use futures_util::future::select_ok;
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use services::instance::InstanceId;
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+
+use super::gateway;
+use crate::commands::daemon;
+use crate::flags;
+use crate::problems::StoreState;
+
+/// Maximum number of HTTP connections. Only the agent and `tepui status` connect.
+const CONNECTIONS_MAX: usize = 64;
+/// Maximum duration of an HTTP connection, which carries one request. Covers the wait for an election.
+const CONNECTION: Duration = Duration::from_secs(5);
+/// Pause after a connection could not be accepted, for example without a free file descriptor.
+const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+
+/// Runs a replica of a program's store. `tepui actors deploy` starts this as a task.
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// Number of replicas of the store
+    #[arg(long, value_name = "COUNT")]
+    replicas: u32,
+    /// Limit on the stored data
+    #[arg(long, value_parser = flags::bytes)]
+    size: u64,
+}
+
+/// Reads a variable that the scheduler of services sets.
+fn variable<T: FromStr>(name: &str) -> Result<T> {
+    let value = std::env::var(name).ok().and_then(|text| text.parse().ok());
+    value.with_context(|| {
+        format!("{name} is missing or invalid: only `tepui actors deploy` starts replicas")
+    })
+}
+
+pub(super) async fn run(args: &Args) -> Result<()> {
+    let mut signals = daemon::signals()?;
+    let task = InstanceId::of_task(&variable::<String>("MESOS_TASK_ID")?);
+    let task = task.context("MESOS_TASK_ID does not end with the number of an instance")?;
+    let mut options = ReplicaOptions::new(variable("TEPUI_INSTANCE")?, args.replicas, task.0, DATA);
+    options.size = args.size;
+    let instance = Instance::from_env().map_err(|error| anyhow!("{error:?}"))?;
+
+    let port: u16 = variable("PORT1")?;
+    let listener = TcpListener::bind((instance.http_ip(), port)).await;
+    let listener = listener.with_context(|| format!("could not listen on port {port}"))?;
+    let node = instance
+        .bind()
+        .await
+        .map_err(|error| anyhow!("{error:?}"))?;
+    let replica = Replica::start(&node, options).await?;
+    let result = tokio::select! {
+        end = replica.ended() => Err(anyhow!(end.to_string())),
+        _ = signals.next() => Ok(()),
+        never = serve(listener, replica.clone(), Store::of_members(&node)) => match never {},
+    };
+    replica.stop().await;
+    node.shutdown().await;
+    result
+}
+
+/// Serves `/ready`, and the [`StoreState`] at `/`. Neither contains data of entities, so they need no token.
+async fn serve(listener: TcpListener, replica: Replica, store: Store) -> Infallible {
+    let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    loop {
+        let permit = Arc::clone(&connections).acquire_owned().await;
+        let Ok((stream, _)) = listener.accept().await else {
+            tokio::time::sleep(ACCEPT_RETRY).await;
+            continue;
+        };
+        let (replica, store) = (replica.clone(), store.clone());
+        tokio::task::spawn_local(async move {
+            let service =
+                service_fn(move |request| answer(request, replica.clone(), store.clone()));
+            let mut builder = http1::Builder::new();
+            let connection = builder
+                .keep_alive(false)
+                .serve_connection(TokioIo::new(stream), service);
+            let _ = tokio::time::timeout(CONNECTION, connection).await; // the client sees its errors
+            drop(permit);
+        });
+    }
+}
+
+async fn answer(
+    request: Request<Incoming>,
+    replica: Replica,
+    store: Store,
+) -> Result<Response<Full<Bytes>>, Infallible> {
+    let (status, body) = match request.uri().path() {
+        "/ready" => match replica.readiness().await {
+            Ok(()) => (StatusCode::OK, String::new()),
+            Err(why) => (StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
+        },
+        "/" => {
+            let state = state_of(&store.condition().await);
+            (
+                StatusCode::OK,
+                serde_json::to_string(&state).unwrap_or_default(),
+            )
+        }
+        _ => (StatusCode::NOT_FOUND, String::new()),
+    };
+    let mut response = Response::new(Full::from(body));
+    *response.status_mut() = status;
+    Ok(response)
+}
+
+/// Converts the condition of a store to the form in which replicas report it.
+pub(super) fn state_of(condition: &Condition) -> StoreState {
+    match condition {
+        Condition::Serving(usage) => StoreState::Serving {
+            bytes: usage.bytes,
+            limit: usage.limit,
+            mail_bytes: usage.mail_bytes,
+            is_nearly_full: usage.is_nearly_full(),
+        },
+        Condition::Blank => StoreState::Blank,
+        Condition::MajorityLost => StoreState::MajorityLost,
+        _ => StoreState::Unavailable,
+    }
+}
+
+/// Returns the state of a store according to the first replica that answers. `None`: none does.
+pub(in crate::commands) async fn store_state(replicas: &[SocketAddr]) -> Option<StoreState> {
+    let ask = |address: &SocketAddr| {
+        let address = *address;
+        Box::pin(async move {
+            let (_, body) = gateway::send(address, Request::default())
+                .await
+                .map_err(drop)?;
+            serde_json::from_slice::<StoreState>(&body).map_err(drop)
+        })
+    };
+    replicas.first()?;
+    let first = tokio::time::timeout(CONNECTION, select_ok(replicas.iter().map(ask))).await;
+    Some(first.ok()?.ok()?.0)
+}

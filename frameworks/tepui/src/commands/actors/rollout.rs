@@ -1,0 +1,277 @@
+//! Judges by repeated views whether a change of an app succeeds. Pure.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api::explain::Explanation;
+use services::scheduler::{Deployed, Failure};
+use services::view::AppView;
+
+/// Number of failed starts after which a version does not work.
+pub(super) const FAILURES: usize = 3;
+/// Time for which an instance may find no room. The master may not have freed the resources of an ended task yet.
+const NO_ROOM: Duration = Duration::from_secs(3);
+/// Maximum time without progress while no instance starts or ends.
+const IDLE: Duration = Duration::from_secs(30);
+/// Maximum time without progress while an instance starts or ends. Covers a download, and the grace period of its checks.
+const SLOW: Duration = Duration::from_secs(300);
+/// Codes of reasons for waiting that end by themselves.
+const PASSING: [&str; 4] = ["OFFERED", "HELD", "PREEMPTING", "MASTER_STARTING"];
+
+/// The reason why a change does not succeed.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Setback {
+    /// [`FAILURES`] instances have failed. Contains the last one.
+    Fails(Failure),
+    /// No agent has room for an instance.
+    NoRoom(Box<Explanation>),
+    /// Nothing has changed for this time.
+    Stalled(Duration),
+    /// A later change has replaced the definition.
+    Superseded,
+}
+
+/// Observes the app of a change.
+#[derive(Debug)]
+pub(super) struct Rollout {
+    change: Deployed,
+    /// Tasks that have failed since the change.
+    failed: BTreeSet<String>,
+    /// Tasks of the new definition that have been ready, and the time when the last one was added.
+    ready: (BTreeSet<String>, Duration),
+    /// Last time at which an instance was starting or ending.
+    moved: Duration,
+    /// Time since which an instance has found no room. `None`: none waits for that.
+    no_room: Option<Duration>,
+}
+
+impl Rollout {
+    pub(super) fn new(change: Deployed) -> Rollout {
+        Rollout {
+            change,
+            failed: BTreeSet::new(),
+            ready: Default::default(),
+            moved: Duration::ZERO,
+            no_room: None,
+        }
+    }
+
+    /// Adds a view of the app. `waiting`: the master's reasons why its instances wait. `now`: time since the change. Returns
+    /// `None` while the outcome is open.
+    pub(super) fn look(
+        &mut self,
+        view: &AppView,
+        waiting: &[Explanation],
+        now: Duration,
+    ) -> Option<Result<(), Setback>> {
+        if view.config > self.change.version {
+            return Some(Err(Setback::Superseded));
+        }
+        let ready = view
+            .tasks
+            .iter()
+            .filter(|it| it.ready && it.config == view.config);
+        let ready: Vec<&String> = ready.map(|task| &task.id).collect();
+        if view.deployment.is_none() && ready.len() >= view.app.instances as usize {
+            return Some(Ok(()));
+        }
+        for id in ready {
+            if self.ready.0.insert(id.clone()) {
+                self.ready.1 = now;
+            }
+        }
+        let failure = view.failure.as_ref();
+        let failure =
+            failure.filter(|it| it.config == view.config && it.at_ms >= self.change.version.0);
+        if let Some(failure) = failure {
+            self.failed.insert(failure.task_id.clone());
+            if self.failed.len() >= FAILURES {
+                return Some(Err(Setback::Fails(failure.clone())));
+            }
+        }
+        let frees_room = view.tasks.iter().any(|it| it.state == "TASK_KILLING");
+        match waiting.iter().find(|it| lacks_room(it) && !frees_room) {
+            Some(explanation) if now - *self.no_room.get_or_insert(now) >= NO_ROOM => {
+                return Some(Err(Setback::NoRoom(Box::new(explanation.clone()))));
+            }
+            Some(_) => {}
+            None => self.no_room = None,
+        }
+        if view.tasks.iter().any(|task| !task.ready) {
+            self.moved = now;
+        }
+        let since_progress = now - self.ready.1;
+        let is_stalled = since_progress >= SLOW || since_progress.min(now - self.moved) >= IDLE;
+        is_stalled.then_some(Err(Setback::Stalled(since_progress)))
+    }
+}
+
+fn lacks_room(explanation: &Explanation) -> bool {
+    let mut reasons = explanation.reasons.iter();
+    let is_passing = reasons.any(|reason| PASSING.contains(&reason.code.as_str()));
+    explanation.waiting > 0 && explanation.agents_with_room == 0 && !is_passing
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use api::explain::Reason;
+    use serde_json::{Value, json};
+    use services::app::read_app;
+    use services::path::PathId;
+    use services::version::Version;
+    use services::view::TaskView;
+
+    use super::*;
+
+    const OLD: Version = Version(1);
+    const NEW: Version = Version(1_000);
+
+    /// Returns an app without instances.
+    pub(in super::super) fn view(app: Value) -> AppView {
+        AppView {
+            app: read_app(app, &PathId::root()).unwrap(),
+            version: NEW,
+            config: NEW,
+            scaled: NEW,
+            deployment: None,
+            tasks: Vec::new(),
+            complete: 0,
+            failure: None,
+            waits: Vec::new(),
+            published: Vec::new(),
+        }
+    }
+
+    /// Returns an app of two instances during its deployment, with tasks of these versions that are ready or not.
+    fn deploying(tasks: &[(Version, bool)]) -> AppView {
+        let app = view(json!({"id": "/a", "cmd": "x", "instances": 2}));
+        let task = |(number, (config, ready)): (usize, &(Version, bool))| TaskView {
+            id: format!("a.{}{number}", config.0),
+            app: app.app.id.clone(),
+            host: String::new(),
+            ip: None,
+            agent_id: String::new(),
+            role: String::new(),
+            ports: Vec::new(),
+            service_ports: Vec::new(),
+            launched_ms: 0,
+            started_ms: Some(0),
+            config: *config,
+            state: "TASK_RUNNING".to_owned(),
+            healthy: None,
+            health: Default::default(),
+            ready: *ready,
+            volumes: Vec::new(),
+        };
+        AppView {
+            tasks: tasks.iter().enumerate().map(task).collect(),
+            deployment: Some("1".parse().unwrap()),
+            ..app
+        }
+    }
+
+    fn ended(view: AppView) -> AppView {
+        AppView {
+            deployment: None,
+            ..view
+        }
+    }
+
+    fn rollout() -> Rollout {
+        let id = "1".parse().unwrap();
+        Rollout::new(Deployed { id, version: NEW })
+    }
+
+    fn at(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn change_succeeds_only_when_all_instances_have_the_new_version() {
+        let look = |view: AppView| rollout().look(&view, &[], at(1));
+        let (both, mixed) = ([(NEW, true), (NEW, true)], [(OLD, true), (NEW, true)]);
+        assert_eq!(look(ended(deploying(&both))), Some(Ok(())));
+        assert_eq!(look(deploying(&both)), None);
+        assert_eq!(
+            look(ended(deploying(&mixed))),
+            None,
+            "the deployment was cancelled"
+        );
+        assert_eq!(look(ended(deploying(&[(NEW, true), (NEW, false)]))), None);
+        let later = AppView {
+            config: Version(1_001),
+            ..ended(deploying(&both))
+        };
+        assert_eq!(look(later), Some(Err(Setback::Superseded)));
+    }
+
+    #[test]
+    fn three_failures_of_the_new_version_end_the_change() {
+        let mut rollout = rollout();
+        let mut fail = |id: &str, config, at_ms| {
+            let mut view = deploying(&[(OLD, true)]);
+            view.failure = Some(Failure {
+                task_id: id.to_owned(),
+                state: "TASK_FAILED".to_owned(),
+                message: String::new(),
+                hostname: String::new(),
+                agent_id: String::new(),
+                at_ms,
+                config,
+                is_unstarted: false,
+            });
+            rollout.look(&view, &[], at(1))
+        };
+        assert_eq!(fail("earlier", NEW, 999), None);
+        assert_eq!(fail("old", OLD, 2_000), None);
+        for id in ["1", "1", "2", "2"] {
+            assert_eq!(fail(id, NEW, 2_000), None);
+        }
+        assert!(
+            matches!(fail("3", NEW, 2_000), Some(Err(Setback::Fails(last))) if last.task_id == "3")
+        );
+    }
+
+    #[test]
+    fn lack_of_room_counts_only_if_it_lasts() {
+        let waiting = |code: &str| {
+            let reason = Reason {
+                code: code.to_owned(),
+                ..Reason::default()
+            };
+            [Explanation {
+                waiting: 1,
+                reasons: vec![reason],
+                ..Explanation::default()
+            }]
+        };
+        let (mut rollout, view) = (rollout(), deploying(&[(OLD, true)]));
+        let mut ending = view.clone();
+        ending.tasks[0].state = "TASK_KILLING".to_owned();
+        assert_eq!(rollout.look(&view, &waiting("FULL"), at(0)), None);
+        assert_eq!(rollout.look(&ending, &waiting("FULL"), at(4)), None);
+        assert_eq!(rollout.look(&view, &waiting("FULL"), at(5)), None);
+        assert_eq!(rollout.look(&view, &waiting("OFFERED"), at(9)), None);
+        assert_eq!(rollout.look(&view, &waiting("FULL"), at(10)), None);
+        let last = rollout.look(&view, &waiting("FULL"), at(13));
+        assert!(matches!(last, Some(Err(Setback::NoRoom(_)))));
+    }
+
+    #[test]
+    fn change_without_progress_ends_later_while_an_instance_starts() {
+        let (idle, starting) = (deploying(&[(OLD, true)]), deploying(&[(NEW, false)]));
+        assert_eq!(rollout().look(&idle, &[], at(29)), None);
+        assert_eq!(
+            rollout().look(&idle, &[], at(30)),
+            Some(Err(Setback::Stalled(at(30))))
+        );
+        let mut rollout = rollout();
+        assert_eq!(rollout.look(&starting, &[], at(200)), None);
+        assert_eq!(rollout.look(&deploying(&[(NEW, true)]), &[], at(290)), None);
+        assert_eq!(rollout.look(&starting, &[], at(589)), None);
+        assert_eq!(
+            rollout.look(&starting, &[], at(590)),
+            Some(Err(Setback::Stalled(at(300))))
+        );
+    }
+}

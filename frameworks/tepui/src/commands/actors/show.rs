@@ -1,0 +1,372 @@
+//! `tepui actors list`, `show` and `scale`, for running and for deployed programs.
+
+use actors::deployment::{self, HOSTS, LABEL};
+use actors::protocol::{LIST_MAX, ListActors, SetHosts};
+use anyhow::{Context as _, Result, anyhow, bail};
+use api::master::FrameworkState;
+use entities::{Condition, FailedPost, Store};
+use hyper::Method;
+use serde_json::{Value, json};
+use services::path::PathId;
+use services::protocol::{List, SERVICES, Scale};
+use services::view::AppView;
+
+use super::deployed::{Apps, Cluster, Member, counted};
+use super::gateway::{self, EntityName};
+use super::replica::state_of;
+use super::room::Part;
+use super::runs::{self, Program};
+use crate::client::Client;
+use crate::commands::services::{ServicesFlag, ready, url};
+use crate::desk::DeskFlag as _;
+use crate::{format, output, problems, table};
+
+/// Maximum number of failed posts of one kind that are read.
+const FAILED_MAX: usize = 10_000;
+
+/// Lists programs: the deployed ones, and the running ones with their hosts.
+#[derive(Debug, clap::Args)]
+pub(super) struct ListArgs {
+    /// Print JSON: the running programs, or with --deployed the deployed ones
+    #[arg(long)]
+    json: bool,
+    /// List only deployed programs
+    #[arg(long)]
+    deployed: bool,
+    #[command(flatten)]
+    services: ServicesFlag,
+}
+
+/// Shows the actors of a running program, the store and the failed posts of a deployed one, or the state of an entity.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  tepui actors show primes
+  tepui actors show bank
+  tepui actors show bank account/ada
+  tepui actors show bank --retry                # after a version that handles the failed posts
+  tepui actors show bank account/bob --drop     # only those to this entity
+")]
+pub(super) struct ShowArgs {
+    /// Name of the program, or id of its framework
+    program: String,
+    /// Entity whose stored state to print as JSON
+    #[arg(value_name = "KIND/KEY", value_parser = gateway::entity)]
+    entity: Option<EntityName>,
+    /// Number of the first actor to show
+    #[arg(long, default_value_t = 0, conflicts_with_all = ["entity", "deployed", "retry", "drop"])]
+    from: u64,
+    /// Maximum number of actors, or of failed posts, to show
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=i64::from(LIST_MAX)))]
+    most: u32,
+    /// Show the deployed program, even if one of this name is running
+    #[arg(long)]
+    deployed: bool,
+    /// Post the failed posts again
+    #[arg(long, conflicts_with_all = ["drop", "json"])]
+    retry: bool,
+    /// Delete the failed posts
+    #[arg(long, conflicts_with = "json")]
+    drop: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    services: ServicesFlag,
+}
+
+/// Sets the number of hosts of a deployed program, or the minimum of a running one, whose other hosts end when they have no
+/// actors.
+#[derive(Debug, clap::Args)]
+pub(super) struct ScaleArgs {
+    /// Name of the program, or id of its framework
+    program: String,
+    /// Number of hosts
+    hosts: u32,
+    /// Scale the deployed program, even if one of this name is running
+    #[arg(long)]
+    deployed: bool,
+    #[command(flatten)]
+    services: ServicesFlag,
+}
+
+/// Connects to the scheduler of services. `None`: the master has none, so no program is deployed.
+async fn scheduler(master: &Client, flag: &ServicesFlag) -> Result<Option<Cluster>> {
+    let mut frameworks = master.frameworks().await?.into_iter();
+    match frameworks
+        .any(|it| it.state != FrameworkState::Completed && problems::desk(&it) == Some(SERVICES))
+    {
+        true => Cluster::connect(flag).await.map(Some),
+        false => Ok(None),
+    }
+}
+
+/// A program that a user has named.
+enum Named {
+    Running(Box<(Client, Program)>),
+    Deployed(Box<(Cluster, Apps)>),
+}
+
+/// Finds a running program, or else a deployed one.
+async fn find(flag: &ServicesFlag, name: &str, only_deployed: bool) -> Result<Named> {
+    let master = Client::new(flag.master()).await?;
+    if !only_deployed && let Some(program) = Program::find(&master, name).await? {
+        return Ok(Named::Running(Box::new((master, program))));
+    }
+    let missing = format!("there is no actor program {name}: see `tepui actors list`");
+    let cluster = scheduler(&master, flag).await.context(missing.clone())?;
+    let cluster = cluster
+        .filter(|_| deployment::group(name).is_ok())
+        .context(missing.clone())?;
+    let apps = cluster.apps(name).await?;
+    match apps.store {
+        Some(_) => Ok(Named::Deployed(Box::new((cluster, apps)))),
+        None => Err(anyhow!(missing)),
+    }
+}
+
+/// A deployed program in a list.
+struct Listed {
+    name: String,
+    store: AppView,
+    hosts: Option<AppView>,
+}
+
+impl Listed {
+    fn json(&self) -> Value {
+        let counts = |view: Option<&AppView>| json!({"ready": view.map_or(0, ready), "all": view.map_or(0, |it| it.app.instances)});
+        json!({
+            "name": self.name,
+            "hosts": counts(self.hosts.as_ref()),
+            "replicas": counts(Some(&self.store)),
+            "url": self.hosts.as_ref().and_then(url),
+        })
+    }
+
+    fn line(&self) -> String {
+        let parts = [
+            counted(self.hosts.as_ref(), "host"),
+            counted(Some(&self.store), "replica"),
+        ];
+        let parts: Vec<String> = parts
+            .into_iter()
+            .chain(self.hosts.as_ref().and_then(url))
+            .collect();
+        format!(
+            "{} is deployed: {}",
+            table::plain(&self.name),
+            parts.join(", ")
+        )
+    }
+}
+
+async fn all_deployed(master: &Client, flag: &ServicesFlag) -> Result<Vec<Listed>> {
+    let Some(cluster) = scheduler(master, flag).await? else {
+        return Ok(Vec::new());
+    };
+    let views = cluster
+        .services
+        .ask(List {
+            group: PathId::root(),
+        })
+        .await?;
+    let listed = views.iter().filter_map(|store| {
+        deployment::StoreShape::of_labels(&store.app.labels)?;
+        let hosts = PathId::parse(HOSTS, &store.app.id.parent()).ok()?;
+        Some(Listed {
+            name: store.app.labels.get(LABEL)?.clone(),
+            store: store.clone(),
+            hosts: views.iter().find(|it| it.app.id == hosts).cloned(),
+        })
+    });
+    Ok(listed.collect())
+}
+
+pub(super) async fn list(args: &ListArgs) -> Result<()> {
+    let master = Client::new(args.services.master()).await?;
+    let running = match args.deployed {
+        true => Vec::new(),
+        false => runs::all(&master).await?,
+    };
+    if args.json && !args.deployed {
+        return output::json(&running);
+    }
+    let deployed = match all_deployed(&master, &args.services).await {
+        Err(error) if !args.deployed => {
+            output::note(&format!(
+                "tepui: deployed programs are not listed: {error:#}"
+            ));
+            Vec::new()
+        }
+        deployed => deployed?,
+    };
+    if args.json {
+        return output::json(&deployed.iter().map(Listed::json).collect::<Vec<_>>());
+    }
+    deployed
+        .iter()
+        .try_for_each(|it| output::line(&it.line()))?;
+    match (running.is_empty(), deployed.is_empty()) {
+        (false, _) => output::line(&runs::listed(&running)),
+        (true, true) if args.deployed => {
+            output::line("no program is deployed: see `tepui actors deploy --help`")
+        }
+        (true, true) => output::line("no actor program is running; try `tepui example primes`"),
+        (true, false) => Ok(()),
+    }
+}
+
+pub(super) async fn show(args: &ShowArgs) -> Result<()> {
+    let resolves = args.retry || args.drop;
+    let only_deployed = args.deployed || resolves || args.entity.is_some();
+    let (cluster, apps) = match find(&args.services, &args.program, only_deployed).await? {
+        Named::Deployed(found) => *found,
+        Named::Running(found) => {
+            let ((master, program), from, most) = (*found, args.from, args.most);
+            let actors = program.ask(&master, ListActors { from, most }).await?;
+            return match args.json {
+                true => output::json(&actors),
+                false => output::line(&runs::actors_listed(&actors)),
+            };
+        }
+    };
+    if let Some(entity) = args.entity.as_ref().filter(|_| !resolves) {
+        let page = (Method::GET, &*entity.path());
+        return gateway::print(&cluster, &apps.name, page, String::new(), None).await;
+    }
+    let member = cluster.join(&apps, &cluster.access(&apps).await?).await?;
+    let result = match resolves {
+        true => resolve(args, &apps, &member).await,
+        false => show_deployed(args, &apps, &member).await,
+    };
+    member.leave(result).await
+}
+
+/// Returns the failed posts with the kinds of their receivers, up to `most` for each kind.
+async fn failed_posts(store: &Store, most: usize) -> Result<Vec<(String, FailedPost)>> {
+    let mut all = Vec::new();
+    for kind in store.kinds().await? {
+        let failed = store.failed_posts_to(&kind, most).await?;
+        all.extend(failed.into_iter().map(|post| (kind.clone(), post)));
+    }
+    Ok(all)
+}
+
+async fn show_deployed(args: &ShowArgs, apps: &Apps, member: &Member) -> Result<()> {
+    let listed = Listed {
+        name: apps.name.clone(),
+        store: apps.store.clone().context("the store is missing")?,
+        hosts: apps.hosts.clone(),
+    };
+    let (condition, most) = (member.store.condition().await, args.most as usize);
+    let (kinds, mut failed) = match condition {
+        Condition::Serving(_) => (
+            member.store.kinds().await?,
+            failed_posts(&member.store, most + 1).await?,
+        ),
+        _ => Default::default(),
+    };
+    let has_more = failed.len() > most;
+    failed.truncate(most);
+    let state = state_of(&condition);
+    if args.json {
+        let post = |(kind, post): &(String, FailedPost)| json!({"to": format!("{kind}/{}", post.key), "from": post.from, "message": post.name, "error": post.error});
+        let mut json = listed.json();
+        json["store"] = json!(state);
+        json["kinds"] = json!(kinds);
+        json["failed_posts"] = failed.iter().map(post).collect();
+        json["has_more_failed_posts"] = json!(has_more);
+        return output::json(&json);
+    }
+    output::line(&listed.line())?;
+    let kinds = if kinds.is_empty() {
+        format::NOTHING.to_owned()
+    } else {
+        kinds.join(", ")
+    };
+    if let Some(usage) = state.usage() {
+        output::line(&table::pairs(&[("store", usage), ("kinds", kinds)]))?;
+    }
+    if let Some(trouble) = state.trouble(&apps.name, apps.group.as_str()) {
+        output::line(&format!("! {trouble}"))?;
+    }
+    if failed.is_empty() {
+        return Ok(());
+    }
+    let mut table = table::new(&["FAILED POST", "TO", "FROM", "ERROR"]);
+    for (kind, post) in failed {
+        table.add_row(vec![
+            post.name,
+            format!("{kind}/{}", post.key),
+            post.from,
+            post.error,
+        ]);
+    }
+    let more = if has_more { "--most shows more. " } else { "" };
+    output::line(&format!(
+        "\n{}\n\n{more}--retry posts them again, and --drop deletes them",
+        table::text(&table)
+    ))
+}
+
+/// Retries or drops the failed posts of a program, or those to one entity.
+async fn resolve(args: &ShowArgs, apps: &Apps, member: &Member) -> Result<()> {
+    member.check(apps).await?;
+    let mut failed = failed_posts(&member.store, FAILED_MAX).await?;
+    if failed.len() >= FAILED_MAX {
+        output::note(&format!(
+            "tepui: only {FAILED_MAX} failed posts of each kind are read: run this command again for the others"
+        ));
+    }
+    if let Some(EntityName { kind, key }) = &args.entity {
+        failed.retain(|(to, post)| to == kind && post.key == *key);
+    }
+    let question = format!("This deletes {} failed posts for good.", failed.len());
+    if args.drop && !failed.is_empty() && !output::confirm(&question)? {
+        bail!("nothing was deleted");
+    }
+    let mut count = 0;
+    for (_, post) in &failed {
+        count += u64::from(match args.drop {
+            true => member.store.discard_post(post).await?,
+            false => member.store.retry_post(post).await?,
+        });
+    }
+    let (verb, plural) = (
+        if args.drop { "deleted" } else { "retried" },
+        if count == 1 { "" } else { "s" },
+    );
+    output::line(&format!("{verb} {count} failed post{plural}"))
+}
+
+pub(super) async fn scale(args: &ScaleArgs) -> Result<()> {
+    let (cluster, apps) = match find(&args.services, &args.program, args.deployed).await? {
+        Named::Deployed(found) => *found,
+        Named::Running(found) => {
+            let (master, program) = *found;
+            return program.ask(&master, SetHosts { least: args.hosts }).await;
+        }
+    };
+    let (name, app) = (&apps.name, apps.id(HOSTS)?);
+    if apps.hosts.is_none() {
+        bail!("{name} has no version that could start: run `tepui actors deploy PATH`");
+    }
+    let scale = Scale {
+        app: app.clone(),
+        instances: args.hosts,
+        force: false,
+    };
+    let change = cluster.services.ask(scale).await?;
+    match cluster.follow(Part::Host, &app, change).await? {
+        Ok(view) => output::line(&format!("{name} has {}", counted(Some(&view), "host"))),
+        Err(failed) if failed.is_superseded => bail!("{}", failed.text),
+        Err(failed) => {
+            let view = cluster.roll_back(&failed).await?;
+            bail!(
+                "{} {name} has {}.",
+                failed.text,
+                counted(Some(&view), "host")
+            )
+        }
+    }
+}

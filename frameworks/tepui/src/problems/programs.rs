@@ -1,0 +1,203 @@
+//! Problems of the stores of deployed programs.
+
+use serde::{Deserialize, Serialize};
+use services::scheduler::AbsentSlot;
+
+use super::{Facts, Problem, Severity, new};
+
+/// The state of a store, as its replicas report it over HTTP.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "condition", rename_all = "kebab-case")]
+pub(crate) enum StoreState {
+    /// The store works. Sizes are in bytes.
+    Serving {
+        bytes: u64,
+        /// `None`: no limit.
+        limit: Option<u64>,
+        /// Size of the posts that wait or have failed.
+        mail_bytes: u64,
+        is_nearly_full: bool,
+    },
+    /// No replica has data.
+    Blank,
+    /// More than half of the replicas have lost their data.
+    MajorityLost,
+    /// No leader answers.
+    #[serde(other)]
+    Unavailable,
+}
+
+/// A deployed program that has hosts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Program {
+    pub(crate) name: String,
+    /// Id of its group, such as `/bank`.
+    pub(crate) group: String,
+    pub(crate) replicas: u32,
+    /// Replicas whose machine is away, or has lost their volume.
+    pub(crate) absent: Vec<AbsentSlot>,
+    /// `None`: no replica has answered.
+    pub(crate) state: Option<StoreState>,
+}
+
+impl StoreState {
+    /// Describes how full the store is. `None`: it does not serve.
+    pub(crate) fn usage(&self) -> Option<String> {
+        let StoreState::Serving {
+            bytes,
+            limit,
+            mail_bytes,
+            ..
+        } = *self
+        else {
+            return None;
+        };
+        let of_limit = limit
+            .filter(|limit| *limit > 0)
+            .map(|limit| format!(" of {} ({} %)", size(limit), bytes * 100 / limit));
+        Some(format!(
+            "{}{}, with {} of posts",
+            size(bytes),
+            of_limit.unwrap_or_default(),
+            size(mail_bytes)
+        ))
+    }
+
+    /// Says what is wrong with the store of a program, and what to do. `None`: nothing is.
+    pub(crate) fn trouble(&self, name: &str, group: &str) -> Option<String> {
+        Some(match self {
+            StoreState::Serving {
+                is_nearly_full: false,
+                ..
+            } => return None,
+            StoreState::Serving { .. } => format!(
+                "the store of {name} is nearly full: {}. Posts may take a quarter. Delete entities, resolve the failed posts in \
+                 `tepui actors show {name}`, or run `tepui actors deploy` with a larger --store-size",
+                self.usage()?
+            ),
+            StoreState::Blank => format!(
+                "the store of {name} has lost its data: run `tepui actors restore {name} FILE` with a backup, or `tepui actors \
+                 restore {name} --empty`"
+            ),
+            StoreState::MajorityLost => format!(
+                "more than half of the replicas of {name} have lost their data. `tepui actors restore {name} --from-remaining` \
+                 continues with the others, which may lack the last confirmed events"
+            ),
+            StoreState::Unavailable => format!(
+                "the store of {name} does not answer: more than half of its replicas must run. `tepui services show {group}/store` \
+                 says what they wait for"
+            ),
+        })
+    }
+}
+
+fn size(bytes: u64) -> String {
+    match bytes < 1 << 20 {
+        true => format!("{} KiB", bytes.div_ceil(1 << 10)),
+        false => format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20)),
+    }
+}
+
+impl Facts<'_> {
+    pub(super) fn of_programs(&self) -> Vec<Problem> {
+        let mut found = Vec::new();
+        for Program {
+            name,
+            group,
+            replicas,
+            absent,
+            state,
+        } in self.programs
+        {
+            let code = match state {
+                Some(StoreState::Serving { .. }) => "store-nearly-full",
+                Some(_) | None => "store-not-serving",
+            };
+            let trouble = state.and_then(|state| state.trouble(name, group));
+            found.extend(trouble.map(|text| new(code, Severity::Problem, name, text)));
+            if state.is_none() && absent.len() < *replicas as usize {
+                let text = format!(
+                    "the store of {name} was not checked, because no replica has answered this machine"
+                );
+                found.push(new("store-unchecked", Severity::Notice, name, text));
+            }
+            let effect = match absent.len() * 2 < *replicas as usize {
+                true => "on a machine without one, and copies the data from the others".to_owned(),
+                false => format!("without data. Then see `tepui actors restore {name} --help`"),
+            };
+            for AbsentSlot {
+                app,
+                slot,
+                hostname,
+                ..
+            } in absent
+            {
+                let replica = format!("{}.{slot}", app.as_str().trim_start_matches('/'));
+                let text = format!(
+                    "replica {replica} waits for its data on {hostname}. If that is lost for good, `tepui services abandon {replica}` \
+                     starts a new replica {effect}"
+                );
+                found.push(new("replica-absent", Severity::Problem, &replica, text));
+            }
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn lines(replicas: u32, absent: &[u32], state: Option<StoreState>) -> Vec<String> {
+        let slot =
+            |slot| json!({"app": "/bank/store", "slot": slot, "hostname": format!("n{slot}")});
+        let programs = [Program {
+            name: "bank".to_owned(),
+            group: "/bank".to_owned(),
+            replicas,
+            absent: serde_json::from_value(absent.iter().map(slot).collect()).unwrap(),
+            state,
+        }];
+        let facts = Facts {
+            programs: &programs,
+            ..Facts::default()
+        };
+        super::super::lines(&facts.problems())
+    }
+
+    fn serving(is_nearly_full: bool) -> Option<StoreState> {
+        Some(StoreState::Serving {
+            bytes: 205 << 20,
+            limit: Some(256 << 20),
+            mail_bytes: 100,
+            is_nearly_full,
+        })
+    }
+
+    #[test]
+    fn store_that_is_nearly_full_or_has_lost_data_is_a_problem() {
+        assert_eq!(lines(3, &[], serving(false)), [""; 0]);
+        let full = &lines(3, &[], serving(true))[0];
+        assert!(
+            full.starts_with("! the store of bank is nearly full: 205.0 MiB of 256.0 MiB (80 %)"),
+            "{full}"
+        );
+        assert!(lines(3, &[], Some(StoreState::Blank))[0].contains("restore bank FILE"));
+        assert!(lines(3, &[], Some(StoreState::MajorityLost))[0].contains("--from-remaining"));
+        assert!(lines(3, &[], None)[0].starts_with("- the store of bank was not checked"));
+    }
+
+    #[test]
+    fn absent_replica_is_named_with_its_command() {
+        let one = &lines(3, &[2], serving(false))[0];
+        assert!(
+            one.contains("on n2") && one.contains("`tepui services abandon bank/store.2`"),
+            "{one}"
+        );
+        assert!(one.ends_with("copies the data from the others"), "{one}");
+        assert!(lines(1, &[1], None)[0].contains("without data"));
+        assert!(lines(3, &[1, 2], Some(StoreState::Unavailable))[2].contains("without data"));
+    }
+}
