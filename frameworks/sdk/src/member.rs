@@ -69,8 +69,12 @@ impl Options {
         });
         let within = self.subscribe_timeout.unwrap_or(Duration::MAX);
         let reached = timeout(within, reached).await;
-        let (access, master) = reached.map_err(|_| Error::NoMaster {
-            master: self.master.clone(),
+        let (access, master) = reached.map_err(|_| {
+            Error::Failed(format!(
+                "no master at {} answers a client with an access token: check TEPUI_MASTER. If the cluster has TLS, set \
+                 TEPUI_TLS_CA, and start the masters with --http-access=pages",
+                self.master
+            ))
         })??;
         if let Some(rights) = access.client {
             if !has_role && !access.has_acls {
