@@ -12,10 +12,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::{Duration, Instant, SystemTime};
 
-use api::uploads::{Hasher, PIECE_BYTES, UploadRefusal};
+use api::uploads::{Hasher, PIECE_BYTES, UploadRefusal, format_size};
 use bytes::Bytes;
 use tokio::sync::oneshot;
-use types::{UploadDigest, format_bytes};
+use types::UploadDigest;
 
 /// Number of written bytes after which a file is flushed. Bounds how long a flush of the log waits.
 const FLUSH_BYTES: u64 = 4 << 20;
@@ -293,7 +293,7 @@ impl Directory {
         if free >= bytes.saturating_add(reserve) {
             return Ok(());
         }
-        let [free, bytes, reserve] = [free, bytes, reserve].map(format_bytes);
+        let [free, bytes, reserve] = [free, bytes, reserve].map(format_size);
         Err(io::Error::other(format!(
             "the disk of {} has {free} free, the upload needs {bytes}, and {reserve} are kept for the registry: free some space",
             self.path.display()

@@ -5,10 +5,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use api::uploads::format_size;
 use libproc::env::unix_ms;
 use sdk::uploads::{Content, UploadInfo, UploadList, UploadSummary, Uploads};
 use serde_json::json;
-use types::{Role, format_bytes};
+use types::Role;
 
 use crate::client::{Client, MasterFlag};
 use crate::rights::{self, ClientRights};
@@ -147,7 +148,7 @@ fn listed(list: &UploadList, now_ms: u64) -> String {
             format!("{:.DIGITS$}", upload.digest),
             upload.name.clone(),
             upload.role.to_string(),
-            format_bytes(upload.size),
+            format_size(upload.size),
             format!("{} of {}", summary.copies, list.masters),
             format::ago(now_ms, summary.used_ms),
             if summary.needed_by.is_empty() {
@@ -157,8 +158,8 @@ fn listed(list: &UploadList, now_ms: u64) -> String {
             },
         ]);
     }
-    let used = format_bytes(all.iter().map(|summary| summary.upload.size).sum());
-    let room = format_bytes(list.room);
+    let used = format_size(all.iter().map(|summary| summary.upload.size).sum());
+    let room = format_size(list.room);
     format!("{}\n{used} of {room} used", table::text(&table))
 }
 

@@ -11,7 +11,7 @@ use std::fmt;
 use libproc::{Pid, protocol};
 use ring::{digest, hmac};
 use serde::{Deserialize, Serialize};
-use types::{Role, UploadDigest, format_bytes};
+use types::{Role, UploadDigest};
 
 pub use download::{Download, DownloadError};
 
@@ -163,7 +163,7 @@ pub enum UploadRefusal {
     /// The file is larger than [`MAX_UPLOAD_BYTES`].
     #[error(
         "the file has {}, and an upload can have at most {}: put it into an image, or on a web server",
-        format_bytes(*.size), format_bytes(*.max)
+        format_size(*.size), format_size(*.max)
     )]
     TooLarge {
         /// Size of the file, in bytes.
@@ -175,7 +175,7 @@ pub enum UploadRefusal {
     #[error(
         "no room for {} more: the masters keep at most {MAX_UPLOADS} uploads with {} in total{}. Remove some with `tepui uploads \
          remove`, or start the masters with --work-dir and a larger --uploads-size",
-        format_bytes(*.size), format_bytes(*.room), largest_users(.largest)
+        format_size(*.size), format_size(*.room), largest_users(.largest)
     )]
     Full {
         /// Size of the file, in bytes.
@@ -224,9 +224,20 @@ pub enum UploadRefusal {
     Needed(Vec<String>),
 }
 
+/// Formats a size in bytes for people, rounded to one decimal: `190.7MB`. A KB has 1,024 bytes, as in options.
+pub fn format_size(bytes: u64) -> String {
+    let units = [("GB", 1_u64 << 30), ("MB", 1 << 20), ("KB", 1 << 10)];
+    match units.into_iter().find(|(_, unit)| bytes >= *unit) {
+        Some((name, unit)) => {
+            let number = format!("{:.1}", bytes as f64 / unit as f64);
+            format!("{}{name}", number.trim_end_matches(".0"))
+        }
+        None => format!("{bytes}B"),
+    }
+}
+
 fn largest_users(largest: &[(Role, u64)]) -> String {
-    let user =
-        |(role, size): &(Role, u64)| format!(", the role {role} has {}", format_bytes(*size));
+    let user = |(role, size): &(Role, u64)| format!(", the role {role} has {}", format_size(*size));
     largest.iter().map(user).collect()
 }
 
@@ -402,6 +413,12 @@ mod tests {
         assert_eq!(Hasher::digest_of(b"abc").to_string(), abc);
         let read = Hasher::read(&mut &b"abc"[..]).unwrap();
         assert_eq!(read, (abc.parse().unwrap(), 3));
+    }
+
+    #[test]
+    fn sizes_are_rounded() {
+        let sizes = [0, 1_023, 10 << 10, 200_000_000, 4 << 30].map(format_size);
+        assert_eq!(sizes, ["0B", "1023B", "10KB", "190.7MB", "4GB"]);
     }
 
     #[test]
