@@ -11,6 +11,8 @@
 //! | 8 | number of variables |
 //! | 2, …, 16, 8, … | for each variable: length of the name, name, version, length of the value, value |
 //! | 32 | SHA-256 of everything before |
+//!
+//! The number 2 is taken: `tepui snapshot` uses it for a file of version 1 together with uploads.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
