@@ -222,6 +222,9 @@ pub(crate) async fn is_over(
 }
 
 #[cfg(test)]
+mod drift_tests;
+
+#[cfg(test)]
 mod tests {
     use super::*;
 
