@@ -17,7 +17,7 @@ pub type ActorNumber = u64;
 pub(super) type ClassNumber = u64;
 
 /// An actor that has run this long is considered healthy: its failure count is reset.
-const HEALTHY: Duration = Duration::from_secs(60);
+pub(super) const HEALTHY: Duration = Duration::from_secs(60);
 
 /// The reason why an actor has ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,7 +77,9 @@ pub(super) struct Class {
     pub(super) waiting: BTreeSet<ActorNumber>,
     /// The members, if the actors are a team that has not started. Then all of them wait, or all have reserved room.
     pub(super) team: Option<Range<ActorNumber>>,
-    count: usize,
+    pub(super) count: usize,
+    /// Time until which the actors share no host with others, because they are suspects. `None`: they do.
+    pub(super) apart_until: Option<Duration>,
 }
 
 impl Class {
@@ -99,6 +101,8 @@ pub(super) struct Actor {
     pub(super) since: Duration,
     /// Number of failures in a row.
     failures: u32,
+    /// Number of its hosts in a row that were lost before it was healthy.
+    pub(super) losses: u32,
     /// Number of restarts.
     pub(super) restarts: u64,
     /// Reason of the last failure.
@@ -106,7 +110,7 @@ pub(super) struct Actor {
     /// True if it has been running at least once.
     pub(super) has_run: bool,
     /// True if it was stopped by the program and must not be restarted.
-    unwanted: bool,
+    pub(super) unwanted: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -178,6 +182,7 @@ impl Fleet {
             state: State::Waits,
             since: now,
             failures: 0,
+            losses: 0,
             restarts: 0,
             failure: None,
             has_run: false,
@@ -211,6 +216,7 @@ impl Fleet {
             waiting: BTreeSet::new(),
             team,
             count: 0,
+            apart_until: None,
         };
         self.classes.insert(number, class);
         number
@@ -335,7 +341,7 @@ impl Fleet {
     }
 
     /// Handles the end of an actor on a host. Schedules a restart if it failed, but not too often.
-    fn end(&mut self, number: ActorNumber, why: Option<String>, now: Duration) {
+    pub(super) fn end(&mut self, number: ActorNumber, why: Option<String>, now: Duration) {
         self.vacate(number, now);
         let Some(actor) = self.actors.get_mut(&number) else {
             return;
@@ -350,6 +356,15 @@ impl Fleet {
         actor.failures += 1;
         match self.limits.retries.wait_after(actor.failures) {
             Some(wait) => {
+                if !actor.has_run
+                    && actor.failures == 1
+                    && let Some(class) = self.classes.get(&actor.class)
+                {
+                    let (kind, most) = (class.kind(), self.limits.retries.most);
+                    self.warning = Some(format!(
+                        "an actor of kind {kind} failed to start, and is retried up to {most} times: {why}"
+                    ));
+                }
                 actor.restarts += 1;
                 actor.failure = Some(why.as_str().into());
                 (actor.state, actor.since) = (State::Rests, now);
@@ -440,13 +455,24 @@ impl Fleet {
         };
         if let Some(class) = self.classes.get_mut(&actor.class) {
             class.waiting.remove(&number);
-            class.count -= 1;
-            if class.count == 0 {
-                self.keys.remove(&class.key);
-                self.classes.remove(&actor.class);
-            }
         }
+        self.leave_class(actor.class, 1);
         self.outputs.push(Output::Gone(number, end));
+    }
+
+    /// Counts actors that have left a class, and removes the class when it is empty.
+    pub(super) fn leave_class(&mut self, number: ClassNumber, actors: usize) {
+        let Some(class) = self.classes.get_mut(&number) else {
+            return;
+        };
+        class.count -= actors;
+        if class.count == 0 {
+            // A group of suspects has the key of the class that it has left.
+            if self.keys.get(&class.key) == Some(&number) {
+                self.keys.remove(&class.key);
+            }
+            self.classes.remove(&number);
+        }
     }
 
     /// Removes actors that were added before any agent was known, and that none of the agents could

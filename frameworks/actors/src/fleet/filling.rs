@@ -70,7 +70,8 @@ impl Fleet {
             return BTreeSet::new();
         };
         let open = self.hosts.iter().filter(|(_, host)| {
-            host.is_of_use() && host.free.contains(class.need()) && class.takes(&host.place)
+            let fits = host.free.contains(class.need()) && class.takes(&host.place);
+            host.is_of_use() && fits && self.may_share(number, host)
         });
         open.map(|(number, host)| (host.actors.len(), *number))
             .collect()

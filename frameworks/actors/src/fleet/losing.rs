@@ -30,11 +30,14 @@ impl Fleet {
         let unheard = host.is_to_come();
         host.phase = Phase::Leaving;
         self.displace_teams(number, now);
-        let actors = self.hosts.get(&number).map(|host| host.actors.clone());
-        for actor in actors.unwrap_or_default() {
-            match unheard {
-                true => self.displace(actor, now),
-                false => self.lose(actor, why, now),
+        if unheard {
+            let actors = self.hosts.get(&number).map(|host| host.actors.clone());
+            for actor in actors.unwrap_or_default() {
+                self.displace(actor, now);
+            }
+        } else {
+            for actor in self.lose_suspects(number, why, now) {
+                self.lose(actor, why, now);
             }
         }
         self.hosts.remove(&number);

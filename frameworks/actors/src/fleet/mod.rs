@@ -9,6 +9,7 @@ mod losing;
 mod possible;
 #[cfg(test)]
 mod properties;
+mod suspects;
 mod teams;
 #[cfg(test)]
 mod tests;
@@ -132,6 +133,8 @@ pub struct Fleet {
     /// Actors assigned to registered hosts, to be started there.
     to_start: BTreeMap<HostNumber, Vec<ActorNumber>>,
     outputs: Vec<Output>,
+    /// The latest problem that the user has not been told about.
+    warning: Option<String>,
 }
 
 /// Whether the minimum number of hosts has been reached once.
@@ -225,10 +228,16 @@ impl Fleet {
         self.gather(now);
         self.give_up_silent(now);
         self.wake(now);
+        self.end_separation(now);
         self.fill();
         self.lose_patience(now);
         self.give_back(now);
         self.done()
+    }
+
+    /// Returns the latest problem that the user should be told about, once.
+    pub(crate) fn take_warning(&mut self) -> Option<String> {
+        self.warning.take()
     }
 
     /// Returns how many hosts are missing to reach the minimum.
