@@ -14,7 +14,7 @@ use crate::error::SpawnError;
 use crate::kinds::Kinds;
 use crate::losses::{self, Losses};
 use crate::overseer::{Args, Overseer, Places, Spawn};
-use crate::protocol::{id_of, number_of};
+use crate::protocol::id_of;
 use crate::team::Team;
 
 /// Maximum size of an actor's encoded arguments, in bytes.
@@ -33,7 +33,7 @@ impl Cluster {
     /// Returns a handle with which an actor reaches other actors of its program, also after their restarts. `node` is the
     /// node of its context.
     ///
-    /// A [`Pid`] names a host, so `ctx.ask` and `ctx.tell` fail once the receiver has moved to another one.
+    /// `ctx.ask` and `ctx.tell` also reach a restarted actor, but do not wait for its restart, and never repeat a request.
     ///
     /// ```
     /// use actors::prelude::*;
@@ -235,24 +235,16 @@ impl Cluster {
         &self,
         pids: impl IntoIterator<Item = &'a Pid<P>>,
     ) -> Result<Vec<u64>, SpawnError> {
-        let number = |pid: &Pid<P>| {
-            let id = pid.upid().id();
-            number_of(id).ok_or_else(|| SpawnError::NoSuchActor(id.to_owned()))
-        };
-        let ids: Vec<&Pid<P>> = pids.into_iter().collect();
-        let numbers: Vec<u64> = ids
-            .iter()
-            .map(|pid| number(pid))
-            .collect::<Result<_, _>>()?;
-        let (tell, told) = oneshot::channel();
-        self.overseer
-            .run(move |overseer, _| drop(tell.send(overseer.restarts(&numbers))));
-        let restarts = told.await.map_err(|_| SpawnError::Ending)?;
-        restarts.map_err(|gone| {
-            let is_gone = |pid: &&&Pid<P>| number_of(pid.upid().id()) == Some(gone);
-            let id = ids.iter().find(is_gone).map(|pid| pid.upid().id());
-            SpawnError::NoSuchActor(id.unwrap_or_default().to_owned())
-        })
+        let upids: Vec<Upid> = pids.into_iter().map(|pid| pid.upid().clone()).collect();
+        let restarts = self.overseer.with(move |overseer, _| {
+            let restarts = |upid: &Upid| {
+                let actor = overseer.actor_at(upid);
+                let restarts = actor.and_then(|actor| overseer.fleet().restarts(actor).ok());
+                restarts.ok_or_else(|| SpawnError::NoSuchActor(upid.id().to_owned()))
+            };
+            upids.iter().map(restarts).collect::<Result<Vec<u64>, _>>()
+        });
+        restarts.await.map_err(|_| SpawnError::Ending)?
     }
 
     /// Returns a stream of all actors that are lost from now on, with their state: because their
@@ -266,10 +258,12 @@ impl Cluster {
 
     /// Stops an actor permanently. Messages in its queue are dropped.
     pub fn stop<P>(&self, pid: &Pid<P>) {
-        if let Some(number) = number_of(pid.upid().id()) {
-            self.overseer
-                .run(move |overseer, ctx| overseer.stop(number, ctx));
-        }
+        let upid = pid.upid().clone();
+        self.overseer.run(move |overseer, ctx| {
+            if let Some(actor) = overseer.actor_at(&upid) {
+                overseer.stop(actor, ctx);
+            }
+        });
     }
 
     /// Sets the minimum number of hosts, which are kept even if they are idle.

@@ -2,10 +2,11 @@
 
 mod many;
 
-use std::future::Future;
+use std::future::{Future, ready};
 use std::pin::Pin;
 use std::time::Duration;
 
+use libproc::__private::{Request, Tags};
 use libproc::{Accepts, AskError, Local, Node, Pid, Upid, Wire};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
@@ -13,12 +14,14 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::error::SpawnError;
 use crate::host::Host;
 use crate::overseer::Overseer;
-use crate::protocol::{HOST, OVERSEER, Place, number_of};
+use crate::protocol::{HOST, OVERSEER, Place};
 
 /// Delay before an actor that did not answer is asked again. It doubles up to [`AGAIN_MAX`].
 const AGAIN: Duration = Duration::from_millis(10);
 const AGAIN_MAX: Duration = Duration::from_secs(1);
-/// Maximum number of times that a request is repeated because the actor has ended while handling it, or
+/// Timeout of an attempt, unless the request has its own.
+const ATTEMPT: Duration = Duration::from_secs(60 * 60);
+/// Maximum number of times that a request is repeated because the actor has ended or was lost while handling it, or
 /// dropped it. Fewer than the failures after which an actor is not restarted, since the request may be
 /// the cause.
 const DROPPED_MAX: u32 = 3;
@@ -41,10 +44,12 @@ enum Source {
     Missing,
 }
 
-/// Whether a host may answer with the address that it has found before.
+/// How the address for a first attempt is found.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lookup {
+    /// From the redirections of this node.
     Cached,
+    /// By asking the program, which waits while the actor is being restarted.
     Fresh,
 }
 
@@ -73,7 +78,7 @@ impl Directory {
     /// # Errors
     /// Returns a [`SpawnError`] if the actor has ended.
     pub async fn find<P>(&self, pid: &Pid<P>) -> Result<Pid<P>, SpawnError> {
-        let place = self.locate(pid.upid(), Lookup::Fresh).await?;
+        let place = self.locate(pid.upid()).await?;
         Ok(Pid::assume(place.upid))
     }
 
@@ -181,7 +186,12 @@ impl Directory {
             for (index, Attempt { to, sent, answer }) in attempts {
                 match answer.await {
                     Ok(answer) => answers[index] = Some(answer),
-                    Err(AskError::Unreachable) => open.push((index, self.successor(to, sent))),
+                    Err(AskError::Unreachable)
+                        if has_ended(&AskError::Lost, &mut dropped[index]) =>
+                    {
+                        open.push((index, self.successor(to, sent)));
+                    }
+                    Err(AskError::Unreachable) => return Err(SpawnError::Answer(AskError::Lost)),
                     Err(error) if has_ended(&error, &mut dropped[index]) => {
                         open.push((index, self.address(to)));
                     }
@@ -203,19 +213,22 @@ impl Directory {
         M: Wire,
     {
         let (pid, sent) = (Pid::<P>::assume(to.clone()), Instant::now());
-        let answer: Boxed<_> = match deadline {
-            Some(deadline) => Box::pin(self.node.ask_within(&pid, message, deadline - sent)),
-            None => Box::pin(self.node.ask(&pid, message)),
+        let request = Request {
+            from: None,
+            within: deadline.map_or(ATTEMPT, |deadline| deadline - sent),
+            tags: Tags::NONE,
         };
+        // Unlike `ask`, this counts as a wait of the calling handler, so that deadlocks are detected.
+        let answer = Box::pin(self.node.request(&pid, message, request));
         Attempt { to, sent, answer }
     }
 
     /// Returns where an actor runs, once it does. The lookup begins with the call.
-    fn locate(&self, upid: &Upid, lookup: Lookup) -> Boxed<Result<Place, SpawnError>> {
-        let (id, (found, place)) = (upid.id().to_owned(), oneshot::channel());
+    fn locate(&self, upid: &Upid) -> Boxed<Result<Place, SpawnError>> {
+        let (upid, (found, place)) = (upid.clone(), oneshot::channel());
         match &self.source {
-            Source::Program(overseer) => overseer.run(move |overseer, _| overseer.find(id, found)),
-            Source::Host(host) => host.run(move |host, ctx| host.find(id, lookup, found, ctx)),
+            Source::Program(overseer) => overseer.run(move |it, _| it.find_at(&upid, found)),
+            Source::Host(host) => host.run(move |host, ctx| host.find(upid, found, ctx)),
             Source::Missing => drop(found.send(Err(SpawnError::NoProgram))),
         }
         Box::pin(async { place.await.map_err(|_| SpawnError::Ending)? })
@@ -223,7 +236,11 @@ impl Directory {
 
     /// Returns the address for a first attempt. Addresses of processes outside the program are not changed.
     fn first_address(&self, upid: &Upid, lookup: Lookup) -> Boxed<Result<Upid, SpawnError>> {
-        let (place, upid) = (self.locate(upid, lookup), upid.clone());
+        if lookup == Lookup::Cached {
+            let successor = self.node.daemon().successor_of(upid);
+            return Box::pin(ready(Ok(successor.unwrap_or_else(|| upid.clone()))));
+        }
+        let (place, upid) = (self.locate(upid), upid.clone());
         Box::pin(async {
             match place.await {
                 Ok(place) => Ok(place.upid),
@@ -236,7 +253,7 @@ impl Directory {
     /// Returns the address of an actor at the time at which the result is awaited.
     fn address(&self, upid: Upid) -> Boxed<Result<Upid, SpawnError>> {
         let this = self.clone();
-        Box::pin(async move { Ok(this.locate(&upid, Lookup::Fresh).await?.upid) })
+        Box::pin(async move { Ok(this.locate(&upid).await?.upid) })
     }
 
     /// Returns the address of the actor that replaces the one to which a request was `sent` before the connection broke.
@@ -246,7 +263,7 @@ impl Directory {
         Box::pin(async move {
             loop {
                 let (since_sent, since_broken) = (sent.elapsed(), broken.elapsed());
-                let place = this.locate(&used, Lookup::Fresh).await?;
+                let place = this.locate(&used).await?;
                 if place.upid != used || place.age < since_sent {
                     return Ok(place.upid);
                 }
@@ -261,13 +278,12 @@ impl Directory {
     /// Returns the error of a message. If it made the actor panic, this does not count as a failure of
     /// the actor, which would otherwise end for everybody after some of them.
     fn failed(&self, upid: &Upid, message: &impl Wire, error: AskError) -> SpawnError {
-        if error == AskError::Panicked
-            && let Some(number) = number_of(upid.id())
-        {
+        if error == AskError::Panicked {
             self.node.keep_panicked(upid, message);
+            let upid = upid.clone();
             match &self.source {
-                Source::Program(overseer) => overseer.run(move |it, _| it.excuse(number)),
-                Source::Host(host) => host.run(move |host, ctx| host.excuse(number, ctx)),
+                Source::Program(overseer) => overseer.run(move |it, _| it.excuse(&upid)),
+                Source::Host(host) => host.run(move |host, ctx| host.excuse(upid, ctx)),
                 Source::Missing => {}
             }
         }

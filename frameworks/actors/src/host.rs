@@ -10,19 +10,16 @@ use libproc::Local;
 use libproc::prelude::*;
 
 use crate::builds::Build;
-use crate::directory::Lookup;
 use crate::error::SpawnError;
 use crate::fleet::{ActorNumber, HostNumber};
 use crate::kinds::Kinds;
 use crate::overseer::Found;
 use crate::protocol::{Excuse, Find, HOST, Hosting, Join, Leave, Overseeing};
-use crate::protocol::{Place, Recipe, Report, Start, Stop};
+use crate::protocol::{Move, Recipe, Redirect, Report, Start, Stop};
 use crate::worker::Worker;
 
 /// Delay before the program is notified again, if its queue was full.
 const TELL_AGAIN: Duration = Duration::from_millis(50);
-/// Maximum number of addresses of other actors that a host remembers.
-const PLACES_MAX: usize = 100_000;
 
 /// Ends the host process immediately, with all actors.
 pub(crate) type Quit = Box<dyn FnMut(&str) + Send>;
@@ -37,8 +34,6 @@ pub(crate) struct Host {
     workers: Vec<(Local<Worker>, usize)>,
     /// Index of the worker of each actor.
     actors: HashMap<ActorNumber, usize>,
-    /// Results of earlier lookups, by the id of the actor.
-    places: HashMap<String, Place>,
     /// Starts that have not been reported yet, with the reason if they failed.
     started: Vec<(ActorNumber, Option<String>)>,
     /// Ended actors that have not been reported yet.
@@ -61,7 +56,6 @@ impl Host {
             quit,
             workers: Vec::new(),
             actors: HashMap::new(),
-            places: HashMap::new(),
             started: Vec::new(),
             ended: Vec::new(),
             is_telling: false,
@@ -103,24 +97,12 @@ impl Host {
     }
 
     /// Sends the address of an actor of the program to `found`, once it is running.
-    pub(crate) fn find(
-        &mut self,
-        id: String,
-        lookup: Lookup,
-        found: Found,
-        ctx: &mut Context<Self>,
-    ) {
-        if let Some(place) = self.places.get(&id).filter(|_| lookup == Lookup::Cached) {
-            return drop(found.send(Ok(place.clone())));
-        }
-        self.places.remove(&id);
-        let asked = ctx.ask(&self.overseer, Find { id: id.clone() });
-        ctx.defer(asked, move |host, answer, _| {
+    pub(crate) fn find(&self, upid: Upid, found: Found, ctx: &mut Context<Self>) {
+        let id = upid.id().to_owned();
+        let asked = ctx.ask(&self.overseer, Find { upid });
+        ctx.defer(asked, move |_, answer, _| {
             let place = match answer {
-                Ok(Ok(place)) => {
-                    host.remember(id, &place);
-                    Ok(place)
-                }
+                Ok(Ok(place)) => Ok(place),
                 Ok(Err(end)) => Err(end.map_or(SpawnError::NoSuchActor(id), SpawnError::Gone)),
                 Err(error) => Err(SpawnError::Answer(error)),
             };
@@ -128,16 +110,9 @@ impl Host {
         });
     }
 
-    fn remember(&mut self, id: String, place: &Place) {
-        if self.places.len() >= PLACES_MAX {
-            self.places.clear();
-        }
-        self.places.insert(id, place.clone());
-    }
-
     /// Reports that a request has made an actor panic.
-    pub(crate) fn excuse(&self, actor: ActorNumber, ctx: &Context<Self>) {
-        ctx.tell(&self.overseer, Excuse { actor });
+    pub(crate) fn excuse(&self, upid: Upid, ctx: &Context<Self>) {
+        ctx.tell(&self.overseer, Excuse { upid });
     }
 
     pub(crate) fn actors_started(
@@ -222,6 +197,15 @@ impl Handler<Start> for Host {
             if !part.is_empty() {
                 worker.run(move |worker, ctx| worker.start(part, ctx));
             }
+        }
+    }
+}
+
+impl Handler<Redirect> for Host {
+    type Result = ();
+    fn handle(&mut self, Redirect { moves }: Redirect, ctx: &mut Context<Self>) {
+        for Move { former, successor } in moves {
+            ctx.node().daemon().redirect(&former, &successor);
         }
     }
 }

@@ -7,12 +7,12 @@ use libproc::Pid;
 use tokio::sync::Notify;
 
 use crate::fleet::{ActorNumber, Loss};
-use crate::protocol::number_of;
+use crate::protocol::id_of;
 
 impl Loss {
-    /// Returns whether this is the actor with the given address, or an earlier one.
+    /// Returns whether this is the actor with the given address, or an earlier one. Only compares the ids.
     pub fn is_of<P>(&self, pid: &Pid<P>) -> bool {
-        number_of(pid.upid().id()) == Some(self.actor)
+        pid.upid().id() == id_of(&self.kind, self.actor)
     }
 }
 

@@ -2,6 +2,7 @@
 //! code.
 
 mod actions;
+mod moves;
 mod waiting;
 
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ use types::{Offer, TaskRequest};
 
 use crate::builds::{BuildCheck, Verdict};
 use crate::error::SpawnError;
-use crate::fleet::{ActorNumber, End, Fleet, HostNumber, Output, Shortage};
+use crate::fleet::{End, Fleet, HostNumber, Output, Shortage};
 use crate::losses::LossNotifier;
 use crate::program::Launcher;
 use crate::protocol::{Excuse, Find, Hosting, Join, Leave, Overseeing, Place, Report};
@@ -50,6 +51,7 @@ pub(crate) struct Overseer {
     lives: BTreeMap<HostNumber, Life>,
     numbers: BTreeMap<Upid, HostNumber>,
     waiting: Waiting,
+    moves: moves::Moves,
     losses: LossNotifier,
     /// The shortages last reported.
     told: Vec<Shortage>,
@@ -77,6 +79,7 @@ impl Overseer {
             lives: BTreeMap::new(),
             numbers: BTreeMap::new(),
             waiting: Waiting::default(),
+            moves: moves::Moves::default(),
             losses: LossNotifier::default(),
             told: Vec::new(),
             ready: Some(ready),
@@ -92,8 +95,10 @@ impl Overseer {
     }
 
     /// See [`Fleet::excuse`].
-    pub(crate) fn excuse(&mut self, actor: ActorNumber) {
-        self.fleet.excuse(actor);
+    pub(crate) fn excuse(&mut self, upid: &Upid) {
+        if let Some(actor) = self.actor_at(upid) {
+            self.fleet.excuse(actor);
+        }
     }
 
     /// Calls a method of the fleet, and executes the resulting actions.
@@ -199,6 +204,7 @@ impl Handler<Join> for Overseer {
             self.numbers.insert(pid.upid().clone(), host);
             self.lives.insert(host, ctx.node().life_of(pid.upid()));
             self.hosts.insert(host, pid);
+            self.send_all_moves(host, ctx);
         }
         self.step(ctx, |fleet, now| fleet.joined(host, now))
     }
@@ -229,9 +235,9 @@ impl Handler<Report> for Overseer {
 
 impl Handler<Find> for Overseer {
     type Result = Later<Result<Place, Option<End>>>;
-    fn handle(&mut self, Find { id }: Find, ctx: &mut Context<Self>) -> Self::Result {
+    fn handle(&mut self, Find { upid }: Find, ctx: &mut Context<Self>) -> Self::Result {
         let ((answer, later), (found, place)) = (Later::new(), oneshot::channel());
-        self.find(id, found);
+        self.find_at(&upid, found);
         let reason = |error| match error {
             SpawnError::Gone(end) => Some(end),
             SpawnError::Impossible(why) => Some(End::Impossible(why.to_string())),
@@ -248,8 +254,8 @@ impl Handler<Find> for Overseer {
 
 impl Handler<Excuse> for Overseer {
     type Result = ();
-    fn handle(&mut self, Excuse { actor }: Excuse, _: &mut Context<Self>) {
-        self.excuse(actor);
+    fn handle(&mut self, Excuse { upid }: Excuse, _: &mut Context<Self>) {
+        self.excuse(&upid);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Messages between a program and its hosts, and requests of operators.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use libproc::{ExitReason, Pid, Upid, protocol};
@@ -45,9 +46,9 @@ protocol! {
             ended: Vec<(ActorNumber, ExitReason)>,
         } -> ();
         /// Returns where an actor runs, once it does. Otherwise, the reason why it does not; `None` if it is unknown.
-        message Find { id: String } -> Result<Place, Option<End>>;
+        message Find { upid: Upid } -> Result<Place, Option<End>>;
         /// Reports that a request has made an actor panic, which does not count as its failure.
-        message Excuse { actor: ActorNumber };
+        message Excuse { upid: Upid };
     }
 }
 
@@ -56,6 +57,8 @@ protocol! {
     pub(crate) protocol Hosting {
         /// Starts actors. The results follow in a [`Report`].
         message Start { actors: Vec<Recipe> } -> ();
+        /// Redirects the former addresses of actors that were restarted on another host.
+        message Redirect { moves: Vec<Move> } -> ();
         /// Stops an actor.
         message Stop { actor: ActorNumber };
         /// Ends a host that was unreachable, in case it can be reached again.
@@ -79,6 +82,14 @@ pub(crate) struct Place {
     pub(crate) age: Duration,
     /// Time within which the program detects the loss of its host.
     pub(crate) certainty: Duration,
+}
+
+/// The addresses of an actor that was restarted on another host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Move {
+    /// The hosts on which it ran before. Empty once it has ended permanently.
+    pub(crate) former: Vec<SocketAddr>,
+    pub(crate) successor: Upid,
 }
 
 /// Everything needed to create an actor.

@@ -6,6 +6,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::*;
 use crate::fleet::End;
+use crate::protocol::Place;
 
 const SILENCE: Duration = Duration::from_secs(1);
 /// Time for which user code blocks its thread.

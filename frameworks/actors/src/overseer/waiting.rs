@@ -183,6 +183,9 @@ impl Overseer {
                 self.waiting.fail(actor, &error);
             }
         }
+        if let Some(warning) = self.fleet.take_warning() {
+            tell(&warning);
+        }
         let short = self.fleet.shortages(now);
         let same =
             |one: &Shortage, other: &Shortage| (&one.kind, &one.why) == (&other.kind, &other.why);
@@ -196,14 +199,6 @@ impl Overseer {
         }
         self.told = short;
         ctx.after(LOOK, Self::look);
-    }
-
-    /// Returns how often each of these actors was restarted, or the number of an actor that does
-    /// not exist.
-    pub(crate) fn restarts(&self, actors: &[ActorNumber]) -> Result<Vec<u64>, ActorNumber> {
-        let restarts = actors.iter();
-        let restarts = restarts.map(|number| self.fleet.restarts(*number).map_err(|_| *number));
-        restarts.collect()
     }
 
     /// Adds a listener for actors that are lost from now on.

@@ -149,6 +149,18 @@ process! {
             let answer = Cluster::of(ctx.node()).ask(&self.0, Work { seconds }).await;
             answer.map_err(|error| format!("{error:?}"))
         }
+        /// Tells and asks without `Cluster::of`.
+        async fn CallPlainly(&mut self) -> Result<u32, AskError> {
+            ctx.tell(&self.0, Work { seconds: 0 });
+            ctx.ask_within(&self.0, Work { seconds: 0 }, 2 * SECOND).await
+        }
+        /// Asks `first` to ask `second`, which may close a circle.
+        async fn Relay(&mut self, first: Pid<Calling>, second: Option<Pid<Calling>>) -> String {
+            let message = second.map(|first| Relay { first, second: None });
+            let message = message.unwrap_or(Relay { first: first.clone(), second: None });
+            let answer = Cluster::of(ctx.node()).ask(&first, message).await;
+            answer.unwrap_or_else(|error| format!("{error:?}"))
+        }
         async fn Notify(&mut self) -> bool {
             let told = Cluster::of(ctx.node()).tell(&self.0, Work { seconds: 0 }).await;
             told.is_ok()
@@ -349,6 +361,61 @@ fn actor_reaches_another_one_after_its_restart() {
             assert!(late.unwrap_err().starts_with("NoSuchActor"));
         });
     }
+}
+
+#[test]
+fn former_addresses_reach_a_restarted_actor_from_every_node() {
+    for seed in seeds(2) {
+        run(seed, async move |cluster, actors, _| {
+            let (server, client, agent) = server_and_client(&actors).await;
+            assert_eq!(actors.ask(&client, CallPlainly {}).await, Ok(Ok(0)));
+            let exit = actors.node().exit_of(&server);
+            match seed % 2 {
+                0 => cluster.crash(&agent).await,
+                _ => cluster.isolate(&agent),
+            }
+            assert_eq!(exit.await, ExitReason::Disconnected);
+            cluster.sleep(SECOND).await;
+            let moved = actors.find(&server).await.unwrap();
+            assert_ne!(moved, server);
+            // This client needs a new host, which has missed the restart.
+            let need = Resources::new().cpus(1.0);
+            let late = actors.spawn::<Client>(&need, &[], server.clone()).await;
+            for client in [client, late.unwrap()] {
+                assert_eq!(actors.ask(&client, CallPlainly {}).await, Ok(Ok(0)));
+            }
+            assert_eq!(actors.node().ask(&server, Work { seconds: 0 }).await, Ok(0));
+            assert_eq!(BEGUN.get(), 7, "each message is handled once");
+        });
+    }
+}
+
+#[test]
+fn circle_of_requests_fails_with_a_deadlock() {
+    run(1, async |cluster, actors, _| {
+        let (server, one, _) = server_and_client(&actors).await;
+        let need = Resources::new().cpus(1.0); // on another host
+        let other = actors.spawn::<Client>(&need, &[], server).await.unwrap();
+        cluster.sleep(SECOND).await;
+        for (first, second) in [(one.clone(), None), (other, Some(one.clone()))] {
+            let relayed = actors.ask_within(&one, Relay { first, second }, 10 * SECOND);
+            assert_eq!(relayed.await.as_deref(), Ok("Answer(Deadlock)"));
+        }
+    });
+}
+
+#[test]
+fn foreign_process_with_the_id_of_an_actor_is_not_taken_for_it() {
+    run(1, async |cluster, actors, creatures| {
+        let foreign = cluster.node().spawn(creatures[0].id(), Creature(999));
+        assert_eq!(actors.ask(&foreign, Number {}).await, Ok(999));
+        let unknown = SpawnError::NoSuchActor(foreign.id().to_owned());
+        assert_eq!(actors.find(&foreign).await, Err(unknown.clone()));
+        assert_eq!(actors.restarts([&foreign]).await, Err(unknown));
+        actors.stop(&foreign);
+        cluster.sleep(SECOND).await;
+        assert_eq!(actors.ask(&creatures[0], Number {}).await, Ok(0));
+    });
 }
 
 #[test]
