@@ -13,6 +13,9 @@ use crate::error::SpawnError;
 ///
 /// A message to a team crosses the network once per host. Dropping a team does not stop its members: use
 /// [`Cluster::stop`](crate::Cluster::stop) for each of its [`pids`](Team::pids).
+///
+/// Deadlocks are not detected for its messages. In an `async` handler that members may ask in turn, use
+/// [`Directory::ask_all`].
 pub struct Team<P> {
     directory: Directory,
     pids: Arc<[Pid<P>]>,

@@ -86,6 +86,7 @@ impl ServiceScheduler {
                 deployed
             }
         };
+        self.list_uploads_of(change.apps.keys());
         if change.force {
             self.retry(change.apps.keys(), calls);
         }

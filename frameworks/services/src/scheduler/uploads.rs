@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use types::UploadDigest;
+
 use super::{Service, ServiceScheduler};
 use crate::app::App;
+use crate::path::PathId;
 
 /// Number of the latest definitions of an app whose uploads are kept, so that it can be rolled back.
 const DEFINITIONS: usize = 3;
@@ -23,6 +26,16 @@ impl ServiceScheduler {
         let apps = recent.chain(running).chain(before);
         self.uploads.set(apps.flat_map(|app| app.file_uris()));
     }
+
+    /// Updates the needed uploads at once if one of these apps has any, so that a snapshot of the cluster includes them.
+    pub(super) fn list_uploads_of<'a>(&mut self, apps: impl Iterator<Item = &'a PathId>) {
+        let wanted = apps.filter_map(|id| self.services.get(id)?.wanted.as_ref());
+        let digests =
+            wanted.flat_map(|wanted| wanted.app.file_uris().filter_map(UploadDigest::in_uri));
+        if digests.count() > 0 {
+            self.list_uploads();
+        }
+    }
 }
 
 /// Returns the latest definitions of an app. Versions that keep its files, such as those that scale it, do not count.
@@ -38,7 +51,7 @@ fn recent(service: &Service) -> Vec<&Arc<App>> {
 mod tests {
     use sdk::{Calls, Framework as _};
     use serde_json::json;
-    use types::{Role, UploadDigest};
+    use types::Role;
 
     use super::*;
     use crate::scheduler::Change;
@@ -61,7 +74,6 @@ mod tests {
             };
             scheduler.change(change, &mut calls).unwrap();
         }
-        scheduler.on_agents(Vec::new(), &mut calls);
         let needed = scheduler.uploads().unwrap();
         assert_eq!(needed[..], [2, 3, 4].map(digest));
         scheduler.on_agents(Vec::new(), &mut calls);
