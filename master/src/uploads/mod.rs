@@ -227,7 +227,7 @@ impl MasterProcess {
         let now = self.upload_time();
         let catalog = self.registrar.registry().uploads();
         let mut orders = KeeperOrders::default();
-        orders.copy = self.uploading.replication.to_copy(keeper, catalog);
+        orders.copy = self.uploading.replication.missing_files(keeper, catalog);
         let surplus = self.uploading.replication.surplus(keeper, catalog, now);
         if surplus.is_empty() && orders.copy.is_empty() {
             return Some(answer);

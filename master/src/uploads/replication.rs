@@ -357,7 +357,7 @@ impl Replication {
     }
 
     /// Returns the files that a keeper lacks and can copy, those of waiting clients first.
-    pub(super) fn to_copy(&mut self, keeper: SocketAddr, catalog: &Catalog) -> Vec<Location> {
+    pub(super) fn missing_files(&mut self, keeper: SocketAddr, catalog: &Catalog) -> Vec<Location> {
         let Some(keeper) = self.keepers.get(&keeper) else {
             return Vec::new();
         };

@@ -24,13 +24,13 @@ const ROOM: u64 = 4 * SIZE;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     /// The leader answers when it has the file itself.
-    NoMajority,
+    AnswersAlone,
     /// Keepers report files that are not flushed.
-    NoFlush,
+    SkipsFlush,
     /// A deposed leader orders deletions.
-    NoFence,
+    DeletesAfterDeposal,
     /// The leader ignores what frameworks need.
-    NoNeeds,
+    IgnoresNeeds,
 }
 
 fn upload(content: u8, role: &str) -> UploadInfo {
@@ -91,7 +91,7 @@ struct World {
 
 impl Leader {
     fn new(master: usize, catalog: Catalog, elected_ms: u64, fault: Option<Fault>) -> Leader {
-        let is_alone = fault == Some(Fault::NoMajority);
+        let is_alone = fault == Some(Fault::AnswersAlone);
         let masters = Masters::Listed(if is_alone { 1 } else { MASTERS });
         Leader {
             master,
@@ -147,7 +147,7 @@ impl World {
     }
 
     fn told_needs(&self) -> retention::Needed {
-        let is_ignored = self.fault == Some(Fault::NoNeeds);
+        let is_ignored = self.fault == Some(Fault::IgnoresNeeds);
         Some(
             self.needed
                 .iter()
@@ -202,16 +202,16 @@ impl World {
         let deposed = self.deposed.as_mut().filter(|_| is_deposed);
         let leader = deposed.unwrap_or(&mut self.leader);
         let early = disk.unflushed.iter();
-        let early = early.filter(|_| self.fault == Some(Fault::NoFlush));
+        let early = early.filter(|_| self.fault == Some(Fault::SkipsFlush));
         let (keeper, now) = (address(master), leader.now(self.now_ms));
         let (replication, catalog) = (&mut leader.replication, &leader.catalog);
         replication.report(
             report(master, disk.flushed.iter().chain(early).copied()),
             now,
         );
-        let copy = replication.to_copy(keeper, catalog);
+        let copy = replication.missing_files(keeper, catalog);
         let surplus = replication.surplus(keeper, catalog, now);
-        let delete = if !is_deposed || self.fault == Some(Fault::NoFence) {
+        let delete = if !is_deposed || self.fault == Some(Fault::DeletesAfterDeposal) {
             replication.order_deletion((keeper, &surplus), catalog, now)
         } else {
             Vec::new()
@@ -367,10 +367,10 @@ fn confirmed_uploads_survive_the_loss_of_any_master() {
 #[test]
 fn simulation_finds_planted_faults() {
     for (fault, symptom) in [
-        (Fault::NoMajority, "is lost with one master"),
-        (Fault::NoFlush, "is lost with one master"),
-        (Fault::NoFence, "is lost with one master"),
-        (Fault::NoNeeds, "is removed while it is needed"),
+        (Fault::AnswersAlone, "is lost with one master"),
+        (Fault::SkipsFlush, "is lost with one master"),
+        (Fault::DeletesAfterDeposal, "is lost with one master"),
+        (Fault::IgnoresNeeds, "is removed while it is needed"),
     ] {
         let found = (0..200).find_map(|seed| World::new(seed, Some(fault)).run().err());
         let is_found = found.as_ref().is_some_and(|it| it.ends_with(symptom));
