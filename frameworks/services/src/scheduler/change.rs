@@ -13,7 +13,7 @@ use super::removed::take_last;
 use super::service::variable;
 use super::{Refused, Service, ServiceScheduler, graph};
 use crate::app::App;
-use crate::deployment::{Action, Definition, Deployment, DeploymentId, Group};
+use crate::deployment::{Action, ActionKind, Definition, Deployment, DeploymentId, Group};
 use crate::path::PathId;
 use crate::version::Version;
 
@@ -75,6 +75,9 @@ impl ServiceScheduler {
                 let locked = self.check_locks(plan.all(), change.force)?;
                 self.next_version(calls);
                 let held = self.held(&plan);
+                for app in plan.apps.keys() {
+                    self.note_stopped_update(app, calls);
+                }
                 for id in &locked {
                     self.hand_over(*id, &plan, calls);
                 }
@@ -114,6 +117,23 @@ impl ServiceScheduler {
             Some((app.clone(), held))
         });
         held.collect()
+    }
+
+    /// Marks the current version of an app that is about to change, if its instances are still being replaced.
+    fn note_stopped_update(&mut self, app: &PathId, calls: &mut Calls) {
+        let Some(service) = self.services.get_mut(app) else {
+            return;
+        };
+        let deployment = service.lock.and_then(|id| self.deployments.get(&id));
+        if deployment.and_then(|it| it.unfinished(app)) == Some(ActionKind::Restart)
+            && let Some(wanted) = &service.wanted
+        {
+            service.stopped.insert(wanted.version);
+            service
+                .stopped
+                .retain(|version| service.history.contains_key(version));
+            calls.store(variable::stopped(app), &(app, &service.stopped));
+        }
     }
 
     /// Starts failed instances of apps without further delay, because the cause of the failures may be gone.
@@ -288,6 +308,9 @@ impl ServiceScheduler {
             }
             None => {
                 calls.expunge(variable::app(path));
+                if !std::mem::take(&mut service.stopped).is_empty() {
+                    calls.expunge(variable::stopped(path));
+                }
                 let mut history = std::mem::take(&mut service.history);
                 last = take_last(&mut history);
                 for version in history.into_keys() {

@@ -131,7 +131,9 @@ impl ServiceScheduler {
                 .entry(instance.place.agent_id.clone())
                 .or_insert(0) += 1;
             // The machine of an unreachable agent may have returned with another agent, which has to take the replacement.
-            let counts = !is_replaced(instance, &app, now_ms);
+            let is_away = instance.unseen_ms.is_some() || self.is_missing(instance);
+            let is_given_up = instance.killing && is_away;
+            let counts = !is_given_up && !is_replaced(instance, &app, now_ms);
             if spec.has_siblings() && counts && !is_former(instance, aim, definition) {
                 fleet.add(id.0.to_string(), &as_offer(&instance.place));
             }

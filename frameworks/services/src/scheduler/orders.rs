@@ -65,9 +65,10 @@ impl ServiceScheduler {
         self.change(change, calls)
     }
 
-    /// Deploys an earlier version of an app. `None`: the last one with another definition, or during a deployment the one
-    /// that is in service. A deployment of only this app is stopped. Removed apps are brought back. For a group, the last
-    /// deployment that changes nothing else is undone while it is in progress, and later the removal of its apps.
+    /// Deploys an earlier version of an app. `None`: the last one with another definition whose update was not stopped, or
+    /// during a deployment the one that is in service. A deployment of only this app is stopped. Removed apps are brought back.
+    /// For a group, the last deployment that changes nothing else is undone while it is in progress, and later the removal of
+    /// its apps.
     ///
     /// # Errors
     /// See [`ServiceScheduler::change`].
@@ -90,8 +91,7 @@ impl ServiceScheduler {
             None => {
                 // A restart adds a version with the same definition.
                 let wanted = service.wanted.as_ref().map(|wanted| &wanted.app);
-                let mut versions = service.history.values().rev();
-                let before = versions.find(|app| Some(*app) != wanted);
+                let before = service.deployed().find(|app| Some(*app) != wanted);
                 self.in_service(service).or(before)
             }
         };

@@ -1,6 +1,6 @@
 //! Recovery of the scheduler from its stored state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sdk::{Calls, Kept};
@@ -49,6 +49,11 @@ impl ServiceScheduler {
             service
                 .history
                 .extend(version.map(|version| (version, app)));
+        }
+        for (_, (path, versions)) in kept.take_all::<(PathId, BTreeSet<Version>)>("stopped/")? {
+            if let Some(service) = self.services.get_mut(&path) {
+                service.stopped = versions;
+            }
         }
         for (name, mut instance) in kept.take_all::<Instance>("instance/")? {
             let Some(id) = last_number(&name).map(InstanceId) else {

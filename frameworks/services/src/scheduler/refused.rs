@@ -30,7 +30,7 @@ pub enum Refused {
     #[error(transparent)]
     InvalidVersion(#[from] BadVersion),
     /// The app has only had one version.
-    #[error("{0} has no earlier version")]
+    #[error("{0} has no earlier version that was deployed completely")]
     NoEarlierVersion(PathId),
     /// The deployment does not exist.
     #[error("there is no deployment {0}: it may have ended")]

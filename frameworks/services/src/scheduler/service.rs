@@ -25,6 +25,8 @@ pub struct Service {
     pub wanted: Option<Definition>,
     /// Definitions by version, including the current one.
     pub history: BTreeMap<Version, Arc<App>>,
+    /// Versions of `history` whose update was stopped by another change. A rollback skips them.
+    pub(super) stopped: BTreeSet<Version>,
     /// Instances of the app.
     pub members: BTreeSet<InstanceId>,
     /// Deployment that is changing the app.
@@ -71,6 +73,7 @@ impl Service {
             path,
             wanted: None,
             history: BTreeMap::new(),
+            stopped: BTreeSet::new(),
             members: BTreeSet::new(),
             lock: None,
             missing: 0,
@@ -90,6 +93,13 @@ impl Service {
             forgotten.extend(self.history.pop_first().map(|(version, _)| version));
         }
         forgotten
+    }
+
+    /// Returns the definitions to which a rollback can return, the newest first.
+    pub(super) fn deployed(&self) -> impl Iterator<Item = &Arc<App>> {
+        let newest = self.history.iter().rev();
+        let deployed = newest.filter(|(version, _)| !self.stopped.contains(version));
+        deployed.map(|(_, app)| app)
     }
 
     /// Returns the definition that was in force at the time of a version. `None`: the app did not exist.
@@ -132,6 +142,10 @@ pub(super) mod variable {
 
     pub(in crate::scheduler) fn version(path: &PathId, version: Version) -> String {
         format!("version/{}/{:016}", plain(path), version.0)
+    }
+
+    pub(in crate::scheduler) fn stopped(path: &PathId) -> String {
+        format!("stopped/{}", plain(path))
     }
 
     pub(in crate::scheduler) fn removed(path: &PathId) -> String {

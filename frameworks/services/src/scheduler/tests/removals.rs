@@ -28,6 +28,37 @@ fn failed_update_is_rolled_back_to_the_version_in_service() {
 }
 
 #[test]
+fn rollback_skips_updates_that_were_stopped() {
+    let release = |mem: u32| with(app("/web", 2), json!({"mem": mem}));
+    let checked = json!({"ports": [0], "healthChecks": [{"protocol": "TCP"}]});
+    // The update to 99 MB never becomes healthy. It is undone, or replaced by a good one.
+    let cases = [
+        (vec![32, 64], None, Some(32.0)),
+        (vec![32], None, None),
+        (vec![32, 64], Some(48), Some(64.0)),
+    ];
+    for (good, next, expected) in cases {
+        let mut stage = stage(45, 2, 10.0);
+        for mem in &good {
+            apply(&mut stage, release(*mem)).unwrap();
+            assert!(stage.until(MINUTE, is_calm));
+        }
+        apply(&mut stage, with(release(99), checked.clone())).unwrap();
+        stage.run(MINUTE);
+        match next {
+            Some(mem) => apply(&mut stage, release(mem)).unwrap(),
+            None => back(&mut stage, "/web").unwrap(),
+        };
+        assert!(stage.until(MINUTE, is_calm));
+        stage.run(MINUTE);
+        stage.crash();
+        let result = back(&mut stage, "/web");
+        let mem = stage.framework().wanted(&path("/web")).unwrap().mem;
+        assert_eq!(result.ok().map(|_| mem), expected, "{good:?} {next:?}");
+    }
+}
+
+#[test]
 fn rollback_does_not_stop_a_deployment_of_other_apps() {
     let mut stage = stage(31, 1, 10.0);
     apply(&mut stage, json!([app("/a", 1), app("/b", 1)])).unwrap();

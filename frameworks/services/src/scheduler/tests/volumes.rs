@@ -328,6 +328,34 @@ fn abandoned_slot_stays_free_after_a_crash() {
 }
 
 #[test]
+fn instance_that_was_given_up_does_not_keep_others_from_its_host_name() {
+    let plain = json!({"id": "/db", "cmd": "serve", "cpus": 1, "mem": 32, "unreachableStrategy": "disabled"});
+    for app in [plain, db(1, 1.0)] {
+        let stage = stage_with_disks(1).hostname("agent-1", "n1");
+        let mut stage = stage.hostname("agent-2", "n1");
+        let unique = json!({"constraints": [["hostname", "UNIQUE"]]});
+        apply(&mut stage, with(app, unique)).unwrap();
+        run_until(&mut stage, |stage| is_calm(stage.framework()));
+        let (task_id, _) = stage.framework().task_ids().next().unwrap();
+        stage.visit(|services, calls| {
+            let is_free = |services: &ServiceScheduler| {
+                let batch = services.batch(&path("/db"), 0).unwrap();
+                let mut offer = sdk::testing::offer("agent-3", Resources::new());
+                offer.hostname = "n1".to_owned();
+                batch.fleet.check(&offer, batch.spec.constraints()).is_ok()
+            };
+            services.on_update(update(&task_id, TaskState::Unreachable), calls);
+            assert!(!is_free(services));
+            if services.abandon_slot(&path("/db"), 1, calls).is_err() {
+                let all: Vec<InstanceId> = services.instances.keys().copied().collect();
+                services.end_instances(&all, calls);
+            }
+            assert!(is_free(services));
+        });
+    }
+}
+
+#[test]
 fn deployments_do_not_await_the_end_of_instances_on_unreachable_agents() {
     let plain = json!({"id": "/db", "cmd": "serve", "cpus": 1, "mem": 32, "unreachableStrategy": "disabled"});
     for app in [plain, db(1, 1.0)] {
