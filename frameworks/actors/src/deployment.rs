@@ -40,6 +40,8 @@ const RESERVED: [&str; 5] = [
     "PORT0",
     "PORT1",
 ];
+/// Number of hosts of a new program, and of one that was scaled to 0.
+const DEFAULT_HOSTS: u32 = 3;
 /// Maximum length of a program's name in bytes.
 const NAME_MAX: usize = 100;
 /// Keeps hosts on at least two machines. A higher number would block replacements while one of three machines is away.
@@ -173,6 +175,8 @@ pub struct HostOptions {
     pub constraints: Vec<Constraint>,
     /// True if hosts start without checking the stored entities. Applies to this version only.
     pub force: bool,
+    /// True if the deployed options are dropped. The published port stays, because clients depend on it.
+    pub reset: bool,
 }
 
 /// The properties that both apps of a program share.
@@ -265,9 +269,13 @@ impl Deployment {
         if let Some(name) = names.find(|name| RESERVED.contains(&name.as_str())) {
             return Err(Invalid::ReservedVariable(name.clone()));
         }
-        let mut app = before.unwrap_or_else(|| {
+        let deployed_port = before.as_ref().and_then(|app| {
+            let published = &app["portDefinitions"][HTTP_PORT]["labels"][PUBLISH_LABEL];
+            published.as_str().map(str::to_owned)
+        });
+        let mut app = before.filter(|_| !options.reset).unwrap_or_else(|| {
             json!({
-                "instances": 3,
+                "instances": DEFAULT_HOSTS,
                 "cpus": 0.25,
                 "mem": 256,
                 "portDefinitions": [{"name": "node"}, {"name": "http"}],
@@ -285,6 +293,9 @@ impl Deployment {
             })
         });
         self.identify(&mut app, HOSTS, options.force);
+        if app["instances"] == 0 {
+            app["instances"] = json!(DEFAULT_HOSTS); // only a running host shows that the version works
+        }
         app["cmd"] = json!(format!("exec ./{}", self.name));
         let mut fetch = items(&app["fetch"]);
         fetch.retain(|file| file["destPath"] != self.name.as_str());
@@ -300,7 +311,7 @@ impl Deployment {
         for (field, value) in numbers.into_iter().filter(|(_, value)| !value.is_null()) {
             app[field] = value;
         }
-        if let Some(published) = &options.publish
+        if let Some(published) = options.publish.clone().or(deployed_port)
             && let Some(port) = app["portDefinitions"].get_mut(HTTP_PORT)
         {
             port["labels"][PUBLISH_LABEL] = json!(published);

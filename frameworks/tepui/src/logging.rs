@@ -17,8 +17,8 @@ use crate::{log_lines, output};
 
 /// Default log level of daemons.
 const DAEMON_LEVEL: &str = "info";
-/// Default log level of commands. They print errors themselves, also those of refused connections.
-const COMMAND_LEVEL: &str = "warn,libproc::security::denials=error";
+/// Default log level of commands. They print errors themselves, also those of refused connections and unreachable seeds.
+const COMMAND_LEVEL: &str = "warn,libproc::security::denials=error,libproc::cluster::members=error";
 
 /// Variable with the file of the audit log.
 const AUDIT_LOG: &str = "TEPUI_AUDIT_LOG";

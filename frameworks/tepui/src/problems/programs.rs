@@ -84,8 +84,8 @@ impl StoreState {
                  continues with the others, which may lack the last confirmed events"
             ),
             StoreState::Unavailable => format!(
-                "the store of {name} does not answer: more than half of its replicas must run. `tepui services show {group}/store` \
-                 says what they wait for"
+                "the store of {name} does not answer: more than half of its replicas must run with their data, or all for `tepui \
+                 actors restore`. `tepui services show {group}/store` says what they wait for"
             ),
         })
     }

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use actors::deployment::STORE;
 use anyhow::{Context as _, Result, anyhow, bail};
 use archives::{Access, Shown};
 use entities::{AdminError, Condition, Snapshot};
@@ -98,6 +99,18 @@ pub(super) async fn load(member: &Member, apps: &Apps, backup: &Snapshot) -> Res
     })
 }
 
+/// Returns the error for a store that has not continued from its remaining replica.
+fn not_recovered(apps: &Apps, error: &AdminError) -> anyhow::Error {
+    let store = format!("{}/{STORE}", apps.group);
+    match apps.shape().map_or(0, |shape| shape.replicas) {
+        replicas @ 5.. => anyhow!(
+            "{error}. If two replicas have data, give up one: run `tepui services scale --wait {store} 0`, `tepui services \
+             abandon {store}.NUMBER` and `tepui services scale {store} {replicas}`, and try again"
+        ),
+        _ => anyhow!("{error}. See `tepui services show {store}`"),
+    }
+}
+
 pub(super) async fn restore(args: &RestoreArgs) -> Result<()> {
     let name = &args.program;
     let backup = args
@@ -120,7 +133,8 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<()> {
             }
             (Condition::Blank, None) if args.empty => member.store.create().await?,
             (Condition::MajorityLost, None) if args.from_remaining => {
-                member.store.recover().await?
+                let recovered = member.store.recover().await;
+                recovered.map_err(|error| not_recovered(&apps, &error))?
             }
             (other, _) => return Err(apps.not_serving(&other)),
         }

@@ -81,7 +81,7 @@ pub(super) struct Args {
     /// Rule for the agents of hosts, such as rack:IS:r1. Replaces the deployed rules. Repeatable
     #[arg(long = "constraint", value_name = "FIELD:OPERATOR[:VALUE]", value_parser = flags::value::<Constraint>)]
     constraints: Vec<Constraint>,
-    /// Drop the deployed options of the hosts, such as their port and their variables
+    /// Drop the deployed options of the hosts, such as their variables. Keeps their port
     #[arg(long)]
     reset: bool,
     /// Start this version even if it cannot read the stored entities
@@ -305,14 +305,14 @@ impl Deploying<'_> {
         Ok(deployed)
     }
 
-    /// Returns the app of the store. `None`: it exists, and the user has not changed it.
+    /// Returns the app of the store. `None`: it has all replicas, and the user has not changed it.
     fn store_app(&self, deployment: &Deployment) -> Result<Option<Value>> {
         let (before, constraints) = (self.before, &self.args.store_constraints);
         let deployed = before.store.as_ref();
         // A first deployment may have been interrupted while the replicas started.
         let is_starting =
             before.hosts.is_none() && deployed.is_some_and(|it| it.deployment.is_some());
-        if deployed.is_some()
+        if deployed.is_some_and(|it| it.app.instances == self.shape.replicas)
             && before.shape() == Some(self.shape)
             && constraints.is_empty()
             && !is_starting
@@ -362,7 +362,8 @@ impl Deploying<'_> {
             .collect();
         options.constraints.clone_from(&args.constraints);
         options.force = args.force;
-        let deployed = self.before.hosts.as_ref().filter(|_| !args.reset);
+        options.reset = args.reset;
+        let deployed = self.before.hosts.as_ref();
         let mut app = deployment.hosts(deployed.map(|it| definition(&it.app)), build, &options)?;
         if room::machines(&typed(&app)?, self.agents) > 1 {
             deployment::spread(&mut app);

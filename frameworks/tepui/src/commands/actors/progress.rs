@@ -28,6 +28,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const ROLLBACK: Duration = Duration::from_secs(60);
 /// Bytes to read from the end of a failed host's standard error. Enough for a backtrace.
 const TAIL: u32 = 32 << 10;
+/// Prefix of the lines that the agent writes to the standard error of a task before it starts.
+const FETCHER: &str = "fetcher: ";
 
 /// A change that has not succeeded.
 pub(super) struct Failed {
@@ -161,7 +163,9 @@ impl Cluster {
             .read(STDERR, size.saturating_sub(TAIL.into()), TAIL)
             .await
             .ok()?;
-        let stderr = Some(String::from_utf8_lossy(&tail.data).into_owned());
+        let tail = String::from_utf8_lossy(&tail.data);
+        let own = tail.lines().filter(|line| !line.starts_with(FETCHER));
+        let stderr = Some(own.collect::<Vec<_>>().join("\n"));
         FailedTask { update, stderr }.last_line()
     }
 

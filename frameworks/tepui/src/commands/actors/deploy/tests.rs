@@ -82,6 +82,24 @@ fn upgrade_keeps_the_options_that_it_does_not_name() {
 }
 
 #[test]
+fn upgrade_leaves_a_program_that_clients_can_reach() {
+    let (build, mut options) = (build("1", "2.17"), HostOptions::default());
+    options.publish = Some("127.0.0.1:8000".to_owned());
+    let plain = hosts(None, &build, &options);
+    options.env = [("A".to_owned(), "1".to_owned())].into();
+    let first = hosts(None, &build, &options);
+    let mut reset = HostOptions::default();
+    reset.reset = true;
+    assert_eq!(hosts(Some(&first), &build, &reset), plain);
+
+    let stopped = App {
+        instances: 0,
+        ..first.clone()
+    };
+    assert_eq!(hosts(Some(&stopped), &build, &options), first);
+}
+
+#[test]
 fn variables_of_the_cluster_cannot_be_set() {
     let mut options = HostOptions::default();
     options.env = [("PORT1".to_owned(), "80".to_owned())].into();
