@@ -1,6 +1,6 @@
 //! Finds a deployed program: its apps, its key and its store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -44,6 +44,8 @@ pub(super) struct Apps {
     pub(super) hosts: Option<AppView>,
     /// Volumes of the store, also after it was removed.
     pub(super) volumes: Vec<AppVolume>,
+    /// Ids of the volumes that replicas have abandoned. They contain entities, too.
+    pub(super) abandoned: BTreeSet<String>,
 }
 
 /// A node of this command among those of a program.
@@ -145,7 +147,9 @@ impl Apps {
         mut volumes: Vec<AppVolume>,
     ) -> Result<Apps> {
         let (store, hosts) = (PathId::parse(STORE, &group)?, PathId::parse(HOSTS, &group)?);
-        volumes.retain(|it| it.app == store && it.unused != Some(Unused::Abandoned));
+        volumes.retain(|it| it.app == store);
+        let is_abandoned = |it: &AppVolume| it.unused == Some(Unused::Abandoned);
+        let (abandoned, volumes): (Vec<_>, Vec<_>) = volumes.into_iter().partition(is_abandoned);
         let has_program = views.iter().any(|it| it.app.labels.contains_key(LABEL));
         // Users may add other apps to the group of a program.
         let checked = views.iter().map(|view| (&view.app.id, &view.app.labels));
@@ -162,6 +166,7 @@ impl Apps {
             hosts: find(&hosts),
             group,
             volumes,
+            abandoned: abandoned.into_iter().map(|it| it.id).collect(),
         })
     }
 
@@ -198,6 +203,22 @@ impl Apps {
             "the master does not have the key of {name} any more: run `tepui actors remove {name} --keep-data`, and deploy it \
              again with a new key"
         )
+    }
+
+    /// Fails if abandoned volumes have entities of the program. As for all apps, they are only deleted by name.
+    pub(super) fn check_no_copies(&self) -> Result<()> {
+        let ids = self.abandoned.iter();
+        let commands: Vec<String> = ids
+            .map(|id| format!("tepui volumes {id} --destroy"))
+            .collect();
+        if !commands.is_empty() {
+            bail!(
+                "{} has ended, but abandoned volumes still have its entities. They are only deleted by name:\n  {}",
+                self.name,
+                commands.join("\n  ")
+            );
+        }
+        Ok(())
     }
 
     fn advice_on_store(&self) -> String {
@@ -291,6 +312,28 @@ mod tests {
         });
         let group = deployment::group(name)?.parse()?;
         Apps::new(name, group, views.collect(), Vec::new())
+    }
+
+    #[test]
+    fn abandoned_volumes_of_the_store_are_named() {
+        let volume = |app: &str| {
+            let volume = json!({"id": app.replace('/', "_"), "app": app, "unused": "abandoned"});
+            serde_json::from_value(volume).unwrap()
+        };
+        let with = |app| {
+            Apps::new(
+                "bank",
+                "/bank".parse().unwrap(),
+                Vec::new(),
+                vec![volume(app)],
+            )
+            .unwrap()
+        };
+        with("/bank/web").check_no_copies().unwrap();
+        let left = with("/bank/store");
+        let text = left.check_no_copies().unwrap_err().to_string();
+        assert!(text.ends_with("volumes _bank_store --destroy"), "{text}");
+        assert!(left.is_empty());
     }
 
     #[test]

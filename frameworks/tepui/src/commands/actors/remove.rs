@@ -49,6 +49,9 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     // Also refuses clients that may not act as the user of the program.
     let has_key = cluster.key(name).await?.is_some();
     if apps.is_empty() && !has_key {
+        if args.delete_data {
+            apps.check_no_copies()?;
+        }
         bail!("{name} is not deployed: see `tepui actors list`");
     }
     if args.keep_data {
@@ -66,6 +69,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         bail!("nothing was removed: --keep-data keeps the data for the next `tepui actors deploy`");
     }
     remove(&cluster, &apps, Data::Deleted).await?;
+    apps.check_no_copies()?;
     output::line(&format!("{name} has ended, and its data is deleted"))
 }
 
