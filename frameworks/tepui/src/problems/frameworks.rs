@@ -14,7 +14,8 @@ const RECONNECTION_MS: u64 = 60_000;
 impl Facts<'_> {
     pub(super) fn of_services(&self) -> Vec<Problem> {
         let mut services: Vec<&Service> = self.services.iter().collect();
-        services.retain(|service| service.ready < service.instances);
+        // The instances of the previous version stay ready while an update fails.
+        services.retain(|it| it.ready < it.instances || it.deploying && it.failure.is_some());
         services.sort_by_key(|service| (service.ready > 0, &service.id));
         let problem = |service: &Service| {
             let Service {

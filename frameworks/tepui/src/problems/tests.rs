@@ -65,6 +65,21 @@ fn healthy_and_fresh_clusters_have_no_problems() {
 }
 
 #[test]
+fn failing_update_is_a_problem_while_the_previous_version_serves() {
+    for (deploying, count) in [(true, 1), (false, 0)] {
+        let services = [Service {
+            failure: Some("exit code 1".to_owned()),
+            ..service("/web", 3, deploying)
+        }];
+        let facts = Facts {
+            services: &services,
+            ..Facts::default()
+        };
+        assert_eq!(codes(&facts).len(), count);
+    }
+}
+
+#[test]
 fn masters_that_will_fail_are_problems() {
     let mut masters = [1, 2, 3, 4].map(|port| master(port, Role::Follows));
     masters[0].role = Role::Leads;

@@ -144,6 +144,12 @@ impl Listed {
     }
 
     fn line(&self) -> String {
+        if self.hosts.is_none() {
+            return format!(
+                "{} has a store, but no hosts: repeat `tepui actors deploy`, with its --restore if that was interrupted",
+                table::plain(&self.name)
+            );
+        }
         let parts = [
             counted(self.hosts.as_ref(), "host"),
             counted(Some(&self.store), "replica"),
