@@ -132,7 +132,8 @@ impl Cluster {
             }
             Setback::Superseded => {
                 format!(
-                    "another change of {app} has replaced this one: see `tepui services show {app}`."
+                    "another change of {app} has replaced this one, and may return to it if it fails: see `tepui services show \
+                     {app}`."
                 )
             }
         }
