@@ -41,7 +41,13 @@ impl ServiceScheduler {
 /// Returns the latest definitions of an app. Versions that keep its files, such as those that scale it, do not count.
 fn recent(service: &Service) -> Vec<&Arc<App>> {
     let wanted = service.wanted.iter().map(|wanted| &wanted.app);
-    let mut apps: Vec<_> = wanted.chain(service.history.values().rev()).collect();
+    let latest = with_distinct_files(wanted.chain(service.history.values().rev()));
+    // A rollback skips the updates that were stopped.
+    [latest, with_distinct_files(service.deployed())].concat()
+}
+
+fn with_distinct_files<'a>(apps: impl Iterator<Item = &'a Arc<App>>) -> Vec<&'a Arc<App>> {
+    let mut apps: Vec<_> = apps.collect();
     apps.dedup_by(|a, b| a.file_uris().eq(b.file_uris()));
     apps.truncate(DEFINITIONS);
     apps
