@@ -37,18 +37,23 @@ fn root() -> PathBuf {
     root.canonicalize().expect("the repository exists")
 }
 
-/// Returns the crates in a `cargo add` command.
+/// Returns the crates in the `cargo add` commands of a line.
 fn added(line: &str) -> impl Iterator<Item = String> {
-    let words = line
-        .split('#')
-        .next()
-        .and_then(|line| line.strip_prefix(ADD));
-    let words = words.unwrap_or_default().trim_start_matches("--git URL ");
-    let names = words.split(" --").next().unwrap_or_default();
-    names.split_whitespace().map(|name| name.replace('-', "_"))
+    let commands = line.split('#').next().unwrap_or_default().split(" && ");
+    let commands = commands.filter_map(|command| command.strip_prefix(ADD));
+    let words = commands.map(|words| words.trim_start_matches("--git URL "));
+    let names = words.flat_map(|words| {
+        words
+            .split(" -")
+            .next()
+            .unwrap_or_default()
+            .split_whitespace()
+    });
+    names.map(|name| name.replace('-', "_"))
 }
 
-/// Returns the programs of a page, with the dependencies added before each.
+/// Returns the programs of a page, with the dependencies added before each. A program before the first `cargo add` gets
+/// those of the whole page.
 fn programs(page: &str, text: &str) -> Vec<Program> {
     let (mut programs, mut crates, mut complete) = (Vec::new(), Vec::new(), String::new());
     let mut lines = text.lines();
@@ -80,6 +85,9 @@ fn programs(page: &str, text: &str) -> Vec<Program> {
             crates: crates.clone(),
             is_test,
         });
+    }
+    for program in programs.iter_mut().filter(|it| it.crates.is_empty()) {
+        program.crates.clone_from(&crates);
     }
     programs
 }
