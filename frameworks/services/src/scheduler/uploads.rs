@@ -63,7 +63,7 @@ mod tests {
     use crate::scheduler::Change;
 
     #[test]
-    fn uploads_of_the_last_three_definitions_are_needed() {
+    fn uploads_of_recent_definitions_and_of_rollbacks_are_needed() {
         let digest = |number| UploadDigest::new([number; 32]);
         let (mut scheduler, mut calls) = (ServiceScheduler::new(Role::any()), Calls::default());
         assert_eq!(scheduler.uploads(), None);
@@ -81,7 +81,8 @@ mod tests {
             scheduler.change(change, &mut calls).unwrap();
         }
         let needed = scheduler.uploads().unwrap();
-        assert_eq!(needed[..], [2, 3, 4].map(digest));
+        // The updates to 2 and 3 were replaced before they were complete, so a rollback returns to 1.
+        assert_eq!(needed[..], [1, 2, 3, 4].map(digest));
         scheduler.on_agents(Vec::new(), &mut calls);
         assert!(Arc::ptr_eq(&needed, &scheduler.uploads().unwrap()));
     }
