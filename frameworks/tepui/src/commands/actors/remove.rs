@@ -69,8 +69,11 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         bail!("nothing was removed: --keep-data keeps the data for the next `tepui actors deploy`");
     }
     remove(&cluster, &apps, Data::Deleted).await?;
-    apps.check_no_copies()?;
-    output::line(&format!("{name} has ended, and its data is deleted"))
+    // Not a failure: an abandoned volume is often on a machine that never returns.
+    match apps.check_no_copies() {
+        Ok(()) => output::line(&format!("{name} has ended, and its data is deleted")),
+        Err(copies) => output::line(&copies.to_string()),
+    }
 }
 
 /// Ends the hosts, which need the store until they have stopped, and then the store. Other apps of the group continue.
