@@ -270,7 +270,7 @@ fn bank_keeps_every_cent_through_an_upgrade_a_lost_machine_and_a_restore() {
 
     let output = shell.sh(&manual::block("ACTORS.md", "tepui actors backup"));
     assert!(
-        output.contains("its data is deleted") && output.contains(ready),
+        output.contains("abandoned volumes still have") && output.contains(ready),
         "{output}"
     );
     await_totals(&shell, left, &totals);
