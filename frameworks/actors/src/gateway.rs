@@ -60,7 +60,7 @@ pub(crate) struct Served {
     pub(crate) witnesses: Vec<Pid<Residing>>,
 }
 
-/// Answers requests.
+/// Translates HTTP requests with JSON into messages to entities.
 struct Gateway {
     served: Served,
     kinds: BTreeMap<&'static str, Kind>,

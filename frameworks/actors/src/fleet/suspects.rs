@@ -12,7 +12,7 @@ use super::{Fleet, HostNumber};
 
 /// Number of lost hosts in a row from which an actor is a suspect.
 const LOSSES: u32 = 3;
-/// Maximum number of groups into which the suspects of one class and host are divided.
+/// Maximum number of groups into which the actors of a lost host are split, to find the one that crashes it.
 const GROUPS: usize = 4;
 /// Maximum time that a group waits for a host of its own. Then it shares one.
 const WAIT: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! Purses whose money can be counted in any copy of the store.
+//! An entity that holds money, for tests that check the total in the store after faults.
 
 use std::collections::BTreeMap;
 
