@@ -14,8 +14,7 @@ use crate::error::SpawnError;
 /// A message to a team crosses the network once per host. Dropping a team does not stop its members: use
 /// [`Cluster::stop`](crate::Cluster::stop) for each of its [`pids`](Team::pids).
 ///
-/// Deadlocks are not detected for its messages. In an `async` handler that members may ask in turn, use
-/// [`Directory::ask_all`].
+/// In an `async` handler, a message fails with [`Deadlock`](libproc::AskError::Deadlock) if a member waits for that handler.
 pub struct Team<P> {
     directory: Directory,
     pids: Arc<[Pid<P>]>,

@@ -1,15 +1,23 @@
 //! Sends one message to many processes. It crosses the network once per node.
 
+use std::cell::Cell;
 use std::future::Future;
+use std::time::Duration;
 
+use futures_util::future::Either;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::Node;
 use crate::ask::{AskError, unbox};
 use crate::asker::{Asker, Outcome, ReplyTo};
+use crate::async_handler::polled_on;
+use crate::context::due_after;
 use crate::pid::{Pid, Upid};
 use crate::protocol::{Accepts, Wire};
+use crate::task::boxed;
 use crate::transport::{self, Outgoing, Recipient};
+use crate::waits::WaitsFor;
 
 /// # Sending to many processes
 /// Send one message to many processes, once per node.
@@ -21,11 +29,12 @@ impl Node {
     /// for the connection to theirs. For the others it is a [dead letter](crate::DeadLetter). Use
     /// [`deliver_many`](Node::deliver_many) to know that it was handled.
     pub fn tell_many<P: Accepts<M>, M: Wire + Clone>(&self, to: &[Pid<P>], message: &M) -> usize {
-        self.post_many(None, to, message, &mut || None)
+        self.post_many(None, to, message, &mut |_| None, &[])
     }
 
     /// Like [`ask`](Node::ask) for each process of `to`, but the message is encoded once, and crosses the
-    /// network once per node. Sends it now, and returns the answers in the order of `to`.
+    /// network once per node. Sends it now, and returns the answers in the order of `to`. In an `async` handler, an
+    /// ask fails with [`Deadlock`](AskError::Deadlock) if its receiver waits for that handler.
     ///
     /// ```
     /// use libproc::prelude::*;
@@ -51,58 +60,77 @@ impl Node {
         to: &[Pid<P>],
         message: &M,
     ) -> Vec<impl Future<Output = Result<M::Result, AskError>> + Send + 'static + use<P, M>> {
-        let answers = self.post_asks(to, message, Asker::Task).into_iter();
-        answers
-            .map(|answer| async move { unbox(&mut answer.await.unwrap_or(Err(AskError::Lost))) })
+        let outcomes = self.post_asks(to, message, false).into_iter();
+        outcomes
+            .map(|outcome| async move { unbox(&mut outcome.await) })
             .collect()
     }
 
     /// Like [`ask_many`](Node::ask_many), but each future only waits until its process has handled the
-    /// message. Unlike [`deliver`](Node::deliver), this does not detect deadlocks of `async` handlers.
+    /// message.
     pub fn deliver_many<P: Accepts<M>, M: Wire + Clone>(
         &self,
         to: &[Pid<P>],
         message: &M,
     ) -> Vec<impl Future<Output = Result<(), AskError>> + Send + 'static + use<P, M>> {
-        let receipts = self.post_asks(to, message, Asker::Receipt).into_iter();
-        receipts
-            .map(|receipt| async move { receipt.await.unwrap_or(Err(AskError::Lost)).map(drop) })
+        let outcomes = self.post_asks(to, message, true).into_iter();
+        outcomes
+            .map(|outcome| async move { outcome.await.map(drop) })
             .collect()
     }
 
-    /// Sends asks for a task, and returns where their answers arrive.
+    /// Sends asks, and returns their outcomes. They count as waits of the `async` handler that calls this, if any.
     fn post_asks<P: Accepts<M>, M: Wire + Clone>(
         &self,
         to: &[Pid<P>],
         message: &M,
-        asker: fn(oneshot::Sender<Outcome>) -> Asker,
-    ) -> Vec<oneshot::Receiver<Outcome>> {
-        let mut answers = Vec::with_capacity(to.len());
-        self.post_many(None, to, message, &mut || {
+        is_receipt: bool,
+    ) -> Vec<impl Future<Output = Outcome> + Send + 'static + use<P, M>> {
+        let handler = polled_on(self).map(|at| self.upid_at(at));
+        let (mut pending, numbers) = (Vec::with_capacity(to.len()), vec![Cell::new(0); to.len()]);
+        let mut reply = |to: &Upid| {
             let (sender, answer) = oneshot::channel();
-            answers.push(answer);
-            Some(ReplyTo(asker(sender)))
-        });
-        answers
+            let waits = handler.as_ref();
+            let waits = waits.map(|from| WaitsFor::new(self, from, to, M::NAME));
+            let asker = match &waits {
+                Some(waits) => waits.asker(sender, is_receipt),
+                None if is_receipt => Asker::Receipt(sender),
+                None => Asker::Task(sender),
+            };
+            pending.push((waits, answer));
+            Some(ReplyTo(asker))
+        };
+        self.post_many(None, to, message, &mut reply, &numbers);
+        let asks = pending.into_iter().zip(numbers);
+        asks.map(|((waits, answer), ask)| match waits {
+            Some(waits) => {
+                let never = due_after(Instant::now(), Duration::MAX);
+                Either::Left(boxed(waits.outcome(ask.get(), answer, never)))
+            }
+            None => Either::Right(async move { answer.await.unwrap_or(Err(AskError::Lost)) }),
+        })
+        .collect()
     }
 
     /// Sends a message to each process of `to`, and returns for how many it was queued. `reply` is called
-    /// once per process, in order.
+    /// once per process, in order. `numbers`, unless empty, receives the numbers of the asks to other nodes.
     pub(crate) fn post_many<P: Accepts<M>, M: Wire + Clone>(
         &self,
         from: Option<&Upid>,
         to: &[Pid<P>],
         message: &M,
-        reply: &mut dyn FnMut() -> Option<ReplyTo>,
+        reply: &mut dyn FnMut(&Upid) -> Option<ReplyTo>,
+        numbers: &[Cell<u64>],
     ) -> usize {
         let current = |to: &Pid<P>| self.successor(to).unwrap_or_else(|| to.clone());
         let to: Vec<Pid<P>> = to.iter().map(current).collect();
         let (mut queued, mut elsewhere) = (0, Vec::new());
-        for to in &to {
+        for (index, to) in to.iter().enumerate() {
+            let reply = reply(to.upid());
             if self.is_elsewhere(to.upid()) {
-                elsewhere.push(Recipient::new(to.upid(), reply()));
+                elsewhere.push(Recipient::new(to.upid(), reply, numbers.get(index)));
             } else {
-                queued += usize::from(self.post_here(from, to, message.clone(), reply()));
+                queued += usize::from(self.post_here(from, to, message.clone(), reply));
             }
         }
         let write = |bytes: &mut Vec<u8>| message.to_wire(bytes);

@@ -47,6 +47,16 @@ process! {
             sleep(SECOND).await;
             ctx.node().deliver(&to, Begun {}).await
         }
+        /// Returns the errors of a message to many shops.
+        async fn Broadcast(&mut self, to: Vec<Pid<Selling>>, asks: bool) -> Vec<AskError> {
+            sleep(SECOND).await;
+            if asks {
+                let answers = join_all(ctx.node().ask_many(&to, &Begun {})).await;
+                return answers.into_iter().filter_map(Result::err).collect();
+            }
+            let receipts = join_all(ctx.node().deliver_many(&to, &Begun {})).await;
+            receipts.into_iter().filter_map(Result::err).collect()
+        }
     }
 }
 
@@ -110,6 +120,33 @@ fn handlers_that_wait_for_room_or_a_receipt_of_each_other_get_an_error() {
             (0..3).for_each(|_| here.tell(&b, Buy {}));
             assert_eq!(flood(&a, &b).await, Ok(Ok(())));
             world.sleep(SECOND).await;
+        }
+    });
+}
+
+#[test]
+fn handlers_that_send_to_many_and_wait_for_each_other_get_an_error() {
+    sim::run(1, async |world| {
+        let (here, there) = (world.here().await, world.start("there").await);
+        let shop = |node: &Node| node.spawn_anonymous(Shop::default());
+        // One receiver on another node gets an ordinary frame, and several share one.
+        for (node, others) in [(&here, 2), (&there, 0), (&there, 2)] {
+            for asks in [false, true] {
+                let broadcast = |from: &Pid<Selling>, to: &Pid<Selling>, node: &Node| {
+                    let to = (0..others).map(|_| shop(node)).chain([to.clone()]);
+                    let to = to.collect();
+                    here.ask_within(from, Broadcast { to, asks }, 10 * SECOND)
+                };
+                let (a, b) = (shop(&here), shop(node));
+                let (one, two) = tokio::join!(broadcast(&a, &b, node), broadcast(&b, &a, &here));
+                let mut errors = [one.unwrap(), two.unwrap()].concat();
+                errors.dedup();
+                assert_eq!(errors, [AskError::Deadlock]);
+
+                // A receiver that is only slow makes its sender wait.
+                (0..2).for_each(|_| here.tell(&b, Buy {}));
+                assert_eq!(broadcast(&a, &b, node).await, Ok(Vec::new()));
+            }
         }
     });
 }

@@ -14,17 +14,30 @@ pub(crate) struct Recipient<'a> {
     to: &'a Upid,
     /// Where to send the answer. `None`: the message is a tell, or is queued.
     reply: Option<ReplyTo>,
+    /// Receives the number of the ask, as in [`Outgoing`]. `None`: it is not needed.
+    ask: Option<&'a Cell<u64>>,
     is_queued: bool,
 }
 
 impl<'a> Recipient<'a> {
     /// Creates a receiver. `reply` must have no terms, because all receivers get the same bytes.
-    pub(crate) fn new(to: &'a Upid, reply: Option<ReplyTo>) -> Recipient<'a> {
+    pub(crate) fn new(
+        to: &'a Upid,
+        reply: Option<ReplyTo>,
+        ask: Option<&'a Cell<u64>>,
+    ) -> Recipient<'a> {
         debug_assert!(reply.as_ref().is_none_or(|it| it.terms().is_none()));
         Recipient {
             to,
             reply,
+            ask,
             is_queued: false,
+        }
+    }
+
+    fn set_ask(&self, number: u64) {
+        if let Some(ask) = self.ask {
+            ask.set(number);
         }
     }
 }
@@ -101,6 +114,7 @@ fn put_many(
             };
             state.next_ask = number;
             state.asks.insert(number, Pending { reply, decode });
+            recipient.set_ask(number | flags);
             number | flags
         });
         recipient.is_queued = true;
@@ -116,10 +130,12 @@ fn put_many(
 fn put_one(
     node: &Node,
     from: Option<&Upid>,
-    Recipient { to, reply, .. }: &mut Recipient<'_>,
+    recipient: &mut Recipient<'_>,
     message: &Outgoing<'_>,
 ) -> bool {
+    let Recipient { to, reply, .. } = recipient;
     let Err(refused) = try_send(node, from, to, message, reply) else {
+        recipient.set_ask(message.ask.get());
         return true;
     };
     let error = report(node, &refused, from, to, message.name);
