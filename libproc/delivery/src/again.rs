@@ -70,6 +70,7 @@ pub async fn at_least_once<P: Accepts<M>, M: Wire + Clone>(
                 | AskError::Panicked
                 | AskError::Interrupted
                 | AskError::Expired
+                | AskError::IdReused
                 | AskError::StoreFull
                 | AskError::Deadlock
                 | AskError::Denied(_),

@@ -138,8 +138,8 @@ impl Parcel {
     /// Fetches the whole parcel into memory.
     ///
     /// # Errors
-    /// [`AskError::TooLarge`] when the parcel is larger than `most` bytes; other errors when the
-    /// sender is lost.
+    /// [`AskError::TooLarge`] when the parcel is larger than `most` bytes, and [`AskError::NoParcel`] when it has
+    /// expired; other errors when the sender is lost.
     pub fn fetch(
         self,
         node: &Node,
@@ -220,11 +220,35 @@ impl Pieces {
     /// Requests the piece that begins at byte `from`.
     fn request(&self, from: u64) -> BoxFuture<'static, Result<Blob, AskError>> {
         let Some(cache) = &self.cache else {
-            return Box::pin(self.node.ask_within(&self.carrier, Fetch { from }, WITHIN));
+            return fetch_piece(&self.node, &self.carrier, from);
         };
         let index = from / PIECE as u64;
         let piece = self.node.ask(cache, Piece { index });
-        Box::pin(async { piece.await? })
+        let (node, carrier) = (self.node.clone(), self.carrier.clone());
+        Box::pin(async move {
+            match piece.await {
+                Ok(piece) => piece.map_err(of_parcel),
+                // The cache has ended with the carrier or its connection. Asking the carrier tells which.
+                Err(_) => fetch_piece(&node, &carrier, from).await,
+            }
+        })
+    }
+}
+
+fn fetch_piece(
+    node: &Node,
+    carrier: &Pid<Carrying>,
+    from: u64,
+) -> BoxFuture<'static, Result<Blob, AskError>> {
+    let piece = node.ask_within(carrier, Fetch { from }, WITHIN);
+    Box::pin(async { piece.await.map_err(of_parcel) })
+}
+
+/// Converts the error of an ask to a carrier, of which users know nothing.
+fn of_parcel(error: AskError) -> AskError {
+    match error {
+        AskError::NoProcess => AskError::NoParcel,
+        other => other,
     }
 }
 

@@ -233,8 +233,9 @@ fn parcel_can_be_fetched_again_while_its_sender_has_it() {
                 let load = load.clone();
                 assert_eq!(client.ask(&worker, Weigh { load }).await, Ok(Ok(1000)));
             }
-            drop(load);
+            let late = Weigh { load }.wire_copy().unwrap();
             world.sleep(SECOND).await;
+            assert_eq!(client.ask(&worker, late).await, Ok(Err(AskError::NoParcel)));
             assert_eq!(client.process_count(), 0);
         });
 }
@@ -265,7 +266,9 @@ fn shared_parcel_is_fetched_once_per_node_and_ends_with_its_handle() {
         drop(weigh);
         world.sleep(SECOND).await;
         let late = Weigh::from_wire(&encoded).unwrap();
-        assert!(client.ask(&workers[0], late).await.unwrap().is_err());
+        for sum in client.ask_many(&workers, &late) {
+            assert_eq!(sum.await, Ok(Err(AskError::NoParcel)));
+        }
         world.sleep(SECOND).await;
         for node in servers.iter().chain([&client]) {
             assert_eq!(node.process_count(), 3, "only the workers are left");

@@ -13,8 +13,9 @@ use libproc::{AsyncContext, Soon};
 use crate::async_scope::{AsyncOn, AsyncScope};
 use crate::entity::Entity;
 use crate::open_letters::Work;
+use crate::origin::Origin;
 use crate::scope::Scope;
-use crate::shell::{Inner, Origin, Shell};
+use crate::shell::{Inner, Shell};
 
 type Run<A> =
     Box<dyn for<'a, 'b> FnOnce(&'a mut A, &'a mut AsyncScope<'b, A>) -> BoxFuture<'a, ()> + Send>;
@@ -204,7 +205,10 @@ impl<A: Entity> Shell<A> {
                 self.inner.journal.attach(mark);
                 begun_letter = Some(begun);
             }
-            Some(Origin::Request(request)) => self.inner.remember(*request, Vec::new()),
+            Some(Origin::Request(request, message)) => {
+                self.inner
+                    .remember_first(*request, message.clone(), Vec::new());
+            }
             Some(Origin::Reminder { .. }) | None => {}
         }
         let mut scope = AsyncScope::new(&mut self.inner, ctx);

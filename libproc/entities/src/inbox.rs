@@ -14,7 +14,8 @@ use state::{Entry, Storage, StorageError};
 use crate::entity::Entity;
 use crate::mail::{self, Posted};
 use crate::open_letters::{OpenLetter, OpenLetters, Work};
-use crate::shell::{Inner, Origin, Shell};
+use crate::origin::Origin;
+use crate::shell::{Inner, Shell};
 
 /// Maximum number of letters that are read at once.
 const PAGE: usize = 64;

@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 
 use crate::async_scope::AsyncScope;
 use crate::entity::Entity;
+use crate::fingerprint::Fingerprint;
 use crate::record::{decode, encode};
 use crate::replies::Recalled;
 use crate::scope::Scope;
@@ -42,14 +43,34 @@ impl<A: Entity> Inner<A> {
 
     pub(crate) fn remember(&mut self, request: RequestId, reply: Vec<u8>) {
         let now_ms = self.entity_store.now_ms();
-        self.journal.remember(request, reply, now_ms);
+        self.journal.remember((request, None), reply, now_ms);
     }
 
-    /// Returns the reply to a request with an id, if it is a repeat.
-    pub(crate) fn repeated<R>(&mut self, request: RequestId) -> Option<Soon<R>>
+    /// Like [`remember`](Inner::remember), for the first entry of a request of `ask_once`.
+    pub(crate) fn remember_first(
+        &mut self,
+        request: RequestId,
+        message: Fingerprint,
+        reply: Vec<u8>,
+    ) {
+        let now_ms = self.entity_store.now_ms();
+        self.journal
+            .remember((request, Some(message)), reply, now_ms);
+    }
+
+    /// Returns the reply to a request with an id, if it is a repeat. Ends the handler if the id belongs to another message.
+    pub(crate) fn repeated<R>(
+        &mut self,
+        request: RequestId,
+        message: &Fingerprint,
+    ) -> Option<Soon<R>>
     where
         R: DeserializeOwned + Send + 'static,
     {
+        let now_ms = self.entity_store.now_ms();
+        if self.journal.is_reused(request, message, now_ms) {
+            refuse(AskError::IdReused);
+        }
         match self.promised.contains_key(&request) {
             true => Some(Soon::Later(self.await_promised(request))),
             false => self.replied(request).map(Soon::Now),
@@ -77,6 +98,7 @@ impl<A: Entity> Inner<A> {
     pub(crate) fn store_reply<R>(
         &mut self,
         request: RequestId,
+        message: Fingerprint,
         reply: Soon<R>,
         ctx: &mut Context<Shell<A>>,
     ) -> Soon<R>
@@ -85,12 +107,12 @@ impl<A: Entity> Inner<A> {
     {
         let later = match reply {
             Soon::Now(reply) => {
-                self.remember(request, encode(&reply));
+                self.remember_first(request, message, encode(&reply));
                 return Soon::Now(reply);
             }
             Soon::Later(later) => later,
         };
-        self.remember(request, Vec::new());
+        self.remember_first(request, message, Vec::new());
         let reply = async move { later.await.as_ref().map(encode) };
         ctx.defer(reply, move |shell, reply, ctx| {
             // An error means that the entity stops.
@@ -157,7 +179,8 @@ impl<A: Entity> Scope<'_, A> {
     ///
     /// The limits are those of `ask_once`. Beyond them, the handler ends here and stores nothing, and the ask fails
     /// with [`Expired`](AskError::Expired) or [`Busy`](AskError::Busy). Call this before the handler changes the state:
-    /// otherwise the entity must be started again, as after a panic.
+    /// otherwise the entity must be started again, as after a panic. Unlike `ask_once`, this does not see the message: any
+    /// request with the same id counts as a repeat.
     pub fn once<R: Serialize + DeserializeOwned>(
         &mut self,
         state: &mut A,

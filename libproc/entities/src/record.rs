@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use state::{Change, Entry, Version};
 
+use crate::fingerprint::Fingerprint;
+
 /// Format of records, and of the replies and letters that belong to them. Nodes do not use later formats. Releases
 /// that do not know this number can use format 1, and ignore its batches of replies and its letters.
 pub(crate) const FORMAT: u32 = 1;
@@ -113,6 +115,9 @@ pub(crate) struct Replied {
     /// When it was handled, or the time of its id if that is later, in milliseconds since 1970. For a name it is
     /// later by the additional time for which the reply is kept.
     pub(crate) at_ms: u64,
+    /// Identifies the message. Unknown if the id was one of its fields, as for [`Scope::once`](crate::Scope::once).
+    #[serde(default, skip_serializing_if = "Fingerprint::is_unknown")]
+    pub(crate) message: Fingerprint,
 }
 
 /// A record that releases without archives, versions and reminders must not use. They cannot decode it.

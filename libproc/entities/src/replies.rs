@@ -13,14 +13,20 @@ use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter};
 use serde_bytes::ByteBuf;
 use state::{Change, Storage, StorageError, Version};
 
+use crate::fingerprint::Fingerprint;
 use crate::record::{Names, Record, Replied, decode, encode, set};
 
 /// Time for which a reply is kept after its id has become too old, in milliseconds. Allows for the different
 /// clocks of two hosts.
 pub(crate) const MARGIN_MS: u64 = 60_000;
-/// Maximum number of replies in a record, and their maximum size in bytes. Each write contains all of them.
+/// Maximum number of replies in a record, and their maximum size in bytes. Each write contains all of them. Hosts of
+/// releases without batches know only these replies.
 const RECENT_MAX: usize = 1000;
 const RECENT_BYTES: usize = 64 << 10;
+/// Lower limits for replies to `ask_once`, which those releases never need. Smaller batches would delay the start of an
+/// entity, which reads all of them.
+const ASKED_MAX: usize = 64;
+const ASKED_BYTES: usize = 16 << 10;
 /// Maximum size of the batches of an entity, in bytes. Beyond it, new requests are refused.
 const MOVED_BYTES: usize = 64 << 20;
 /// Size of a stored reply without its value, in bytes.
@@ -57,8 +63,8 @@ pub(crate) struct Replies {
     valid_ms: u64,
     /// Time for which the reply to a request with a name is kept, in milliseconds.
     named_ms: u64,
-    /// Each reply with the end of its batch.
-    moved: HashMap<RequestId, (u64, ByteBuf)>,
+    /// Each reply with the end of its batch, and its message.
+    moved: HashMap<RequestId, (u64, ByteBuf, Fingerprint)>,
     /// End, size and requests of each batch, sorted by their ends.
     batches: VecDeque<(u64, usize, Vec<RequestId>)>,
     bytes: usize,
@@ -92,9 +98,15 @@ impl Replies {
         self.bytes += bytes;
         let position = self.batches.partition_point(|batch| batch.0 <= until_ms);
         self.batches.insert(position, (until_ms, bytes, requests));
-        for Replied { request, reply, .. } in replies {
+        for Replied {
+            request,
+            reply,
+            message,
+            ..
+        } in replies
+        {
             if !reply.is_empty() || !self.moved.contains_key(&request) {
-                self.moved.insert(request, (until_ms, reply));
+                self.moved.insert(request, (until_ms, reply, message));
             }
         }
     }
@@ -111,6 +123,34 @@ impl Replies {
         }
     }
 
+    /// Returns the latest reply to a request, and its message.
+    fn find<'a>(
+        &'a self,
+        record: &'a Record,
+        request: RequestId,
+    ) -> Option<(&'a ByteBuf, &'a Fingerprint)> {
+        let recent = record.replies.iter().rfind(|it| it.request == request);
+        let moved = || {
+            self.moved
+                .get(&request)
+                .map(|(_, reply, message)| (reply, message))
+        };
+        recent.map(|it| (&it.reply, &it.message)).or_else(moved)
+    }
+
+    /// Returns true if a different message was handled with this id.
+    pub(crate) fn is_reused(
+        &mut self,
+        record: &Record,
+        request: RequestId,
+        message: &Fingerprint,
+        now_ms: u64,
+    ) -> bool {
+        self.expire(now_ms);
+        self.find(record, request)
+            .is_some_and(|(_, first)| first.differs_from(message))
+    }
+
     pub(crate) fn recall<'a>(
         &'a mut self,
         record: &'a Record,
@@ -118,10 +158,8 @@ impl Replies {
         now_ms: u64,
     ) -> Recalled<'a> {
         self.expire(now_ms);
-        let mut recent = record.replies.iter().rev();
-        let recent = recent.find_map(|it| (it.request == request).then_some(&it.reply));
         let is_expired = |issued_ms: u64| issued_ms.abs_diff(now_ms) > self.valid_ms;
-        match recent.or_else(|| self.moved.get(&request).map(|(_, reply)| reply)) {
+        match self.find(record, request).map(|(reply, _)| reply) {
             Some(reply) if reply.is_empty() => Recalled::Begun,
             Some(reply) => Recalled::Replied(reply),
             None if request.issued_ms().is_some_and(is_expired) => Recalled::Expired,
@@ -130,14 +168,16 @@ impl Replies {
         }
     }
 
-    /// Adds a reply to a record. An empty one marks a request that was begun.
+    /// Adds a reply to a record. An empty one marks a request that was begun. Without a `message`, the reply
+    /// gets that of this mark.
     pub(crate) fn remember(
         &self,
         record: &mut Record,
-        request: RequestId,
+        (request, message): (RequestId, Option<Fingerprint>),
         reply: Vec<u8>,
         now_ms: u64,
     ) {
+        let message = message.or_else(|| Some(self.find(record, request)?.1.clone()));
         self.forget(record, now_ms);
         let latest_ms = now_ms.saturating_add(self.valid_ms);
         let issued_ms = request.issued_ms().unwrap_or(now_ms);
@@ -149,6 +189,7 @@ impl Replies {
             request,
             reply: ByteBuf::from(reply),
             at_ms,
+            message: message.unwrap_or_default(),
         });
     }
 
@@ -163,21 +204,31 @@ impl Replies {
         replied.at_ms.saturating_add(kept_ms)
     }
 
-    /// Moves the older half of the replies to batches if a record has too many. Returns the changes that store them.
+    /// Moves the older replies to batches if a record has too many. Returns the changes that store them.
     pub(crate) fn move_excess(&mut self, names: &Names, record: &mut Record) -> Vec<Change> {
+        let asked = record
+            .replies
+            .iter()
+            .take_while(|it| !it.message.is_unknown());
+        let (count, bytes) = (asked.clone().count(), asked.map(size).sum::<usize>());
+        let mut changes = Vec::new();
+        if count > ASKED_MAX || bytes > ASKED_BYTES {
+            changes = self.move_first(count, names, record);
+        }
         let (count, mut bytes) = (
             record.replies.len(),
             record.replies.iter().map(size).sum::<usize>(),
         );
         if count <= RECENT_MAX && bytes <= RECENT_BYTES {
-            return Vec::new();
+            return changes;
         }
         let mut moved = 0;
         while moved + 1 < count && (count - moved > RECENT_MAX / 2 || bytes > RECENT_BYTES / 2) {
             bytes -= size(&record.replies[moved]);
             moved += 1;
         }
-        self.move_first(moved, names, record)
+        changes.extend(self.move_first(moved, names, record));
+        changes
     }
 
     /// Moves all replies to batches, because the record is removed. Returns the changes that store them.
@@ -296,7 +347,7 @@ mod tests {
                 let request = RequestId::issued_at(issued_ms);
                 assert_eq!(replies.recall(&record, request, now_ms), Recalled::New);
                 let reply = vec![7; chance.random_range(1..2000)];
-                replies.remember(&mut record, request, reply.clone(), now_ms);
+                replies.remember(&mut record, (request, None), reply.clone(), now_ms);
                 replies.move_excess(&names, &mut record);
                 assert!(record.replies.iter().map(size).sum::<usize>() <= RECENT_BYTES);
                 handled.push((request, issued_ms, reply));
@@ -325,8 +376,8 @@ mod tests {
         let mut replies = Replies::new(VALID_MS, Vec::new()).named_for(DAY_MS);
         let (names, mut record, now_ms) = (Names::new("cart", "a"), Record::default(), 1 << 40);
         let (named, dated) = (RequestId::named("invoice-17"), RequestId::issued_at(now_ms));
-        replies.remember(&mut record, named, vec![7], now_ms);
-        replies.remember(&mut record, dated, vec![8; 1000], now_ms);
+        replies.remember(&mut record, (named, None), vec![7], now_ms);
+        replies.remember(&mut record, (dated, None), vec![8; 1000], now_ms);
         assert_eq!(replies.move_all(&names, &mut record).len(), 2);
 
         assert_eq!(
@@ -339,15 +390,51 @@ mod tests {
     }
 
     #[test]
+    fn replies_to_ask_once_leave_the_record_early_and_keep_their_message() {
+        libproc::protocol! { protocol Banking { message Deposit { amount: u32 }; } }
+        let message = |amount| Fingerprint::of(&Deposit { amount });
+        let (mut replies, mut record) = (Replies::new(VALID_MS, Vec::new()), Record::default());
+        let (names, now_ms) = (Names::new("cart", "a"), 1 << 40);
+        let requests: Vec<_> = (0..300).map(|_| RequestId::issued_at(now_ms)).collect();
+        for (amount, request) in (0..).zip(&requests) {
+            for (message, reply) in [(Some(message(amount)), Vec::new()), (None, vec![7])] {
+                replies.remember(&mut record, (*request, message), reply, now_ms);
+                replies.move_excess(&names, &mut record);
+                assert!(record.replies.len() <= ASKED_MAX);
+            }
+        }
+        for (amount, request) in (0..).zip(requests) {
+            assert_eq!(
+                replies.recall(&record, request, now_ms),
+                Recalled::Replied(&[7])
+            );
+            assert!(!replies.is_reused(&record, request, &message(amount), now_ms));
+            assert!(replies.is_reused(&record, request, &message(amount + 1), now_ms));
+        }
+        // Hosts of earlier releases need the replies of `Scope::once`.
+        for _ in 0..RECENT_MAX / 2 {
+            replies.remember(
+                &mut record,
+                (RequestId::issued_at(now_ms), None),
+                vec![7],
+                now_ms,
+            );
+            replies.move_excess(&names, &mut record);
+        }
+        assert!(record.replies.len() >= RECENT_MAX / 2);
+    }
+
+    #[test]
     fn new_requests_are_refused_while_there_is_no_room() {
         let (mut replies, mut record) = (Replies::new(VALID_MS, Vec::new()), Record::default());
         let (names, now_ms) = (Names::new("cart", "a"), 1 << 40);
         let (first, next) = (RequestId::issued_at(now_ms), RequestId::issued_at(now_ms));
-        replies.remember(&mut record, first, vec![7], now_ms);
+        replies.remember(&mut record, (first, None), vec![7], now_ms);
         let large = Replied {
             request: RequestId::issued_at(now_ms),
             reply: ByteBuf::from(vec![0; MOVED_BYTES]),
             at_ms: now_ms,
+            message: Fingerprint::default(),
         };
         record.replies.push_back(large);
         replies.move_all(&names, &mut record);

@@ -13,7 +13,8 @@ use tokio::time::Instant;
 use crate::async_handlers::Unhandled;
 use crate::entity::{Entity, On};
 use crate::host::CloseReason;
-use crate::shell::{HELD_MAX, Shell};
+use crate::shell::Shell;
+use crate::writing::HELD_MAX;
 
 /// Interval at which a closing entity checks whether all requests are answered.
 const CHECK: Duration = Duration::from_millis(5);

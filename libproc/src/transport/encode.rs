@@ -91,9 +91,12 @@ pub(super) fn failure(bytes: &mut Vec<u8>, kind: Kind, number: u64, error: &AskE
     bytes.extend_from_slice(&number.to_le_bytes());
     // Never too large: an error has a few bytes.
     finish(bytes, start, &|bytes| match error {
-        AskError::Panicked | AskError::Interrupted | AskError::Expired | AskError::StoreFull => {
-            body::encode(&AskError::Lost, bytes) && body::encode(error, bytes)
-        }
+        AskError::Panicked
+        | AskError::Interrupted
+        | AskError::Expired
+        | AskError::StoreFull
+        | AskError::IdReused
+        | AskError::NoParcel => body::encode(&AskError::Lost, bytes) && body::encode(error, bytes),
         error => body::encode(error, bytes),
     })
     .unwrap_or(0)
@@ -122,6 +125,8 @@ mod tests {
             AskError::Interrupted,
             AskError::Expired,
             AskError::StoreFull,
+            AskError::IdReused,
+            AskError::NoParcel,
         ];
         for error in later.into_iter().chain([AskError::Lost, AskError::Busy]) {
             let mut frame = Vec::new();

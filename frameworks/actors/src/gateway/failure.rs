@@ -66,6 +66,11 @@ impl From<EntityError> for Failure {
             EntityError::Ask(why @ AskError::StoreFull) => {
                 Failure::new(StatusCode::INSUFFICIENT_STORAGE, why.to_string())
             }
+            EntityError::Ask(AskError::IdReused) => Failure::new(
+                StatusCode::UNPROCESSABLE_ENTITY,
+                "the idempotency key was already used with other fields: repeat that request unchanged, or send this one \
+                 with a new key",
+            ),
             EntityError::Ask(why @ AskError::TooLarge) => Failure::internal(why.to_string()),
             EntityError::Ask(
                 why @ (AskError::Panicked | AskError::Interrupted | AskError::Undecodable),

@@ -27,6 +27,8 @@ fn requests_get_their_reply_or_the_reason() {
         ("POST /account/bob/Deposit\nIdempotency-Key: invoice-1", FIVE, 200, "5"),
         ("POST /account/bob/Deposit\nIdempotency-Key: invoice-2", FIVE, 200, "10"),
         ("POST /account/bob/Deposit\nIdempotency-Key: \"invoice-1\"", FIVE, 200, "5"),
+        ("POST /account/bob/Deposit\nIdempotency-Key: invoice-1", r#" { "amount":5 }"#, 200, "5"),
+        ("POST /account/bob/Deposit\nIdempotency-Key: invoice-1", r#"{"amount": 6}"#, 422, "new key"),
         ("POST /account/bob/Total", &full, 200, "10"),
         // None of these is handled.
         ("POST /account/ada/Deposit", "", 400, "invalid Deposit: missing field `amount`"),

@@ -98,6 +98,49 @@ fn name_of_a_request_is_recognized_until_its_reply_is_dropped() {
 }
 
 #[test]
+fn id_of_another_message_is_refused_by_every_kind_of_handler() {
+    check(TWO, async |bank| {
+        let (accounts, request) = (&bank.accounts, RequestId::new());
+        let send = async |amount: u32| {
+            let (seconds, amount, panics) = (amount, i64::from(amount), false);
+            let to = seconds.to_string();
+            let (now, later, awaited, deleted) = tokio::join!(
+                accounts.ask_once("now", "invoice-17", Deposit { amount }),
+                accounts.ask_once("later", request, DepositLater { amount, panics }),
+                accounts.ask_once("awaited", request, Work { seconds }),
+                accounts.ask_once("deleted", request, Close { to }),
+            );
+            [now, later, awaited.map(i64::from), deleted]
+        };
+        let (replies, refusals) = (
+            [2, 2, 2, 0].map(Ok),
+            [(); 4].map(|()| failed(AskError::IdReused)),
+        );
+        let meanwhile = async {
+            bank.world.sleep(SECOND / 2).await;
+            send(3).await
+        };
+        bank.total("now").await; // the hosts have their leases
+        assert_eq!(
+            tokio::join!(send(2), meanwhile),
+            (replies.clone(), refusals.clone())
+        );
+        let other = |_| accounts.ask_once("now", RequestId::new(), Deposit { amount: 0 });
+        assert!(
+            join_all((0..100).map(other))
+                .await
+                .iter()
+                .all(Result::is_ok)
+        );
+        bank.world.crash(&bank.host_of("now").await).await;
+        assert_eq!((send(3).await, send(2).await), (refusals, replies));
+        let other_type = accounts.ask_once("later", request, Deposit { amount: 2 });
+        assert_eq!(other_type.await, failed(AskError::IdReused));
+        assert_eq!((bank.total("now").await, bank.total("later").await), (2, 2));
+    });
+}
+
+#[test]
 fn ask_that_expires_while_its_entity_closes_is_not_begun() {
     check(&[], async |bank| {
         let accounts = bank.store.host::<Account>().unwrap();

@@ -1,0 +1,55 @@
+//! The cause of a handler: a request with an id, a posted message or a reminder.
+
+use delivery::RequestId;
+use libproc::Upid;
+
+use crate::entity::Entity;
+use crate::fingerprint::Fingerprint;
+use crate::mail::Posted;
+use crate::shell::Inner;
+
+/// The cause of a handler, if the store has to record that it was handled.
+pub(crate) enum Origin {
+    /// A request that must be handled once, and its message.
+    Request(RequestId, Fingerprint),
+    Letter(Box<Posted>),
+    /// A reminder, and the number of times that it has panicked before.
+    Reminder {
+        name: String,
+        panics: u32,
+    },
+}
+
+impl Origin {
+    pub(crate) fn request(&self) -> Option<RequestId> {
+        match self {
+            Origin::Request(request, _) => Some(*request),
+            Origin::Letter(_) | Origin::Reminder { .. } => None,
+        }
+    }
+}
+
+impl<A: Entity> Inner<A> {
+    /// Keeps the cause of a handler that has failed from making the next instance fail at once.
+    pub(crate) fn record_failure(&mut self, error: &str, upid: &Upid) {
+        match self.origin.take() {
+            Some(Origin::Letter(posted)) => {
+                tracing::error!(
+                    %upid, name = posted.letter.message, from = posted.letter.from, error,
+                    "the handler of a posted message has failed: `Store::failed_posts` returns the message"
+                );
+                for change in posted.moved(Some(error.to_owned())) {
+                    self.journal.add(change);
+                }
+            }
+            Some(Origin::Reminder { name, panics }) => {
+                let pause_s = self
+                    .journal
+                    .postpone(&name, panics, self.entity_store.now_ms())
+                    / 1000;
+                tracing::error!(%upid, name, error, pause_s, "a reminder has failed, and runs again after a pause");
+            }
+            Some(Origin::Request(..)) | None => {}
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Runs the reminders of a running entity. [`reminders`](crate::reminders) has the index by which hosts start the others.
+
+use std::time::Duration;
+
+use libproc::prelude::*;
+
+use crate::entity::Entity;
+use crate::origin::Origin;
+use crate::shell::Shell;
+
+impl<A: Entity> Shell<A> {
+    /// Sets a timer for the next reminder. If the entity is stopped before, its host starts it again
+    /// in time.
+    pub(crate) fn await_reminder(&mut self, ctx: &mut Context<Self>) {
+        let next = self
+            .inner
+            .journal
+            .next_reminder()
+            .filter(|_| !self.inner.is_over() && !self.inner.has_queued_reminder());
+        let awaited = self.inner.awaited.as_ref().map(|(due, _)| *due);
+        if next == awaited {
+            return;
+        }
+        if let Some((_, timer)) = self.inner.awaited.take() {
+            ctx.cancel(timer);
+        }
+        if let Some(due) = next {
+            let after = Duration::from_millis(due.saturating_sub(self.inner.entity_store.now_ms()));
+            self.inner.awaited = Some((due, ctx.after(after, Self::run_due_reminders)));
+        }
+    }
+
+    fn run_due_reminders(&mut self, ctx: &mut Context<Self>) {
+        self.inner.awaited = None;
+        self.inner.was_asked = true;
+        while !self.inner.is_over() && !self.inner.has_queued_reminder() {
+            self.inner.journal.begin();
+            let now_ms = self.inner.entity_store.now_ms();
+            let Some((name, panics)) = self.inner.journal.take_due(now_ms) else {
+                break;
+            };
+            let reminded = self.run(ctx, |state, scope| {
+                scope.inner.origin = Some(Origin::Reminder {
+                    name: name.clone(),
+                    panics,
+                });
+                let (length, queued) = (scope.inner.journal.length(), scope.inner.queued.len());
+                state.reminded(&name, scope);
+                if scope.inner.journal.length() == length && !scope.inner.is_closing {
+                    scope.inner.pass_reminder(queued, &name, panics);
+                }
+            });
+            if reminded.is_err() {
+                return;
+            }
+        }
+        self.await_reminder(ctx);
+    }
+}

@@ -1,0 +1,153 @@
+//! Writes the journal of a running entity to the store, and holds back its replies and messages until then.
+
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::Duration;
+
+use libproc::__private::refuse;
+use libproc::prelude::*;
+use state::StorageError;
+
+use crate::commit::commit;
+use crate::entity::Entity;
+use crate::journal::Write;
+use crate::opening::EntityStore;
+use crate::record::encode;
+use crate::shell::{Inner, Shell};
+use crate::{changes, posting, reminders};
+
+/// Time that a write may take before the entity stops. Pending asks then fail.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Maximum number of replies and messages that are held back. If it is exceeded, the entity stops.
+pub(crate) const HELD_MAX: usize = 65_536;
+
+/// A reply or message that is held back until the events before it are stored.
+pub(crate) type Held<A> = Box<dyn FnOnce(&mut Inner<A>, &mut Context<Shell<A>>) + Send>;
+
+/// A write, and whether it has succeeded.
+pub(crate) type Written = (Result<bool, StorageError>, Write);
+
+impl<A: Entity> Inner<A> {
+    /// Runs an action now, or once all events so far are stored.
+    pub(crate) fn hold(
+        &mut self,
+        ctx: &mut Context<Shell<A>>,
+        act: impl FnOnce(&mut Inner<A>, &mut Context<Shell<A>>) + Send + 'static,
+    ) {
+        if self.journal.is_settled() {
+            return act(self, ctx);
+        }
+        self.held.push_back((self.journal.length(), Box::new(act)));
+    }
+
+    /// Drops the held actions. The asks whose replies are among them fail with `error`.
+    fn fail_held(&mut self, error: AskError) {
+        let held = std::mem::take(&mut self.held);
+        // An answer that is dropped while a refusal unwinds gets its error.
+        drop(catch_unwind(AssertUnwindSafe(move || {
+            let _held = held;
+            refuse(error);
+        })));
+    }
+
+    /// Returns a future that stores a write.
+    pub(crate) fn store(&self, write: Write) -> impl Future<Output = Written> + Send + use<A> {
+        let (entity_store, key) = (self.entity_store.clone(), self.key.clone());
+        async move {
+            let stored = store(&entity_store, A::KIND, &key, &write).await;
+            if A::VERSION > 0 && matches!(stored, Ok(true)) && write.removes.is_none() {
+                Box::pin(entity_store.note_version(A::KIND, A::VERSION, &key)).await;
+            }
+            (stored, write)
+        }
+    }
+
+    /// Runs the actions that were held for a write, and notifies read models. If the write has failed,
+    /// returns the reason with which the entity must end.
+    pub(crate) fn written(
+        &mut self,
+        (kept, write): Written,
+        ctx: &mut Context<Shell<A>>,
+    ) -> Result<(), String> {
+        if matches!(kept, Err(StorageError::Full)) {
+            self.fail_held(AskError::StoreFull);
+        }
+        if !kept.map_err(|error| format!("cannot store its events: {error}"))? {
+            return Err("another node has taken it over".to_owned());
+        }
+        self.journal.written(&write);
+        changes::report(ctx.node(), A::KIND, &self.key);
+        for (kind, key) in write.receivers {
+            let router = self.entity_store.router(ctx.node(), kind);
+            ctx.defer(posting::wake(router, key), |_, (), _| {});
+        }
+        while let Some((after, _)) = self.held.front()
+            && *after <= self.journal.kept()
+            && let Some((_, act)) = self.held.pop_front()
+        {
+            act(self, ctx);
+        }
+        Ok(())
+    }
+}
+
+impl<A: Entity> Shell<A> {
+    /// Starts the next write, if there are events to store. If everything is stored, stops the entity if that was
+    /// requested, or begins the next `async` handler.
+    pub(crate) fn write(&mut self, ctx: &mut Context<Self>) {
+        if self.inner.is_handling {
+            return; // the handler writes, and calls this at its end
+        }
+        self.inner.note_unfinished();
+        let state = || self.state.as_ref().map(encode).unwrap_or_default();
+        if let Some(write) = self.inner.journal.write(state) {
+            ctx.defer(self.inner.store(write), |shell, written, ctx| {
+                match shell.inner.written(written, ctx) {
+                    Ok(()) => shell.write(ctx),
+                    Err(why) => ctx.fail(why),
+                }
+            });
+        }
+        if self.inner.held.len() > HELD_MAX {
+            ctx.fail("the store is too slow: too many replies are waiting for events to be stored");
+        }
+        if self.inner.journal.is_settled() {
+            if let Some(panic) = self.inner.panic.take() {
+                resume_unwind(panic);
+            }
+            match self.inner.is_closing {
+                true => ctx.terminate(),
+                false => self.begin_async(ctx),
+            }
+        }
+    }
+}
+
+/// Stores a write, and the time of the next reminder in the index.
+async fn store(
+    entity_store: &EntityStore,
+    kind: &str,
+    key: &str,
+    write: &Write,
+) -> Result<bool, StorageError> {
+    let storage = &*entity_store.storage;
+    let (before, after) = write.reminder;
+    let is_earlier = after.is_some_and(|after| before.is_none_or(|before| after < before));
+    if is_earlier {
+        reminders::schedule(storage, kind, key, after).await?;
+    }
+    let stored = match write.removes.as_deref() {
+        Some((names, record)) => {
+            let removed = entity_store.remove(names, record, write.was, &write.changes);
+            removed.await?
+        }
+        None => {
+            let versions = (Some(write.was), Some(write.becomes));
+            commit(storage, &write.changes, &write.record, versions, PATIENCE).await?
+        }
+    };
+    if stored && before != after && !is_earlier {
+        // If this fails, the entity is started once without need.
+        let _ = reminders::schedule(storage, kind, key, after).await;
+    }
+    Ok(stored)
+}
