@@ -3,6 +3,7 @@
 
 mod actions;
 mod moves;
+mod stalled_teams;
 mod waiting;
 
 use std::collections::BTreeMap;
@@ -175,6 +176,7 @@ impl Actor for Overseer {
         }
         self.tick(ctx);
         self.look(ctx);
+        self.check_teams(ctx);
     }
 }
 

@@ -400,8 +400,7 @@ impl Program {
 
     /// Runs actors until the program ends this host or loses contact with it.
     fn host(self, config: &str) -> Result {
-        // The host has to end before the program starts its actors elsewhere.
-        let stop = STOP.min(self.silence);
+        let silence = self.silence;
         let ran = libproc::run(async {
             // No actor may continue after this point, so the process exits without cleanup.
             let quit: Quit = Box::new(|why: &str| {
@@ -412,12 +411,7 @@ impl Program {
             match self.open_host(config, key, Build::own, quit).await {
                 Ok(node) => {
                     libproc::stop_signal().await;
-                    // The program starts no more actors here. Those that are running answer their
-                    // requests, and are restarted elsewhere.
-                    if let Ok(host) = Upid::new(HOST, node.address()) {
-                        node.terminate(&host);
-                    }
-                    drop(tokio::time::timeout(stop + SHUTDOWN, node.drain(stop)).await);
+                    drain_host(&node, silence).await;
                     exit(0)
                 }
                 Err(error) => Ok(Err(error)),
@@ -430,6 +424,19 @@ impl Program {
     /// completes when its task is killed.
     #[doc(hidden)]
     pub async fn pretend_host(self, task: &TaskInfo, stopped: impl Future) -> Result {
+        self.pretend_signalled_host(task, stopped, pending::<()>())
+            .await
+    }
+
+    /// Like [`pretend_host`](Program::pretend_host). `signal` completes when the host receives SIGTERM.
+    #[doc(hidden)]
+    pub async fn pretend_signalled_host(
+        self,
+        task: &TaskInfo,
+        stopped: impl Future,
+        signal: impl Future,
+    ) -> Result {
+        let silence = self.silence;
         let command = task.command.as_ref();
         let variable = |name| command.and_then(|command| command.environment.0.get(name));
         let config = variable(VARIABLE).ok_or_else(|| Error::new("the task is not a host"))?;
@@ -437,7 +444,12 @@ impl Program {
         let (quits, mut quit) = mpsc::unbounded_channel();
         let quits = Box::new(move |why: &str| drop(quits.send(why.to_owned())));
         let node = self.open_host(config, key, || None, quits).await?;
+        let drained = async {
+            signal.await;
+            drain_host(&node, silence).await;
+        };
         tokio::select! {
+            () = drained => {}
             _ = stopped => {}
             _ = quit.recv() => {}
         }
@@ -476,6 +488,16 @@ impl Program {
         Host::new(config.number, overseer, build, quit).spawn(&node, self.kinds, config.workers)?;
         Ok(node)
     }
+}
+
+/// Lets the actors of a host answer their requests. The program starts no more actors there, and restarts these elsewhere.
+async fn drain_host(node: &Node, silence: Duration) {
+    // The host has to end before the program starts its actors elsewhere.
+    let stop = STOP.min(silence);
+    if let Ok(host) = Upid::new(HOST, node.address()) {
+        node.terminate(&host);
+    }
+    drop(tokio::time::timeout(stop + SHUTDOWN, node.drain(stop)).await);
 }
 
 /// Returns the path of this executable and its arguments.

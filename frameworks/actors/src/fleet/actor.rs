@@ -354,13 +354,18 @@ impl Fleet {
             actor.failures = 0;
         }
         actor.failures += 1;
-        match self.limits.retries.wait_after(actor.failures) {
+        let mut retries = self.limits.retries;
+        if !actor.has_run {
+            // Its `spawn` is waiting, and the later delays are the long ones.
+            retries.most = retries.most.div_ceil(2);
+        }
+        match retries.wait_after(actor.failures) {
             Some(wait) => {
                 if !actor.has_run
                     && actor.failures == 1
                     && let Some(class) = self.classes.get(&actor.class)
                 {
-                    let (kind, most) = (class.kind(), self.limits.retries.most);
+                    let (kind, most) = (class.kind(), retries.most);
                     self.warning = Some(format!(
                         "an actor of kind {kind} failed to start, and is retried up to {most} times: {why}"
                     ));

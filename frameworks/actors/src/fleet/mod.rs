@@ -46,7 +46,8 @@ pub struct Limits {
     pub idle: Duration,
     /// How long an actor that has never run may wait for resources.
     pub patience: Duration,
-    /// Number of restarts of an actor that fails repeatedly, and the delays between them.
+    /// Number of restarts of an actor that fails repeatedly, and the delays between them. An actor that has never
+    /// run, because `from_args` panics, gets half as many: by default, its `spawn` fails after three seconds.
     pub retries: Retries,
     /// Time after the last contact at which a host has certainly ended.
     pub certainty: Duration,

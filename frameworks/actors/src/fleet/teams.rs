@@ -17,6 +17,9 @@ use super::host::Host;
 use super::launching::Room;
 use super::{ActorNumber, End, Fleet, HostNumber, Impossible, Output, SMALLER_AFTER};
 
+/// Time after which the master has the smallest request of a waiting team.
+const STALLED_AFTER: Duration = SMALLER_AFTER.saturating_add(Duration::from_secs(1));
+
 /// A host, an offer or an agent on which members could run.
 pub(super) struct Site<'a> {
     pub(super) place: &'a Offer,
@@ -61,6 +64,15 @@ struct Seats {
 /// Returns the resources of `count` actors.
 fn times(need: &Resources, count: u32) -> Resources {
     TaskRequest::new("", need.clone(), count).need_of(count)
+}
+
+/// Returns the name of the request for the hosts of a team. `None`: the class is not a team, or that has started.
+fn request_name(class: &Class) -> Option<String> {
+    Some(format!(
+        "team {} {}",
+        class.kind(),
+        class.team.as_ref()?.start
+    ))
 }
 
 impl Fleet {
@@ -132,12 +144,32 @@ impl Fleet {
             true => (class.need().clone(), missing),
             false => (self.full_size(class.need()), hosts),
         };
-        let name = format!("team {} {}", class.kind(), class.team.as_ref()?.start);
+        let name = request_name(class)?;
         Some(TaskRequest {
             constraints: class.constraints.clone(),
             gang: true,
             ..TaskRequest::new(name, need, count)
         })
+    }
+
+    /// Returns the names of the requests of teams that wait although they have asked for no more than their members need.
+    pub(crate) fn stalled_teams(&self, now: Duration) -> Vec<String> {
+        let teams = self.classes.values().filter(|class| class.team.is_some());
+        let stalled = teams.filter(|class| self.waited(class, now) >= STALLED_AFTER);
+        stalled.filter_map(request_name).collect()
+    }
+
+    /// Ends a waiting team, because the master can never grant its request.
+    pub(crate) fn refuse_team(&mut self, request: &str, why: &str) -> Vec<Output> {
+        let mut classes = self.classes.values();
+        let team = classes.find(|class| request_name(class).as_deref() == Some(request));
+        for member in team.map(|team| team.waiting.clone()).unwrap_or_default() {
+            self.remove(
+                member,
+                End::Impossible(format!("its team can never start: {why}")),
+            );
+        }
+        self.done()
     }
 
     /// Places the waiting teams that fit as a whole: on the present hosts, and on new ones in `rooms`.

@@ -277,6 +277,27 @@ fn failing_actor_is_restarted_with_delays_up_to_a_limit() {
 }
 
 #[test]
+fn actor_that_cannot_be_created_is_given_up_within_seconds() {
+    let mut fleet = fleet(Limits::default());
+    let actor = spawn(&mut fleet, 1.0, &[], 1).unwrap();
+    let host = launched(&fleet.offers(vec![offer("a", 1.0)], Duration::ZERO))[0].1;
+    let (mut outputs, mut now, mut tries) =
+        (fleet.joined(host, Duration::ZERO).1, Duration::ZERO, 0);
+    let gone = [Output::Gone(actor, End::Failed("no model".to_owned()))];
+    while outputs != gone {
+        assert!(now < 4 * SECOND, "{tries} tries");
+        outputs = if outputs.is_empty() {
+            now += SECOND / 10;
+            fleet.tick(now)
+        } else {
+            tries += 1;
+            fleet.started(host, vec![(actor, Some("no model".to_owned()))], now)
+        };
+    }
+    assert_eq!(tries, 6);
+}
+
+#[test]
 fn idle_hosts_end_down_to_the_minimum() {
     let mut fleet = fleet(Limits {
         least: 1,

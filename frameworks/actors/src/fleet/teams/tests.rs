@@ -52,6 +52,19 @@ fn team_takes_offers_only_for_all_members_and_starts_when_all_hosts_have_registe
 }
 
 #[test]
+fn team_ends_if_the_master_can_never_grant_its_smallest_request() {
+    let mut fleet = fleet(Limits::default());
+    team(&mut fleet, 0.5, &[], 2).unwrap();
+    assert_eq!(fleet.stalled_teams(SMALLER_AFTER), [""; 0]);
+    let [name] = fleet.stalled_teams(STALLED_AFTER).try_into().unwrap();
+    assert_eq!(fleet.requests(STALLED_AFTER)[0].name, name);
+    let end = End::Impossible("its team can never start: over the quota".to_owned());
+    let gone = [0, 1].map(|member| Output::Gone(member, end.clone()));
+    assert_eq!(fleet.refuse_team(&name, "over the quota"), gone);
+    assert_eq!(fleet.requests(STALLED_AFTER), []);
+}
+
+#[test]
 fn team_requests_only_the_missing_hosts_and_holds_no_room_meanwhile() {
     let mut fleet = fleet(Limits::default());
     team(&mut fleet, 0.5, &[], 1).unwrap();
