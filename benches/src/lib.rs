@@ -8,6 +8,7 @@ pub mod allocation;
 pub mod api;
 pub mod containers;
 pub mod cron;
+pub mod deploy;
 pub mod entities;
 pub mod forwarding;
 pub mod jobs;

@@ -16,8 +16,8 @@ use anyhow::{Context, Result};
 use benches::api::{calls, schedulers, state};
 use benches::measure::output::exit_code;
 use benches::{
-    actors, agents, allocation, containers, cron, entities, forwarding, jobs, log, masters, remote,
-    services, spawn, tasks,
+    actors, agents, allocation, containers, cron, deploy, entities, forwarding, jobs, log, masters,
+    remote, services, spawn, tasks,
 };
 use clap::Parser;
 
@@ -156,6 +156,15 @@ Examples:
   tepui bench entities --workloads=transfer --once --hosts=3 --json
 ")]
     Entities(entities::Args),
+    /// A deployed program: the time from `tepui actors deploy` to its first answer, and requests over HTTP, optionally
+    /// compared with Restate
+    #[command(after_help = "\
+Examples:
+  tepui bench deploy
+  tepui bench deploy --seconds=0 --rounds=7          # only the time to the first answer
+  tepui bench deploy --restate=benches/peers/restate
+")]
+    Deploy(deploy::Args),
     /// Rounds of the allocator with and without quotas, sorting of frameworks, and arithmetic of resources, with the
     /// workloads of benchmarks of Apache Mesos
     #[command(after_help = "\
@@ -202,6 +211,9 @@ Examples:
 }
 
 fn main() -> ExitCode {
+    if deploy::is_host() {
+        return exit_code(deploy::host().map(|()| ExitCode::SUCCESS));
+    }
     exit_code(run(&Args::parse()))
 }
 
@@ -224,6 +236,7 @@ fn run(args: &Args) -> Result<ExitCode> {
         What::Cron(args) => cron::run(&tepui()?, args)?,
         What::Spawn(args) => spawn::run(&tepui()?, args)?,
         What::Entities(args) => entities::run(args)?,
+        What::Deploy(args) => deploy::run(&tepui()?, args)?,
         What::State(args) => state::run(&tepui()?, args)?,
         What::Calls(args) => calls::run(&tepui()?, args)?,
         What::Failover(args) => masters::run(&tepui()?, args)?,

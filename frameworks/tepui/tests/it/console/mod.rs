@@ -1,5 +1,6 @@
 //! Tests of the web console in a real browser. `clients/console/journeys.mjs` clicks and types;
-//! this module prepares the clusters. Also checks and lints the scripts of the console.
+//! this module prepares the clusters. Also checks and lints the scripts of the console, and the service with which
+//! `tepui bench deploy` measures Restate.
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -150,7 +151,17 @@ fn console_scripts_pass_type_checks_lints_and_tests() {
         .unwrap();
     let (own, _) = rest.split_once("</script>").unwrap();
     fs::write(scripts.join("node.js"), format!("{own}export {{}};\n")).unwrap();
-    for words in [&["tsc", "-p", "tsconfig.json"][..], &["eslint", "scripts"]] {
+    let restate = directory.join("restate");
+    fs::create_dir_all(&restate).unwrap();
+    for name in ["bank.js", "tsconfig.json"] {
+        let source = root.join("benches/peers/restate").join(name);
+        fs::copy(source, restate.join(name)).unwrap();
+    }
+    for words in [
+        ["tsc", "-p", "tsconfig.json"],
+        ["tsc", "-p", "restate"],
+        ["eslint", "scripts", "restate"],
+    ] {
         let mut check = Command::new(directory.join("node_modules/.bin").join(words[0]));
         check.current_dir(&directory).args(&words[1..]);
         let done = finish(check);
