@@ -236,6 +236,8 @@ impl Timetable {
     /// Adds a job, or replaces the one with its name, and stores it.
     fn put(&mut self, spec: Arc<Spec>, progress: Progress, calls: &mut Calls) {
         let name: Name = spec.name.as_str().into();
+        self.uploads
+            .add(spec.files.iter().map(|file| file.value.as_str()));
         calls.store(job_name(&name), &spec);
         calls.store(progress_name(&name), &progress);
         let mut job = Job::new(spec, progress, calls.now_ms());

@@ -224,6 +224,7 @@ impl Queue {
     fn take_in(&mut self, spec: Spec, before: &BTreeSet<JobId>, calls: &mut Calls) -> JobId {
         self.next += 1;
         let id = JobId(self.next);
+        self.uploads.add(spec.file_uris());
         let spec = Arc::new(spec);
         let record = JobRecord {
             spec: spec.clone(),
