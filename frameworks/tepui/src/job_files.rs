@@ -1,6 +1,7 @@
 //! Packs local files into a job that may start after this program has ended. Small ones travel in an
 //! environment variable, so that the definition also works in other clusters. Others become an upload.
 
+use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Cursor, Write};
 use std::path::Path;
 
@@ -19,11 +20,15 @@ use crate::copying;
 const VARIABLE: &str = "TEPUI_FILES";
 /// Name of the upload. Agents unpack it because of its ending.
 const ARCHIVE: &str = "tepui-files.tar.gz";
+/// Name of an upload that the task unpacks. Agents only unpack into the sandbox, and not as the user of an image.
+const FETCHED: &str = "tepui-files";
 /// Maximum size of the variable, in bytes of Base64. Schedulers store them with the job.
 const PACKED_MAX: usize = 56 << 10;
 /// Unpacks the files and unsets the variable.
 const UNPACK: &str =
     "printf %s \"$TEPUI_FILES\" | base64 -d | tar -xz && unset TEPUI_FILES || exit 125";
+/// Unpacks [`FETCHED`] and deletes it. The working directory of an image often belongs to root.
+const UNPACK_FETCHED: &str = r#"tar -xzf "$MESOS_SANDBOX/tepui-files" -C "$([ -w . ] && echo . || { echo "tepui: $PWD is not writable: the files are in $MESOS_SANDBOX" >&2; echo "$MESOS_SANDBOX"; })" || exit 125; rm -f "$MESOS_SANDBOX/tepui-files""#;
 
 /// Runs a program after that, without the shell.
 const EXECUTE: &str = "; exec ";
@@ -35,16 +40,18 @@ pub(crate) struct JobFiles {
     pub(crate) uris: Vec<String>,
     /// Local files, packed for the variable.
     packed: Option<String>,
+    /// Commands with which the task unpacks the local files. `None`: there are none, or the agent does that.
+    unpack: Option<&'static str>,
     /// Local files that have to be uploaded before the job is submitted.
     pub(crate) upload: Option<Content>,
 }
 
 impl JobFiles {
-    /// Packs files with a relative path for a command. Agents fetch the others.
+    /// Packs files with a relative path for a command. Agents fetch the others. `has_image`: the command runs in an image.
     ///
     /// # Errors
-    /// Fails if a file cannot be read.
-    pub(crate) fn pack(files: &[String], command: &Command) -> Result<JobFiles> {
+    /// Fails if a file cannot be read, or would replace another one.
+    pub(crate) fn pack(files: &[String], command: &Command, has_image: bool) -> Result<JobFiles> {
         // A relative path that does not exist here may be below --frameworks-home on the agents.
         let travels = |file: &&String| {
             let path = Path::new(file);
@@ -59,29 +66,31 @@ impl JobFiles {
             return Ok(all);
         }
         // The program of an image cannot unpack the variable.
-        if !matches!(command, Command::Image(_)) {
+        let can_unpack = !matches!(command, Command::Image(_));
+        if can_unpack {
             all.packed = packed(&here)?;
         }
-        if all.packed.is_none() {
-            let content = archived(&here)?;
+        if all.packed.is_some() {
+            all.unpack = Some(UNPACK);
+        } else {
+            all.unpack = (can_unpack && has_image).then_some(UNPACK_FETCHED);
+            let content = archived(&here)?.named(all.unpack.map_or(ARCHIVE, |_| FETCHED));
             all.uris.push(content.uri());
             all.upload = Some(content);
         }
         Ok(all)
     }
 
-    /// Returns a command that unpacks the files in the variable first.
+    /// Returns a command that unpacks the local files first.
     pub(crate) fn unpacked_by(&self, command: Command) -> Command {
-        match command {
-            Command::Shell(line) if self.packed.is_some() => {
-                Command::Shell(format!("{UNPACK}\n{line}"))
-            }
-            Command::Argv(words) if self.packed.is_some() => {
-                let script = format!("{UNPACK}; exec \"$@\"");
+        match (command, self.unpack) {
+            (Command::Shell(line), Some(unpack)) => Command::Shell(format!("{unpack}\n{line}")),
+            (Command::Argv(words), Some(unpack)) => {
+                let script = format!("{unpack}; exec \"$@\"");
                 let shell = ["sh".to_owned(), "-c".to_owned(), script, "sh".to_owned()];
                 Command::Argv(shell.into_iter().chain(words).collect())
             }
-            command => command,
+            (command, _) => command,
         }
     }
 
@@ -91,14 +100,19 @@ impl JobFiles {
     /// # Errors
     /// Fails if an argument contains a NUL byte.
     pub(crate) fn unpacked_in_line(&self, command: Command) -> Result<Command> {
-        match command {
-            Command::Argv(words) if self.packed.is_some() => {
+        match (command, self.unpack) {
+            (Command::Argv(words), Some(unpack)) => {
                 let program = shlex::try_join(words.iter().map(String::as_str));
                 let program = program.context("the command contains a NUL byte")?;
-                Ok(Command::Shell(format!("{UNPACK}{EXECUTE}{program}")))
+                Ok(Command::Shell(format!("{unpack}{EXECUTE}{program}")))
             }
-            command => Ok(self.unpacked_by(command)),
+            (command, _) => Ok(self.unpacked_by(command)),
         }
+    }
+
+    /// Returns whether [`unpacked_by`](JobFiles::unpacked_by) changes commands.
+    pub(crate) fn changes_command(&self) -> bool {
+        self.unpack.is_some()
     }
 
     /// Returns the variable with the packed files.
@@ -110,10 +124,12 @@ impl JobFiles {
 
 /// Returns a command as the user typed it, without the part that unpacks files.
 pub(crate) fn typed(command: &str) -> &str {
-    let line = command.strip_prefix(UNPACK);
+    let mut all = [UNPACK, UNPACK_FETCHED].into_iter();
+    let unpack = all.find(|it| command.contains(it)).unwrap_or(UNPACK);
+    let line = command.strip_prefix(unpack);
     let line = line.map(|line| line.strip_prefix(EXECUTE).unwrap_or(line.trim_start()));
     let words = || {
-        let script = command.strip_prefix("sh -c ")?.strip_prefix(UNPACK)?;
+        let script = command.strip_prefix("sh -c ")?.strip_prefix(unpack)?;
         script.strip_prefix("; exec \"$@\" sh ")
     };
     line.or_else(words).unwrap_or(command)
@@ -148,12 +164,12 @@ fn archived(files: &[&String]) -> Result<Content> {
         written => written?,
     }
     // The content keeps the file open after it is deleted.
-    let content = Content::of_file(file.path()).with_context(failed)?;
-    Ok(content.named(ARCHIVE))
+    Content::of_file(file.path()).with_context(failed)
 }
 
 fn write_archive(files: &[&String], to: impl Write, level: Compression) -> Result<()> {
     let mut archive = Packer::new(GzEncoder::new(to, level));
+    let mut names = BTreeMap::new();
     for file in files {
         let path = Path::new(file);
         let mut name = name_of(path);
@@ -161,6 +177,23 @@ fn write_archive(files: &[&String], to: impl Write, level: Compression) -> Resul
             let failed = || format!("could not read {file}");
             let whole = path.canonicalize().with_context(failed)?;
             name = whole.file_name().with_context(failed)?.into();
+        }
+        if [sdk::STDOUT, sdk::STDERR]
+            .iter()
+            .any(|it| name == Path::new(it))
+        {
+            bail!("--file={file} would replace the output of the task: rename it");
+        }
+        // Directories of the same name are merged.
+        if let Some(other) = names.insert(name.clone(), path)
+            && other.canonicalize().ok() != path.canonicalize().ok()
+            && !(other.is_dir() && path.is_dir())
+        {
+            bail!(
+                "--file={file} would replace --file={}, because both get the name {}: rename one, or pass their directories",
+                other.display(),
+                name.display()
+            );
         }
         archive.add(path, &name)?;
     }
@@ -192,7 +225,7 @@ mod tests {
             "http://a/b".to_owned(),
         ];
         let cat = || Command::Argv(vec!["cat".to_owned(), "main.rs".to_owned()]);
-        let files = JobFiles::pack(&named, &cat()).unwrap();
+        let files = JobFiles::pack(&named, &cat(), false).unwrap();
         assert_eq!(files.uris, named[1..]);
         let line = Command::Shell("cat main.rs; echo \"$TEPUI_FILES\"".to_owned());
         for command in [
@@ -238,7 +271,7 @@ mod tests {
     #[test]
     fn commands_are_shown_as_typed() {
         let files = JobFiles {
-            packed: Some(String::new()),
+            unpack: Some(UNPACK),
             ..JobFiles::default()
         };
         let line = |command: Command| command.line();
@@ -266,7 +299,7 @@ mod tests {
             ("src/commands", &line, true),
             ("no/such", &image, false),
         ] {
-            let files = JobFiles::pack(&[file.to_owned()], command).unwrap();
+            let files = JobFiles::pack(&[file.to_owned()], command, *command == image).unwrap();
             let uri = files.upload.as_ref().map(Content::uri);
             assert_eq!(uri.is_some(), is_upload, "{file}");
             if is_upload {
@@ -280,7 +313,38 @@ mod tests {
     #[test]
     fn missing_files_are_left_to_agents() {
         let there = vec!["no/such".to_owned()];
-        let files = JobFiles::pack(&there, &Command::Shell("ls".to_owned()));
+        let files = JobFiles::pack(&there, &Command::Shell("ls".to_owned()), false);
         assert_eq!(files.unwrap().uris, there);
+    }
+
+    #[test]
+    fn large_files_in_an_image_are_unpacked_in_its_working_directory() {
+        let (sandbox, work) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (large, line) = ("src/commands".to_owned(), "ls commands/mod.rs");
+        let command = Command::Shell(line.to_owned());
+        let files = JobFiles::pack(std::slice::from_ref(&large), &command, true).unwrap();
+        assert!(files.uris[0].ends_with("/tepui-files"), "{:?}", files.uris);
+        let fetched = std::fs::File::create(sandbox.path().join(FETCHED)).unwrap();
+        write_archive(&[&large], fetched, Compression::none()).unwrap();
+        let script = files.unpacked_by(command).line();
+        assert_eq!(typed(&script), line);
+        let run = Process::new("sh")
+            .args(["-c", &script])
+            .env("MESOS_SANDBOX", sandbox.path())
+            .current_dir(&work)
+            .output();
+        assert_eq!(run.unwrap().stdout, b"commands/mod.rs\n");
+        assert_eq!(sandbox.path().read_dir().unwrap().count(), 0);
+    }
+
+    #[test]
+    fn file_that_would_replace_another_is_refused() {
+        let pack = |files: [&str; 2]| {
+            let command = Command::Shell("ls".to_owned());
+            JobFiles::pack(&files.map(str::to_owned), &command, false)
+        };
+        let error = pack(["src/desk/mod.rs", "src/commands/mod.rs"]).unwrap_err();
+        assert!(error.to_string().contains("the name mod.rs"), "{error}");
+        pack(["src/main.rs", "./src/main.rs"]).unwrap();
     }
 }

@@ -301,6 +301,8 @@ impl Followed {
         match copied {
             Err(error) if error.is::<OutputError>() => return Err(error), // our output is closed
             Err(_) if run.outcome.is_none() => return Ok(()),
+            // A run that has never started may have no output. Its outcome has the reason.
+            Err(_) if run.started_ms.is_none() && run.code.is_none() => {}
             Err(error) => {
                 let since = self.missed_since.get_or_insert_with(Instant::now);
                 // Any other error than a silent agent is final.

@@ -211,9 +211,9 @@ impl JobFlags {
     fn spec(&self, words: &[String]) -> Result<(Spec, Option<Content>)> {
         let mut task = self.task.spec()?;
         let command = script::job_command(&self.task, words)?;
-        let files = JobFiles::pack(&self.task.files, &command)?;
-        let of_command = |_| Spec::new(command.clone()).title();
-        let title = script::title(&command).or_else(|| files.variable().map(of_command));
+        let files = JobFiles::pack(&self.task.files, &command, self.task.image.is_some())?;
+        let of_command = || Spec::new(command.clone()).title();
+        let title = script::title(&command).or_else(|| files.changes_command().then(of_command));
         task.env.extend(files.variable());
         task.timeout = self.timeout;
         if self.numa {
