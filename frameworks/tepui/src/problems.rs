@@ -4,9 +4,11 @@ mod agents;
 mod frameworks;
 mod masters;
 mod programs;
+mod uploads;
 
 use api::master::{AgentSummary, FrameworkSummary};
 use api::services::PublishedSummary;
+use api::uploads::UploadList;
 use election::MasterState;
 use serde::Serialize;
 use services::scheduler::AppVolume;
@@ -79,6 +81,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) certificate_expires: Option<u64>,
     pub(crate) services: &'a [Service],
     pub(crate) programs: &'a [Program],
+    /// `None`: the master has not listed them, because it has just started or is of an earlier version.
+    pub(crate) uploads: Option<&'a UploadList>,
     /// Volumes that may contain other data of an instance than the volume that it uses.
     pub(crate) undecided: &'a [AppVolume],
     /// Names of connected schedulers that have not listed their services, with the reason.
@@ -93,6 +97,7 @@ impl Facts<'_> {
         all.extend(self.of_programs());
         all.extend(self.of_published_ports());
         all.extend(self.of_volumes());
+        all.extend(self.of_uploads());
         all.extend(self.of_schedulers());
         all.extend(self.of_masters());
         all.extend(self.of_agents());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use actors::deployment::{self, StoreShape};
 use anyhow::Result;
 use api::master::{FrameworkState, FrameworkSummary};
-use api::master::{GetMaster, MasterSummary};
+use api::master::{GetMaster, GetUploads, MasterSummary};
 use election::MasterState;
 use futures_util::future::join_all;
 use hyper::StatusCode;
@@ -56,10 +56,12 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         let agents = client.agents().await?;
         let frameworks = client.frameworks().await?;
         let operator = Operator::new(&client, args.master.load_security()?).await?;
-        let (masters, listed) = tokio::join!(
+        let (masters, listed, uploads) = tokio::join!(
             ensemble(&client, &operator),
-            services(&operator, &frameworks)
+            services(&operator, &frameworks),
+            Box::pin(client.try_ask(GetUploads {}))
         );
+        let uploads = uploads.ok().and_then(Result::ok);
         let are_masters_unknown = masters.is_none() && master.masters.len() > 1;
         let masters = masters.unwrap_or_default();
         let now_ms = unix_ms();
@@ -71,6 +73,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             certificate_expires: master.certificate_expires,
             services: &listed.services,
             programs: &listed.programs,
+            uploads: uploads.as_ref(),
             undecided: &listed.undecided,
             unlisted: &listed.unlisted,
             are_masters_unknown,

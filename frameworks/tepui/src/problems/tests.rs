@@ -178,6 +178,7 @@ fn problems_with_the_largest_impact_come_first() {
         unlisted: &[("marathon".to_owned(), Unlisted::Late)],
         undecided: &[],
         are_masters_unknown: false,
+        uploads: None,
         now_ms: NOW_MS,
     };
     let problems = facts.problems();

@@ -10,7 +10,7 @@ use archives::{Access, OutputFile, Shown};
 use libproc::env::unix_ms;
 use state::{Entry, Snapshot, SnapshotInfo};
 
-use super::content::Content;
+use super::content::{Content, frameworks_with_state};
 use super::file;
 use super::inspect::as_json;
 use super::place::{PlaceFlags, open_state, registry_of};
@@ -165,12 +165,12 @@ async fn of_cluster(args: &Args) -> Result<(Snapshot, Vec<String>, Option<Origin
             "could not read the registry of the master at {address}: a master without --work-dir does not store it"
         ))
     })?;
-    let content = Content::of(&entries);
+    let included = frameworks_with_state(&entries);
     let frameworks = client.frameworks().await?;
     let others = frameworks.iter().filter_map(|framework| {
         let desk = framework.info.labels.get(sdk::desk::LABEL)?;
-        let is_missing =
-            framework.state == FrameworkState::Active && !content.schedulers.contains_key(desk);
+        let is_missing = framework.state == FrameworkState::Active
+            && !included.contains(framework.info.id.as_ref()?);
         let place = framework.pid.as_ref()?.upid().address();
         is_missing.then(|| format!("{desk} at {place}"))
     });
