@@ -41,6 +41,8 @@ const SEARCH: Duration = Duration::from_secs(5);
 const REDIRECTS_MAX: usize = 3;
 /// Start of the master's answer to an invalid token, before the reason.
 const INVALID_TOKEN: &str = "The access token is not valid: ";
+/// Start of a node's answer to a client whose credentials it does not recognize.
+const NO_CREDENTIALS: &str = "Access denied: ";
 
 /// Advice if the running masters have no leader.
 const NO_MAJORITY: &str = "more than half of the masters must run, so start the others";
@@ -289,9 +291,17 @@ impl Relay {
     /// the request until the caller stops it.
     async fn post(&self, path: &str, body: Bytes) -> Result<(StatusCode, Bytes), AskError> {
         loop {
-            let mut missing = None;
+            let (mut missing, mut unknown) = (None, None);
             for master in self.masters() {
                 match self.post_by(master, path, body.clone()).await {
+                    // A master that has started with an empty disk does not know any token yet.
+                    Ok((
+                        _,
+                        status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN),
+                        answer,
+                    )) if answer.starts_with(NO_CREDENTIALS.as_bytes()) => {
+                        unknown = Some((status, answer));
+                    }
                     Ok((leader, status, answer)) => {
                         self.use_master(leader);
                         self.set_missing_leader(None);
@@ -308,7 +318,7 @@ impl Relay {
             }
             self.set_missing_leader(missing.clone());
             if missing.is_none() {
-                return Err(AskError::Unreachable);
+                return unknown.ok_or(AskError::Unreachable);
             }
             tokio::time::sleep(ELECTION).await;
         }

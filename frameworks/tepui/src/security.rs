@@ -139,6 +139,11 @@ impl SecurityFlags {
         )
     }
 
+    /// Returns whether there is a secret or a certificate.
+    pub(crate) fn has_credentials(&self) -> bool {
+        self.tls_cert.is_some() || self.tls_key.is_some() || !self.secret_file.is_empty()
+    }
+
     /// Reads the files for a client that proves its name with a token. It needs no certificate.
     ///
     /// # Errors
@@ -147,7 +152,7 @@ impl SecurityFlags {
         let Some(authorities) = &self.tls_ca else {
             return self.load();
         };
-        if self.tls_cert.is_some() || self.tls_key.is_some() || !self.secret_file.is_empty() {
+        if self.has_credentials() {
             return self.load();
         }
         let authorities = Authorities::from_file(authorities)?;

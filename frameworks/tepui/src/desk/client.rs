@@ -1,6 +1,7 @@
 //! The client of a scheduler: sends requests, and explains why it does not answer.
 
 use std::cell::RefCell;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
@@ -12,7 +13,7 @@ use types::FrameworkId;
 
 use super::belonging::Identity;
 use super::{find, standby};
-use crate::client::{MasterFlag, denied, pid_at};
+use crate::client::{Client as Master, MasterFlag, denied, pid_at};
 use crate::output;
 use crate::relay::{self, To};
 use crate::security::SecurityFlags;
@@ -70,10 +71,27 @@ impl<F: DeskFlag> Client<F> {
     /// Fails if the address is invalid, if there is no such scheduler, or if it belongs to another cluster than the
     /// named master.
     pub(crate) async fn new(flag: &F) -> Result<Client<F>> {
-        let found = Box::pin(find::find(flag)).await?;
+        Ok(Client::at(flag, Box::pin(find::find(flag)).await?))
+    }
+
+    /// Prepares to talk to the scheduler that `master` lists with this id and address.
+    ///
+    /// # Errors
+    /// Fails if no port is free.
+    pub(crate) async fn of_framework(
+        flag: &F,
+        master: &Master,
+        id: FrameworkId,
+        address: SocketAddr,
+    ) -> Result<Client<F>> {
+        let found = Box::pin(find::registered(master, flag.security(), id, address)).await?;
+        Ok(Client::at(flag, found))
+    }
+
+    fn at(flag: &F, found: find::Found) -> Client<F> {
         let ours = found.node.address().ip();
         let ip = found.address.ip();
-        Ok(Client {
+        Client {
             node: found.node,
             flag: flag.clone(),
             desk: RefCell::new(pid_at(F::Framework::ID, found.address)),
@@ -81,7 +99,7 @@ impl<F: DeskFlag> Client<F> {
             election: found.election,
             framework: RefCell::new(found.framework),
             knows_us: ip.is_loopback() || ip == ours,
-        })
+        }
     }
 
     /// Finds the scheduler again: it may have another address, or another one may lead.

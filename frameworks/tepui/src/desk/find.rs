@@ -8,7 +8,7 @@ use anyhow::{Context as _, Error, Result, anyhow, bail};
 use api::master::FrameworkState;
 use election::Masters;
 use libproc::env::Instant;
-use libproc::{AskError, Node};
+use libproc::{AskError, Node, Security};
 use sdk::KeptIn;
 use sdk::desk::{GetFramework, Identifying, Served, identity_of};
 use types::FrameworkId;
@@ -56,7 +56,10 @@ pub(super) async fn find<F: DeskFlag>(flag: &F) -> Result<Found> {
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let (of_scheduler, of_master) = (variable(F::VARIABLE), variable("TEPUI_MASTER"));
     let scheduler = (flag.address(), of_scheduler.as_deref());
-    if let Some(name) = named(scheduler, (master.master.as_deref(), of_master.as_deref())) {
+    let name = named(scheduler, (master.master.as_deref(), of_master.as_deref()));
+    // A token does not admit its owner to the election of the masters. The master knows the leader.
+    let has_only_token = master.token.file().is_some() && !flag.security().has_credentials();
+    if let Some(name) = name.filter(|it| !(has_only_token && it == "masters")) {
         let mut found = by_name(flag, name).await?;
         if master.is_named() {
             Box::pin(check_master(flag, &mut found)).await?;
@@ -81,7 +84,7 @@ async fn by_name<F: DeskFlag>(flag: &F, name: String) -> Result<Found> {
         Some((_, towards)) => look_up_one(towards).await?,
         None => resolve(&name, F::Framework::PORT)?,
     };
-    let node = bind(towards, flag.security()).await?;
+    let node = bind(towards, flag.master().load_security()?).await?;
     let address = match &election {
         None => standby::leader(towards, flag.security()).await,
         Some((place, _)) => Some(Box::pin(running_leader(flag, &node, place, &name)).await?),
@@ -126,14 +129,8 @@ async fn by_master<F: DeskFlag>(flag: &F) -> Result<Found, Missing> {
         let patience = match listed {
             Ok(listed) => match select(&listed, F::Framework::PORT) {
                 Selection::Found(id, address) => {
-                    let node = node_for(&client, address, flag.security()).await;
-                    return Ok(Found {
-                        node: node.map_err(Missing::Scheduler)?,
-                        address,
-                        name: address.to_string(),
-                        election: None,
-                        framework: Some(id),
-                    });
+                    let found = registered(&client, flag.security(), id, address).await;
+                    return found.map_err(Missing::Scheduler);
                 }
                 Selection::Several(all) => {
                     let all = all.into_iter().map(|address| with_roles(&listed, address));
@@ -186,6 +183,22 @@ async fn by_master<F: DeskFlag>(flag: &F) -> Result<Found, Missing> {
         }
         tokio::time::sleep(RETRY).await;
     }
+}
+
+/// Returns the scheduler that the master of `client` lists with this id and address.
+pub(super) async fn registered(
+    client: &client::Client,
+    security: &SecurityFlags,
+    id: FrameworkId,
+    address: SocketAddr,
+) -> Result<Found> {
+    Ok(Found {
+        node: node_for(client, address, security).await?,
+        address,
+        name: address.to_string(),
+        election: None,
+        framework: Some(id),
+    })
 }
 
 /// Returns the schedulers of the user's role, or all if that role has none. The role is that of the variable, or the
@@ -298,7 +311,7 @@ async fn check_master<F: DeskFlag>(flag: &F, found: &mut Found) -> Result<()> {
             Some(_) => Ok(()),
             None => bail!(
                 "the access token does not show the {what} at {name}: ask an operator for a grant in its role, or for all \
-                 roles if that is *"
+                 roles if that is *. If it is a standby, name the leader"
             ),
         };
     }
@@ -409,14 +422,14 @@ async fn node_for(
     let is_near = client.node.address().ip() == ip_towards(address);
     match is_near || relay::current().is_some() {
         true => Ok(client.node.clone()),
-        false => bind(address, security).await,
+        false => bind(address, security.load()?).await,
     }
 }
 
 /// Opens a port on the way to an address.
-async fn bind(towards: SocketAddr, security: &SecurityFlags) -> Result<Node> {
+async fn bind(towards: SocketAddr, security: Security) -> Result<Node> {
     let ours = SocketAddr::new(ip_towards(towards), 0);
-    let builder = Node::builder().workers(1).security(security.load()?);
+    let builder = Node::builder().workers(1).security(security);
     let node = builder.bind(&ours.to_string()).await;
     node.context("could not open a port for replies")
 }
