@@ -26,6 +26,8 @@ pub const DATA: &str = "data";
 /// Labels of the store with its [`StoreShape`]. Volumes keep them after the app is removed.
 const REPLICAS_LABEL: &str = "tepui.actors.replicas";
 const SIZE_LABEL: &str = "tepui.actors.store-size";
+/// Label of a store that was created for a backup. While it is blank, `deploy` does not let it begin without entities.
+pub const RESTORE_LABEL: &str = "tepui.actors.restore";
 /// Label for which instances get `TEPUI_PEERS`.
 const PEERS_LABEL: &str = "tepui.peers";
 /// Label of a port on which all machines listen.

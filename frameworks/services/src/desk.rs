@@ -13,8 +13,8 @@ use crate::journal::Event;
 use crate::path::PathId;
 use crate::protocol::{
     Abandon, AbandonSlot, Apply, Deployments, Events, Foresee, List, Peers, RIGHTS, ReattachVolume,
-    Recreate, Remove, Restart, RestartAll, RollBack, SERVICES, SERVICES_PORT, Scale, Serving, Show,
-    Stranded, Undo, Vacating, Volumes,
+    Recreate, Remove, Restart, RestartAll, Revert, RollBack, SERVICES, SERVICES_PORT, Scale,
+    Serving, Show, Stranded, Undo, Vacating, Volumes,
 };
 use crate::scheduler::{
     AppVolume, Change, Deployed, Impossibles, Preview, Refused, ServiceScheduler, explain,
@@ -180,6 +180,12 @@ impl Answers<RestartAll> for ServiceScheduler {
 impl Answers<RollBack> for ServiceScheduler {
     fn answer(&mut self, message: RollBack, calls: &mut Calls) -> TextResult<Deployed> {
         in_words(self.bring_back(&message.app, message.version, message.force, calls))
+    }
+}
+
+impl Answers<Revert> for ServiceScheduler {
+    fn answer(&mut self, message: Revert, calls: &mut Calls) -> TextResult<Option<Deployed>> {
+        in_words(self.revert(&message.app, message.from, calls))
     }
 }
 

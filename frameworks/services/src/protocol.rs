@@ -49,6 +49,9 @@ protocol! {
         message RestartAll { apps: Vec<PathId>, force: bool } -> Result<Deployed, String>;
         /// Deploys an earlier version of an app. `None`: the version before the current one.
         message RollBack { app: PathId, version: Option<Version>, force: bool } -> Result<Deployed, String>;
+        /// Like [`RollBack`] without a version, if the last change of the app still has the version `from`. Otherwise it changes
+        /// nothing and returns `None`, so that several clients can undo the same change.
+        message Revert { app: PathId, from: Version } -> Result<Option<Deployed>, String>;
         /// Removes an app, or a group with everything in it. Without `volumes`, apps with persistent volumes are refused.
         message Remove {
             path: PathId,
@@ -85,7 +88,7 @@ api::rights! {
     /// Rights that the messages need.
     RIGHTS of Serving {
         Read: Foresee, List, Show, Vacating, Stranded, Volumes, Peers, Deployments, Events;
-        Write: Apply, Recreate, Scale, Restart, RestartAll, RollBack, Remove, AbandonSlot, ReattachVolume,
-            Undo, Abandon;
+        Write: Apply, Recreate, Scale, Restart, RestartAll, RollBack, Revert, Remove, AbandonSlot,
+            ReattachVolume, Undo, Abandon;
     }
 }

@@ -140,6 +140,21 @@ impl ServiceScheduler {
         newest.filter(move |it| it.before.keys().all(|app| app.is_in(group)))
     }
 
+    /// [Brings back](ServiceScheduler::bring_back) the previous definition of an app, if its last change has the version
+    /// `from`. Otherwise returns `None`.
+    pub(crate) fn revert(
+        &mut self,
+        app: &PathId,
+        from: Version,
+        calls: &mut Calls,
+    ) -> Result<Option<Deployed>, Refused> {
+        let wanted = self.service(app).and_then(|it| it.wanted.as_ref());
+        match wanted.is_some_and(|it| it.version == from) {
+            true => self.bring_back(app, None, true, calls).map(Some),
+            false => Ok(None),
+        }
+    }
+
     /// Returns the earlier definition that instances still run while a deployment replaces them.
     fn in_service<'a>(&self, service: &'a Service) -> Option<&'a Arc<App>> {
         let wanted = service.wanted.as_ref().filter(|_| service.lock.is_some())?;

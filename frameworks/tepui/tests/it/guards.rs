@@ -101,7 +101,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
     (
         "services",
         Owner,
-        "Apply Recreate Scale Restart RestartAll RollBack Remove AbandonSlot ReattachVolume Undo Abandon",
+        "Apply Recreate Scale Restart RestartAll RollBack Revert Remove AbandonSlot ReattachVolume Undo Abandon",
     ),
 ];
 

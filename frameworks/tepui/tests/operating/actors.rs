@@ -166,6 +166,15 @@ fn await_totals(shell: &Shell<'_>, machine: u8, totals: &BTreeMap<String, i64>) 
     shell.eventually(&ask, |text| text.split_whitespace().eq(&expected));
 }
 
+/// Selects the machine that is lost: 0 is that of the leading master, 1 and 2 are the next ones. Without `TEPUI_SEED`, the
+/// choice changes from build to build, and stays the same when a failed test is repeated.
+fn distance_from_leader() -> u8 {
+    let built = fs::metadata(env!("CARGO_BIN_EXE_tepui")).unwrap().len();
+    let seed = std::env::var("TEPUI_SEED").map_or(built, |seed| seed.parse().unwrap());
+    println!("TEPUI_SEED={seed}");
+    (seed % 3) as u8
+}
+
 #[test]
 fn readme_prints_the_example_that_is_tested() {
     let example = include_str!("../../../actors/examples/bank.rs");
@@ -237,10 +246,10 @@ fn bank_keeps_every_cent_through_an_upgrade_a_lost_machine_and_a_restore() {
     assert_eq!(failures, [""; 0]);
     totals.extend(moved);
 
-    // The machine with the leading master also has a replica, and may have a host and the leading scheduler.
+    // Each machine has a master and a replica, and may have a host and the leading scheduler.
     let status = shell.sh("tepui status");
-    let lost = (1..=3).find(|number| !status.contains(&format!("n{number}:5050 follows")));
-    let lost = lost.unwrap();
+    let leader = (1..=3).find(|number| !status.contains(&format!("n{number}:5050 follows")));
+    let lost = (leader.unwrap() - 1 + distance_from_leader()) % 3 + 1;
     let load = Load::start(&shell, "loss");
     cluster.power_off(lost);
     let shell = Shell {
@@ -275,6 +284,7 @@ fn bank_keeps_every_cent_through_an_upgrade_a_lost_machine_and_a_restore() {
     );
     await_totals(&shell, left, &totals);
     shell.refused("tepui actors restore bank bank.backup", &["has entities"]);
+    shell.refused("tepui actors backup bank bank.backup", &["exists already"]);
 }
 
 /// Starts a master with TLS and a scheduler for the role `shop` on `n1`. Returns the shell of a member on `n2`, who only has an
@@ -462,6 +472,26 @@ fn member_learns_what_goes_wrong_while_the_previous_version_serves() {
         "tepui actors remove bank --keep-data; {DEPLOY} --hosts=1"
     ));
     assert_eq!(shell.sh("tepui actors token bank"), token);
+    let named = "tepui actors ask bank account/ada Total --services=n1:8081";
+    assert_eq!(shell.sh(named).trim(), "144");
+
+    // The replica cannot start while its agent is suspended, so the backup is not loaded before the interruption.
+    shell.sh("tepui actors backup bank saved; tepui actors remove bank --delete-data");
+    let agent = |signal| format!("systemctl kill --signal={signal} tepui-agent");
+    cluster.on(1).sh(&agent("STOP"));
+    let restore = format!(
+        "{DEPLOY} --replicas=1 --hosts=1 --store-constraint=hostname:IS:n1 --restore=saved"
+    );
+    let output = shell.sh(&format!(
+        "{restore} 2>&1 & until tepui actors list | grep -q 'has a store'; do sleep 0.1; done; kill $!; wait $! || echo $?"
+    ));
+    assert!(
+        output.contains("may not be loaded") && output.ends_with("143\n"),
+        "{output}"
+    );
+    cluster.on(1).sh(&agent("CONT"));
+    shell.refused(DEPLOY, &["waits for a backup"]);
+    shell.sh(&restore);
     assert_eq!(shell.total("ada"), "144");
 }
 

@@ -25,6 +25,9 @@ fn upload_is_for_its_role_and_survives_the_leader() {
     let fetched = member.sh(&format!("tepui run --file={uri} -- sha256sum tool"));
     assert!(fetched.contains(&digest), "{fetched}");
 
+    let both = operator.sh("tepui actors list --deployed --json");
+    assert_eq!(both.trim(), "[]", "the schedulers of both teams answer");
+
     let refused = member.try_sh("tepui uploads add tool --role=data");
     assert!(refused.stderr.contains("may not"), "{refused:?}");
     let refused = operator.try_sh(&format!("tepui run --role=data --file={uri} -- true"));

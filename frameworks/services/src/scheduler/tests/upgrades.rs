@@ -106,6 +106,21 @@ fn restored_version_keeps_its_running_instances() {
     assert_eq!(after, before, "they run that very version");
 }
 
+#[test]
+fn change_that_two_clients_revert_is_undone_once() {
+    let mut stage = stage(10, 2, 10.0);
+    apply(&mut stage, app("/web", 4)).unwrap();
+    assert!(stage.until(MINUTE, is_calm));
+    let checked = json!({"healthChecks": [{"protocol": "TCP"}]}); // never healthy
+    let from = apply(&mut stage, with(app("/web", 4), checked)).unwrap();
+    stage.run(MINUTE);
+    for is_first in [true, false] {
+        let back = stage.visit(|it, calls| it.revert(&path("/web"), from.version, calls));
+        assert_eq!(back.unwrap().is_some(), is_first);
+        assert!(stage.until(MINUTE, is_calm));
+    }
+}
+
 /// Stops the deployment of a second release that never becomes healthy, so that some instances run
 /// the first one. Returns the definition of the second release.
 fn stopped_halfway(seed: u64) -> (Stage<ServiceScheduler>, Value) {

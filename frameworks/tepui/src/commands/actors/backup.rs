@@ -16,12 +16,16 @@ use crate::output::{self, Existing};
 #[command(after_help = "\
 Examples:
   tepui actors backup bank bank.backup
+  tepui actors backup bank bank.backup --force    # replaces an earlier one
 ")]
 pub(super) struct BackupArgs {
     /// Name of the program
     program: String,
-    /// File to write, or to replace
+    /// File to write, or - for standard output
     file: PathBuf,
+    /// Replace the file if it exists
+    #[arg(long, alias = "overwrite")]
+    force: bool,
     #[command(flatten)]
     services: ServicesFlag,
 }
@@ -64,7 +68,11 @@ pub(super) async fn backup(args: &BackupArgs) -> Result<()> {
     api::VERSION.clone_into(&mut snapshot.info.program);
     let (name, encoded) = (&apps.name, snapshot.encode());
     let saved = format!("saved {name} ({} bytes)", encoded.len());
-    match output::file(&args.file, Access::Private, Existing::Replaced, &encoded)? {
+    let existing = match args.force {
+        true => Existing::Replaced,
+        false => Existing::Kept,
+    };
+    match output::file(&args.file, Access::Private, existing, &encoded)? {
         true => output::note(&format!("tepui: {saved}")),
         false => output::line(&format!("{saved} to {}", Shown(&args.file)))?,
     }
@@ -88,6 +96,10 @@ pub(super) fn read(file: &Path, name: &str) -> Result<Snapshot> {
 pub(super) async fn load(member: &Member, apps: &Apps, backup: &Snapshot) -> Result<()> {
     let name = &apps.name;
     member.store.restore(backup).await.map_err(|error| match error {
+        AdminError::NotEmpty { .. } if apps.hosts.is_none() && apps.is_for_backup() => anyhow!(
+            "{name} has entities, perhaps from an earlier --restore, and a backup never replaces them: run `tepui actors deploy` \
+             without --restore to keep them, or `tepui actors remove {name} --delete-data` first"
+        ),
         AdminError::NotEmpty { .. } => anyhow!(
             "{name} has entities, which a backup never replaces: run `tepui actors remove {name} --delete-data`, and then `tepui \
              actors deploy` with --restore=FILE"

@@ -5,7 +5,9 @@ use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use actors::deployment::{self, Build, Deployment, HOSTS, HostOptions, Invalid, STORE, StoreShape};
+use actors::deployment::{
+    self, Build, Deployment, HOSTS, HostOptions, Invalid, RESTORE_LABEL, STORE, StoreShape,
+};
 use actors::member::{Access, Protection};
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::master::AgentSummary;
@@ -16,7 +18,7 @@ use libproc::env::Instant;
 use sdk::executable::Executable;
 use sdk::placement::Constraint;
 use sdk::programs::{self, Opened};
-use sdk::uploads::{Content, Uploads};
+use sdk::uploads::{Content, UploadError, UploadRefusal, Uploads};
 use serde_json::Value;
 use services::app::{App, read_app};
 use services::definition::definition;
@@ -29,11 +31,12 @@ use types::{Role, Scalar};
 use super::deployed::{Apps, Cluster, Member, counted};
 use super::room::{self, Part};
 use super::{backup, gateway, remove};
+use crate::commands::daemon;
 use crate::commands::services::{ServicesFlag, closed, ready, url};
 use crate::desk::DeskFlag as _;
 use crate::local::temporary;
 use crate::variables::EnvFlags;
-use crate::{flags, output, relay};
+use crate::{exit, flags, output, relay};
 
 /// Maximum time to wait until a machine listens on the published port.
 const LISTEN: Duration = Duration::from_secs(20);
@@ -140,6 +143,38 @@ struct Deploying<'a> {
     backup: Option<Snapshot>,
     /// The connection to the store. `None`: there has been none yet.
     member: Option<Member>,
+    stage: Stage,
+    /// True if a later command has replaced a change of this one.
+    is_superseded: bool,
+}
+
+/// The last step that a deployment has begun.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// No app has been changed.
+    Upload,
+    /// The replicas start, or the backup is loaded.
+    Store,
+    Hosts,
+}
+
+impl Stage {
+    /// Tells the user what an interrupted command leaves behind. `restores`: it has a backup.
+    fn interrupted(self, name: &str, group: &PathId, restores: bool) -> String {
+        let left = match (self, restores) {
+            (Stage::Upload, _) => return format!("interrupted: {name} was not changed"),
+            (Stage::Store, true) => "the backup may not be loaded yet. Repeat this command",
+            (Stage::Store, false) => "this version is not deployed yet. Repeat this command",
+            (Stage::Hosts, true) => "the backup is loaded. Repeat this command without --restore",
+            (Stage::Hosts, false) => {
+                return format!(
+                    "interrupted: the scheduler continues to start this version of {name}, and does not undo that if it fails. \
+                     See `tepui actors list`, or run `tepui services rollback {group}/{HOSTS}`"
+                );
+            }
+        };
+        format!("interrupted: {left}, or end {name} with `tepui actors remove {name}`")
+    }
 }
 
 pub(super) async fn run(args: &Args) -> Result<()> {
@@ -170,6 +205,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     {
         output::note(&format!("warning: {unfit}"));
     }
+    before.check_unlabelled(args.replicas)?;
     let shape = StoreShape::new(before.shape(), args.replicas, args.store_size);
     let shape = shape.map_err(|invalid| with_way_out(&invalid, &name))?;
     let opened = open_key(&cluster, &before, args.run_as.as_deref()).await?;
@@ -181,14 +217,29 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         shape,
         backup,
         member: None,
+        stage: Stage::Upload,
+        is_superseded: false,
     };
-    let result = Box::pin(deploying.deploy(&executable, &opened)).await;
-    if result.is_err() && before.is_empty() {
-        // The next attempt can then have another name, number of replicas, size or user.
-        Box::pin(deploying.discard())
-            .await
-            .or_else(output::note_error)?;
-    }
+    let mut signals = daemon::signals()?;
+    let work = async {
+        let result = Box::pin(deploying.deploy(&executable, &opened)).await;
+        if result.is_err() && before.is_empty() {
+            // The next attempt can then have another name, number of replicas, size or user.
+            Box::pin(deploying.discard())
+                .await
+                .or_else(output::note_error)?;
+        }
+        result
+    };
+    let ended = tokio::select! {
+        result = work => Ok(result),
+        signal = signals.next() => Err(signal),
+    };
+    let result = ended.unwrap_or_else(|signal| {
+        let (stage, restores) = (deploying.stage, args.restore.is_some());
+        let text = stage.interrupted(&name, &before.group, restores);
+        Err(exit::error(exit::SIGNAL + signal.number(), text))
+    });
     match deploying.member {
         Some(member) => member.leave(result).await,
         None => result,
@@ -227,6 +278,18 @@ fn with_way_out(invalid: &Invalid, name: &str) -> anyhow::Error {
     }
 }
 
+/// Explains what takes the room for uploads, if that is the cause of an error.
+fn not_uploaded(error: UploadError, apps: &Apps) -> anyhow::Error {
+    match error {
+        UploadError::Refused(UploadRefusal::Full { .. }) if apps.hosts.is_some() => anyhow!(
+            "{error}.\nThe last three versions of {0} are kept for rollbacks. `strip` makes an executable smaller, and `tepui \
+             actors remove {0} --keep-data` stops the program and lets you remove its versions",
+            apps.name
+        ),
+        error => error.into(),
+    }
+}
+
 /// Returns the key of a program, and creates one for a new program. Fails if it has another user than `run_as`.
 async fn open_key(cluster: &Cluster, apps: &Apps, run_as: Option<&str>) -> Result<Opened> {
     let name = &apps.name;
@@ -260,25 +323,32 @@ impl Deploying<'_> {
         let mut build = Build::default();
         (build.uri, build.constraints) = (content.uri(), executable.constraints());
         let store = self.store_app(&deployment)?;
-        let hosts = self.hosts_app(&deployment, &build)?;
+        let hosts = self.hosts_app(&deployment, &build, before.hosts.as_ref())?;
         if let Some(store) = &store {
             self.foresee(Part::Replica, store).await?;
         }
         self.foresee(Part::Host, &hosts).await?;
         Uploads::new(&cluster.master.sdk()?)
             .send(&cluster.role, &content)
-            .await?;
+            .await
+            .map_err(|error| not_uploaded(error, before))?;
 
         if let Some(store) = &store {
+            self.stage = Stage::Store;
             self.apply(Part::Replica, store, before.store.is_some())
                 .await?;
         }
         let access = Access::new(&opened.key, protection);
         self.member = Some(cluster.join(before, &access).await?);
+        if self.backup.is_some() {
+            self.stage = Stage::Store;
+        }
         self.prepare_store().await?;
-        let hosts = self
-            .apply(Part::Host, &hosts, before.hosts.is_some())
-            .await?;
+        // Another command may have deployed the hosts meanwhile, with options that must be kept.
+        let deployed = cluster.apps(&before.name).await?.hosts;
+        let hosts = self.hosts_app(&deployment, &build, deployed.as_ref())?;
+        self.stage = Stage::Hosts;
+        let hosts = self.apply(Part::Host, &hosts, deployed.is_some()).await?;
         gateway::check_all(&hosts, &access).await?;
         self.report(hosts).await
     }
@@ -312,18 +382,24 @@ impl Deploying<'_> {
         // A first deployment may have been interrupted while the replicas started.
         let is_starting =
             before.hosts.is_none() && deployed.is_some_and(|it| it.deployment.is_some());
+        let is_for_backup =
+            before.is_for_backup() || self.backup.is_some() && before.hosts.is_none();
         if deployed.is_some_and(|it| it.app.instances == self.shape.replicas)
+            && before.is_for_backup() == is_for_backup
             && before.shape() == Some(self.shape)
             && constraints.is_empty()
             && !is_starting
         {
             return Ok(None);
         }
-        let app = deployment.store(
+        let mut app = deployment.store(
             deployed.map(|it| definition(&it.app)),
             self.shape,
             constraints,
         );
+        if is_for_backup {
+            app["labels"][RESTORE_LABEL] = "".into();
+        }
         let (machines, replicas) = (
             room::machines(&typed(&app)?, self.agents),
             self.shape.replicas,
@@ -348,7 +424,12 @@ impl Deploying<'_> {
         Ok(Some(app))
     }
 
-    fn hosts_app(&self, deployment: &Deployment, build: &Build) -> Result<Value> {
+    fn hosts_app(
+        &self,
+        deployment: &Deployment,
+        build: &Build,
+        deployed: Option<&AppView>,
+    ) -> Result<Value> {
         let args = self.args;
         let mut options = HostOptions::default();
         options.hosts = args.hosts.map(NonZero::get);
@@ -363,7 +444,6 @@ impl Deploying<'_> {
         options.constraints.clone_from(&args.constraints);
         options.force = args.force;
         options.reset = args.reset;
-        let deployed = self.before.hosts.as_ref();
         let mut app = deployment.hosts(deployed.map(|it| definition(&it.app)), build, &options)?;
         if room::machines(&typed(&app)?, self.agents) > 1 {
             deployment::spread(&mut app);
@@ -390,19 +470,20 @@ impl Deploying<'_> {
     }
 
     /// Changes an app, and waits until it is ready. Undoes the change if that fails. `existed`: the app has an earlier definition.
-    async fn apply(&self, part: Part, app: &Value, existed: bool) -> Result<AppView> {
-        let (cluster, id) = (self.cluster, typed(app)?.id);
+    async fn apply(&mut self, part: Part, app: &Value, existed: bool) -> Result<AppView> {
+        let (cluster, definition) = (self.cluster, typed(app)?);
         let apply = Apply {
             json: app.to_string(),
             force: true, // the last `deploy` counts
             impossible: Impossibles::Wait,
         };
         let change = cluster.services.ask(apply).await?;
-        let failed = match cluster.follow(part, &id, change).await? {
+        let failed = match cluster.follow(part, &definition, change).await? {
             Ok(view) => return Ok(view),
             Err(failed) => failed,
         };
-        let text = &failed.text;
+        let (text, id) = (&failed.text, definition.id);
+        self.is_superseded = failed.is_superseded;
         if failed.is_superseded || !existed && part == Part::Replica {
             bail!("{text}");
         }
@@ -440,6 +521,14 @@ impl Deploying<'_> {
             (Condition::Serving(_), None) => Ok(()),
             // With hosts, the store has had data: a person has to decide.
             (Condition::Blank, None) if self.before.hosts.is_none() => {
+                let name = &self.before.name;
+                // Another command may have begun to restore it meanwhile.
+                if self.cluster.apps(name).await?.is_for_backup() {
+                    bail!(
+                        "the store of {name} waits for a backup, because a `deploy` with --restore has not finished: add \
+                         --restore=FILE, or run `tepui actors restore {name} --empty` first to begin without entities"
+                    );
+                }
                 Ok(member.store.create().await?)
             }
             (other, _) => Err(self.before.not_serving(&other)),
@@ -478,7 +567,10 @@ impl Deploying<'_> {
     async fn discard(&mut self) -> Result<()> {
         let name = &self.before.name;
         let apps = self.cluster.apps(name).await?;
-        if apps.hosts.is_some() {
+        let is_of_another_command = self.is_superseded
+            || apps.store.is_some() && self.stage == Stage::Upload
+            || apps.is_for_backup() && self.backup.is_none();
+        if apps.hosts.is_some() || is_of_another_command {
             return Ok(());
         }
         let is_empty = match self.member.take() {

@@ -65,6 +65,9 @@ pub(super) struct AskArgs {
     /// Idempotency key: a repeated request with the same id has no further effect, and gets the same reply
     #[arg(long, alias = "idempotency-key")]
     id: Option<String>,
+    /// Accepted as by the other commands: the reply is always JSON
+    #[arg(long = "json", hide = true)]
+    _json: bool,
     #[command(flatten)]
     services: ServicesFlag,
 }

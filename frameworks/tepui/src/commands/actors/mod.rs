@@ -4,6 +4,7 @@ mod backup;
 mod deploy;
 mod deployed;
 mod gateway;
+mod listed;
 mod progress;
 mod remove;
 mod replica;

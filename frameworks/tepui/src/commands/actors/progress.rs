@@ -8,8 +8,9 @@ use api::explain::{ExplainQuery, Explanation};
 use api::master::Explain;
 use libproc::env::Instant;
 use sdk::FailedTask;
+use services::app::App;
 use services::path::PathId;
-use services::protocol::{Deployments, RollBack, Show, Undo};
+use services::protocol::{Deployments, Revert, Show, Undo};
 use services::scheduler::{Deployed, Failure};
 use services::view::AppView;
 
@@ -30,6 +31,8 @@ const ROLLBACK: Duration = Duration::from_secs(60);
 const TAIL: u32 = 32 << 10;
 /// Prefix of the lines that the agent writes to the standard error of a task before it starts.
 const FETCHER: &str = "fetcher: ";
+/// Printed when a change begins to wait for a later one.
+const REPLACED: &str = "a later change has replaced this one, and may return to it if it fails; waiting for its outcome";
 
 /// A change that has not succeeded.
 pub(super) struct Failed {
@@ -47,10 +50,11 @@ impl Cluster {
     pub(super) async fn follow(
         &self,
         part: Part,
-        app: &PathId,
+        definition: &App,
         change: Deployed,
     ) -> Result<Result<AppView, Box<Failed>>> {
-        let (since, mut rollout) = (Instant::now(), Rollout::new(change));
+        let (since, mut rollout) = (Instant::now(), Rollout::new(change, definition.clone()));
+        let app = &definition.id;
         let mut printed = BTreeSet::new();
         loop {
             let view = self
@@ -69,6 +73,9 @@ impl Cluster {
                     })));
                 }
                 None => {}
+            }
+            if rollout.is_replaced() && printed.insert(REPLACED.to_owned()) {
+                output::note(&format!("{app}: {REPLACED}"));
             }
             // Failures are reported at the end, and their text changes with each second until the next attempt.
             if since.elapsed() > PATIENCE
@@ -132,8 +139,8 @@ impl Cluster {
             }
             Setback::Superseded => {
                 format!(
-                    "another change of {app} has replaced this one, and may return to it if it fails: see `tepui services show \
-                     {app}`."
+                    "another change of {app} has replaced this one: see `tepui services show {app}`, and repeat the command if \
+                     you still need it."
                 )
             }
         }
@@ -174,18 +181,10 @@ impl Cluster {
     pub(super) async fn roll_back(&self, failed: &Failed) -> Result<AppView> {
         let (view, change) = (&failed.view, failed.change);
         let app = view.app.id.clone();
-        let back = if view.config == change.version {
+        let back = if view.config >= change.version {
             // Unlike `Undo`, this skips the definitions of earlier changes that were interrupted.
-            let (app, version, force) = (app.clone(), None, true);
-            Some(
-                self.services
-                    .ask(RollBack {
-                        app,
-                        version,
-                        force,
-                    })
-                    .await?,
-            )
+            let (app, from) = (app.clone(), view.version);
+            self.services.ask(Revert { app, from }).await?
         } else if view.deployment == Some(change.id) {
             Some(self.services.ask(Undo { id: change.id }).await?) // only the number of instances has changed
         } else {

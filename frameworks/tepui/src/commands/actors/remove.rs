@@ -46,6 +46,13 @@ pub(super) enum Data {
 pub(super) async fn run(args: &Args) -> Result<()> {
     let (name, cluster) = (&args.program, Cluster::connect(&args.services).await?);
     let apps = cluster.apps(name).await?;
+    if apps.is_unlabelled() {
+        let store = apps.id(STORE)?;
+        bail!(
+            "{store} has left volumes, and the scheduler has no record of their program: see `tepui volumes`, or deploy {name} \
+             on them"
+        );
+    }
     // Also refuses clients that may not act as the user of the program.
     let has_key = cluster.key(name).await?.is_some();
     if apps.is_empty() && !has_key {

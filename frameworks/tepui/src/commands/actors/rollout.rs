@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::explain::Explanation;
+use services::app::App;
 use services::scheduler::{Deployed, Failure};
 use services::view::AppView;
 
@@ -27,7 +28,7 @@ pub(super) enum Setback {
     NoRoom(Box<Explanation>),
     /// Nothing has changed for this time.
     Stalled(Duration),
-    /// A later change has replaced the definition.
+    /// A later change has replaced the definition, and has not returned to it.
     Superseded,
 }
 
@@ -35,6 +36,10 @@ pub(super) enum Setback {
 #[derive(Debug)]
 pub(super) struct Rollout {
     change: Deployed,
+    /// The definition that the change deploys.
+    app: App,
+    /// Time since which a later change deploys another definition. `None`: there is no such change.
+    replaced: Option<Duration>,
     /// Tasks that have failed since the change.
     failed: BTreeSet<String>,
     /// Tasks of the new definition that have been ready, and the time when the last one was added.
@@ -46,14 +51,31 @@ pub(super) struct Rollout {
 }
 
 impl Rollout {
-    pub(super) fn new(change: Deployed) -> Rollout {
+    pub(super) fn new(change: Deployed, app: App) -> Rollout {
         Rollout {
             change,
+            app,
+            replaced: None,
             failed: BTreeSet::new(),
             ready: Default::default(),
             moved: Duration::ZERO,
             no_room: None,
         }
+    }
+
+    /// Returns true while a later change deploys another definition. If that fails, it may return to the one of this change.
+    pub(super) fn is_replaced(&self) -> bool {
+        self.replaced.is_some()
+    }
+
+    fn has_own_definition(&self, view: &AppView) -> bool {
+        let mut own = self.app.clone();
+        let ports = own.port_definitions.iter_mut();
+        // The scheduler chooses the service ports of a new app.
+        for (own, chosen) in ports.zip(&view.app.port_definitions) {
+            own.port = chosen.port;
+        }
+        view.version <= self.change.version || own.runs_like(&view.app)
     }
 
     /// Adds a view of the app. `waiting`: the master's reasons why its instances wait. `now`: time since the change. Returns
@@ -64,8 +86,13 @@ impl Rollout {
         waiting: &[Explanation],
         now: Duration,
     ) -> Option<Result<(), Setback>> {
-        if view.config > self.change.version {
-            return Some(Err(Setback::Superseded));
+        if !self.has_own_definition(view) {
+            let since = *self.replaced.get_or_insert(now);
+            let is_over = view.deployment.is_none() || now - since >= SLOW;
+            return is_over.then_some(Err(Setback::Superseded));
+        }
+        if self.replaced.take().is_some() {
+            (self.ready.1, self.no_room) = (now, None);
         }
         let ready = view
             .tasks
@@ -179,7 +206,7 @@ pub(super) mod tests {
 
     fn rollout() -> Rollout {
         let id = "1".parse().unwrap();
-        Rollout::new(Deployed { id, version: NEW })
+        Rollout::new(Deployed { id, version: NEW }, deploying(&[]).app)
     }
 
     fn at(seconds: u64) -> Duration {
@@ -198,11 +225,30 @@ pub(super) mod tests {
             "the deployment was cancelled"
         );
         assert_eq!(look(ended(deploying(&[(NEW, true), (NEW, false)]))), None);
-        let later = AppView {
-            config: Version(1_001),
-            ..ended(deploying(&both))
+    }
+
+    #[test]
+    fn replaced_change_succeeds_if_the_later_one_returns_to_it() {
+        let later = |cmd: &str, config| {
+            let mut later = deploying(&[(config, true), (config, true)]);
+            let ports = [10_000]; // chosen by the scheduler
+            later.app = view(json!({"id": "/a", "cmd": cmd, "instances": 2, "ports": ports})).app;
+            (later.version, later.config) = (Version(2_000), config);
+            later
         };
-        assert_eq!(look(later), Some(Err(Setback::Superseded)));
+        let outcome = |last: AppView, seconds| {
+            let mut rollout = rollout();
+            assert_eq!(rollout.look(&later("y", Version(2_000)), &[], at(1)), None);
+            assert!(rollout.is_replaced());
+            rollout.look(&last, &[], at(seconds))
+        };
+        let superseded = Some(Err(Setback::Superseded));
+        assert_eq!(outcome(later("x", NEW), 100), None);
+        assert_eq!(outcome(ended(later("x", NEW)), 100), Some(Ok(())));
+        assert_eq!(outcome(ended(later("y", Version(2_000))), 100), superseded);
+        assert_eq!(outcome(later("y", Version(2_000)), 301), superseded);
+        // A rollback to instances that still run keeps the version of their configuration.
+        assert_eq!(outcome(ended(later("old", OLD)), 100), superseded);
     }
 
     #[test]

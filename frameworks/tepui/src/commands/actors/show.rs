@@ -1,23 +1,23 @@
 //! `tepui actors list`, `show` and `scale`, for running and for deployed programs.
 
-use actors::deployment::{self, HOSTS, LABEL};
+use actors::deployment;
 use actors::protocol::{LIST_MAX, ListActors, SetHosts};
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::master::FrameworkState;
 use entities::{Condition, FailedPost, Store};
 use hyper::Method;
-use serde_json::{Value, json};
-use services::path::PathId;
-use services::protocol::{List, SERVICES, Scale};
+use serde_json::json;
+use services::protocol::{SERVICES, Scale};
 use services::view::AppView;
 
 use super::deployed::{Apps, Cluster, Member, counted};
 use super::gateway::{self, EntityName};
+use super::listed::{self, Listed};
 use super::replica::state_of;
 use super::room::Part;
 use super::runs::{self, Program};
 use crate::client::Client;
-use crate::commands::services::{ServicesFlag, ready, url};
+use crate::commands::services::ServicesFlag;
 use crate::desk::DeskFlag as _;
 use crate::{format, output, problems, table};
 
@@ -125,69 +125,6 @@ async fn find(flag: &ServicesFlag, name: &str, only_deployed: bool) -> Result<Na
     }
 }
 
-/// A deployed program in a list.
-struct Listed {
-    name: String,
-    store: AppView,
-    hosts: Option<AppView>,
-}
-
-impl Listed {
-    fn json(&self) -> Value {
-        let counts = |view: Option<&AppView>| json!({"ready": view.map_or(0, ready), "all": view.map_or(0, |it| it.app.instances)});
-        json!({
-            "name": self.name,
-            "hosts": counts(self.hosts.as_ref()),
-            "replicas": counts(Some(&self.store)),
-            "url": self.hosts.as_ref().and_then(url),
-        })
-    }
-
-    fn line(&self) -> String {
-        if self.hosts.is_none() {
-            return format!(
-                "{} has a store, but no hosts: repeat `tepui actors deploy`, with its --restore if that was interrupted",
-                table::plain(&self.name)
-            );
-        }
-        let parts = [
-            counted(self.hosts.as_ref(), "host"),
-            counted(Some(&self.store), "replica"),
-        ];
-        let parts: Vec<String> = parts
-            .into_iter()
-            .chain(self.hosts.as_ref().and_then(url))
-            .collect();
-        format!(
-            "{} is deployed: {}",
-            table::plain(&self.name),
-            parts.join(", ")
-        )
-    }
-}
-
-async fn all_deployed(master: &Client, flag: &ServicesFlag) -> Result<Vec<Listed>> {
-    let Some(cluster) = scheduler(master, flag).await? else {
-        return Ok(Vec::new());
-    };
-    let views = cluster
-        .services
-        .ask(List {
-            group: PathId::root(),
-        })
-        .await?;
-    let listed = views.iter().filter_map(|store| {
-        deployment::StoreShape::of_labels(&store.app.labels)?;
-        let hosts = PathId::parse(HOSTS, &store.app.id.parent()).ok()?;
-        Some(Listed {
-            name: store.app.labels.get(LABEL)?.clone(),
-            store: store.clone(),
-            hosts: views.iter().find(|it| it.app.id == hosts).cloned(),
-        })
-    });
-    Ok(listed.collect())
-}
-
 pub(super) async fn list(args: &ListArgs) -> Result<()> {
     let master = Client::new(args.services.master()).await?;
     let running = match args.deployed {
@@ -195,23 +132,32 @@ pub(super) async fn list(args: &ListArgs) -> Result<()> {
         false => runs::all(&master).await?,
     };
     if args.json && !args.deployed {
+        let (deployed, _) = listed::all(&master, &args.services).await?;
+        if !deployed.is_empty() {
+            output::note(
+                "tepui: these are the running programs: --deployed prints the deployed ones",
+            );
+        }
         return output::json(&running);
     }
-    let deployed = match all_deployed(&master, &args.services).await {
-        Err(error) if !args.deployed => {
-            output::note(&format!(
-                "tepui: deployed programs are not listed: {error:#}"
-            ));
-            Vec::new()
-        }
-        deployed => deployed?,
+    let (deployed, errors) = listed::all(&master, &args.services).await?;
+    for error in &errors {
+        output::note(&format!(
+            "tepui: deployed programs are not listed: {error:#}"
+        ));
+    }
+    let outcome = match args.deployed && !errors.is_empty() {
+        true => Err(anyhow!("the list is incomplete")),
+        false => Ok(()),
     };
     if args.json {
-        return output::json(&deployed.iter().map(Listed::json).collect::<Vec<_>>());
+        output::json(&deployed.iter().map(Listed::json).collect::<Vec<_>>())?;
+        return outcome;
     }
     deployed
         .iter()
         .try_for_each(|it| output::line(&it.line()))?;
+    outcome?;
     match (running.is_empty(), deployed.is_empty()) {
         (false, _) => output::line(&runs::listed(&running)),
         (true, true) if args.deployed => {
@@ -263,6 +209,7 @@ async fn show_deployed(args: &ShowArgs, apps: &Apps, member: &Member) -> Result<
         name: apps.name.clone(),
         store: apps.store.clone().context("the store is missing")?,
         hosts: apps.hosts.clone(),
+        scheduler: None,
     };
     let (condition, most) = (member.store.condition().await, args.most as usize);
     let (kinds, mut failed) = match condition {
@@ -353,17 +300,17 @@ pub(super) async fn scale(args: &ScaleArgs) -> Result<()> {
             return program.ask(&master, SetHosts { least: args.hosts }).await;
         }
     };
-    let (name, app) = (&apps.name, apps.id(HOSTS)?);
-    if apps.hosts.is_none() {
+    let name = &apps.name;
+    let Some(AppView { app, .. }) = &apps.hosts else {
         bail!("{name} has no version that could start: run `tepui actors deploy PATH`");
-    }
+    };
     let scale = Scale {
-        app: app.clone(),
+        app: app.id.clone(),
         instances: args.hosts,
         force: false,
     };
     let change = cluster.services.ask(scale).await?;
-    match cluster.follow(Part::Host, &app, change).await? {
+    match cluster.follow(Part::Host, app, change).await? {
         Ok(view) => output::line(&format!("{name} has {}", counted(Some(&view), "host"))),
         Err(failed) if failed.is_superseded => bail!("{}", failed.text),
         Err(failed) => {

@@ -1,0 +1,182 @@
+//! The deployed programs of all schedulers of services, each as one line or as JSON.
+
+use std::net::SocketAddr;
+
+use actors::deployment::{HOSTS, LABEL, StoreShape};
+use anyhow::{Context as _, Error, Result};
+use api::master::{FrameworkState, FrameworkSummary};
+use serde_json::{Value, json};
+use services::path::PathId;
+use services::protocol::{List, SERVICES};
+use services::scheduler::Failure;
+use services::view::AppView;
+use types::Role;
+
+use super::deployed::counted;
+use crate::client::Client as Master;
+use crate::commands::services::{Client, ServicesFlag, ready, url};
+use crate::desk::DeskFlag as _;
+use crate::{problems, table};
+
+/// A deployed program in a list.
+pub(super) struct Listed {
+    pub(super) name: String,
+    pub(super) store: AppView,
+    pub(super) hosts: Option<AppView>,
+    /// Role and address of its scheduler. `None`: the list covers only one scheduler.
+    pub(super) scheduler: Option<(Role, SocketAddr)>,
+}
+
+impl Listed {
+    /// Returns the app that is being changed, and the last failure of the definition that it gets.
+    fn change(&self) -> Option<(&AppView, Option<&Failure>)> {
+        let mut apps = self.hosts.iter().chain([&self.store]);
+        let view = apps.find(|it| it.deployment.is_some())?;
+        let failure = view.failure.as_ref();
+        let failure = failure.filter(|it| it.config == view.config && it.at_ms >= view.version.0);
+        Some((view, failure))
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let counts = |view: Option<&AppView>| json!({"ready": view.map_or(0, ready), "all": view.map_or(0, |it| it.app.instances)});
+        let change = |(view, failure): (&AppView, Option<&Failure>)| json!({"app": view.app.id, "failure": failure.map(|it| &it.message)});
+        let mut json = json!({
+            "name": self.name,
+            "hosts": counts(self.hosts.as_ref()),
+            "replicas": counts(Some(&self.store)),
+            "url": self.hosts.as_ref().and_then(url),
+            "change": self.change().map(change),
+        });
+        if let Some((role, address)) = &self.scheduler {
+            (json["role"], json["services"]) = (json!(role), json!(address));
+        }
+        json
+    }
+
+    pub(super) fn line(&self) -> String {
+        let name = match &self.scheduler {
+            Some((role, address)) => format!("{} (role {role}, --services={address})", self.name),
+            None => self.name.clone(),
+        };
+        let Some(hosts) = &self.hosts else {
+            return format!(
+                "{} has a store, but no hosts: repeat `tepui actors deploy`, with its --restore if that was interrupted",
+                table::plain(&name)
+            );
+        };
+        let parts = [
+            counted(Some(hosts), "host"),
+            counted(Some(&self.store), "replica"),
+        ];
+        let parts: Vec<String> = parts.into_iter().chain(url(hosts)).collect();
+        let change = match self.change() {
+            None => String::new(),
+            Some((view, None)) => format!(". {} is being changed", view.app.id),
+            Some((view, Some(failure))) => format!(
+                ". The change of {0} fails: {1}. `tepui services rollback {0}` undoes it",
+                view.app.id,
+                failure.message.trim_end_matches('.')
+            ),
+        };
+        table::plain(&format!("{name} is deployed: {}{change}", parts.join(", "))).to_string()
+    }
+}
+
+/// Returns the programs of the scheduler that the user has named, or else of all, and an error for each scheduler that has not
+/// listed them.
+pub(super) async fn all(master: &Master, flag: &ServicesFlag) -> Result<(Vec<Listed>, Vec<Error>)> {
+    let mut schedulers = master.frameworks().await?;
+    schedulers
+        .retain(|it| it.state != FrameworkState::Completed && problems::desk(it) == Some(SERVICES));
+    let mut answers = Vec::new();
+    let is_named = flag.address().is_some_and(|it| !it.is_empty());
+    if is_named || schedulers.len() == 1 {
+        answers.push(async { of(&Client::new(flag).await?, None).await }.await);
+    } else {
+        for scheduler in &schedulers {
+            let answer = of_framework(master, flag, scheduler).await;
+            answers.push(answer.with_context(|| format!("of the role {}", role(scheduler))));
+        }
+    }
+    let (mut programs, mut errors) = (Vec::new(), Vec::new());
+    for answer in answers {
+        match answer {
+            Ok(listed) => programs.extend(listed),
+            Err(error) => errors.push(error),
+        }
+    }
+    Ok((programs, errors))
+}
+
+fn role(scheduler: &FrameworkSummary) -> Role {
+    let roles = &scheduler.info.roles;
+    roles.first().cloned().unwrap_or_else(Role::any)
+}
+
+async fn of_framework(
+    master: &Master,
+    flag: &ServicesFlag,
+    scheduler: &FrameworkSummary,
+) -> Result<Vec<Listed>> {
+    let pid = scheduler.pid.as_ref();
+    let pid = pid.filter(|_| scheduler.state == FrameworkState::Active);
+    let (pid, id) = pid
+        .zip(scheduler.info.id.clone())
+        .context("its scheduler is not connected: see `tepui status`")?;
+    let address = pid.upid().address();
+    let services = Client::of_framework(flag, master, id, address).await?;
+    of(&services, Some((role(scheduler), address))).await
+}
+
+async fn of(services: &Client, scheduler: Option<(Role, SocketAddr)>) -> Result<Vec<Listed>> {
+    let group = PathId::root();
+    let views = services.ask(List { group }).await?;
+    let listed = views.iter().filter_map(|store| {
+        StoreShape::of_labels(&store.app.labels)?;
+        let hosts = PathId::parse(HOSTS, &store.app.id.parent()).ok()?;
+        Some(Listed {
+            name: store.app.labels.get(LABEL)?.clone(),
+            store: store.clone(),
+            hosts: views.iter().find(|it| it.app.id == hosts).cloned(),
+            scheduler: scheduler.clone(),
+        })
+    });
+    Ok(listed.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::rollout::tests::view;
+    use super::*;
+
+    #[test]
+    fn failing_upgrade_is_shown() {
+        let listed = |is_changed: bool, failed_ms| {
+            let mut hosts = view(json!({"id": "/bank/hosts", "cmd": "x", "instances": 0}));
+            hosts.deployment = is_changed.then(|| "1".parse().unwrap());
+            hosts.failure = Some(Failure {
+                task_id: String::new(),
+                state: "TASK_FAILED".to_owned(),
+                message: "panicked".to_owned(),
+                hostname: String::new(),
+                agent_id: String::new(),
+                at_ms: failed_ms,
+                config: hosts.config,
+                is_unstarted: false,
+            });
+            Listed {
+                name: "bank".to_owned(),
+                store: view(json!({"id": "/bank/store", "cmd": "x", "instances": 0})),
+                hosts: Some(hosts),
+                scheduler: None,
+            }
+        };
+        let plain = "bank is deployed: 0 hosts, 0 replicas";
+        assert_eq!(listed(false, 2_000).line(), plain);
+        let earlier = listed(true, 999).line();
+        assert_eq!(earlier, format!("{plain}. /bank/hosts is being changed"));
+        let failing = listed(true, 2_000);
+        assert!(failing.line().contains("/bank/hosts fails: panicked."));
+        assert_eq!(failing.json()["change"]["failure"], "panicked");
+    }
+}
