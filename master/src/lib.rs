@@ -32,6 +32,7 @@ mod allocator_client;
 mod allocator_process;
 mod audit;
 mod awaited;
+mod backlog;
 mod candidate;
 mod change_error;
 mod cluster;

@@ -1,7 +1,7 @@
 //! The process of the master, and functions that all its message handlers use.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use allocator::Command;
@@ -17,6 +17,7 @@ use crate::allocator_client::AllocatorClient;
 use crate::allocator_process::AllocatorProcess;
 use crate::audit::{History, MachineEvents};
 use crate::awaited::AwaitedAgents;
+use crate::backlog::Backlog;
 use crate::cluster::{ClusterState, Framework, SnapshotMap};
 use crate::framework_metrics::EventCounts;
 use crate::held_offers::HeldOffers;
@@ -30,6 +31,7 @@ use crate::quota::Quotas;
 use crate::recall::Recall;
 use crate::registrar::{Recovered, Registrar};
 use crate::registry::{AgentRecord, Machines, RegistryLimits};
+use crate::reregistration::Reregistration;
 use crate::routing::Routing;
 use crate::secrets::Recipients;
 use crate::snapshot::{ClientSnapshot, Snapshot};
@@ -86,8 +88,10 @@ pub(crate) struct MasterProcess {
     pub(crate) recall: Recall,
     /// Frameworks that are being sent the states of all their tasks. True: they have requested them again since.
     pub(crate) reconciling: BTreeMap<FrameworkId, bool>,
-    /// Agents whose reregistration is being stored.
-    pub(crate) returning: BTreeSet<AgentId>,
+    /// Agents whose reregistration is being stored, or waits in `unmerged`.
+    pub(crate) returning: HashSet<AgentId>,
+    /// Reregistrations that are stored, and wait to be merged into the state.
+    pub(crate) unmerged: Backlog<Box<Reregistration>>,
     /// Answers to the reports of these agents.
     pub(crate) unanswered_reports: BTreeMap<AgentId, Answer<()>>,
     /// Addresses of agents whose ids are being verified.
@@ -170,7 +174,8 @@ impl MasterProcess {
             awaited: AwaitedAgents::default(),
             recall: Recall::default(),
             reconciling: BTreeMap::new(),
-            returning: BTreeSet::new(),
+            returning: HashSet::new(),
+            unmerged: Backlog::default(),
             unanswered_reports: BTreeMap::new(),
             verifying: BTreeSet::new(),
             quotas: Quotas::new(),

@@ -1,6 +1,6 @@
 //! Answers to reconciliation requests. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 use api::master::ReconcileTask;
 use types::{AgentId, Reason, Task, TaskId, TaskState, TaskStatus};
@@ -33,8 +33,8 @@ impl Answer {
 /// Reasons to delay an answer, because the master may learn more.
 #[derive(Debug)]
 pub(crate) struct Doubts<'a> {
-    /// Agents whose reregistration is being stored.
-    pub(crate) returning: &'a BTreeSet<AgentId>,
+    /// Agents whose reregistration is being stored, or waits to be merged.
+    pub(crate) returning: &'a HashSet<AgentId>,
     /// Ids that this master has assigned.
     pub(crate) ids: &'a Ids,
     /// True while agents and frameworks of an earlier master may still return.

@@ -3,10 +3,10 @@
 use std::hint::black_box;
 
 use api::agent::{Agenting, KillTask, Refused, Reregistered, ShutdownFramework, TaskOf};
-use api::master::Reregister;
+use api::master::{ConversionOutcome, Reregister};
 use libproc::env::unix_ms;
 use libproc::prelude::*;
-use types::{AgentId, AgentInfo, FrameworkId, Task, TaskId, TaskState};
+use types::{AgentId, AgentInfo, FrameworkId, TaskId, TaskState};
 
 use crate::audit::MachineEvent;
 use crate::cluster::{Agent, Readmission, Report};
@@ -18,6 +18,21 @@ use crate::registry::Operation;
 const MAX_REPORTED: usize = 100_000;
 /// Size of one allocation, in bytes. It is below the size for which glibc uses `mmap`.
 const ROOM: usize = 120 << 10;
+/// Maximum number of tasks that are merged before other messages are handled. They take a few milliseconds.
+const PORTION_TASKS: usize = 500;
+/// Cost of merging an agent without its tasks, as a number of tasks.
+const AGENT_TASKS: usize = 20;
+
+/// A verified reregistration.
+#[derive(Debug)]
+pub(crate) struct Reregistration {
+    id: AgentId,
+    info: AgentInfo,
+    pid: Pid<Agenting>,
+    version: String,
+    report: Report,
+    conversions: Vec<ConversionOutcome>,
+}
 
 impl Handler<Reregister> for MasterProcess {
     type Result = Later<()>;
@@ -62,6 +77,7 @@ impl MasterProcess {
         let is_repeated = known.is_some_and(|known| {
             known.connected && known.repeats_report && known.pid == message.agent
         });
+        let is_leaving = known.is_some_and(|known| known.leaving);
         if is_repeated {
             return self.drop_message("Reregister", "the agent repeats its report", ctx);
         }
@@ -80,7 +96,7 @@ impl MasterProcess {
         if self.is_on_down_machine(&message.info, &message.agent, ctx) {
             return;
         }
-        if self.cluster.agent(&id).is_some_and(|agent| agent.leaving) {
+        if is_leaving {
             return self.drop_message("Reregister", "the agent is being removed", ctx);
         }
         if self.verify_identity(&id, &message, ctx) {
@@ -102,70 +118,120 @@ impl MasterProcess {
         {
             self.replace_agent(&other, "another agent reregistered at its address", ctx);
         }
-        if self.cluster.agent(&id).is_some() {
-            self.take_back(id, message, ctx);
-        } else {
-            self.readmit(id, message, ctx);
-        }
-    }
-
-    /// Reregisters an agent that was removed, or that only an earlier master knew, after the
-    /// registry has stored it.
-    fn readmit(&mut self, id: AgentId, message: Reregister, ctx: &mut Context<Self>) {
-        self.returning.insert(id.clone());
-        let info = message.info.clone();
-        let operation = Operation::MarkReachable {
-            info: info.clone(),
-            upid: message.agent.upid().clone(),
-        };
-        let stored = self.registrar.apply(operation);
-        ctx.defer(stored, move |this, outcome, ctx| {
-            this.returning.remove(&id);
-            if let Some(processed) = this.unanswered_reports.remove(&id) {
-                processed.send(());
-            }
-            if let Err(error) = outcome {
-                return tracing::warn!(agent = %id, %error, "agent could not reregister");
-            }
-            let here = this.cluster.agent_at(message.agent.upid());
-            if here.is_some() || this.cluster.agent(&id).is_some() {
-                return; // another agent has its address or id now; it will try again
-            }
-            let version = message.version.clone();
-            let pid = message.agent.clone();
-            let mut agent = Agent::new(id.clone(), info, pid, version);
-            agent.registered_ms = unix_ms();
-            let recovered = this.recovered.remove(&id);
-            if recovered.is_some() {
-                this.awaited.returned(this.started.elapsed());
-            }
-            this.cluster.add_agent(agent);
-            if recovered.is_none() {
-                this.machine_event(MachineEvent::Returned, &id, ctx);
-            }
-            if let Some(aside) = recovered.and_then(|record| record.aside) {
-                this.cluster.set_aside(&id, aside);
-            }
-            this.agent_added(&id);
-            this.take_back(id.clone(), message, ctx);
-            this.recall_ended(&id, ctx);
-            this.agent_is_back(ctx);
-            this.end_on_down_machine(&id, ctx);
-        });
-    }
-
-    /// Merges the report of an agent, answers it, and lets the allocator offer it.
-    fn take_back(&mut self, id: AgentId, message: Reregister, ctx: &mut Context<Self>) {
         let Reregister {
             info,
             agent: pid,
             version,
-            frameworks,
+            mut frameworks,
             executors,
             tasks,
             claim: _,
             conversions,
         } = message;
+        if !tasks.is_empty() {
+            make_room();
+        }
+        // The reports of a whole cluster may wait at the same time, so they keep only what the merge needs.
+        frameworks.retain(|info| {
+            let id = info.id.as_ref();
+            id.is_some_and(|id| self.cluster.framework(id).is_none())
+        });
+        frameworks.shrink_to_fit();
+        let reregistration = Reregistration {
+            id,
+            info,
+            pid,
+            version,
+            report: Report::new(frameworks, executors, tasks),
+            conversions,
+        };
+        if self.cluster.agent(&reregistration.id).is_some() {
+            self.take_back(reregistration, ctx);
+        } else {
+            self.store_return(Box::new(reregistration), ctx);
+        }
+    }
+
+    /// Stores that an agent returns that was removed, or that only an earlier master knew. Its report is merged
+    /// afterwards.
+    fn store_return(&mut self, reregistration: Box<Reregistration>, ctx: &mut Context<Self>) {
+        self.returning.insert(reregistration.id.clone());
+        let stored = self.registrar.apply(Operation::MarkReachable {
+            info: reregistration.info.clone(),
+            upid: reregistration.pid.upid().clone(),
+        });
+        ctx.defer(stored, move |this, outcome, ctx| {
+            if let Err(error) = outcome {
+                let id = &reregistration.id;
+                this.end_return(id);
+                return tracing::warn!(agent = %id, %error, "agent could not reregister");
+            }
+            let cost = AGENT_TASKS + reregistration.report.tasks().len();
+            if this.unmerged.push(reregistration, cost) {
+                this.merge_portion(ctx);
+            }
+        });
+    }
+
+    /// Merges the oldest stored reports. The next portion runs after the messages that are in the mailbox by now, so
+    /// requests do not wait for a whole cluster.
+    fn merge_portion(&mut self, ctx: &mut Context<Self>) {
+        let portion = self.unmerged.take_portion(PORTION_TASKS);
+        if portion.is_empty() {
+            return;
+        }
+        for reregistration in portion {
+            self.readmit(*reregistration, ctx);
+        }
+        ctx.local().run(Self::merge_portion);
+    }
+
+    /// Answers the report of a returning agent. If the agent is not registered afterwards, it repeats the report.
+    fn end_return(&mut self, id: &AgentId) {
+        self.returning.remove(id);
+        if let Some(processed) = self.unanswered_reports.remove(id) {
+            processed.send(());
+        }
+    }
+
+    /// Adds an agent whose return is stored.
+    fn readmit(&mut self, reregistration: Reregistration, ctx: &mut Context<Self>) {
+        let Reregistration { id, info, pid, .. } = &reregistration;
+        let (id, version) = (id.clone(), reregistration.version.clone());
+        self.end_return(&id);
+        if self.cluster.agent_at(pid.upid()).is_some() || self.cluster.agent(&id).is_some() {
+            return; // another agent has its address or id now; it will try again
+        }
+        let mut agent = Agent::new(id.clone(), info.clone(), pid.clone(), version);
+        agent.registered_ms = unix_ms();
+        let recovered = self.recovered.remove(&id);
+        if recovered.is_some() {
+            self.awaited.returned(self.started.elapsed());
+        }
+        self.cluster.add_agent(agent);
+        if recovered.is_none() {
+            self.machine_event(MachineEvent::Returned, &id, ctx);
+        }
+        if let Some(aside) = recovered.and_then(|record| record.aside) {
+            self.cluster.set_aside(&id, aside);
+        }
+        self.agent_added(&id);
+        self.take_back(reregistration, ctx);
+        self.recall_ended(&id, ctx);
+        self.agent_is_back(ctx);
+        self.end_on_down_machine(&id, ctx);
+    }
+
+    /// Merges the report of an agent, answers it, and lets the allocator offer it.
+    fn take_back(&mut self, reregistration: Reregistration, ctx: &mut Context<Self>) {
+        let Reregistration {
+            id,
+            info,
+            pid,
+            version,
+            report,
+            conversions,
+        } = reregistration;
         self.rescind_agent_offers(&id, ctx);
         let Some(old) = self.cluster.agent(&id).map(|agent| agent.pid.clone()) else {
             return;
@@ -193,18 +259,11 @@ impl MasterProcess {
             agent.connected = true;
             agent.disconnected_ms = None;
             agent.reregistered_ms = Some(unix_ms());
+            agent.repeats_report = true;
         }
-        let report = Report {
-            frameworks,
-            executors,
-            tasks,
-        };
-        tracing::info!(agent = %id, %pid, tasks = report.tasks.len(), "agent reregistered");
-        if !report.tasks.is_empty() {
-            make_room();
-        }
+        tracing::info!(agent = %id, %pid, tasks = report.tasks().len(), "agent reregistered");
         self.metrics.agent_reregistrations += 1;
-        let added = self.unknown_to_watchers(&report.tasks);
+        let added = self.unknown_to_watchers(&report);
         let mut readmission = self.cluster.readmit(&id, report, unix_ms());
         for framework_id in &readmission.recovered {
             self.framework_added(framework_id);
@@ -214,9 +273,6 @@ impl MasterProcess {
         }
         self.announce_use(&id, std::mem::take(&mut readmission.used));
         self.watch_agent(&id, ctx);
-        if let Some(agent) = self.cluster.agent_mut(&id) {
-            agent.repeats_report = true;
-        }
         self.follow_up(id.clone(), pid, readmission, ctx);
         self.settle_conversions(&id, conversions, ctx);
         self.answer_asked(&id, ctx);
@@ -226,16 +282,16 @@ impl MasterProcess {
     }
 
     /// Returns the unknown tasks of a report, if operators follow the events of the cluster.
-    fn unknown_to_watchers(&self, tasks: &[Task]) -> Vec<(FrameworkId, TaskId)> {
+    fn unknown_to_watchers(&self, report: &Report) -> Vec<(FrameworkId, TaskId)> {
         if self.watchers.is_empty() {
             return Vec::new();
         }
-        let unknown = tasks.iter().filter(|task| {
+        let unknown = report.tasks().filter(|task| {
             let framework = self.cluster.framework(&task.framework_id);
             framework.is_none_or(|framework| framework.task(&task.task_id).is_none())
         });
-        let named = |task: &Task| (task.framework_id.clone(), task.task_id.clone());
-        unknown.map(named).collect()
+        let named = unknown.map(|task| (task.framework_id.clone(), task.task_id.clone()));
+        named.collect()
     }
 
     /// Sends the messages that result from the report of an agent.

@@ -3,6 +3,7 @@
 use imbl::OrdMap;
 use types::TaskId;
 
+use super::by_end::ByEnd;
 use super::{History, TaskEntry};
 
 /// Ended tasks, oldest first. Their ids are indexed: each task that an agent reports is looked up here.
@@ -10,7 +11,7 @@ use super::{History, TaskEntry};
 pub(super) struct EndedTasks {
     entries: History<TaskEntry>,
     /// Number of entries with each id. An id can be used again.
-    counts: OrdMap<TaskId, u32>,
+    counts: OrdMap<ByEnd, u32>,
 }
 
 impl EndedTasks {
@@ -37,9 +38,22 @@ impl EndedTasks {
 
     /// Adds a task, and removes the oldest ones if there are more than `max`.
     pub(super) fn add(&mut self, entry: TaskEntry, max: usize) {
-        let id = entry.task.task_id.clone();
-        *self.counts.entry(id).or_insert(0) += 1;
+        count(&mut self.counts, &entry);
         self.entries.push_back(entry);
+        self.trim(max);
+    }
+
+    /// Adds tasks that may have ended before others, and sorts all tasks by the time of their end. Removes the oldest
+    /// ones if there are more than `max`.
+    pub(super) fn merge(&mut self, entries: Vec<TaskEntry>, max: usize) {
+        for entry in &entries {
+            count(&mut self.counts, entry);
+        }
+        self.entries.merge(entries, TaskEntry::ended_ms);
+        self.trim(max);
+    }
+
+    fn trim(&mut self, max: usize) {
         while self.len() > max {
             let Some(oldest) = self.entries.pop_front() else {
                 return;
@@ -66,16 +80,22 @@ impl EndedTasks {
         if self.len() < before {
             let mut counts = OrdMap::new();
             for entry in self.iter() {
-                *counts.entry(entry.task.task_id.clone()).or_insert(0) += 1;
+                count(&mut counts, entry);
             }
             self.counts = counts;
         }
     }
 }
 
+fn count(counts: &mut OrdMap<ByEnd, u32>, entry: &TaskEntry) {
+    let id = entry.task.task_id.clone();
+    *counts.entry(id.into()).or_insert(0) += 1;
+}
+
 #[cfg(test)]
 mod tests {
-    use types::{AgentId, CommandInfo, Resources, Role, Task, TaskInfo};
+    use types::{AgentId, CommandInfo, Resources, Role, Source, Task, TaskInfo};
+    use types::{TaskState, TaskStatus};
 
     use super::*;
 
@@ -85,6 +105,27 @@ mod tests {
         let info = TaskInfo::command(id.parse().unwrap(), agent, command, Resources::new());
         let task = Task::staging(&info, "f".parse().unwrap(), Role::any(), None);
         TaskEntry::new(task, sequence)
+    }
+
+    #[test]
+    fn merged_tasks_are_sorted_by_their_end() {
+        let ended_at = |id: &str, at_ms| {
+            let mut entry = entry(id, 0);
+            let id = entry.task.task_id.clone();
+            let status = TaskStatus::new(id, TaskState::Finished, Source::Executor, at_ms);
+            entry.task.remember(&status);
+            entry
+        };
+        let mut ended = EndedTasks::new();
+        ended.add(ended_at("b", 20), 4);
+        ended.add(ended_at("d", 30), 4);
+        let earlier = vec![ended_at("e", 40), ended_at("a", 10), ended_at("c", 30)];
+        ended.merge(earlier, 4);
+        let ids = ended.iter().map(|entry| entry.task.task_id.as_str());
+        assert_eq!(ids.collect::<Vec<_>>(), ["b", "c", "d", "e"]);
+        let is_found = |id: &str| ended.find(&id.parse().unwrap()).is_some();
+        assert!(is_found("e") && is_found("b") && !is_found("a"));
+        assert_eq!(ended.counts.len(), 4);
     }
 
     #[test]

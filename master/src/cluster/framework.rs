@@ -89,7 +89,7 @@ impl TaskEntry {
     }
 
     /// Returns the time of the last status, in milliseconds since 1970.
-    fn ended_ms(&self) -> u64 {
+    pub(super) fn ended_ms(&self) -> u64 {
         let last = self.task.statuses.last();
         last.map_or(0, |last| last.timestamp_ms)
     }
@@ -302,15 +302,9 @@ impl Framework {
                 && self.completed.find(id).is_none()
                 && !self.may_run(id)
         });
-        let mut all: Vec<TaskEntry> = fresh.collect();
-        if all.is_empty() {
-            return; // as for most agents of a large cluster
-        }
-        all.extend(self.completed.iter().cloned());
-        all.sort_by_key(TaskEntry::ended_ms);
-        self.completed = EndedTasks::new();
-        for entry in all {
-            self.completed.add(entry, max);
+        let fresh: Vec<TaskEntry> = fresh.collect();
+        if !fresh.is_empty() {
+            self.completed.merge(fresh, max);
         }
     }
 

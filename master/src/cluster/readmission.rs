@@ -1,6 +1,7 @@
 //! Reregistration of an agent: merges its report into the state of the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use api::agent::TaskOf;
 use api::master::FrameworkState;
@@ -12,11 +13,37 @@ use super::{ClusterState, Framework, TaskEntry, UsedBy};
 use crate::status::Word;
 
 /// Report of a reregistering agent.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug)]
 pub(crate) struct Report {
-    pub(crate) frameworks: Vec<FrameworkInfo>,
-    pub(crate) executors: Vec<ExecutorInfo>,
-    pub(crate) tasks: Vec<Task>,
+    frameworks: Vec<FrameworkInfo>,
+    executors: Vec<ExecutorInfo>,
+    /// The records that the state will keep. So a report that waits takes no more memory than a merged one.
+    tasks: Vec<Arc<TaskEntry>>,
+}
+
+impl Report {
+    pub(crate) fn new(
+        frameworks: Vec<FrameworkInfo>,
+        executors: Vec<ExecutorInfo>,
+        tasks: Vec<Task>,
+    ) -> Report {
+        // `collect` would keep the much larger allocation of `tasks`.
+        let mut entries = Vec::with_capacity(tasks.len());
+        for mut task in tasks {
+            let surplus = task.statuses.len().saturating_sub(MAX_STATUSES);
+            task.statuses.drain(..surplus);
+            entries.push(Arc::new(TaskEntry::new(task, 0)));
+        }
+        Report {
+            frameworks,
+            executors,
+            tasks: entries,
+        }
+    }
+
+    pub(crate) fn tasks(&self) -> impl ExactSizeIterator<Item = &Task> {
+        self.tasks.iter().map(|entry| &entry.task)
+    }
 }
 
 /// Consequences of a report.
@@ -39,6 +66,8 @@ pub(crate) struct Readmission {
 /// Tasks of a report while they are merged.
 struct Intake {
     at_ms: u64,
+    /// Position of the last task in the order in which the master learned of tasks.
+    sequence: u64,
     /// Tasks that were merged. `None`: no known task can be missing.
     reported: Option<BTreeSet<TaskOf>>,
     /// Resources of these tasks. `None`: they have to be summed up from the state afterwards.
@@ -56,6 +85,85 @@ enum Adopted {
     Elsewhere,
 }
 
+impl Intake {
+    /// Merges a reported task into its framework.
+    fn add(&mut self, framework: &mut Framework, mut entry: Arc<TaskEntry>) {
+        let task = &entry.task;
+        let of = TaskOf::from(task);
+        let alive = !task.state.is_terminal();
+        let was_unreachable = framework.unreachable.contains(&of.task_id);
+        let past = framework.completed.find(&of.task_id);
+        let is_over = past.is_some_and(TaskEntry::is_acknowledged);
+        if is_over && !alive && framework.task(&of.task_id).is_none() {
+            return; // the acknowledgement and this report have crossed
+        }
+        let is_past = was_unreachable || past.is_some();
+        let given_up = past.is_some_and(|entry| {
+            let last = entry.task.statuses.last();
+            last.is_some_and(|status| status.source == Source::Master)
+        });
+        let word = Word {
+            state: task.state,
+            reason: Reason::AgentReregistered,
+            message: "the agent reregistered",
+            at_ms: self.at_ms,
+        };
+        let status = (alive && was_unreachable).then(|| word.of_task(task));
+        if let Some(charges) = self.charges.as_mut().filter(|_| alive) {
+            Charge::add(charges, task);
+        }
+        self.sequence += 1;
+        Arc::make_mut(&mut entry).sequence = self.sequence;
+        let result = &mut self.result;
+        match adopt_task(framework, entry) {
+            Adopted::New => {
+                self.added.push(of.clone());
+                if is_past {
+                    framework.unreachable.remove(&of.task_id);
+                    framework.completed.remove(&of.task_id);
+                }
+            }
+            Adopted::Known => self.charges = None,
+            Adopted::Elsewhere => {
+                self.charges = None;
+                // Task ids are unique, so this one has to end.
+                result.kill.extend(alive.then_some((of, None)));
+                return;
+            }
+        }
+        let told = status.map(|status| (of.framework_id.clone(), status));
+        result.told.extend(told);
+        match framework.kills.remove(&of.task_id) {
+            Some(policy) if alive => result.kill.push((of.clone(), policy)),
+            None if alive && given_up => result.kill.push((of.clone(), None)),
+            Some(_) | None => {}
+        }
+        if let Some(reported) = &mut self.reported {
+            reported.insert(of);
+        }
+    }
+}
+
+/// Adds or updates a reported task, unless another agent has it. The caller updates the resources of the agent.
+fn adopt_task(framework: &mut Framework, entry: Arc<TaskEntry>) -> Adopted {
+    // Inserting the task before looking for a previous one saves a search: most tasks are new.
+    let Some(before) = framework.work.insert_shared_task(&entry) else {
+        return Adopted::New;
+    };
+    if before.task.agent_id != entry.task.agent_id {
+        framework.work.insert_task(before);
+        return Adopted::Elsewhere;
+    }
+    drop(entry); // otherwise the change would copy the record
+    framework.work.change_task(&before.task.task_id, |entry| {
+        entry.sequence = before.sequence;
+        if before.task.state.is_terminal() && !entry.task.state.is_terminal() {
+            entry.task.state = before.task.state;
+        }
+    });
+    Adopted::Known
+}
+
 impl ClusterState {
     /// Merges the report of a registered agent, which decides about its tasks.
     ///
@@ -71,16 +179,25 @@ impl ClusterState {
         let is_new = self.agents[id].tasks.is_empty();
         let mut intake = Intake {
             at_ms,
+            sequence: self.sequence,
             reported: (!is_new).then(BTreeSet::new),
             charges: is_new.then(Vec::new),
-            added: Vec::new(),
+            added: Vec::with_capacity(report.tasks.len()),
             result,
         };
-        for task in report.tasks {
-            if task.agent_id == *id {
-                self.take_in_task(task, &mut intake);
+        let own = report.tasks.into_iter();
+        let mut own = own.filter(|entry| entry.task.agent_id == *id).peekable();
+        // Agents list their tasks by framework, so each framework is looked up once.
+        while let Some(framework_id) = own.peek().map(|entry| entry.task.framework_id.clone()) {
+            // If the framework has ended, the agent is told to shut it down.
+            let mut framework = self.frameworks.get_mut(&framework_id);
+            while let Some(entry) = own.next_if(|entry| entry.task.framework_id == framework_id) {
+                if let Some(framework) = &mut framework {
+                    intake.add(framework, entry);
+                }
             }
         }
+        self.sequence = intake.sequence;
         let Intake {
             reported,
             charges,
@@ -135,7 +252,10 @@ impl ClusterState {
             .executors
             .iter()
             .filter_map(|e| e.framework_id.as_ref());
-        let of_tasks = report.tasks.iter().map(|task| &task.framework_id);
+        let runs = report
+            .tasks
+            .chunk_by(|one, next| one.task.framework_id == next.task.framework_id);
+        let of_tasks = runs.map(|run| &run[0].task.framework_id);
         let needed: BTreeSet<&FrameworkId> = of_executors.chain(of_tasks).collect();
         for id in needed {
             if self.is_completed(id) {
@@ -158,9 +278,14 @@ impl ClusterState {
         }
     }
 
-    fn take_in_executors(&mut self, id: &AgentId, executors: Vec<ExecutorInfo>, tasks: &[Task]) {
+    fn take_in_executors(
+        &mut self,
+        id: &AgentId,
+        executors: Vec<ExecutorInfo>,
+        tasks: &[Arc<TaskEntry>],
+    ) {
         let mut roles: BTreeMap<(&FrameworkId, &ExecutorId), &Role> = BTreeMap::new();
-        for task in tasks {
+        for TaskEntry { task, .. } in tasks.iter().map(Arc::as_ref) {
             if let Some(executor) = &task.executor_id {
                 roles.insert((&task.framework_id, executor), &task.role);
             }
@@ -182,61 +307,6 @@ impl ClusterState {
             let role = of_task.or(framework.info.roles.first());
             let role = role.cloned().unwrap_or_default();
             self.add_executor(&framework_id, id, info, role);
-        }
-    }
-
-    fn take_in_task(&mut self, task: Task, intake: &mut Intake) {
-        let result = &mut intake.result;
-        let of = TaskOf::from(&task);
-        let Some(framework) = self.frameworks.get(&of.framework_id) else {
-            return; // the agent is told to shut it down
-        };
-        let alive = !task.state.is_terminal();
-        let was_unreachable = framework.unreachable.contains(&of.task_id);
-        let past = framework.completed.find(&of.task_id);
-        let is_over = past.is_some_and(TaskEntry::is_acknowledged);
-        if is_over && !alive && framework.task(&of.task_id).is_none() {
-            return; // the acknowledgement and this report have crossed
-        }
-        let is_past = was_unreachable || past.is_some();
-        let given_up = past.is_some_and(|entry| {
-            let last = entry.task.statuses.last();
-            last.is_some_and(|status| status.source == Source::Master)
-        });
-        let word = Word {
-            state: task.state,
-            reason: Reason::AgentReregistered,
-            message: "the agent reregistered",
-            at_ms: intake.at_ms,
-        };
-        let status = (alive && was_unreachable).then(|| word.of_task(&task));
-        if let Some(charges) = intake.charges.as_mut().filter(|_| alive) {
-            Charge::add(charges, &task);
-        }
-        match self.adopt_task(task) {
-            Adopted::New => {
-                intake.added.push(of.clone());
-                if is_past {
-                    self.forget_past(&of);
-                }
-            }
-            Adopted::Known => intake.charges = None,
-            Adopted::Elsewhere => {
-                intake.charges = None;
-                // Task ids are unique, so this one has to end.
-                result.kill.extend(alive.then_some((of, None)));
-                return;
-            }
-        }
-        let told = status.map(|status| (of.framework_id.clone(), status));
-        result.told.extend(told);
-        match self.take_kill(&of.framework_id, &of.task_id) {
-            Some(policy) if alive => result.kill.push((of.clone(), policy)),
-            None if alive && given_up => result.kill.push((of.clone(), None)),
-            Some(_) | None => {}
-        }
-        if let Some(reported) = &mut intake.reported {
-            reported.insert(of);
         }
     }
 
@@ -308,42 +378,6 @@ impl ClusterState {
         }
         let ids = self.with_unreachable.iter();
         ids.filter_map(move |id| frameworks.get(id))
-    }
-
-    /// Adds or updates a reported task, unless another agent has it. The caller updates the
-    /// resources of the agent.
-    fn adopt_task(&mut self, mut task: Task) -> Adopted {
-        let surplus = task.statuses.len().saturating_sub(MAX_STATUSES);
-        task.statuses.drain(..surplus);
-        let Some(framework) = self.frameworks.get_mut(&task.framework_id) else {
-            return Adopted::Elsewhere;
-        };
-        self.sequence += 1;
-        // Inserting the task before looking for a previous one saves a search: most tasks are new.
-        let (id, agent_id) = (task.task_id.clone(), task.agent_id.clone());
-        let entry = TaskEntry::new(task, self.sequence);
-        let Some(before) = framework.work.insert_task(entry) else {
-            return Adopted::New;
-        };
-        if before.task.agent_id != agent_id {
-            framework.work.insert_task(before);
-            return Adopted::Elsewhere;
-        }
-        framework.work.change_task(&id, |entry| {
-            entry.sequence = before.sequence;
-            if before.task.state.is_terminal() && !entry.task.state.is_terminal() {
-                entry.task.state = before.task.state;
-            }
-        });
-        Adopted::Known
-    }
-
-    /// Removes a task from the unreachable and completed tasks.
-    fn forget_past(&mut self, of: &TaskOf) {
-        if let Some(framework) = self.frameworks.get_mut(&of.framework_id) {
-            framework.unreachable.remove(&of.task_id);
-            framework.completed.remove(&of.task_id);
-        }
     }
 
     /// Ends an unreachable task, because its agent returned without it.

@@ -17,13 +17,19 @@ pub(crate) enum Form {
 }
 
 /// Serialized forms of one record. Clones start empty, because records are cloned to be changed.
+///
+/// The list is boxed, because the records of a large cluster are rarely serialized.
 #[derive(Debug, Default)]
-pub(crate) struct Rendered([OnceLock<Box<[u8]>>; 3]);
+pub(crate) struct Rendered(OnceLock<Box<Forms>>);
+
+/// Serialized forms, by [`Form`].
+type Forms = [OnceLock<Box<[u8]>>; 3];
 
 impl Rendered {
     /// Returns the cached form, or creates it with `write`.
     pub(crate) fn get(&self, form: Form, write: impl FnOnce() -> Vec<u8>) -> &[u8] {
-        self.0[form as usize].get_or_init(|| write().into_boxed_slice())
+        let forms = self.0.get_or_init(Box::default);
+        forms[form as usize].get_or_init(|| write().into_boxed_slice())
     }
 }
 

@@ -49,16 +49,14 @@ impl<K: Ord + Clone, V: Record> SnapshotMap<K, V> {
         Some(record)
     }
 
-    pub(crate) fn insert(&mut self, key: K, record: V) -> Option<V> {
-        self.insert_shared(key, record).1
+    pub(crate) fn insert(&mut self, key: K, mut record: V) -> Option<V> {
+        record.touched();
+        self.insert_shared(key, Arc::new(record))
     }
 
-    /// Inserts a record. Returns it, and the record that it has replaced.
-    pub(crate) fn insert_shared(&mut self, key: K, mut record: V) -> (Arc<V>, Option<V>) {
-        record.touched();
-        let record = Arc::new(record);
-        let before = self.0.insert(key, record.clone());
-        (record, before.map(Arc::unwrap_or_clone))
+    /// Inserts a record with its cached values. Returns the record that it has replaced.
+    pub(crate) fn insert_shared(&mut self, key: K, record: Arc<V>) -> Option<V> {
+        self.0.insert(key, record).map(Arc::unwrap_or_clone)
     }
 
     pub(crate) fn remove(&mut self, key: &impl Comparable<K>) -> Option<V> {
@@ -149,6 +147,17 @@ impl<V: Record> History<V> {
     pub(crate) fn push_back(&mut self, mut record: V) {
         record.touched();
         self.0.push_back(Arc::new(record));
+    }
+
+    /// Adds records, and sorts all by a key, without copying any. New records precede old ones with the same key.
+    pub(crate) fn merge(&mut self, records: Vec<V>, key: impl Fn(&V) -> u64) {
+        let new = records.into_iter().map(|mut record| {
+            record.touched();
+            Arc::new(record)
+        });
+        let mut all: Vec<Arc<V>> = new.chain(self.0.iter().cloned()).collect();
+        all.sort_by_key(|record| key(record));
+        self.0 = all.into_iter().collect();
     }
 
     /// Removes the oldest record, and returns it.

@@ -295,17 +295,6 @@ impl ClusterState {
         }
     }
 
-    /// Removes the recorded kill of a task, if there is one.
-    pub(crate) fn take_kill(
-        &mut self,
-        framework_id: &FrameworkId,
-        task_id: &TaskId,
-    ) -> Option<Option<KillPolicy>> {
-        let waits = |framework: &Framework| framework.kills.contains_key(task_id);
-        self.frameworks.get(framework_id).filter(|it| waits(it))?;
-        self.frameworks.get_mut(framework_id)?.kills.remove(task_id)
-    }
-
     /// Computes the used resources of an agent, and whether its tasks overlap.
     pub(crate) fn sum_up(&mut self, id: &AgentId) {
         let charges = self.charges(id);

@@ -169,16 +169,12 @@ fn readmit(cluster: &mut ClusterState, agent: u8, seed: u8) {
     take_offers_of(cluster, |offer| offer.agent_id == id);
     let states = TaskState::all();
     let pick = |i: u8| seed.rotate_left(u32::from(i)) ^ i.wrapping_mul(37);
-    let report = Report {
-        frameworks: vec![],
-        executors: vec![executor_info(seed, &framework_id(pick(5)))],
-        tasks: (0..seed % 5)
-            .map(|i| {
-                let state = states[usize::from(pick(i)) % states.len()];
-                task(pick(i), agent, pick(i + 1), state)
-            })
-            .collect(),
-    };
+    let executors = vec![executor_info(seed, &framework_id(pick(5)))];
+    let tasks = (0..seed % 5).map(|i| {
+        let state = states[usize::from(pick(i)) % states.len()];
+        task(pick(i), agent, pick(i + 1), state)
+    });
+    let report = Report::new(vec![], executors, tasks.collect());
     cluster.readmit(&id, report, 1);
 }
 

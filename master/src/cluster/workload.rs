@@ -4,7 +4,7 @@
 //! created when they are first read, and follow each change from then on.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use api::services::SERVICE;
 use imbl::OrdMap;
@@ -12,7 +12,7 @@ use types::{AgentId, ExecutorId, REQUEST_LABEL, Resource, Resources, Role, Task,
 use types::{TaskState, Value};
 
 use super::by_end::ByEnd;
-use super::{Executor, SnapshotMap, TaskEntry};
+use super::{Executor, Record as _, SnapshotMap, TaskEntry};
 
 /// Tasks and executors of a framework on registered agents.
 #[derive(Debug, Clone)]
@@ -101,9 +101,15 @@ impl Workload {
     }
 
     /// Adds a task. Returns the one that had its id before.
-    pub(super) fn insert_task(&mut self, entry: TaskEntry) -> Option<TaskEntry> {
+    pub(super) fn insert_task(&mut self, mut entry: TaskEntry) -> Option<TaskEntry> {
+        entry.touched();
+        self.insert_shared_task(&Arc::new(entry))
+    }
+
+    /// Adds a task without copying it. Returns the one that had its id before.
+    pub(super) fn insert_shared_task(&mut self, entry: &Arc<TaskEntry>) -> Option<TaskEntry> {
         let key = entry.task.task_id.clone().into();
-        let (entry, before) = self.tasks.insert_shared(key, entry);
+        let before = self.tasks.insert_shared(key, entry.clone());
         if let Some(TaskEntry { task, .. }) = &before {
             self.summary.follow(task, Some(task.state), None);
         }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 const STATE: &[&str] = &[
     "accept",
     "awaited",
+    "backlog",
     "cluster",
     "conversion",
     "leaving",

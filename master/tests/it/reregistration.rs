@@ -41,6 +41,41 @@ fn reregistered_agent_is_offered() {
 }
 
 #[test]
+fn new_master_merges_more_reports_than_fit_into_one_portion() {
+    const AGENTS: usize = 8;
+    const TASKS: usize = 200;
+    world(|mut world| async move {
+        let running = Running::new(&world).await;
+        let usual = running.report(info(), TaskState::Running);
+        world.another_master().await;
+        let mut agents = Vec::new();
+        for number in 0..AGENTS {
+            let name = format!("agent{number}");
+            let agent = AgentStand::start(&world.node, &name, Mute::No).await;
+            agents.push((agent, types::AgentId::new(name).unwrap()));
+        }
+        for (agent, id) in &agents {
+            let task = |number| types::Task {
+                task_id: format!("{id}-{number}").parse().unwrap(),
+                agent_id: id.clone(),
+                resources: Resources::new().cpus(0.01),
+                ..usual.tasks[0].clone()
+            };
+            let report = Report {
+                tasks: (0..TASKS).map(task).collect(),
+                ..usual.clone()
+            };
+            world.reregister(agent, id, report);
+        }
+        for (agent, id) in &mut agents {
+            assert_eq!(agent.expect::<Reregistered>().await.agent_id, *id);
+        }
+        assert_eq!(world.tasks().await.len(), AGENTS * TASKS);
+        assert_eq!(world.get_frameworks().await.len(), 1);
+    });
+}
+
+#[test]
 fn agent_can_reregister_from_new_address() {
     world(|world| async move {
         let running = Running::new(&world).await;
