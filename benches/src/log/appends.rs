@@ -19,6 +19,9 @@ const WARM_UP: f64 = 0.2;
 /// Number of alternations between the disk and the log, because the speed of a shared disk varies.
 const TURNS: u32 = 5;
 
+/// Number of replicas. They share one disk.
+const REPLICAS: usize = 3;
+
 /// Results for one kind of append, over all turns.
 #[derive(Default)]
 struct Done {
@@ -46,11 +49,12 @@ pub(super) fn measure(args: &Args, place: &Path) -> Result<Json> {
     let mut patterns = Vec::new();
     for size in args.sizes.iter().copied() {
         let directory = place.join(format!("appends-{size}"));
-        let replicas = Replicas::start(&directory, 3)?;
-        let mut bare = Done::default();
+        let replicas = Replicas::start(&directory, REPLICAS as u64)?;
+        let (mut bare, mut shared) = (Done::default(), Done::default());
         let mut log: Vec<Done> = args.outstanding.iter().map(|_| Done::default()).collect();
         for _ in 0..TURNS {
             bare.add(floor::measure(place, size, turn)?);
+            shared.add(floor::measure_together(place, size, turn, REPLICAS)?);
             for (outstanding, done) in args.outstanding.iter().copied().zip(&mut log) {
                 let leader = replicas.leader()?;
                 let append = async move |_, log| append(log, size, outstanding, turn).await;
@@ -65,6 +69,16 @@ pub(super) fn measure(args: &Args, place: &Path) -> Result<Json> {
                 "{size} B, plain write and flush: {:.0} per second; {}",
                 bare.per_second,
                 quantiles_text(&bare.latency())
+            ),
+        )?;
+        say(
+            args,
+            &format!(
+                "{size} B, {REPLICAS} plain writers on this disk: {:.0} per second each, {:.0} % of \
+                 bare; {}",
+                shared.per_second,
+                shared.per_second / bare.per_second * 100.0,
+                quantiles_text(&shared.latency())
             ),
         )?;
         let single = args
@@ -99,6 +113,7 @@ pub(super) fn measure(args: &Args, place: &Path) -> Result<Json> {
         patterns.push(json!({
             "bytes": size,
             "bare": rated(bare.per_second, &bare.latency()),
+            "three_writers": rated(shared.per_second, &shared.latency()),
             "log": measured,
         }));
     }
