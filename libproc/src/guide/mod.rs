@@ -6,7 +6,7 @@
 //! | [entities] | actors found by key: transfers, repeated requests, reminders, read models |
 //! | [single] | an entity of which the cluster always runs exactly one |
 //! | [first_process] | actors without stored state: two programs that communicate |
-//! | [messages] | protocols, and how to change them compatibly |
+//! | [messages] | protocols, addresses and local messages |
 //! | [asking] | answers now, later or never; waiting without blocking |
 //! | [linking] | notifications when another process exits |
 //! | [supervising] | starting and restarting other processes |
