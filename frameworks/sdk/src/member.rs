@@ -67,7 +67,7 @@ impl Options {
             let master = master.authorization(Some(authorization));
             Ok::<_, Error>((access(&master).await?, master))
         });
-        let within = self.subscribe_timeout.unwrap_or(Duration::MAX);
+        let within = self.patience().unwrap_or(Duration::MAX);
         let reached = timeout(within, reached).await;
         let (access, master) = reached.map_err(|_| {
             Error::Failed(format!(

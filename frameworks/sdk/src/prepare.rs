@@ -118,7 +118,7 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
         (Some(master), ..) => master.clone().into(),
         (None, Some(masters), http) => {
             let mut detector = Detector::of(masters, &node).await?;
-            let within = options.subscribe_timeout.unwrap_or(Duration::MAX);
+            let within = options.patience().unwrap_or(Duration::MAX);
             let found = tokio::time::timeout(within, detector.found()).await;
             let master = options.master.clone();
             let leader = found.map_err(|_| Error::NoMaster { master })?;
@@ -146,7 +146,7 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
         }
     };
     let starting = Starting {
-        within: options.subscribe_timeout,
+        within: options.patience(),
         state: state.clone(),
     };
     let candidacy = match place.election(state.as_ref()) {

@@ -24,6 +24,9 @@ use crate::start::{AnyFramework, Handle, Remote, start_any};
 pub(crate) const DEFAULT_MASTER: &str = "127.0.0.1:5050";
 /// Default time limit for the first answer of the master.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Default time limit with a list of masters. A master whose machine is off takes ten seconds of it, and the others may have to
+/// elect a leader.
+const SUBSCRIBE_TIMEOUT_OF_LIST: Duration = Duration::from_secs(20);
 /// Environment variables with the address of the master. The first one that is set counts.
 const MASTER_VARIABLES: [&str; 2] = ["TEPUI_MASTER", "MESOS_MASTER"];
 
@@ -173,7 +176,8 @@ pub struct Options {
     /// True if the state is with the masters, and the user has not named it.
     pub(crate) is_default_place: bool,
     pub(crate) failover: Option<Duration>,
-    pub(crate) subscribe_timeout: Option<Duration>,
+    /// `None`: the default for the number of masters. `Duration::MAX`: no limit.
+    subscribe_timeout: Option<Duration>,
     pub(crate) security: Option<Security>,
     pub(crate) http: bool,
     /// The connection of a client with an access token. `None`: no token is used.
@@ -197,7 +201,7 @@ impl Default for Options {
             served_on: None,
             is_default_place: false,
             failover: None,
-            subscribe_timeout: Some(SUBSCRIBE_TIMEOUT),
+            subscribe_timeout: None,
             security: None,
             http: false,
             with_token: None,
@@ -330,10 +334,21 @@ impl Options {
         self
     }
 
-    /// Sets the time limit for the first answer of the master. `None`: no limit.
+    /// Sets the time limit for the first answer of the master. `None`: no limit. The default is 5 seconds, and 20 with a
+    /// list of masters.
     #[must_use]
     pub fn subscribe_timeout(mut self, timeout: Option<Duration>) -> Options {
-        self.subscribe_timeout = timeout;
+        self.subscribe_timeout = Some(timeout.unwrap_or(Duration::MAX));
         self
+    }
+
+    /// Returns the time limit for the first answer of the master. `None`: no limit.
+    pub(crate) fn patience(&self) -> Option<Duration> {
+        let default = if self.master.contains(',') {
+            SUBSCRIBE_TIMEOUT_OF_LIST
+        } else {
+            SUBSCRIBE_TIMEOUT
+        };
+        Some(self.subscribe_timeout.unwrap_or(default)).filter(|it| *it != Duration::MAX)
     }
 }
