@@ -7,12 +7,13 @@ use std::any::Any;
 use std::panic::AssertUnwindSafe;
 
 use futures_util::future::{BoxFuture, FutureExt as _};
+use libproc::__private::refuse;
 use libproc::prelude::*;
 use libproc::{AsyncContext, Soon};
 
 use crate::async_scope::{AsyncOn, AsyncScope};
 use crate::entity::Entity;
-use crate::open_letters::Work;
+use crate::open_letters::{OpenLetter, Work};
 use crate::origin::Origin;
 use crate::scope::Scope;
 use crate::shell::{Inner, Shell};
@@ -63,6 +64,9 @@ impl<A: Entity> Scope<'_, A> {
     where
         A: AsyncOn<M>,
     {
+        if self.inner.is_late && !matches!(self.inner.origin, Some(Origin::Letter(_))) {
+            refuse(AskError::NoProcess); // its sender repeats it for the next instance
+        }
         let (answer, later) = Unhandled::new();
         let is_message = |origin: &mut Origin| !matches!(origin, Origin::Reminder { .. });
         let origin = self.inner.origin.take_if(is_message);
@@ -185,8 +189,12 @@ impl<A: Entity> Shell<A> {
             work,
             run,
         } = queued;
+        let open = &self.inner.inbox.open;
+        let owes_reply = work.as_ref().is_some_and(|work| open.owes_reply(work));
+        // Waits that the handler begins are work of its letter too.
+        self.inner.inbox.work.clone_from(&work);
         let was_open = self.inner.take_letter(work);
-        let open_name = was_open.as_ref().map(|posted| posted.name.clone());
+        let mut open_name = was_open.as_ref().map(|posted| posted.name.clone());
         origin = was_open.map(Origin::Letter).or(origin);
         let checkpoint = self.inner.checkpoint();
         self.inner.journal.begin();
@@ -228,10 +236,25 @@ impl<A: Entity> Shell<A> {
         let pending = u32::from(message.is_none());
         match handled {
             Ok(()) => {
-                if let (Some(Origin::Letter(posted)), Some(begun)) = (&origin, &begun_letter) {
-                    let journal = &mut scope.inner.get_mut().journal;
-                    let is_marked = !journal.detach(&posted.name);
-                    journal.attach(if is_marked { begun } else { posted }.removal());
+                let inner = scope.inner.get_mut();
+                let work = inner.inbox.work.take().unwrap_or_default();
+                if let (Some(Origin::Letter(posted)), Some(begun)) = (origin, begun_letter) {
+                    let letter = OpenLetter {
+                        posted,
+                        work,
+                        owes_reply,
+                        runs_async: !inner.queued.is_empty(),
+                    };
+                    let removal = match inner.journal.detach(&letter.posted.name) {
+                        true => ctx
+                            .with(|ctx| inner.keep_open(letter, ctx))
+                            .map(|posted| posted.removal()),
+                        false => Some(begun.removal()), // a write has marked it
+                    };
+                    match removal {
+                        Some(removal) => inner.journal.attach(removal),
+                        None => open_name = None,
+                    }
                 }
                 scope.complete(state, pending).await;
             }

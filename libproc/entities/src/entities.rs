@@ -226,7 +226,7 @@ impl<A: Entity> Entities<A> {
     /// after the entity has moved or was deleted. After an error, call this again with the same id.
     ///
     /// The id is a [`RequestId`], or a name such as `"invoice-17"`. A name is recognized for
-    /// [`Entity::NAMED_REPLIES`], and counts as new afterwards. Each type of message has its own names.
+    /// [`Entity::NAMED_REPLIES`], and may count as new afterwards. Each type of message has its own names.
     ///
     /// # Errors
     /// Like `ask_at_least_once`, and these errors in [`EntityError::Ask`]:

@@ -33,7 +33,7 @@ pub(crate) struct Inbox {
     next: Option<String>,
     /// True while a letter waits for its `async` handler.
     pub(crate) is_handling: bool,
-    open: OpenLetters,
+    pub(crate) open: OpenLetters,
     /// True while the round waits for open letters.
     is_held_up: bool,
     /// The work of the letter whose handler or continuation is running. `None`: other code is, or none.
@@ -114,6 +114,22 @@ impl<A: Entity> Inner<A> {
     /// [`closed_letter`](Inner::closed_letter).
     pub(crate) fn take_letter(&mut self, work: Option<Work>) -> Option<Box<Posted>> {
         self.inbox.open.close(&work?)
+    }
+
+    /// Keeps the letter of an `async` handler open if that has only begun to wait for something else. Returns the
+    /// letter if it must be removed instead.
+    pub(crate) fn keep_open(
+        &mut self,
+        letter: OpenLetter,
+        ctx: &mut Context<Shell<A>>,
+    ) -> Option<Box<Posted>> {
+        let has_acted = self.journal.has_changed() || self.is_closing || self.deletes == Some(true);
+        if has_acted || !letter.has_work() {
+            return Some(letter.posted);
+        }
+        self.inbox.open.open(letter);
+        self.continue_round(ctx);
+        None
     }
 
     /// Called when the removal of a letter that was open is in the journal.

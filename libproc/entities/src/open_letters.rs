@@ -83,6 +83,12 @@ impl OpenLetters {
         self.close_if(|letter| Arc::ptr_eq(&letter.work.0, &work.0))
     }
 
+    /// Returns true if the letter that this work belongs to is open, and has no reply yet.
+    pub(crate) fn owes_reply(&self, work: &Work) -> bool {
+        let mut letters = self.open.iter();
+        letters.any(|it| it.owes_reply && Arc::ptr_eq(&it.work.0, &work.0))
+    }
+
     /// Closes a letter whose work is over.
     pub(crate) fn close_completed(&mut self) -> Option<Box<Posted>> {
         self.close_if(|letter| !letter.has_work())

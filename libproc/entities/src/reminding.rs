@@ -33,9 +33,10 @@ impl<A: Entity> Shell<A> {
     fn run_due_reminders(&mut self, ctx: &mut Context<Self>) {
         self.inner.awaited = None;
         self.inner.was_asked = true;
+        // Reminders that these handlers set are later than this, and wait for another turn.
+        let now_ms = self.inner.entity_store.now_ms();
         while !self.inner.is_over() && !self.inner.has_queued_reminder() {
             self.inner.journal.begin();
-            let now_ms = self.inner.entity_store.now_ms();
             let Some((name, panics)) = self.inner.journal.take_due(now_ms) else {
                 break;
             };

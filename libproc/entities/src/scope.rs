@@ -155,6 +155,7 @@ impl<A: Entity> Scope<'_, A> {
             );
         }
         let after = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
+        let after = after.max(1); // or a reminder that sets itself again would never yield
         let due = self.inner.entity_store.now_ms().saturating_add(after);
         self.inner.journal.remind(name, Some(due));
     }

@@ -36,7 +36,30 @@ pub(crate) struct Finishing<A: Entity> {
     set_aside: Option<VecDeque<SetAside<A>>>,
 }
 
+/// Returns the time from which no `async` handler of a new request begins on a host that stops at `until`. The last
+/// quarter of the time is left for the handler that is running then.
+pub(crate) fn last_start_before(until: Instant) -> Instant {
+    until - until.saturating_duration_since(Instant::now()) / 4
+}
+
 impl<A: Entity> Shell<A> {
+    /// Handles a request on which no work in progress depends.
+    fn respond_to_new<M: Wire>(
+        &mut self,
+        message: M,
+        request: Option<RequestId>,
+        ctx: &mut Context<Self>,
+    ) -> Soon<M::Result>
+    where
+        A: On<M>,
+    {
+        let last_start = self.inner.last_start.get();
+        self.inner.is_late = last_start.is_some_and(|last| Instant::now() >= *last);
+        let reply = self.respond(message, request, ctx);
+        self.inner.is_late = false;
+        reply
+    }
+
     pub(crate) fn close_if_idle(&mut self, ctx: &mut Context<Self>) {
         if !std::mem::take(&mut self.inner.was_asked) && self.inner.pending == 0 {
             self.close(ctx);
@@ -82,7 +105,7 @@ impl<A: Entity> Shell<A> {
     {
         let finishing = self.inner.finishing.as_mut();
         let Some(set_aside) = finishing.and_then(|finishing| finishing.set_aside.as_mut()) else {
-            return self.respond(message, request, ctx);
+            return self.respond_to_new(message, request, ctx);
         };
         if set_aside.len() >= HELD_MAX {
             return Soon::Later(Later::failed(AskError::Busy));
@@ -93,7 +116,7 @@ impl<A: Entity> Shell<A> {
             if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 return answer.fail(AskError::Timeout);
             }
-            match shell.respond(message, request, ctx) {
+            match shell.respond_to_new(message, request, ctx) {
                 Soon::Now(value) => answer.send(value),
                 Soon::Later(later) => later.forward(answer),
             }

@@ -98,6 +98,10 @@ impl Entity for Account {
 
     fn reminded(&mut self, name: &str, scope: &mut Scope<'_, Self>) {
         REMINDED.set(REMINDED.get() + 1);
+        if name == "again" {
+            scope.keep(self, Event::Changed(1));
+            return scope.remind(name, std::time::Duration::ZERO);
+        }
         if name == "job" {
             return scope.run_async(|account, scope| {
                 Box::pin(async move {
@@ -261,14 +265,30 @@ entity! {
                 1 => scope.defer(sleep(SECOND), move |_, (), scope| {
                     scope.defer(sleep(2 * SECOND), move |account, (), scope| credit(account, scope));
                 }),
+                4 => scope.run_async(move |_, scope| Box::pin(async move {
+                    scope.with(|scope| scope.defer(sleep(3 * SECOND), move |account, (), scope| credit(account, scope)));
+                })),
+                5 => scope.run_async(move |_, scope| Box::pin(async move {
+                    scope.with(|scope| scope.run_async(move |account, scope| Box::pin(async move {
+                        sleep(3 * SECOND).await;
+                        scope.with(|scope| credit(account, scope));
+                    })));
+                })),
                 _ => scope.run_async(move |account, scope| Box::pin(async move {
                     sleep(3 * SECOND).await;
                     scope.with(|scope| credit(account, scope));
                 })),
             }
         }
+        /// Like `CreditSoon`, from an `async` handler.
+        async fn CreditAfterwards(&mut self) {
+            scope.with(|scope| scope.defer(sleep(3 * SECOND), |account, (), scope| scope.keep(account, Event::Changed(1))));
+        }
         fn PostCredits(&mut self, to: String, way: u8, panics: bool, count: u32) {
-            (0..count).for_each(|_| scope.post::<Account, _>(&to, CreditSoon { way, panics }));
+            (0..count).for_each(|_| match way {
+                6 => scope.post::<Account, _>(&to, CreditAfterwards {}),
+                _ => scope.post::<Account, _>(&to, CreditSoon { way, panics }),
+            });
         }
         /// Posts messages that each delete their receiver, and forward its total.
         fn PostCloses(&mut self, key: String, count: u32) {
@@ -282,6 +302,12 @@ entity! {
             scope.stored().await;
             scope.once(self, request, async |_, _| ()).await;
         }
+        async fn StoreThenOnce(&mut self, request: RequestId) {
+            scope.keep(self, Event::Changed(1));
+            scope.stored().await;
+            scope.with(|scope| scope.once(self, request, |_, _| ()));
+        }
+        fn RemindForEver(&mut self) { scope.remind("again", std::time::Duration::ZERO) }
         fn PlanJob(&mut self) { scope.remind("job", SECOND) }
         fn Remind(&mut self) { scope.remind("interest", SECOND) }
     }

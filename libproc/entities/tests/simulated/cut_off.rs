@@ -94,7 +94,7 @@ fn posted_handler_that_replies_later_survives_its_node() {
 fn posted_work_survives_its_node_while_other_messages_store_events() {
     check(HOSTS, async |bank| {
         let accounts = &bank.accounts;
-        for way in 0..4 {
+        for way in 0..7 {
             let (to, panics, count) = (format!("key{way}"), false, 2);
             let (key, host) = (to.clone(), bank.host_of(&to).await);
             match way {
@@ -181,6 +181,25 @@ fn expired_id_after_a_stored_step_interrupts_the_handler() {
         assert_eq!(asked, Err(EntityError::Ask(AskError::Interrupted)));
         bank.world.sleep(7 * SECOND).await;
         assert_eq!(bank.total("bob").await, 5);
+        let asked = bank.accounts.ask("eve", StoreThenOnce { request }).await;
+        assert_eq!(asked, Err(EntityError::Ask(AskError::Interrupted)));
+    });
+}
+
+#[test]
+fn close_begins_no_handler_of_a_long_queue_that_it_would_cut_off() {
+    check(&[], async |bank| {
+        let accounts = bank.store.host::<Account>().unwrap();
+        accounts.whereis("ada").await.unwrap();
+        let work = |_| accounts.ask("ada", Work { seconds: 1 });
+        let close = async {
+            bank.world.sleep(SECOND / 4).await;
+            bank.store.clone().close().await;
+        };
+        let (answers, ()) = tokio::join!(futures_util::future::join_all((0..20).map(work)), close);
+        let mut errors = answers.iter().filter_map(|answer| answer.as_ref().err());
+        assert!(errors.all(EntityError::is_unhandled), "{answers:?}");
+        assert_eq!((answers.iter().flatten().count(), BEGUN.get()), (8, 8));
     });
 }
 
@@ -223,5 +242,14 @@ fn job_of_a_reminder_runs_again_until_it_has_stored_something() {
         lose(&bank, &host).await;
         bank.world.sleep(30 * SECOND).await;
         assert_eq!((bank.total("bob").await, REMINDED.get()), (1, 4));
+    });
+}
+
+#[test]
+fn reminder_that_sets_itself_without_a_delay_lets_its_entity_answer() {
+    check(HOSTS, async |bank| {
+        bank.accounts.ask("ada", RemindForEver {}).await.unwrap();
+        bank.world.sleep(SECOND).await;
+        assert!(bank.total("ada").await > 1);
     });
 }
