@@ -114,6 +114,9 @@ impl Overseer {
     }
 
     fn tick(&mut self, ctx: &mut Context<Self>) {
+        for member in self.waiting.abandoned() {
+            self.stop(member, ctx);
+        }
         self.step(ctx, |fleet, now| ((), fleet.tick(now)));
         ctx.after(TICK, Self::tick);
     }

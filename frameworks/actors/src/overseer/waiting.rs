@@ -54,6 +54,7 @@ const GIVEN_UP_MAX: usize = 1_000;
 struct Batch {
     addresses: Vec<Option<SocketAddr>>,
     left: usize,
+    is_team: bool,
     spawned: Spawned,
 }
 
@@ -76,6 +77,14 @@ impl Waiting {
             let addresses = batch.addresses.into_iter().flatten().collect();
             let _ = batch.spawned.send(Ok(Places { first, addresses }));
         }
+    }
+
+    /// Returns the members of teams that have not started, and that the program no longer waits for.
+    pub(super) fn abandoned(&self) -> Vec<ActorNumber> {
+        let spawns = self.spawns.iter();
+        let teams = spawns.filter(|(_, batch)| batch.is_team && batch.spawned.is_closed());
+        let members = teams.flat_map(|(first, batch)| (*first..).take(batch.addresses.len()));
+        members.collect()
     }
 
     /// Returns the actors whose address has been requested.
@@ -138,6 +147,7 @@ impl Overseer {
         let batch = Batch {
             addresses: vec![None; count],
             left: count,
+            is_team: spawn.is_team,
             spawned,
         };
         self.waiting.spawns.insert(first, batch);

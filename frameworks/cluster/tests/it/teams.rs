@@ -134,3 +134,21 @@ fn two_teams_that_fit_one_after_the_other_both_start() {
         });
     }
 }
+
+#[test]
+fn team_that_is_given_up_while_it_waits_does_not_start() {
+    simulate(1, shape(), async |cluster| {
+        let end = start(&cluster, "program", async |actors| {
+            let need = Resources::new().cpus(1.0);
+            let team = || actors.team::<Member>(&need, &[], 0..4);
+            let first = team().await.unwrap();
+            assert!(tokio::time::timeout(SECOND, team()).await.is_err());
+            tokio::time::sleep(SECOND).await;
+            first.pids().iter().for_each(|member| actors.stop(member));
+            team().await.unwrap();
+        });
+        let has_ended = || end.borrow().is_some();
+        cluster.eventually("it ends", 30 * SECOND, has_ended).await;
+        assert_eq!(STARTED.get(), 8);
+    });
+}
