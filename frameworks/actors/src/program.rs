@@ -451,7 +451,7 @@ impl Program {
         tokio::select! {
             () = drained => {}
             _ = stopped => {}
-            _ = quit.recv() => {}
+            Some(_) = quit.recv() => {} // the channel also closes when a drain begins
         }
         node.shutdown().await;
         Ok(())

@@ -22,6 +22,8 @@ thread_local! {
     static TWICE: RefCell<Vec<u32>> = const { RefCell::new(Vec::new()) };
     /// Number of requests that servers have begun to handle.
     static BEGUN: Cell<u32> = const { Cell::new(0) };
+    /// Sends SIGTERM to all hosts that are running.
+    static SIGTERM: Rc<tokio::sync::Notify> = Rc::default();
 }
 
 protocol! {
@@ -117,12 +119,16 @@ impl Handler<Break> for Doomed {
 struct Server;
 
 process! {
-    pub protocol Serving for Server {
+    pub protocol Serving for Server with ctx {
         /// Answers after some seconds.
         async fn Work(&mut self, seconds: u32) -> u32 {
             BEGUN.set(BEGUN.get() + 1);
             tokio::time::sleep(seconds * SECOND).await;
             seconds
+        }
+        /// Makes each later `Work` block the thread of its host for some seconds.
+        fn Block(&mut self, seconds: u32) {
+            let _standing = ctx.node().filter::<Work>().slow_all(seconds * SECOND);
         }
         /// Drops the request.
         fn Ignore(&mut self) -> u32 as answer {
@@ -200,7 +206,9 @@ fn run<Fut: Future<Output = ()> + 'static>(
     LIVING.with_borrow_mut(BTreeSet::clear);
     BEGUN.set(0);
     let software = Software::new(async |task, ended| {
-        program().pretend_host(&task, ended).await.unwrap();
+        let signal = async { SIGTERM.with(Rc::clone).notified().await };
+        let host = program().pretend_signalled_host(&task, ended, signal);
+        host.await.unwrap();
     });
     let shape = Shape {
         software: Some(software),
@@ -456,6 +464,47 @@ fn stopped_actor_is_not_restarted_and_actors_end_with_their_program() {
             cluster
                 .eventually("all actors end", 11 * SECOND, none)
                 .await;
+        });
+    }
+}
+
+#[test]
+fn handler_that_blocks_for_longer_than_the_silence_loses_no_host() {
+    run(1, async |_, actors, creatures| {
+        let (server, _, _) = server_and_client(&actors).await;
+        actors.ask(&server, Block { seconds: 12 }).await.unwrap();
+        let began = tokio::time::Instant::now();
+        assert_eq!(actors.ask(&server, Work { seconds: 1 }).await, Ok(1));
+        assert!(began.elapsed() >= 12 * SECOND, "the handler has blocked");
+        assert_eq!(
+            (actors.restarts([&server]).await, BEGUN.get()),
+            (Ok(vec![0]), 1)
+        );
+        assert_eq!(actors.restarts(&creatures).await, Ok(vec![0; ACTORS]));
+    });
+}
+
+#[test]
+fn stopped_host_answers_requests_for_two_seconds() {
+    for seed in seeds(1) {
+        run(seed, async |cluster, actors, _| {
+            let (server, _, _) = server_and_client(&actors).await;
+            // The longer request is cut off, and repeated after the restart.
+            for (seconds, begun) in [(2, 1), (3, 2)] {
+                let signal = async {
+                    cluster.sleep(SECOND / 2).await;
+                    // The program kills the task of a host that stops, and simulated tasks have no grace period.
+                    cluster.cut("program", "master");
+                    SIGTERM.with(|signal| signal.notify_waiters());
+                    cluster.sleep(3 * SECOND).await;
+                    cluster.heal().await;
+                };
+                let (answer, ()) = tokio::join!(actors.ask(&server, Work { seconds }), signal);
+                assert_eq!((answer, BEGUN.take()), (Ok(seconds), begun));
+                all_live(&cluster, 60 * SECOND).await;
+                actors.find(&server).await.unwrap();
+            }
+            assert_eq!(actors.restarts([&server]).await, Ok(vec![2]));
         });
     }
 }
