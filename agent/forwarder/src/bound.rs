@@ -9,6 +9,8 @@ use rustix::io::ioctl_fionbio;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, listen, socket_with, sockopt};
 use serde::{Deserialize, Serialize};
 
+use crate::socket_options;
+
 /// Maximum number of connections that wait to be accepted.
 const BACKLOG: i32 = 4096;
 
@@ -126,10 +128,13 @@ impl Bound {
         Ok(Bound::of(protocol, socket))
     }
 
-    /// Wraps a socket that is already bound.
+    /// Wraps a socket that is already bound, and sets the options that its connections inherit.
     pub(crate) fn of(protocol: Protocol, socket: OwnedFd) -> Bound {
         match protocol {
-            Protocol::Tcp => Bound::Tcp(socket.into()),
+            Protocol::Tcp => {
+                socket_options::set(&socket);
+                Bound::Tcp(socket.into())
+            }
             Protocol::Udp => Bound::Udp(socket.into()),
         }
     }

@@ -34,8 +34,10 @@ mod relay;
 mod request;
 mod run;
 mod session;
+mod socket_options;
 mod targets;
 mod watchdog;
+mod workers;
 
 pub use bound::Protocol;
 pub use control::{Command, Destination, Event, Instance, Listening, Place, PortState, Published};

@@ -10,7 +10,6 @@ use networks::{ConnectionTable, FORWARDER, Holder, SocketServer, holder_of};
 use rustix::io::Errno;
 use rustix::net::sockopt;
 use tokio::net::{TcpStream, UdpSocket};
-use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -18,6 +17,7 @@ use crate::bound::{Bound, Protocol};
 use crate::datagrams::{forward_to_program, forward_to_services, redirected};
 use crate::handover::Sockets;
 use crate::session::{Shared, Wanted};
+use crate::workers::Workers;
 use crate::{Destination, Listening, PortState, Published};
 
 /// Pause after which connections are accepted again, if there were no free file descriptors.
@@ -43,8 +43,7 @@ impl Drop for Open {
 #[derive(Debug)]
 pub(crate) struct Listeners {
     shared: Arc<Shared>,
-    /// Threads that serve connections.
-    workers: Vec<Handle>,
+    workers: Workers,
     /// Sockets that are free for the next published ports: at first those of the predecessor.
     inherited: HashMap<Endpoint, Bound>,
     /// Socket for other forwarders.
@@ -61,7 +60,7 @@ pub(crate) struct Listeners {
 impl Listeners {
     pub(crate) fn new(
         shared: Arc<Shared>,
-        workers: Vec<Handle>,
+        workers: Workers,
         inherited: Vec<Bound>,
         cluster: String,
         full: mpsc::UnboundedSender<bool>,
@@ -99,7 +98,7 @@ impl Listeners {
         };
         let open = |address| Bound::open(Protocol::Tcp, address);
         let socket = match former.filter(is_same) {
-            Some(listener) => Bound::Tcp(listener),
+            Some(listener) => Bound::of(Protocol::Tcp, listener.into()),
             None => match open(address) {
                 Err(error) if error.kind() == ErrorKind::AddrInUse => {
                     open(SocketAddr::new(address.ip(), 0))?
@@ -109,9 +108,7 @@ impl Listeners {
         };
         let port = socket.address()?.port();
         let shared = self.shared.clone();
-        let serving = self.accept(&socket, move |stream, _| {
-            tokio::spawn(shared.clone().serve_peer(stream));
-        })?;
+        let serving = self.accept(&socket, move |stream, _| shared.serve_peer(stream))?;
         self.peers = Some(Open { socket, serving });
         Ok(port)
     }
@@ -217,7 +214,7 @@ impl Listeners {
                             server,
                             ..wanted
                         };
-                        tokio::spawn(shared.clone().serve_client(stream, wanted));
+                        shared.serve_client(stream, wanted)
                     }),
                     Protocol::Udp => self.receive(&socket, move |socket| {
                         forward_to_services(socket, shared, move |client| {
@@ -232,19 +229,18 @@ impl Listeners {
                     forward_to_services(socket, shared, destination)
                 })
             }
-            Destination::AnyService => self.accept(&socket, move |stream, client| {
+            Destination::AnyService => self.accept(&socket, move |stream, client| async move {
                 let Ok(requested) = sockopt::ip_original_dst(&stream) else {
                     return; // the client has connected to this port itself
                 };
                 let wanted = Wanted::at_name(requested, Protocol::Tcp, client);
-                tokio::spawn(shared.clone().serve_client(stream, wanted));
+                shared.serve_client(stream, wanted).await;
             }),
             Destination::Program(program) => match protocol {
                 Protocol::Tcp => {
                     let program = Arc::new(program);
                     self.accept(&socket, move |stream, client| {
-                        let program = program.clone();
-                        tokio::spawn(shared.clone().serve_client_of(stream, client, program));
+                        Shared::serve_client_of(stream, client, program)
                     })
                 }
                 Protocol::Udp => {
@@ -295,23 +291,23 @@ impl Listeners {
                 serve(Arc::new(socket)).await;
             }
         };
-        let worker = self.workers.first();
+        let worker = self.workers.runtimes().next();
         let serving = worker.map(|worker| worker.spawn(serving));
         Ok(serving.into_iter().collect())
     }
 
     /// Accepts connections on all threads, so that a free one takes the next.
-    fn accept(
+    fn accept<F: Future<Output = ()> + Send + 'static>(
         &self,
         socket: &Bound,
-        serve: impl Fn(TcpStream, SocketAddr) + Clone + Send + 'static,
+        serve: impl FnOnce(TcpStream, SocketAddr) -> F + Clone + Send + 'static,
     ) -> io::Result<Vec<JoinHandle<()>>> {
         let mut accepting = Vec::new();
-        for worker in &self.workers {
+        for (number, worker) in self.workers.runtimes().enumerate() {
             let Bound::Tcp(listener) = socket.try_clone()? else {
                 return Err(ErrorKind::InvalidInput.into());
             };
-            let (serve, full) = (serve.clone(), self.full.clone());
+            let (serve, full, workers) = (serve.clone(), self.full.clone(), self.workers.clone());
             accepting.push(worker.spawn(async move {
                 let Ok(listener) = tokio::net::TcpListener::from_std(listener) else {
                     return; // no free file descriptors: other threads accept
@@ -325,7 +321,10 @@ impl Listeners {
                         let _ = full.send(is_full); // fails when the process ends
                     }
                     match accepted {
-                        Ok((stream, client)) => serve(stream, client),
+                        Ok((stream, client)) => {
+                            let serve = serve.clone();
+                            workers.serve(number, stream, move |stream| serve(stream, client));
+                        }
                         Err(_) if lacks_files => tokio::time::sleep(FULL_PAUSE).await,
                         Err(_) => {} // the client has disconnected
                     }

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use libproc::Security;
 use parking_lot::Mutex;
-use rustix::net::sockopt;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -16,7 +15,7 @@ use tokio_rustls::{TlsConnector, TlsStream};
 use crate::frames::Framed;
 use crate::relay::{Link, Tls};
 use crate::request::{self, Answer, Connect};
-use crate::{PeerFailure, Protocol};
+use crate::{PeerFailure, Protocol, socket_options};
 
 /// Maximum time to connect to a machine or a program. After it, clients try another instance.
 pub(crate) const CONNECT: Duration = Duration::from_secs(1);
@@ -26,12 +25,6 @@ const ANSWER: Duration = Duration::from_secs(3);
 const IDLE_MAX: usize = 64;
 /// Time for which unused TLS connections are kept.
 const IDLE: Duration = Duration::from_secs(60);
-
-/// Silence after which a connection is checked, interval of the checks, and number of failed ones after which it breaks:
-/// 60 s in total.
-const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(30), Duration::from_secs(10), 3);
-/// Maximum time until the other side confirms data, in milliseconds.
-const UNCONFIRMED_MS: u32 = 60_000;
 
 /// Why an instance could not be reached.
 #[derive(Debug)]
@@ -174,18 +167,6 @@ enum Stream {
 /// Connects to a forwarder or a program.
 pub(crate) async fn dial(to: SocketAddr) -> io::Result<TcpStream> {
     let stream = timeout(CONNECT, TcpStream::connect(to)).await??;
-    prepare(&stream);
+    socket_options::set_outgoing(&stream, to);
     Ok(stream)
-}
-
-/// Sends data without delay, and notices when the other machine has failed.
-pub(crate) fn prepare(stream: &TcpStream) {
-    let (idle, interval, count) = KEEPALIVE;
-    // These calls fail only if the connection has just ended.
-    let _ = stream.set_nodelay(true);
-    let _ = sockopt::set_socket_keepalive(stream, true);
-    let _ = sockopt::set_tcp_keepidle(stream, idle);
-    let _ = sockopt::set_tcp_keepintvl(stream, interval);
-    let _ = sockopt::set_tcp_keepcnt(stream, count);
-    let _ = sockopt::set_tcp_user_timeout(stream, UNCONFIRMED_MS);
 }

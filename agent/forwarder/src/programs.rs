@@ -10,7 +10,8 @@ use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::peers::{CONNECT, dial, prepare};
+use crate::peers::{CONNECT, dial};
+use crate::socket_options;
 
 /// A program on this machine.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -101,7 +102,7 @@ async fn dial_within(network: &SocketServer, to: SocketAddr) -> io::Result<TcpSt
     socket.set_nonblocking(true)?;
     let connecting = TcpSocket::from_std_stream(socket).connect(to);
     let stream = timeout(CONNECT, connecting).await??;
-    prepare(&stream);
+    socket_options::set_outgoing(&stream, to);
     Ok(stream)
 }
 
@@ -112,7 +113,7 @@ async fn dial_as(socket: OwnedFd, client: Ipv4Addr, to: SocketAddr) -> io::Resul
     let socket = TcpSocket::from_std_stream(socket);
     socket.bind(SocketAddr::new(client.into(), 0))?;
     let stream = timeout(CONNECT, socket.connect(to)).await??;
-    prepare(&stream);
+    socket_options::set_outgoing(&stream, to);
     Ok(stream)
 }
 

@@ -6,14 +6,12 @@ use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 use libproc::Security;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::de::DeserializeOwned;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::runtime::{Builder, Handle};
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -23,10 +21,9 @@ use crate::listeners::Listeners;
 use crate::reachability::probe_peers;
 use crate::relay::now_ms;
 use crate::session::Shared;
+use crate::workers::Workers;
 use crate::{Command, Event};
 
-/// Maximum number of threads. More do not help, because the kernel does most of the work.
-const THREADS_MAX: usize = 4;
 /// Interval at which connections of draining instances are checked.
 const TICK: Duration = Duration::from_millis(20);
 /// Interval at which ports are tried again that other programs use.
@@ -63,8 +60,7 @@ enum Input {
 struct Process {
     shared: Arc<Shared>,
     listeners: Listeners,
-    /// Threads that serve connections.
-    workers: Vec<Handle>,
+    workers: Workers,
     control: Option<OwnedWriteHalf>,
     /// Forwarder that still has connections of its own.
     predecessor: Option<OwnedWriteHalf>,
@@ -97,8 +93,8 @@ pub async fn run(options: Options, security: Security, control: UnixStream) -> i
     let (inputs, mut received) = mpsc::unbounded_channel();
     let (full, mut is_full) = mpsc::unbounded_channel();
     let shared = Arc::new(Shared::new(security));
-    let workers = workers()?;
-    if let Some(worker) = workers.first() {
+    let workers = Workers::start()?;
+    if let Some(worker) = workers.runtimes().next() {
         let inputs = inputs.clone();
         worker.spawn(probe_peers(shared.clone(), move |peers| {
             let _ = inputs.send(Input::Report(Event::Unreachable(peers))); // fails when the process ends
@@ -205,7 +201,7 @@ impl Process {
             Command::Ping => {
                 let (workers, inputs) = (self.workers.clone(), inputs.clone());
                 tokio::spawn(async move {
-                    for worker in workers {
+                    for worker in workers.runtimes() {
                         worker.spawn(async {}).await.ok()?;
                     }
                     inputs.send(Input::Report(Event::Pong)).ok()
@@ -272,7 +268,8 @@ impl Process {
 
     /// Returns whether the process has nothing left to do.
     fn is_done(&self, patience: Duration) -> bool {
-        let is_unused = self.shared.connections() == 0 && self.predecessor.is_none();
+        let connections = self.workers.connections() + self.shared.flows();
+        let is_unused = connections == 0 && self.predecessor.is_none();
         let is_alone = self
             .alone_since
             .is_some_and(|since| since.elapsed() >= patience);
@@ -299,19 +296,6 @@ fn connect<T: DeserializeOwned + Send + 'static>(
         let _ = inputs.send(ended());
     });
     Ok(writer)
-}
-
-/// Starts the threads that serve connections. Each has a runtime of its own: connections rarely move.
-fn workers() -> io::Result<Vec<Handle>> {
-    let cores = thread::available_parallelism().map_or(1, usize::from);
-    let mut handles = Vec::new();
-    for number in 0..cores.min(THREADS_MAX) {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
-        handles.push(runtime.handle().clone());
-        let thread = thread::Builder::new().name(format!("forward-{number}"));
-        thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
-    }
-    Ok(handles)
 }
 
 /// Allows as many connections as the system permits: each needs two file descriptors.

@@ -17,7 +17,7 @@ use tokio_rustls::{TlsAcceptor, TlsStream};
 use crate::datagrams::tunnel_to;
 use crate::frames::Framed;
 use crate::instances::Instances;
-use crate::peers::{Failure, Peers, prepare};
+use crate::peers::{Failure, Peers};
 use crate::reachability::Reachability;
 use crate::relay::{Link, Stop, Tls, Watch, next_data, now_ms, relay};
 use crate::request::{self, Answer, Connect};
@@ -44,8 +44,8 @@ pub(crate) struct Shared {
     pub(crate) own: Mutex<Option<SocketAddr>>,
     /// Whether a successor accepts the new connections.
     pub(crate) retired: watch::Sender<bool>,
-    /// Number of forwarded connections.
-    connections: AtomicUsize,
+    /// Number of forwarded flows of datagrams.
+    flows: AtomicUsize,
 }
 
 /// A client and what it wants.
@@ -97,19 +97,17 @@ impl Shared {
             reachability: Mutex::default(),
             own: Mutex::default(),
             retired: watch::Sender::new(false),
-            connections: AtomicUsize::new(0),
+            flows: AtomicUsize::new(0),
         }
     }
 
-    /// Returns the number of forwarded connections.
-    pub(crate) fn connections(&self) -> usize {
-        self.connections.load(Relaxed)
+    /// Returns the number of forwarded flows of datagrams.
+    pub(crate) fn flows(&self) -> usize {
+        self.flows.load(Relaxed)
     }
 
     /// Serves a client that has connected to a published port.
     pub(crate) async fn serve_client(self: Arc<Shared>, stream: TcpStream, wanted: Wanted) {
-        let _counted = Counted::new(&self);
-        prepare(&stream);
         if let Some(server) = self.connect(wanted).await {
             self.forward(wanted, Link::Tcp(stream), server).await;
         }
@@ -117,13 +115,10 @@ impl Shared {
 
     /// Serves a client that has connected to a port of a program on this machine.
     pub(crate) async fn serve_client_of(
-        self: Arc<Shared>,
         stream: TcpStream,
         client: SocketAddr,
         program: Arc<Program>,
     ) {
-        let _counted = Counted::new(&self);
-        prepare(&stream);
         match program.connect(client).await {
             Ok(server) => {
                 let (mut client, mut server) = (Link::Tcp(stream), Link::Tcp(server));
@@ -186,8 +181,10 @@ impl Shared {
             let server = self.connect_here(&connect).await;
             return server.map_err(Failure::Refused);
         }
+        // Boxed, because the state of a TLS handshake would make the task of every connection several times as large.
+        let link = Box::pin(self.peers.open(forwarder, &connect)).await?;
         Ok(Server {
-            link: self.peers.open(forwarder, &connect).await?,
+            link,
             watch: Watch::new(None),
             peer: Some(forwarder),
             chosen: None,
@@ -273,8 +270,6 @@ impl Shared {
 
     /// Serves another forwarder, whose clients want to reach instances on this machine.
     pub(crate) async fn serve_peer(self: Arc<Shared>, mut stream: TcpStream) {
-        let _counted = Counted::new(&self);
-        prepare(&stream);
         if let Some(config) = self.security.tls_server() {
             let accepted = timeout(REQUEST, TlsAcceptor::from(config).accept(stream)).await;
             let Ok(Ok(stream)) = accepted else { return };
@@ -336,18 +331,18 @@ impl Shared {
     }
 }
 
-/// Counts a connection until it is dropped.
+/// Counts a flow of datagrams until it is dropped.
 pub(crate) struct Counted<'a>(&'a Shared);
 
 impl Counted<'_> {
     pub(crate) fn new(shared: &Shared) -> Counted<'_> {
-        shared.connections.fetch_add(1, Relaxed);
+        shared.flows.fetch_add(1, Relaxed);
         Counted(shared)
     }
 }
 
 impl Drop for Counted<'_> {
     fn drop(&mut self) {
-        self.0.connections.fetch_sub(1, Relaxed);
+        self.0.flows.fetch_sub(1, Relaxed);
     }
 }
