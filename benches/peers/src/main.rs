@@ -134,7 +134,7 @@ fn chosen_peers(args: &Args) -> anyhow::Result<Vec<&'static Peer>> {
         ensure!(known, "unknown peer `{name}`");
     }
     for name in &args.only {
-        let mut all = PATTERNS.iter().chain(&CASES).chain(&MACHINE_CASES);
+        let mut all = PATTERNS.iter().chain(CASES).chain(MACHINE_CASES);
         let known = all.any(|known| known == name);
         ensure!(known, "unknown pattern or case `{name}`");
     }
@@ -155,8 +155,8 @@ fn turns(args: &Args, present: &[&'static Peer]) -> Vec<Turn> {
     let wanted = |name: &&&str| args.only.is_empty() || args.only.iter().any(|only| only == **name);
     let mut turns = Vec::new();
     let (patterns, cases) = match args.between_machines {
-        true => (&[][..], &MACHINE_CASES),
-        false => (&PATTERNS[..], &CASES),
+        true => (&[][..], MACHINE_CASES),
+        false => (&PATTERNS[..], CASES),
     };
     for &name in patterns.iter().filter(wanted) {
         for &threads in &args.threads {
@@ -277,9 +277,9 @@ fn show(
     );
     println!();
     let cases = if args.between_machines {
-        &MACHINE_CASES
+        MACHINE_CASES
     } else {
-        &CASES
+        CASES
     };
     print!(
         "{}",

@@ -26,6 +26,8 @@ pub struct Peer {
     /// Number of messages of 0 or 100 bytes, messages of 1024 bytes, round trips and concurrent
     /// requests between two OS processes. Each takes about a second.
     pub remote: Option<[u64; 4]>,
+    /// True if it supports messages of 1 MiB, and one sender with several servers.
+    pub bulk: bool,
     /// True if it can be measured between two machines.
     pub machines: Machines,
 }
@@ -50,6 +52,7 @@ const fn local(name: &'static str, made: Made) -> Peer {
         made,
         local: true,
         remote: None,
+        bulk: false,
         machines: Machines::Never,
     }
 }
@@ -60,6 +63,7 @@ const fn remote(name: &'static str, made: Made, counts: [u64; 4]) -> Peer {
         made,
         local: false,
         remote: Some(counts),
+        bulk: false,
         machines: Machines::Never,
     }
 }
@@ -104,10 +108,12 @@ pub const PEERS: &[Peer] = &[
         made: OURS,
         local: true,
         remote: Some(QUICK),
+        bulk: true,
         machines: Machines::Also,
     },
     between_machines("libproc-tls", OURS, true, QUICK),
     Peer {
+        bulk: true,
         machines: Machines::Also,
         ..remote(FLOOR, OURS, QUICK)
     },
@@ -164,16 +170,18 @@ pub const PATTERNS: [&str; 16] = [
 pub const OURS_ALONE: [&str; 4] = ["memory-named", "memory-linked", "timers", "million"];
 
 /// Cases between two OS processes, in the order of the tables.
-pub const CASES: [&str; 5] = [
+pub const CASES: &[&str] = &[
     "one-way-0",
     "one-way-100",
     "one-way-1024",
+    "one-way-1048576",
+    FAN_OUT,
     "round-trip",
     "ask-100",
 ];
 
 /// Cases between two machines, in the order of the tables.
-pub const MACHINE_CASES: [&str; 5] = [
+pub const MACHINE_CASES: &[&str] = &[
     "one-way-100",
     "senders-16",
     "one-way-65536",
@@ -183,6 +191,19 @@ pub const MACHINE_CASES: [&str; 5] = [
 
 /// Number of messages of 1 KiB that take as long as one of 64 KiB.
 const LARGE: u64 = 20;
+/// Number of messages of 1 KiB that take as long as one of 1 MiB.
+const HUGE: u64 = 250;
+
+/// The case in which each message is sent to several servers.
+const FAN_OUT: &str = "fan-out-4";
+/// Number of its servers.
+const RECEIVERS: u64 = 4;
+
+/// Returns the number of servers that `case` needs.
+#[must_use]
+pub fn servers(case: &str) -> u64 {
+    if case == FAN_OUT { RECEIVERS } else { 1 }
+}
 
 /// Cookie that prevents accidental connections from other programs on this machine.
 const COOKIE: &str = "tepui-bench";
@@ -197,6 +218,9 @@ impl Peer {
         match case {
             "one-way-1024" => large,
             "one-way-65536" => large / LARGE,
+            "one-way-1048576" | FAN_OUT if !self.bulk => 0,
+            "one-way-1048576" => large / HUGE,
+            FAN_OUT => small / RECEIVERS,
             "round-trip" => round_trips,
             "ask-100" => asks,
             _ => small,

@@ -45,7 +45,7 @@ pub fn local(
     output(peer.command(target, threads, &words))
 }
 
-/// Measures `case` once, with a new server: on this machine, or between `machines`.
+/// Measures `case` once, with new servers: on this machine, or between `machines`.
 ///
 /// # Errors
 /// Fails if client or server fail or take too long.
@@ -57,18 +57,23 @@ pub fn remote(
     machines: Option<&Machines>,
 ) -> anyhow::Result<Vec<Figure>> {
     let count = (peer.count(case) as f64 * scale) as u64;
-    let port = free_port()?.to_string();
     let tls = peer.machines == peers::Machines::Only { tls: true };
     let place = |side, command: Command| match machines {
         Some(machines) => machines.place(side, &command, tls),
         None => command,
     };
-    let mut command = place(Side::Server, peer.command(target, 1, &["serve", &port]));
-    command.stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut serving = Ending(command.spawn().context("could not start the server")?);
-    listening(&mut serving.0)?;
+    let (mut servers, mut ports) = (Vec::new(), Vec::new());
+    for _ in 0..peers::servers(case) {
+        let port = free_port()?.to_string();
+        let mut command = place(Side::Server, peer.command(target, 1, &["serve", &port]));
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut server = Ending(command.spawn().context("could not start the server")?);
+        listening(&mut server.0)?;
+        servers.push(server);
+        ports.push(port);
+    }
     let count = count.max(1).to_string();
-    let command = peer.command(target, 1, &["remote", &port, case, &count]);
+    let command = peer.command(target, 1, &["remote", &ports.join(","), case, &count]);
     output(place(Side::Client, command))
 }
 

@@ -1,5 +1,6 @@
 //! Shows the progress of a benchmark on terminals.
 
+use std::io::{self, Write as _};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
@@ -26,6 +27,11 @@ impl Progress {
     /// Shows the next measurement.
     pub fn next(&self, what: &str) {
         self.0.set_message(what.to_owned());
+    }
+
+    /// Prints an intermediate result to standard error, above the bar.
+    pub fn report(&self, line: &str) {
+        let _ = self.0.suspend(|| writeln!(io::stderr(), "{line}")); // the final report repeats it
     }
 
     /// Marks the current measurement as complete.

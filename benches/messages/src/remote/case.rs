@@ -30,6 +30,11 @@ pub enum Kind {
         /// Number of sending processes.
         senders: usize,
     },
+    /// One-way messages from one process, each to one process on every server.
+    FanOut {
+        /// Number of servers.
+        servers: usize,
+    },
     /// One stream of items, each with the payload.
     Stream,
     /// Requests with responses.
@@ -53,6 +58,8 @@ pub enum Kind {
 pub(super) const TARGETS: usize = 1000;
 /// Number of sending processes in the case with many.
 const SENDERS: usize = 16;
+/// Number of servers in the case with many.
+const SERVERS: usize = 4;
 /// CPU time per message of a busy process.
 pub(super) const LABOUR: Duration = Duration::from_micros(200);
 /// Messages to busy processes per request to their neighbour, so that they are busy until the end.
@@ -99,15 +106,20 @@ const fn beside_busy(name: &'static str, busy: usize) -> Case {
 }
 
 /// All cases except the one with a fixed rate.
-pub const CASES: [Case; 11] = [
+pub const CASES: [Case; 13] = [
     one_way("one-way-0", 0, 2_000_000, 1),
     one_way("one-way-100", USUAL, 2_000_000, 1),
     one_way("one-way-1024", 1024, 500_000, 1),
     one_way("one-way-65536", 65_536, 50_000, 1),
+    one_way("one-way-1048576", 1 << 20, 2_000, 1),
     one_way("one-way-many", USUAL, 2_000_000, TARGETS),
     Case {
         kind: Kind::Senders { senders: SENDERS },
         ..one_way("senders-16", USUAL, 2_000_000, 1)
+    },
+    Case {
+        kind: Kind::FanOut { servers: SERVERS },
+        ..one_way("fan-out-4", USUAL, 500_000, 1)
     },
     Case {
         name: "stream-100",
@@ -132,6 +144,15 @@ impl Case {
             kind: Kind::Paced { per_second },
             bytes: USUAL,
             count: per_second * PACED_SECONDS,
+        }
+    }
+
+    /// Returns the number of servers that the case needs.
+    #[must_use]
+    pub fn servers(self) -> usize {
+        match self.kind {
+            Kind::FanOut { servers } => servers,
+            _ => 1,
         }
     }
 

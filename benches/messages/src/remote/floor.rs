@@ -19,7 +19,7 @@ use crate::measure::reading::Reading;
 /// Bytes per read and write.
 const BATCH: usize = 64 << 10;
 /// Maximum size of a frame, so that an invalid length does not allocate memory.
-const FRAME_MAX: usize = 1 << 20;
+const FRAME_MAX: usize = 2 << 20;
 /// Size of the length field.
 const LENGTH: usize = 4;
 /// Size of the header: receiver, sender and kind.
@@ -140,25 +140,34 @@ async fn serve_one(mut stream: TcpStream) -> io::Result<()> {
 pub(super) fn has(case: Case) -> bool {
     matches!(
         case.kind,
-        Kind::OneWay { .. } | Kind::Stream | Kind::Ask { .. }
+        Kind::OneWay { .. } | Kind::FanOut { .. } | Kind::Stream | Kind::Ask { .. }
     )
 }
 
-/// Measures `case` with the baseline at `address`.
-pub(super) fn measure(case: Case, address: SocketAddr) -> io::Result<Vec<Reading>> {
+/// Measures `case` with the baselines at `addresses`, one for each of its servers.
+pub(super) fn measure(case: Case, addresses: &[SocketAddr]) -> io::Result<Vec<Reading>> {
     libproc::run_alone(async {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
+        let mut streams = Vec::new();
+        for address in addresses {
+            let stream = TcpStream::connect(address).await?;
+            stream.set_nodelay(true)?;
+            streams.push(stream);
+        }
         match case.kind {
-            Kind::OneWay { targets } => one_way(case, stream, targets).await,
-            Kind::Stream => one_way(case, stream, 1).await,
-            Kind::Ask { in_flight } => ask(case, stream, in_flight).await,
+            Kind::OneWay { targets } => one_way(case, &mut streams, targets).await,
+            Kind::FanOut { .. } | Kind::Stream => one_way(case, &mut streams, 1).await,
+            Kind::Ask { in_flight } => ask(case, &mut streams[0], in_flight).await,
             Kind::Senders { .. } | Kind::Paced { .. } | Kind::BesideBusy { .. } => Ok(Vec::new()),
         }
     })
 }
 
-async fn one_way(case: Case, mut stream: TcpStream, targets: usize) -> io::Result<Vec<Reading>> {
+/// Sends all messages to each of the streams.
+async fn one_way(
+    case: Case,
+    streams: &mut [TcpStream],
+    targets: usize,
+) -> io::Result<Vec<Reading>> {
     let payload = vec![7; case.bytes];
     let mut out = BytesMut::with_capacity(2 * BATCH);
     let began = Instant::now();
@@ -170,15 +179,30 @@ async fn one_way(case: Case, mut stream: TcpStream, targets: usize) -> io::Resul
             &Load { bytes: &payload },
         )?;
         if out.len() >= BATCH {
-            stream.write_all(&out).await?;
+            for stream in &mut *streams {
+                stream.write_all(&out).await?;
+            }
             out.clear();
         }
     }
     put(&mut out, 1, COUNT, &Tagged { tag: 0, bytes: &[] })?;
-    stream.write_all(&out).await?;
+    for stream in &mut *streams {
+        stream.write_all(&out).await?;
+    }
+    for stream in streams {
+        if counted(stream).await? != case.count {
+            return Err(io::Error::other("the raw socket lost messages"));
+        }
+    }
+    let each = began.elapsed().as_nanos() as f64 / case.count as f64;
+    Ok(vec![Reading::time(case.name, case.of, each)])
+}
+
+/// Waits for the number of messages that the server has received.
+async fn counted(stream: &mut TcpStream) -> io::Result<u64> {
     let mut came = None;
     let mut buffer = BytesMut::with_capacity(BATCH);
-    while came.is_none() {
+    loop {
         if stream.read_buf(&mut buffer).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -186,16 +210,13 @@ async fn one_way(case: Case, mut stream: TcpStream, targets: usize) -> io::Resul
             came = Some(decode::<Tagged<'_>>(frame.body)?.tag);
             Ok(())
         })?;
+        if let Some(came) = came {
+            return Ok(came);
+        }
     }
-    let elapsed = began.elapsed();
-    if came != Some(case.count) {
-        return Err(io::Error::other("the raw socket lost messages"));
-    }
-    let each = elapsed.as_nanos() as f64 / case.count as f64;
-    Ok(vec![Reading::time(case.name, case.of, each)])
 }
 
-async fn ask(case: Case, mut stream: TcpStream, in_flight: u64) -> io::Result<Vec<Reading>> {
+async fn ask(case: Case, stream: &mut TcpStream, in_flight: u64) -> io::Result<Vec<Reading>> {
     let payload = vec![7; case.bytes];
     let mut latency = Latency::new();
     let (mut out, mut buffer) = (

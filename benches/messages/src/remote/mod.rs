@@ -12,6 +12,7 @@ mod tls;
 use std::io::{self, BufRead as _, BufReader};
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use libproc::Security;
@@ -22,10 +23,10 @@ pub use tls::TlsArgs;
 
 use crate::measure::cpu::processor_time;
 use crate::measure::machine::Machine;
-use crate::measure::page::{Outputs, Page};
+use crate::measure::page::{Outputs, Page, time};
 use crate::measure::progress::Progress;
 use crate::measure::ratio::{Measure, Ratio};
-use crate::measure::reading::{Reading, Rows};
+use crate::measure::reading::{Reading, Row, Rows};
 use sink::Bare;
 
 /// Maximum number of rounds.
@@ -40,8 +41,8 @@ pub struct Args {
     #[arg(value_name = "HOST:PORT")]
     pub address: Option<String>,
     /// Run only these cases, separated by commas: one-way-0, one-way-100, one-way-1024,
-    /// one-way-65536, one-way-many, senders-16, stream-100, round-trip, ask-100, beside-busy,
-    /// beside-100-busy, paced
+    /// one-way-65536, one-way-1048576, one-way-many, senders-16, fan-out-4 (only without an
+    /// address), stream-100, round-trip, ask-100, beside-busy, beside-100-busy, paced
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     pub cases: Vec<String>,
     /// Requests per second in `paced`, sent without waiting for responses. Latencies count from
@@ -181,31 +182,45 @@ impl Server {
             _child: child,
         })
     }
+}
 
-    /// Measures `case` with the program `by`.
-    ///
-    /// # Errors
-    /// Fails if the server fails or messages are lost.
-    pub fn measure(&self, by: By, case: Case, arbiters: usize) -> io::Result<Vec<Reading>> {
-        let port = |port| SocketAddr::new(self.address.ip(), port);
-        let (ours, theirs) = (processor_time(), ours::used(self.address, &self.security)?);
-        let readings = match by {
-            By::Libproc => ours::measure(case, self.address, &self.security, arbiters),
-            By::Floor => floor::measure(case, port(self.bare.floor)),
-            By::Echo => echo::measure(case, port(self.bare.echo)),
-        };
-        let readings = readings?;
-        let (ours, theirs) = (
-            processor_time() - ours,
-            ours::used(self.address, &self.security)?.saturating_sub(theirs),
-        );
-        let each = (ours + theirs).as_nanos() as f64 / case.count as f64;
-        let finish = |reading: Reading| Reading {
-            cpu: Some(each),
-            ..reading.by(by.name())
-        };
-        Ok(readings.into_iter().map(finish).collect())
-    }
+/// Measures `case` with the program `by`, and with as many of the `servers` as it needs.
+///
+/// # Errors
+/// Fails if there are too few servers, one of them fails, or messages are lost.
+pub fn measure(
+    servers: &[Server],
+    by: By,
+    case: Case,
+    arbiters: usize,
+) -> io::Result<Vec<Reading>> {
+    let too_few = || io::Error::other(format!("{} needs {} servers", case.name, case.servers()));
+    let servers = servers.get(..case.servers()).ok_or_else(too_few)?;
+    let addresses = |port: fn(&Server) -> u16| -> Vec<SocketAddr> {
+        let address = |server: &Server| SocketAddr::new(server.address.ip(), port(server));
+        servers.iter().map(address).collect()
+    };
+    let used = || -> io::Result<Duration> {
+        let of = |server: &Server| ours::used(server.address, &server.security);
+        servers.iter().map(of).sum()
+    };
+    let before = used()? + processor_time();
+    let readings = match by {
+        By::Libproc => {
+            let nodes = addresses(|server| server.address.port());
+            ours::measure(case, &nodes, &servers[0].security, arbiters)
+        }
+        By::Floor => floor::measure(case, &addresses(|server| server.bare.floor)),
+        By::Echo => echo::measure(case, addresses(|server| server.bare.echo)[0]),
+    };
+    let readings = readings?;
+    let used = (processor_time() + used()?).saturating_sub(before);
+    let each = used.as_nanos() as f64 / case.count as f64;
+    let finish = |reading: Reading| Reading {
+        cpu: Some(each),
+        ..reading.by(by.name())
+    };
+    Ok(readings.into_iter().map(finish).collect())
 }
 
 /// Runs the benchmark and prints the results. `serving` returns a command that runs this program as
@@ -216,39 +231,40 @@ impl Server {
 pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Result<()> {
     let cases = chosen(args)?;
     let security = args.tls.load()?;
-    let server = match &args.address {
-        Some(address) => Server::at(address, security)?,
-        None => {
-            let mut command = serving()?;
-            command.args(args.tls.flags());
-            Server::start(command, security, args.arbiters)?
-        }
+    let mut servers = Vec::new();
+    if let Some(address) = &args.address {
+        servers.push(Server::at(address, security.clone())?);
+    }
+    let programs = |case| {
+        let all = [By::Libproc, By::Floor, By::Echo].into_iter();
+        all.filter(move |by| by.does(case))
     };
     let machine = Machine::here();
-    let mut turns = Vec::new();
+    let turns = cases.iter().flat_map(|case| programs(*case)).count();
+    let progress = Progress::new(turns * args.rounds);
+    let mut rows = Vec::new();
     for case in cases {
-        for by in [By::Libproc, By::Floor, By::Echo] {
-            if by.does(case) {
-                turns.push((by, case.scaled(args.scale)));
-            }
+        while servers.len() < case.servers() {
+            let mut command = serving()?;
+            command.args(args.tls.flags());
+            servers.push(Server::start(command, security.clone(), args.arbiters)?);
         }
-    }
-    let progress = Progress::new(turns.len() * args.rounds);
-    let mut rows = Rows::default();
-    for _ in 0..args.rounds {
-        for &(by, case) in &turns {
+        let mut of_case = Rows::default();
+        // The programs take turns, so that changes in the speed of the machine affect all of them.
+        for by in (0..args.rounds).flat_map(|_| programs(case)) {
             progress.next(&format!("{} of {}", case.name, by.name()));
-            let readings = server
-                .measure(by, case, args.arbiters)
+            let readings = measure(&servers, by, case.scaled(args.scale), args.arbiters)
                 .with_context(|| format!("could not measure {} with {}", case.name, by.name()))?;
-            readings
-                .into_iter()
-                .for_each(|reading| rows.add(args.arbiters, reading));
+            for reading in readings {
+                of_case.add(args.arbiters, reading);
+            }
             progress.done();
         }
+        let of_case = of_case.finish();
+        progress.report(&summary(case, &of_case));
+        rows.extend(of_case);
     }
     drop(progress);
-    let rows = rows.finish();
     let mut ratios = Vec::new();
     for other in [By::Floor, By::Echo] {
         for row in rows.iter().filter(|row| row.by == By::Libproc.name()) {
@@ -275,6 +291,14 @@ pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Re
     args.outputs.show(&page)
 }
 
+/// Returns a line with the medians of a case.
+fn summary(case: Case, rows: &[Row]) -> String {
+    let rows = rows.iter().filter(|row| row.name == case.name);
+    let medians = rows.map(|row| format!("{} {}", row.by, time(row.median)));
+    let medians = medians.collect::<Vec<_>>().join(", ");
+    format!("{} ({}): {medians}", case.name, case.of)
+}
+
 /// Validates the arguments, and returns the selected cases.
 fn chosen(args: &Args) -> anyhow::Result<Vec<Case>> {
     let positive = args.scale.is_finite() && args.scale > 0.0;
@@ -295,7 +319,9 @@ fn chosen(args: &Args) -> anyhow::Result<Vec<Case>> {
     );
     let mut all = CASES.to_vec();
     all.push(Case::paced(args.rate));
+    let has_servers = |case: &Case| args.address.is_none() || case.servers() == 1;
     if args.cases.is_empty() {
+        all.retain(has_servers);
         return Ok(all);
     }
     let mut cases = Vec::new();
@@ -303,6 +329,10 @@ fn chosen(args: &Args) -> anyhow::Result<Vec<Case>> {
         let Some(case) = all.iter().find(|case| case.name == name) else {
             bail!("unknown case `{name}`: see --help for all cases");
         };
+        ensure!(
+            has_servers(case),
+            "`{name}` needs several servers: omit the address to start them on this machine"
+        );
         cases.push(*case);
     }
     Ok(cases)
@@ -314,14 +344,16 @@ mod tests {
 
     #[test]
     fn all_cases_deliver_all_messages() {
-        let address = serve::serve_in_thread();
-        let server = Server::meet(address, Security::none(), None).expect("it serves");
+        let start = |_| Server::meet(serve::serve_in_thread(), Security::none(), None);
+        let most = CASES.into_iter().map(Case::servers).max().unwrap_or(1);
+        let servers: Result<Vec<Server>, _> = (0..most).map(start).collect();
+        let servers = servers.expect("they serve");
         for case in CASES.into_iter().chain([Case::paced(2000)]) {
             for by in [By::Libproc, By::Floor, By::Echo] {
                 if !by.does(case) {
                     continue;
                 }
-                let readings = server.measure(by, case.scaled(0.01), 1);
+                let readings = measure(&servers, by, case.scaled(0.005), 1);
                 let readings = readings.unwrap_or_else(|error| panic!("{case:?}: {error}"));
                 assert!(!readings.is_empty(), "{case:?}");
                 for reading in readings {

@@ -62,10 +62,11 @@ fn beside(address: SocketAddr) -> String {
     }
 }
 
-/// Measures `case` with the node at `address`, from a new node with this number of threads.
+/// Measures `case` with the nodes at `addresses`, one for each of its servers, from a new node with this number of
+/// threads.
 pub(super) fn measure(
     case: Case,
-    address: SocketAddr,
+    addresses: &[SocketAddr],
     security: &Security,
     arbiters: usize,
 ) -> io::Result<Vec<Reading>> {
@@ -73,21 +74,23 @@ pub(super) fn measure(
         let node = Node::builder()
             .workers(arbiters)
             .security(security.clone())
-            .bind(&beside(address))
+            .bind(&beside(addresses[0]))
             .await?;
         let targets = match case.kind {
             Kind::OneWay { targets } => targets,
             Kind::Senders { senders } => senders,
-            Kind::Stream | Kind::Ask { .. } | Kind::Paced { .. } => 1,
+            Kind::FanOut { .. } | Kind::Stream | Kind::Ask { .. } | Kind::Paced { .. } => 1,
             Kind::BesideBusy { busy } => 1 + busy,
         };
-        let upid = |number| Upid::new(sink::id(number), address).map_err(io::Error::other);
-        let sinks: Result<Vec<Pid<Sinking>>, _> = (0..targets)
-            .map(|number| upid(number).map(Pid::assume))
-            .collect();
-        let sinks = sinks?;
+        let mut sinks: Vec<Pid<Sinking>> = Vec::new();
+        for &address in addresses {
+            for number in 0..targets {
+                let upid = Upid::new(sink::id(number), address).map_err(io::Error::other)?;
+                sinks.push(Pid::assume(upid));
+            }
+        }
         let readings = match case.kind {
-            Kind::OneWay { .. } => one_way(&node, case, vec![sinks]).await,
+            Kind::OneWay { .. } | Kind::FanOut { .. } => one_way(&node, case, vec![sinks]).await,
             Kind::Senders { .. } => {
                 let each = sinks.into_iter().map(|sink| vec![sink]).collect();
                 one_way(&node, case, each).await
@@ -102,8 +105,8 @@ pub(super) fn measure(
     })
 }
 
-/// Sends all messages from one process for each list of sinks, which get them in turn, and waits
-/// until they have arrived.
+/// Sends all messages from one process for each list of sinks, and waits until they have arrived. Sinks of one
+/// server get them in turn; sinks of several servers each get all.
 async fn one_way(
     node: &Node,
     case: Case,
@@ -111,7 +114,7 @@ async fn one_way(
 ) -> io::Result<Vec<Reading>> {
     let all = sinks.concat();
     let before = counted(node, &all).await?;
-    let senders = sinks.len() as u64;
+    let (senders, servers) = (sinks.len() as u64, case.servers());
     let window = WINDOW_BYTES / (case.bytes as u64 + OVERHEAD) / senders;
     let mut started = Vec::new();
     for (number, sinks) in (0..).zip(sinks) {
@@ -124,6 +127,7 @@ async fn one_way(
             unheard: 0,
             bursting: true,
             sinks,
+            servers,
             done: Some(done),
         };
         started.push((node.spawn(&format!("sender-{number}"), sender), finished));
@@ -137,11 +141,10 @@ async fn one_way(
     }
     let elapsed = began.elapsed();
     let came = counted(node, &all).await? - before;
-    if came != case.count {
-        return Err(io::Error::other(format!(
-            "only {came} of {} messages arrived",
-            case.count
-        )));
+    let sent = case.count * servers as u64;
+    if came != sent {
+        let why = format!("only {came} of {sent} messages arrived");
+        return Err(io::Error::other(why));
     }
     let each = elapsed.as_nanos() as f64 / case.count as f64;
     Ok(vec![Reading::time(case.name, case.of, each)])
@@ -188,12 +191,14 @@ protocol! {
 struct Sender {
     payload: Blob,
     sinks: Vec<Pid<Sinking>>,
+    /// Number of servers. If there are several, each has one of the sinks.
+    servers: usize,
     left: u64,
     /// Number of messages per turn.
     burst: u64,
     /// Maximum number of messages in flight.
     window: u64,
-    /// Messages that no sink has confirmed yet.
+    /// Messages that were not confirmed yet, summed over all servers.
     unheard: u64,
     /// True if the next burst is scheduled.
     bursting: bool,
@@ -218,7 +223,8 @@ impl Sender {
     }
 
     fn burst_again(&mut self, ctx: &mut Context<Self>) {
-        if !self.bursting && self.left > 0 && self.unheard + self.burst <= self.window {
+        let unheard = self.unheard.div_ceil(self.servers as u64);
+        if !self.bursting && self.left > 0 && unheard + self.burst <= self.window {
             self.bursting = true;
             ctx.tell(&ctx.pid(), Burst {});
         }
@@ -239,18 +245,23 @@ impl Handler<Burst> for Sender {
         let count = self.left.min(self.burst);
         let targets = self.sinks.len() as u64;
         for number in self.left - count..self.left {
-            let sink = &self.sinks[(number % targets) as usize];
             let bytes = self.payload.clone();
-            ctx.tell(sink, Load { bytes });
+            if self.servers > 1 {
+                ctx.tell_many(&self.sinks, &Load { bytes });
+            } else {
+                ctx.tell(&self.sinks[(number % targets) as usize], Load { bytes });
+            }
         }
         self.left -= count;
-        self.unheard += count;
         self.bursting = false;
         // Messages to a node arrive in order, so the response confirms the burst before it.
-        let asked = ctx.ask(&self.sinks[0], Count {});
-        ctx.defer(asked, move |this, answer, ctx| {
-            this.heard(count, answer, ctx)
-        });
+        for sink in &self.sinks[..self.servers] {
+            self.unheard += count;
+            let asked = ctx.ask(sink, Count {});
+            ctx.defer(asked, move |this, answer, ctx| {
+                this.heard(count, answer, ctx)
+            });
+        }
         self.burst_again(ctx);
     }
 }

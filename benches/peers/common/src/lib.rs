@@ -3,7 +3,8 @@
 //! `PROGRAM local PATTERN THREADS SCALE` prints `peer pattern threads value`. Programs with
 //! remoting also support `PROGRAM serve PORT`, which runs until standard input is closed, and
 //! `PROGRAM remote PORT CASE COUNT`, which prints `peer case threads value p50 p99 p999`. Values
-//! are nanoseconds per operation, or bytes.
+//! are nanoseconds per operation, or bytes. For `fan-out-4`, `PORT` is the ports of four servers,
+//! separated by commas.
 
 use std::future::Future;
 use std::io::Read as _;
@@ -107,16 +108,19 @@ pub struct Case {
     pub in_flight: u64,
     /// Number of tasks that send one-way messages.
     pub senders: u64,
+    /// Ports of the servers. Each receives all one-way messages.
+    pub ports: Vec<u16>,
 }
 
 impl Case {
     /// Returns the case with this name.
-    pub fn named(name: &str, count: u64) -> Option<Case> {
+    pub fn named(name: &str, count: u64, ports: Vec<u16>) -> Option<Case> {
         let (bytes, in_flight, senders) = match name {
             "one-way-0" => (0, 0, 1),
-            "one-way-100" => (100, 0, 1),
+            "one-way-100" | "fan-out-4" => (100, 0, 1),
             "one-way-1024" => (1024, 0, 1),
             "one-way-65536" => (65_536, 0, 1),
+            "one-way-1048576" => (1 << 20, 0, 1),
             "senders-16" => (100, 0, 16),
             "round-trip" => (100, 1, 1),
             "ask-100" => (100, 100, 1),
@@ -129,6 +133,7 @@ impl Case {
             count,
             in_flight,
             senders,
+            ports,
         })
     }
 }
@@ -152,10 +157,13 @@ pub fn call() -> Call {
         ["serve", port] => Call::Serve {
             port: number(port) as u16,
         },
-        ["remote", port, case, count] => Call::Remote {
-            port: number(port) as u16,
-            case: Case::named(case, number(count)).expect("a case"),
-        },
+        ["remote", ports, case, count] => {
+            let ports: Vec<u16> = ports.split(',').map(|port| number(port) as u16).collect();
+            Call::Remote {
+                port: ports[0],
+                case: Case::named(case, number(count), ports).expect("a case"),
+            }
+        }
         _ => panic!("usage: local PATTERN THREADS SCALE | serve PORT | remote PORT CASE COUNT"),
     }
 }
@@ -337,10 +345,12 @@ pub async fn ask_from_one<F: Future<Output = ()>>(
         .await;
 }
 
-/// Returns the resident memory of this OS process in bytes.
+/// Returns the resident memory of this OS process in bytes, without pages of code.
 pub fn resident_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("RssAnon:"));
     let kib = line.map_or("", |rest| rest.trim_end_matches("kB").trim());
     kib.parse::<u64>().unwrap_or_default() * 1024
 }

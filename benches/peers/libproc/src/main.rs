@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use anyhow::{Context, bail};
 use message_benches::actors::{Load, PATTERNS};
-use message_benches::remote::{By, CASES, ServeArgs, Server, TlsArgs, serve};
+use message_benches::remote::{By, CASES, ServeArgs, Server, TlsArgs, measure, serve};
 
 fn main() -> anyhow::Result<()> {
     let all: Vec<String> = std::env::args().skip(1).collect();
@@ -24,7 +24,7 @@ fn main() -> anyhow::Result<()> {
             tls: TlsArgs::from_env(),
             until_end_of_input: true,
         }),
-        ["remote", port, case, count] => remote(port, case, count.parse()?),
+        ["remote", ports, case, count] => remote(ports, case, count.parse()?),
         _ => bail!("usage: local PATTERN THREADS SCALE | serve PORT | remote PORT CASE COUNT"),
     }
 }
@@ -49,7 +49,7 @@ fn local(name: &str, load: Load) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn remote(port: &str, name: &str, count: u64) -> anyhow::Result<()> {
+fn remote(ports: &str, name: &str, count: u64) -> anyhow::Result<()> {
     let by = match std::env::var("PEER").as_deref() {
         Ok("floor") => By::Floor,
         Ok("echo") => By::Echo,
@@ -60,9 +60,12 @@ fn remote(port: &str, name: &str, count: u64) -> anyhow::Result<()> {
         .find(|case| case.name == name)
         .with_context(|| format!("unknown case `{name}`"))?;
     case.count = count;
-    let address = SocketAddr::new(host()?, port.parse()?);
-    let server = Server::at(&address.to_string(), TlsArgs::from_env().load()?)?;
-    for reading in server.measure(by, case, 1)? {
+    let mut servers = Vec::new();
+    for port in ports.split(',') {
+        let address = SocketAddr::new(host()?, port.parse()?).to_string();
+        servers.push(Server::at(&address, TlsArgs::from_env().load()?)?);
+    }
+    for reading in measure(&servers, by, case, 1)? {
         let peer = std::env::var("PEER").unwrap_or_else(|_| by.name().to_owned());
         let mut line = format!("{peer} {name} 1 {:.2}", reading.value);
         for quantile in [0.5, 0.99, 0.999] {
