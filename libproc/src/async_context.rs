@@ -123,7 +123,7 @@ impl<A: Process> AsyncContext<A> {
         let to = successor.as_ref().unwrap_or(to);
         let waits = WaitsFor::new(node, from, to.upid(), M::NAME);
         let (sender, answer) = oneshot::channel();
-        let reply = ReplyTo(waits.asker(sender, false)).with_terms(within, Tags::NONE);
+        let reply = ReplyTo(waits.asker(sender, false)).until(Some(until), Tags::NONE);
         let ask = node.post_from_handler(Some(from), to, message, reply);
         async move { unbox(&mut waits.outcome(ask, answer, until).await) }
     }

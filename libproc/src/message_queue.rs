@@ -80,71 +80,49 @@ pub(crate) enum Finished {
     Awaiting,
 }
 
-/// The messages that a process handles in its turn.
-pub(crate) enum TurnMessages<P: MessageTable> {
-    /// The only message. Its queue stays in the mailbox, which saves exchanging it: most turns of
-    /// most processes are for one message.
-    One(Option<Envelope<P>>),
-    /// The whole queue. The mailbox has another one meanwhile.
-    Queue(Box<MessageQueue<P>>),
-}
+/// The messages that a process handles in its turn: its whole queue, so that they are read in their
+/// place. The mailbox has another queue meanwhile, if it needs one.
+pub(crate) struct TurnMessages<P: MessageTable>(Option<Box<MessageQueue<P>>>);
 
 impl<P: MessageTable> TurnMessages<P> {
     /// Takes the messages out of a mailbox. Must be followed by [`finish`](TurnMessages::finish).
     #[inline]
     pub(crate) fn begin(mailbox: &mut Option<Box<dyn AnyQueue>>) -> TurnMessages<P> {
-        let queue = mailbox.as_mut().and_then(|queue| typed::<P>(&mut **queue));
-        match queue {
-            Some(queue) if queue.is_exchanged() => match MessageQueue::begin(mailbox) {
-                Some(queue) => TurnMessages::Queue(queue),
-                None => TurnMessages::One(None),
-            },
-            Some(queue) => TurnMessages::One(queue.envelopes.pop_front()),
-            None => TurnMessages::One(None),
+        let mut queue = mailbox.take().and_then(cast_box::<MessageQueue<P>, _>);
+        if let Some(spare) = queue.as_mut().and_then(|queue| queue.spare.take()) {
+            *mailbox = Some(spare);
         }
+        TurnMessages(queue)
     }
 
+    #[inline]
     pub(crate) fn len(&self) -> usize {
-        match self {
-            TurnMessages::One(message) => usize::from(message.is_some()),
-            TurnMessages::Queue(queue) => queue.envelopes.len(),
-        }
+        self.0.as_ref().map_or(0, |queue| queue.envelopes.len())
     }
 
     #[inline(always)]
     pub(crate) fn next(&mut self) -> Option<Envelope<P>> {
-        match self {
-            TurnMessages::One(message) => message.take(),
-            TurnMessages::Queue(queue) => queue.envelopes.pop_front(),
-        }
+        self.0.as_mut()?.envelopes.pop_front()
     }
 
-    /// Puts the remaining messages back after a turn, in front of newer ones. `known` is the
-    /// capacity class of the queue after the last turn.
+    /// Puts the remaining messages back after a turn, in front of newer ones.
     #[inline]
-    pub(crate) fn finish(
-        self,
-        mailbox: &mut Option<Box<dyn AnyQueue>>,
-        known: CapacityClass,
-    ) -> Finished {
-        let left = match self {
-            TurnMessages::Queue(queue) => return queue.finish(mailbox),
-            TurnMessages::One(left) => left,
+    pub(crate) fn finish(self, mailbox: &mut Option<Box<dyn AnyQueue>>) -> Finished {
+        let since = mailbox.take().and_then(cast_box::<MessageQueue<P>, _>);
+        let mut queue = match (self.0, since) {
+            (Some(queue), Some(since)) => queue.joined(since),
+            (Some(queue), None) | (None, Some(queue)) => queue,
+            (None, None) => return Finished::Empty(CapacityClass::Zero),
         };
-        let Some(queue) = mailbox else {
-            return Finished::Empty(CapacityClass::Zero);
+        queue.envelopes.rewind();
+        let finished = match queue.room() {
+            _ if !queue.envelopes.is_empty() => Finished::More,
+            CapacityClass::Large | CapacityClass::Huge => Finished::Empty(queue.recycle()),
+            small => Finished::Empty(small),
         };
-        if let Some(left) = left
-            && let Some(queue) = typed::<P>(&mut **queue)
-        {
-            queue.envelopes.push_front(left);
-        }
-        match queue.len() {
-            // A queue that has grown contained several messages, so it was taken as a whole.
-            0 if known == CapacityClass::Zero => Finished::Empty(queue.room()),
-            0 => Finished::Empty(known),
-            _ => Finished::More,
-        }
+        debug_assert!(mailbox.is_none());
+        std::mem::forget(mailbox.replace(queue)); // the old value is `None`: skip its drop check
+        finished
     }
 }
 
@@ -192,72 +170,47 @@ impl<P: MessageTable> MessageQueue<P> {
         }
     }
 
-    /// Takes the queue out of a mailbox for a turn. Must be followed by
-    /// [`finish`](MessageQueue::finish).
-    fn begin(mailbox: &mut Option<Box<dyn AnyQueue>>) -> Option<Box<MessageQueue<P>>> {
-        let mut queue = cast_box::<MessageQueue<P>, _>(mailbox.take()?)?;
-        if let Some(spare) = queue.spare.take() {
-            *mailbox = Some(spare);
-        }
-        Some(queue)
-    }
-
-    /// Returns true if the whole queue must be taken for a turn: it has several messages, or is in
-    /// front of another one.
-    #[inline]
-    fn is_exchanged(&self) -> bool {
-        let behind = self.spare.as_ref();
-        self.envelopes.len() > 1 || behind.is_some_and(|behind| !behind.envelopes.is_empty())
-    }
-
-    /// Puts the queue back after a turn, with the remaining messages in front of newer ones.
-    fn finish(mut self: Box<Self>, mailbox: &mut Option<Box<dyn AnyQueue>>) -> Finished {
-        if let Some(since) = mailbox.take().and_then(cast_box) {
-            self = self.joined(since);
-        }
-        let mut finished = Finished::More;
-        if self.envelopes.is_empty() {
-            let mut capacity_class = self.room();
-            if capacity_class > CapacityClass::Small {
-                capacity_class = self.recycle();
-            }
-            finished = Finished::Empty(capacity_class);
-        }
-        debug_assert!(mailbox.is_none());
-        std::mem::forget(mailbox.replace(self)); // the old value is `None`: skip its drop check
-        finished
-    }
-
     /// Takes the empty spare queue, or creates one.
     pub(crate) fn take_spare(&mut self) -> Box<Self> {
         let spare = self.spare.take();
         spare.unwrap_or_else(|| Box::new(MessageQueue::for_one()))
     }
 
-    /// Puts this queue in front of the one in a mailbox. [`begin`](MessageQueue::begin) then takes
+    /// Puts this queue in front of the one in a mailbox. [`TurnMessages::begin`] then takes
     /// only this one.
     pub(crate) fn put_in_front(mut self: Box<Self>, mailbox: &mut Option<Box<dyn AnyQueue>>) {
         self.spare = mailbox.take().and_then(cast_box);
         *mailbox = Some(self);
     }
 
-    /// Frees the capacity after a burst if it is large. Otherwise resets the queue, so that the
-    /// next message is written to its beginning, which is still in the cache.
+    /// Frees the capacity after a burst if it is large.
+    #[inline(never)]
     fn recycle(&mut self) -> CapacityClass {
         if self.bytes() > KEEP_BYTES {
             *self = MessageQueue::for_one();
         }
-        self.envelopes.clear();
         self.room()
     }
 
     /// Combines two queues in order and keeps the emptied one as a spare.
+    #[inline]
     fn joined(mut self: Box<Self>, mut since: Box<Self>) -> Box<Self> {
-        if self.envelopes.is_empty() {
-            self.envelopes.clear(); // as in `recycle`
-            since.spare = Some(self);
-            return since;
+        if !self.envelopes.is_empty() {
+            return self.extended(since);
         }
+        if since.envelopes.is_empty() {
+            // The next message goes to the queue that was just read, which is in the cache.
+            self.spare = Some(since);
+            return self;
+        }
+        self.envelopes.rewind();
+        since.spare = Some(self);
+        since
+    }
+
+    /// Like [`joined`](MessageQueue::joined), if this queue has messages left.
+    #[inline(never)]
+    fn extended(mut self: Box<Self>, mut since: Box<Self>) -> Box<Self> {
         let stop = match since.envelopes.front() {
             Some(Envelope::System(System::Stop(_))) => since.envelopes.pop_front(),
             _ => None,
@@ -280,6 +233,7 @@ impl<P: MessageTable> MessageQueue<P> {
         }
     }
 
+    #[inline]
     fn bytes(&self) -> usize {
         let spare = self
             .spare
@@ -368,6 +322,7 @@ impl<P: MessageTable> AnyQueue for MessageQueue<P> {
         None
     }
 
+    #[inline]
     fn room(&self) -> CapacityClass {
         match self.bytes() {
             0 => CapacityClass::Zero,

@@ -38,6 +38,7 @@ impl Room {
         self.0.get_or_insert_default().clone()
     }
 
+    #[inline]
     pub(crate) fn made(&self) {
         if let Some(waiting) = &self.0 {
             waiting.notify_waiters();

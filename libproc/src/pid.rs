@@ -267,6 +267,9 @@ impl PartialOrd for Upid {
 
 impl Ord for Upid {
     fn cmp(&self, other: &Upid) -> Ordering {
+        if self.is_of(&other.0.home) {
+            return self.0.id.cmp(&other.0.id);
+        }
         (self.address(), &self.0.id).cmp(&(other.address(), &other.0.id))
     }
 }

@@ -87,7 +87,8 @@ impl ReplyTo {
         self.until(Instant::now().checked_add(within), tags)
     }
 
-    fn until(self, until: Option<Instant>, tags: Tags) -> ReplyTo {
+    /// Adds terms. `None`: the ask does not expire.
+    pub(crate) fn until(self, until: Option<Instant>, tags: Tags) -> ReplyTo {
         let reply = self;
         ReplyTo(Asker::Terms(Box::new(Terms { reply, until, tags })))
     }
@@ -139,14 +140,13 @@ impl ReplyTo {
 /// Called before a message is passed to its handler. Removes the terms of an ask. Returns `None` if the ask
 /// has expired: it has then failed, and must not be handled.
 pub(crate) fn admit(reply: &mut Option<ReplyTo>, node: &Node) -> Option<Admitted> {
-    let terms = reply.as_ref().and_then(ReplyTo::terms);
-    let is_expired = terms.is_some_and(Terms::is_expired);
-    let tags = terms.map_or(Tags::NONE, |terms| terms.tags);
-    let until = terms.and_then(|terms| terms.until);
-    *reply = reply.take().map(ReplyTo::without_terms);
-    if let Some(reply) = reply.take_if(|_| is_expired) {
-        reply.fail(AskError::Timeout, node);
-        return None;
+    let (mut tags, mut until) = (Tags::NONE, None);
+    if let Some(ReplyTo(Asker::Terms(terms))) = reply.take_if(|reply| reply.terms().is_some()) {
+        if terms.is_expired() {
+            terms.reply.fail(AskError::Timeout, node);
+            return None;
+        }
+        (*reply, tags, until) = (Some(terms.reply), terms.tags, terms.until);
     }
     TAGS.set(tags);
     UNTIL.set(until);

@@ -83,8 +83,14 @@ impl Node {
         to: &Pid<P>,
         message: M,
     ) -> impl Future<Output = Result<M::Result, AskError>> + Send + 'static + use<P, M> {
-        let answer = self.ask_for_task(None, to, message);
-        async move { unbox(&mut answer.await.unwrap_or(Err(AskError::Lost))) }
+        let answer = self.ask_for_task(to, message);
+        async move {
+            // By reference, because moving the outcome soon after it was written would stall the processor.
+            match &mut answer.await {
+                Ok(outcome) => unbox(outcome),
+                Err(_) => Err(AskError::Lost),
+            }
+        }
     }
 
     /// Sends `message` from outside any process, and waits until it was handled.

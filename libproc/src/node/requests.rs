@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Node;
 use crate::ask::{AskError, unbox};
-use crate::asker::{Asker, Outcome, ReplyTo};
+use crate::asker::{Asker, ReplyTo};
 use crate::blocking;
 use crate::pid::{Pid, Upid};
 use crate::protocol::{Accepts, Wire};
@@ -166,6 +166,7 @@ impl Node {
 
 impl Node {
     /// Sends an ask of an `async` handler. Returns its number if it was sent to another node, otherwise 0.
+    /// The caller has already replaced `to` by its successor, if any.
     pub(crate) fn post_from_handler<P: Accepts<M>, M: Wire>(
         &self,
         from: Option<&Upid>,
@@ -174,26 +175,12 @@ impl Node {
         reply: ReplyTo,
     ) -> u64 {
         if !self.is_elsewhere(to) {
-            self.post(None, from, to, message, Some(reply));
+            self.post_here(from, to, message, Some(reply));
             return 0;
         }
         let write = |bytes: &mut Vec<u8>| message.to_wire(bytes);
         let message = Outgoing::new::<M>(&write, false);
         transport::send(self, from, to, &message, Some(reply));
         message.ask.get()
-    }
-
-    /// Sends a message for a task, and returns where the answer arrives.
-    #[inline]
-    pub(crate) fn ask_for_task<P: Accepts<M>, M: Wire>(
-        &self,
-        from: Option<&Upid>,
-        to: &Pid<P>,
-        message: M,
-    ) -> oneshot::Receiver<Outcome> {
-        let (sender, answer) = oneshot::channel();
-        let reply = ReplyTo(Asker::Task(sender));
-        self.post(None, from, to, message, Some(reply));
-        answer
     }
 }

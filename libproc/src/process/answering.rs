@@ -108,8 +108,11 @@ impl Due<'_> {
     }
 
     fn send_away<T: Send + 'static>(self, value: T, encode: Encode<T>) {
-        if let Some(reply) = self.reply.take() {
-            reply.send(Ok(value), encode, self.worker.node(), Some(&self.worker));
+        match self.reply.take() {
+            // The task may have stopped waiting.
+            Some(ReplyTo(Asker::Task(sender))) => drop(sender.send(Ok(answer(value)))),
+            Some(reply) => reply.send(Ok(value), encode, self.worker.node(), Some(&self.worker)),
+            None => {}
         }
     }
 
@@ -188,9 +191,17 @@ impl Due<'_> {
 }
 
 impl Drop for Due<'_> {
+    #[inline]
     fn drop(&mut self) {
-        if let Some(reply) = self.reply.take() {
-            reply.fail(dropped(), self.worker.node());
+        if self.reply.is_some() {
+            fail_dropped(self.reply, &self.worker);
         }
+    }
+}
+
+#[cold]
+fn fail_dropped(reply: &mut Option<ReplyTo>, worker: &LocalWorker) {
+    if let Some(reply) = reply.take() {
+        reply.fail(dropped(), worker.node());
     }
 }

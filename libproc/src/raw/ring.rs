@@ -1,4 +1,4 @@
-//! The queue that holds the envelopes of a mailbox.
+//! The queue that holds the envelopes of a mailbox, and the processes that wait for a turn.
 //!
 //! [`Ring::push_with`] constructs an entry in its place. `VecDeque::push_back` takes an entry that
 //! was constructed elsewhere, and copies it in larger units than those in which its fields were just
@@ -113,6 +113,14 @@ impl<T> Ring<T> {
         }
     }
 
+    /// If the queue is empty, makes its first place the next one, which is the most likely to be in the cache.
+    #[inline]
+    pub(crate) fn rewind(&mut self) {
+        if self.len == 0 {
+            self.head = 0;
+        }
+    }
+
     /// Drops all entries. The next one is written to the first place.
     pub(crate) fn clear(&mut self) {
         while let Some(entry) = self.pop_front() {
@@ -157,6 +165,12 @@ impl<T> Ring<T> {
             larger.len += 1;
         }
         *self = larger;
+    }
+}
+
+impl<T> Default for Ring<T> {
+    fn default() -> Ring<T> {
+        Ring::with_capacity(1)
     }
 }
 
@@ -220,7 +234,7 @@ mod tests {
                     ring.clear();
                     model.clear();
                 }
-                _ => {}
+                _ => ring.rewind(),
             }
             assert!(ring.iter().map(|(n, _)| n).eq(&model), "seed {seed}");
             assert_eq!(

@@ -28,13 +28,21 @@ impl Worker {
     /// Takes work that other threads have left, first that for this worker only. If there is none,
     /// marks the worker as sleeping.
     pub(super) fn idle(&self, cx: &task::Context<'_>) -> Idle {
-        if self.take_pinned() > 0 || self.take_injected(TAKEN_MAX) > 0 {
+        if self.has_jobs() && (self.take_pinned() > 0 || self.take_injected(TAKEN_MAX) > 0) {
             return Idle::Work;
         }
         if self.local.node.is_over() {
             return Idle::End;
         }
         self.sleep(cx)
+    }
+
+    /// Returns true if other threads have left work that this worker may do.
+    #[inline]
+    fn has_jobs(&self) -> bool {
+        let (local, pool) = (&self.local, self.local.node.pool());
+        (!local.is_reserved && pool.injected_len.load(Ordering::SeqCst) > 0)
+            || local.shared.pinned_len.load(Ordering::SeqCst) > 0
     }
 
     /// Marks the worker as sleeping, unless work has arrived in the meantime.
@@ -48,9 +56,7 @@ impl Worker {
             pool.sleeping.fetch_add(1, Ordering::SeqCst);
         }
         // `stop` only wakes workers that are marked as sleeping, so it may have missed this one.
-        let called = (!self.local.is_reserved && pool.injected_len.load(Ordering::SeqCst) > 0)
-            || shared.pinned_len.load(Ordering::SeqCst) > 0
-            || self.local.node.is_over();
+        let called = self.has_jobs() || self.local.node.is_over();
         if !called {
             self.local.asleep.set(true);
             return Idle::Sleep;

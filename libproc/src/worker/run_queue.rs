@@ -1,6 +1,6 @@
 //! The processes that wait for a turn on one worker.
 
-use std::collections::VecDeque;
+use crate::raw::Ring;
 
 /// Maximum capacity of an empty queue, in entries: 64 KiB.
 const KEPT: usize = 16_384;
@@ -12,8 +12,8 @@ const KEPT: usize = 16_384;
 /// busy process, not after a turn of each.
 #[derive(Default)]
 pub(super) struct RunQueue {
-    quick: VecDeque<u32>,
-    busy: VecDeque<u32>,
+    quick: Ring<u32>,
+    busy: Ring<u32>,
     /// Time that quick processes may use before the next turn of a busy one, as a number of cheap
     /// messages.
     ahead: usize,
@@ -22,7 +22,7 @@ pub(super) struct RunQueue {
 }
 
 impl RunQueue {
-    #[inline]
+    #[inline(always)]
     pub(super) fn push(&mut self, process: u32) {
         self.quick.push_back(process);
     }
@@ -65,7 +65,7 @@ impl RunQueue {
 
     /// Returns the only process, if there is exactly one.
     pub(super) fn only(&self) -> Option<u32> {
-        let mut all = self.busy.iter().chain(&self.quick);
+        let mut all = self.busy.iter().chain(self.quick.iter());
         all.next().copied().filter(|_| all.next().is_none())
     }
 
@@ -78,7 +78,7 @@ impl RunQueue {
         for queue in [&mut self.busy, &mut self.quick] {
             let most = left.min(queue.len());
             left -= most;
-            for process in queue.split_off(queue.len() - most) {
+            for &process in queue.split_off(queue.len() - most).iter() {
                 match stays(process) {
                     true => queue.push_back(process),
                     false => taken.push(process),
@@ -97,7 +97,7 @@ impl RunQueue {
     pub(super) fn trim(&mut self) {
         for queue in [&mut self.quick, &mut self.busy] {
             if queue.is_empty() && queue.capacity() > KEPT {
-                *queue = VecDeque::new();
+                *queue = Ring::default();
             }
         }
     }

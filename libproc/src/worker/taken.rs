@@ -19,9 +19,14 @@ pub(super) enum Taken {
 
 impl Taken {
     /// Takes the process of an entry of the run queue. Returns `None` if it has ended.
-    #[inline]
-    pub(super) fn take(local: &LocalWorker, queued: u32, mailbox: &mut Mailbox) -> Option<Taken> {
-        if queued & PINNED != 0 {
+    #[inline(always)]
+    pub(super) fn take(
+        local: &LocalWorker,
+        queued: u32,
+        pinned: bool,
+        mailbox: &mut Mailbox,
+    ) -> Option<Taken> {
+        if pinned {
             let body = local.settled.borrow_mut().remove(&(queued & !PINNED));
             return body.map(Taken::Pinned);
         }
@@ -41,7 +46,7 @@ impl Taken {
     }
 
     /// Removes the process, which has ended in its turn.
-    #[inline]
+    #[inline(always)]
     pub(super) fn end(
         self,
         local: &LocalWorker,
@@ -63,7 +68,7 @@ impl Taken {
 
     /// Puts the process back after its turn, and schedules it again if it has more to do.
     /// Otherwise, returns the capacity of its empty message queue if that has grown.
-    #[inline]
+    #[inline(always)]
     pub(super) fn put_back(
         self,
         local: &LocalWorker,
@@ -84,7 +89,10 @@ impl Taken {
             Finished::Awaiting => rests = Scheduled::Awaiting,
         }
         match self {
-            Taken::Movable(body) => mailbox.body = Some(body),
+            Taken::Movable(body) => {
+                debug_assert!(mailbox.body.is_none());
+                std::mem::forget(mailbox.body.replace(body)); // the old value is `None`: skip its drop check
+            }
             Taken::Pinned(body) => {
                 drop(local.settled.borrow_mut().insert(queued & !PINNED, body));
             }
