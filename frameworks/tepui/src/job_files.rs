@@ -1,9 +1,8 @@
 //! Packs local files into a job that may start after this program has ended. Small ones travel in an
 //! environment variable, so that the definition also works in other clusters. Others become an upload.
 
-use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Cursor, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use archives::{PackError, Packer, name_of};
@@ -15,6 +14,8 @@ use sdk::Command;
 use sdk::uploads::Content;
 
 use crate::copying;
+use crate::file_names::{self, Writer};
+use crate::task_flags::TaskFlags;
 
 /// Variable with the packed files.
 const VARIABLE: &str = "TEPUI_FILES";
@@ -24,11 +25,27 @@ const ARCHIVE: &str = "tepui-files.tar.gz";
 const FETCHED: &str = "tepui-files";
 /// Maximum size of the variable, in bytes of Base64. Schedulers store them with the job.
 const PACKED_MAX: usize = 56 << 10;
-/// Unpacks the files and unsets the variable.
+/// Unpacks the files and unsets the variable. Stored definitions contain this text: a change restarts apps.
 const UNPACK: &str =
     "printf %s \"$TEPUI_FILES\" | base64 -d | tar -xz && unset TEPUI_FILES || exit 125";
-/// Unpacks [`FETCHED`] and deletes it. The working directory of an image often belongs to root.
-const UNPACK_FETCHED: &str = r#"tar -xzf "$MESOS_SANDBOX/tepui-files" -C "$([ -w . ] && echo . || { echo "tepui: $PWD is not writable: the files are in $MESOS_SANDBOX" >&2; echo "$MESOS_SANDBOX"; })" || exit 125; rm -f "$MESOS_SANDBOX/tepui-files""#;
+/// Option of `tar` in an image, whose working directory often belongs to root.
+macro_rules! into_writable {
+    () => {
+        r#"-C "$([ -w . ] && echo . || { echo "tepui: $PWD is not writable: the files are in $MESOS_SANDBOX" >&2; echo "$MESOS_SANDBOX"; })""#
+    };
+}
+/// Like [`UNPACK`], in an image.
+const UNPACK_IN_IMAGE: &str = concat!(
+    r#"printf %s "$TEPUI_FILES" | base64 -d | tar -xz "#,
+    into_writable!(),
+    " && unset TEPUI_FILES || exit 125"
+);
+/// Unpacks [`FETCHED`] and deletes it.
+const UNPACK_FETCHED: &str = concat!(
+    r#"tar -xzf "$MESOS_SANDBOX/tepui-files" "#,
+    into_writable!(),
+    r#" || exit 125; rm -f "$MESOS_SANDBOX/tepui-files""#
+);
 
 /// Runs a program after that, without the shell.
 const EXECUTE: &str = "; exec ";
@@ -47,17 +64,24 @@ pub(crate) struct JobFiles {
 }
 
 impl JobFiles {
-    /// Packs files with a relative path for a command. Agents fetch the others. `has_image`: the command runs in an image.
+    /// Packs the files of a task that have a relative path. Agents fetch the others.
     ///
     /// # Errors
     /// Fails if a file cannot be read, or would replace another one.
-    pub(crate) fn pack(files: &[String], command: &Command, has_image: bool) -> Result<JobFiles> {
-        // A relative path that does not exist here may be below --frameworks-home on the agents.
-        let travels = |file: &&String| {
-            let path = Path::new(file);
-            !file.contains("://") && path.is_relative() && path.exists()
-        };
-        let (here, there): (Vec<&String>, Vec<&String>) = files.iter().partition(travels);
+    pub(crate) fn of(task: &TaskFlags, command: &Command) -> Result<JobFiles> {
+        let all = JobFiles::pack(&task.files, command, task.image.is_some())?;
+        let mut named = Vec::new();
+        for file in task.files.iter().filter(|file| travels(file)) {
+            named.push((Path::new(file), name_in_task(file)?));
+        }
+        let writer = all.unpack.map_or(Writer::Agent, |_| Writer::Task);
+        file_names::check(&named, &task.mounts(), writer)?;
+        Ok(all)
+    }
+
+    fn pack(files: &[String], command: &Command, has_image: bool) -> Result<JobFiles> {
+        let (here, there): (Vec<&String>, Vec<&String>) =
+            files.iter().partition(|file| travels(file));
         let mut all = JobFiles {
             uris: there.into_iter().cloned().collect(),
             ..JobFiles::default()
@@ -71,7 +95,7 @@ impl JobFiles {
             all.packed = packed(&here)?;
         }
         if all.packed.is_some() {
-            all.unpack = Some(UNPACK);
+            all.unpack = Some(if has_image { UNPACK_IN_IMAGE } else { UNPACK });
         } else {
             all.unpack = (can_unpack && has_image).then_some(UNPACK_FETCHED);
             let content = archived(&here)?.named(all.unpack.map_or(ARCHIVE, |_| FETCHED));
@@ -124,7 +148,7 @@ impl JobFiles {
 
 /// Returns a command as the user typed it, without the part that unpacks files.
 pub(crate) fn typed(command: &str) -> &str {
-    let mut all = [UNPACK, UNPACK_FETCHED].into_iter();
+    let mut all = [UNPACK, UNPACK_IN_IMAGE, UNPACK_FETCHED].into_iter();
     let unpack = all.find(|it| command.contains(it)).unwrap_or(UNPACK);
     let line = command.strip_prefix(unpack);
     let line = line.map(|line| line.strip_prefix(EXECUTE).unwrap_or(line.trim_start()));
@@ -133,6 +157,22 @@ pub(crate) fn typed(command: &str) -> &str {
         script.strip_prefix("; exec \"$@\" sh ")
     };
     line.or_else(words).unwrap_or(command)
+}
+
+/// Returns whether a file is packed. A relative path that does not exist here may be below --frameworks-home on the agents.
+fn travels(file: &str) -> bool {
+    let path = Path::new(file);
+    !file.contains("://") && path.is_relative() && path.exists()
+}
+
+fn name_in_task(file: &str) -> Result<PathBuf> {
+    let name = name_of(Path::new(file));
+    if name != Path::new(".") {
+        return Ok(name);
+    }
+    let failed = || format!("could not read {file}");
+    let whole = Path::new(file).canonicalize().with_context(failed)?;
+    Ok(whole.file_name().with_context(failed)?.into())
 }
 
 /// Returns the files as the value of [`VARIABLE`]. `None`: they are too large.
@@ -169,33 +209,8 @@ fn archived(files: &[&String]) -> Result<Content> {
 
 fn write_archive(files: &[&String], to: impl Write, level: Compression) -> Result<()> {
     let mut archive = Packer::new(GzEncoder::new(to, level));
-    let mut names = BTreeMap::new();
     for file in files {
-        let path = Path::new(file);
-        let mut name = name_of(path);
-        if name == Path::new(".") {
-            let failed = || format!("could not read {file}");
-            let whole = path.canonicalize().with_context(failed)?;
-            name = whole.file_name().with_context(failed)?.into();
-        }
-        if [sdk::STDOUT, sdk::STDERR]
-            .iter()
-            .any(|it| name == Path::new(it))
-        {
-            bail!("--file={file} would replace the output of the task: rename it");
-        }
-        // Directories of the same name are merged.
-        if let Some(other) = names.insert(name.clone(), path)
-            && other.canonicalize().ok() != path.canonicalize().ok()
-            && !(other.is_dir() && path.is_dir())
-        {
-            bail!(
-                "--file={file} would replace --file={}, because both get the name {}: rename one, or pass their directories",
-                other.display(),
-                name.display()
-            );
-        }
-        archive.add(path, &name)?;
+        archive.add(Path::new(file), &name_in_task(file)?)?;
     }
     if let Some(missing) = archive.missing.first() {
         bail!("{missing}");
@@ -338,13 +353,16 @@ mod tests {
     }
 
     #[test]
-    fn file_that_would_replace_another_is_refused() {
-        let pack = |files: [&str; 2]| {
+    fn only_commands_in_an_image_fall_back_to_the_sandbox() {
+        let released =
+            "printf %s \"$TEPUI_FILES\" | base64 -d | tar -xz && unset TEPUI_FILES || exit 125\nls";
+        let line = |has_image| {
             let command = Command::Shell("ls".to_owned());
-            JobFiles::pack(&files.map(str::to_owned), &command, false)
+            let files = JobFiles::pack(&["src/main.rs".to_owned()], &command, has_image);
+            files.unwrap().unpacked_by(command).line()
         };
-        let error = pack(["src/desk/mod.rs", "src/commands/mod.rs"]).unwrap_err();
-        assert!(error.to_string().contains("the name mod.rs"), "{error}");
-        pack(["src/main.rs", "./src/main.rs"]).unwrap();
+        assert_eq!(line(false), released);
+        assert!(line(true).contains("$MESOS_SANDBOX"));
+        assert_eq!([typed(released), typed(&line(true))], ["ls", "ls"]);
     }
 }

@@ -22,6 +22,7 @@ mod early_options;
 mod env_file;
 mod exit;
 mod fetching;
+mod file_names;
 mod flags;
 mod follow;
 mod format;

@@ -135,6 +135,15 @@ impl TaskFlags {
         self.spec_without_data()
     }
 
+    /// Returns the paths of all volumes in the task.
+    pub(crate) fn mounts(&self) -> Vec<&str> {
+        let paths = self.volumes.iter().map(|volume| match volume {
+            VolumeFlag::Directory(volume) => volume.container_path.as_str(),
+            VolumeFlag::Data(volume) => volume.path.as_str(),
+        });
+        paths.collect()
+    }
+
     /// Returns the persistent volumes.
     pub(crate) fn data_volumes(&self) -> impl Iterator<Item = &DataVolume> {
         self.volumes.iter().filter_map(|volume| match volume {

@@ -16,6 +16,7 @@ use types::{FrameworkCapability, FrameworkInfo, Resources, Role, TaskRequest, Ur
 
 use crate::client::{Client, MASTER_LOST, MasterFlag};
 use crate::commands::script;
+use crate::file_names::{self, Writer};
 use crate::flags;
 use crate::rights::{self, ClientRights};
 use crate::run::container_flags::ContainerFlags;
@@ -257,12 +258,19 @@ fn check_feeding(args: &Args) -> Result<()> {
     if args.command.is_empty() && args.tty && args.task.image.is_none() {
         return refuse("-t needs a command: add it after `--`");
     }
-    for file in &feeding(args).files {
+    let files = feeding(args).files;
+    for file in &files {
         if let Err(error) = std::fs::metadata(file) {
             return refuse(&format!("--file={}: {error}", file.display()));
         }
     }
-    Ok(())
+    let named = files.iter().map(|it| (it.as_path(), archives::name_of(it)));
+    let checked = file_names::check(
+        &named.collect::<Vec<_>>(),
+        &args.task.mounts(),
+        Writer::Task,
+    );
+    checked.or_else(|error| refuse(&error.to_string()))
 }
 
 /// Returns the files, input and terminal of this machine that the command needs.

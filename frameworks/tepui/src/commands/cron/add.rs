@@ -144,7 +144,7 @@ impl Args {
         }
         let mut task = self.task.spec()?;
         let command = script::job_command(&self.task, &self.command)?;
-        let files = JobFiles::pack(&self.task.files, &command, self.task.image.is_some())?;
+        let files = JobFiles::of(&self.task, &command)?;
         task.env.extend(files.variable());
         task.timeout = self.timeout;
         let command = files.unpacked_in_line(command)?;

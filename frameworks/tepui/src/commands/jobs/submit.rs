@@ -211,7 +211,7 @@ impl JobFlags {
     fn spec(&self, words: &[String]) -> Result<(Spec, Option<Content>)> {
         let mut task = self.task.spec()?;
         let command = script::job_command(&self.task, words)?;
-        let files = JobFiles::pack(&self.task.files, &command, self.task.image.is_some())?;
+        let files = JobFiles::of(&self.task, &command)?;
         let of_command = || Spec::new(command.clone()).title();
         let title = script::title(&command).or_else(|| files.changes_command().then(of_command));
         task.env.extend(files.variable());

@@ -123,7 +123,7 @@ pub(super) fn app(args: &Args) -> Result<Value> {
 fn app_with_upload(args: &Args) -> Result<(Value, Option<sdk::uploads::Content>)> {
     let task = &args.task;
     let command = command_words::command(&args.command, task.image.is_some());
-    let files = JobFiles::pack(&task.files, &command, task.image.is_some())?;
+    let files = JobFiles::of(task, &command)?;
     if task.image.is_none() {
         hints::warn_missing_file(&args.command, &task.files);
     }
