@@ -7,6 +7,7 @@ use types::{FrameworkInfo, Role};
 
 use super::{Client, DeskFlag};
 use crate::client;
+use crate::commands::uploads::{explained, send};
 
 impl<F: DeskFlag> Client<F> {
     /// Uploads a file for the tasks of this scheduler. `role`: chooses the role of the tasks among those of the scheduler.
@@ -28,7 +29,9 @@ impl<F: DeskFlag> Client<F> {
                 "the {what} has an earlier version, which does not keep uploads: upgrade it, or pass the files as URLs"
             );
         }
-        Ok(Box::pin(uploads.send(&role, content)).await?)
+        Box::pin(send(&uploads, &role, content))
+            .await
+            .map_err(explained)
     }
 
     /// Returns the master of the scheduler, and its framework there.
