@@ -56,6 +56,7 @@ pub(super) struct RestoreArgs {
 }
 
 pub(super) async fn backup(args: &BackupArgs) -> Result<()> {
+    let existing = existing(&args.file, args.force)?;
     let cluster = Cluster::connect(&args.services).await?;
     let (apps, member) = cluster.open(&args.program).await?;
     let taken = async {
@@ -68,15 +69,27 @@ pub(super) async fn backup(args: &BackupArgs) -> Result<()> {
     api::VERSION.clone_into(&mut snapshot.info.program);
     let (name, encoded) = (&apps.name, snapshot.encode());
     let saved = format!("saved {name} ({} bytes)", encoded.len());
-    let existing = match args.force {
-        true => Existing::Replaced,
-        false => Existing::Kept,
-    };
     match output::file(&args.file, Access::Private, existing, &encoded)? {
         true => output::note(&format!("tepui: {saved}")),
         false => output::line(&format!("{saved} to {}", Shown(&args.file)))?,
     }
     Ok(())
+}
+
+/// Decides whether a backup may replace a file. An empty one, as from `mktemp`, has nothing to lose.
+fn existing(file: &Path, force: bool) -> Result<Existing> {
+    // `-` and descriptors are streams, also if they lead to a file.
+    let is_stream = file == Path::new("-") || file.is_symlink() && file.starts_with("/dev");
+    let found = file.metadata().ok().filter(|it| it.is_file() && !is_stream);
+    match found.map(|it| it.len()) {
+        _ if force => Ok(Existing::Replaced),
+        None => Ok(Existing::Kept),
+        Some(0) => Ok(Existing::Replaced),
+        Some(_) => bail!(
+            "{} exists already: name another file, or replace it with --force",
+            Shown(file)
+        ),
+    }
 }
 
 /// Reads a backup of the program `name`.
@@ -155,4 +168,18 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<()> {
     let restored = restored.await;
     member.leave(restored).await?;
     output::line(&format!("the store of {name} is restored"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_empty_file_is_replaced_without_force() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let replaces = |force| matches!(existing(file.path(), force), Ok(Existing::Replaced));
+        assert!(replaces(false));
+        std::fs::write(file.path(), "earlier").unwrap();
+        assert!(replaces(true) && !replaces(false));
+    }
 }

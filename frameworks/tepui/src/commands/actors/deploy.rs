@@ -29,10 +29,11 @@ use services::view::AppView;
 use types::{Role, Scalar};
 
 use super::deployed::{Apps, Cluster, Member, counted};
+use super::left::EarlierVolumes;
 use super::room::{self, Part};
 use super::{backup, gateway, remove};
-use crate::commands::daemon;
 use crate::commands::services::{ServicesFlag, closed, ready, url};
+use crate::commands::{daemon, uploads};
 use crate::desk::DeskFlag as _;
 use crate::local::temporary;
 use crate::variables::EnvFlags;
@@ -87,7 +88,7 @@ pub(super) struct Args {
     /// Drop the deployed options of the hosts, such as their variables. Keeps their port
     #[arg(long)]
     reset: bool,
-    /// Start this version even if it cannot read the stored entities
+    /// Start this version even if it cannot read the stored entities, or finds fewer volumes than --replicas
     #[arg(long)]
     force: bool,
     /// Operating system user to run as. Cannot change later [default: you, or with an access token the user of your grant]
@@ -193,11 +194,11 @@ pub(super) async fn run(args: &Args) -> Result<()> {
             cluster.role
         );
     }
+    cluster.master.settled().await?;
     let before = cluster.apps(&name).await?;
     // Schedulers that do not know this request do not set `TEPUI_PEERS` either.
     let group = before.group.clone();
     cluster.services.ask(Peers { group }).await?;
-    cluster.master.settled().await?;
     let agents = cluster.master.agents().await?;
     if let Some(unfit) = executable
         .check(&name, &agents)
@@ -205,9 +206,10 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     {
         output::note(&format!("warning: {unfit}"));
     }
-    before.check_unlabelled(args.replicas)?;
-    let shape = StoreShape::new(before.shape(), args.replicas, args.store_size);
-    let shape = shape.map_err(|invalid| with_way_out(&invalid, &name))?;
+    let earlier = EarlierVolumes::new(&agents, &cluster.master.holdings().await?);
+    let continued = before.shape_to_continue(args.replicas, args.force)?;
+    let shape = StoreShape::new(continued, args.replicas, args.store_size);
+    let shape = shape.map_err(|invalid| with_way_out(&invalid, &before))?;
     let opened = open_key(&cluster, &before, args.run_as.as_deref()).await?;
     let mut deploying = Deploying {
         args,
@@ -225,7 +227,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         let result = Box::pin(deploying.deploy(&executable, &opened)).await;
         if result.is_err() && before.is_empty() {
             // The next attempt can then have another name, number of replicas, size or user.
-            Box::pin(deploying.discard())
+            Box::pin(deploying.discard(&earlier))
                 .await
                 .or_else(output::note_error)?;
         }
@@ -268,8 +270,10 @@ fn read_executable(path: &Path) -> Result<Executable> {
     Ok(executable)
 }
 
-fn with_way_out(invalid: &Invalid, name: &str) -> anyhow::Error {
+fn with_way_out(invalid: &Invalid, apps: &Apps) -> anyhow::Error {
+    let name = &apps.name;
     match invalid {
+        Invalid::Smaller(_) if apps.is_unlabelled() => anyhow!("{invalid}: leave the option out"),
         Invalid::OtherReplicas(_) | Invalid::Smaller(_) => anyhow!(
             "{invalid}: leave the option out, or move the data to a new store with `tepui actors backup {name} FILE`, \
              `tepui actors remove {name} --delete-data`, and this command with --restore=FILE"
@@ -282,11 +286,13 @@ fn with_way_out(invalid: &Invalid, name: &str) -> anyhow::Error {
 fn not_uploaded(error: UploadError, apps: &Apps) -> anyhow::Error {
     match error {
         UploadError::Refused(UploadRefusal::Full { .. }) if apps.hosts.is_some() => anyhow!(
-            "{error}.\nThe last three versions of {0} are kept for rollbacks. `strip` makes an executable smaller, and `tepui \
-             actors remove {0} --keep-data` stops the program and lets you remove its versions",
-            apps.name
+            "{1}.\nThe last three versions of {0} are kept for rollbacks, so an upgrade needs room for four. `strip` makes an \
+             executable smaller. `tepui actors remove {0} --keep-data` stops the program and lets you remove its versions: then \
+             deploy it with all options of its hosts",
+            apps.name,
+            uploads::explained(error)
         ),
-        error => error.into(),
+        error => uploads::explained(error),
     }
 }
 
@@ -325,13 +331,21 @@ impl Deploying<'_> {
         let store = self.store_app(&deployment)?;
         let hosts = self.hosts_app(&deployment, &build, before.hosts.as_ref())?;
         if let Some(store) = &store {
-            self.foresee(Part::Replica, store).await?;
+            let foreseen = self.foresee(Part::Replica, store).await;
+            let takeover = before.takeover(&Shown(path).to_string(), &cluster.role, &opened.user);
+            foreseen.map_err(|error| match takeover {
+                Some(commands) => anyhow!("{error:#}.\n{commands}"),
+                None => error,
+            })?;
         }
         self.foresee(Part::Host, &hosts).await?;
-        Uploads::new(&cluster.master.sdk()?)
-            .send(&cluster.role, &content)
-            .await
-            .map_err(|error| not_uploaded(error, before))?;
+        uploads::send(
+            &Uploads::new(&cluster.master.sdk()?),
+            &cluster.role,
+            &content,
+        )
+        .await
+        .map_err(|error| not_uploaded(error, before))?;
 
         if let Some(store) = &store {
             self.stage = Stage::Store;
@@ -563,8 +577,9 @@ impl Deploying<'_> {
         output::line(&format!("{name} is ready: {}", parts.join(", ")))
     }
 
-    /// Removes what a failed first deployment has created, unless it has hosts or stored entities.
-    async fn discard(&mut self) -> Result<()> {
+    /// Removes what a failed first deployment has created, unless it has hosts or stored entities. Never deletes volumes
+    /// that may have existed before: the scheduler can learn of them late.
+    async fn discard(&mut self, earlier: &EarlierVolumes) -> Result<()> {
         let name = &self.before.name;
         let apps = self.cluster.apps(name).await?;
         let is_of_another_command = self.is_superseded
@@ -572,6 +587,12 @@ impl Deploying<'_> {
             || apps.is_for_backup() && self.backup.is_none();
         if apps.hosts.is_some() || is_of_another_command {
             return Ok(());
+        }
+        if apps.volumes.iter().any(|it| earlier.may_include(it)) {
+            output::note(&format!(
+                "tepui: the volumes of {name} are kept, because they may have earlier data: see `tepui volumes`"
+            ));
+            return remove::remove(self.cluster, &apps, remove::Data::Kept).await;
         }
         let is_empty = match self.member.take() {
             None => true,

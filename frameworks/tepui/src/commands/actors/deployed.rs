@@ -154,7 +154,7 @@ impl Apps {
         // Users may add other apps to the group of a program.
         let checked = views.iter().map(|view| (&view.app.id, &view.app.labels));
         let checked = checked.filter(|(id, _)| !has_program || [&store, &hosts].contains(id));
-        // Volumes of which the scheduler has lost its record have no labels: see `check_unlabelled`.
+        // Volumes of which the scheduler has lost its record have no labels: see `shape_to_continue`.
         let left = volumes.iter().filter(|it| !it.labels.is_empty());
         for (id, labels) in checked.chain(left.map(|it| (&it.app, &it.labels))) {
             check_owner(name, id, labels)?;
@@ -188,25 +188,6 @@ impl Apps {
     /// Returns whether the store, or the one that has left the volumes, was created for a backup.
     pub(super) fn is_for_backup(&self) -> bool {
         self.store_labels().any(|it| it.contains_key(RESTORE_LABEL))
-    }
-
-    /// Returns whether only volumes are left, and nothing says to what they belong.
-    pub(super) fn is_unlabelled(&self) -> bool {
-        self.store.is_none() && !self.volumes.is_empty() && self.shape().is_none()
-    }
-
-    /// Fails for [unlabelled](Apps::is_unlabelled) volumes, unless the user has claimed them by the number of their replicas.
-    pub(super) fn check_unlabelled(&self, replicas: Option<u32>) -> Result<()> {
-        // Copies of a volume have the same id.
-        let slots = BTreeSet::from_iter(self.volumes.iter().map(|it| &it.id)).len();
-        if self.is_unlabelled() && replicas.is_none_or(|replicas| (replicas as usize) < slots) {
-            let (name, group) = (&self.name, &self.group);
-            bail!(
-                "{group}/{STORE} has left volumes, and the scheduler has no record of their program. If they have the data of \
-                 {name}, add the --replicas ({slots} or more) and the --store-size that it had. Otherwise rename your program"
-            );
-        }
-        Ok(())
     }
 
     fn store_labels(&self) -> impl Iterator<Item = &BTreeMap<String, String>> {
@@ -361,22 +342,6 @@ mod tests {
         let text = left.check_no_copies().unwrap_err().to_string();
         assert!(text.ends_with("volumes _bank_store --destroy"), "{text}");
         assert!(left.is_empty());
-    }
-
-    #[test]
-    fn volumes_without_a_record_are_used_if_the_user_names_their_replicas() {
-        let volume = |id: &str| {
-            let volume = json!({"id": id, "app": "/bank/store"});
-            serde_json::from_value(volume).unwrap()
-        };
-        let volumes = Vec::from(["a", "b", "c"].map(volume));
-        let left = Apps::new("bank", "/bank".parse().unwrap(), Vec::new(), volumes).unwrap();
-        for replicas in [None, Some(1)] {
-            let text = left.check_unlabelled(replicas).unwrap_err().to_string();
-            assert!(text.contains("--replicas (3 or more)"), "{text}");
-        }
-        left.check_unlabelled(Some(3)).unwrap();
-        apps("bank", &[]).unwrap().check_unlabelled(None).unwrap();
     }
 
     #[test]

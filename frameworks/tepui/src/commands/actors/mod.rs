@@ -4,6 +4,7 @@ mod backup;
 mod deploy;
 mod deployed;
 mod gateway;
+mod left;
 mod listed;
 mod progress;
 mod remove;
