@@ -1,8 +1,11 @@
 //! Benchmarks of messages, within a node and between two nodes, and the tools shared by all
 //! benchmarks.
 //!
-//! Depends only on libproc, so that it compiles quickly together with its peers.
+//! Depends only on the crates in `libproc/`, so that its peers can be built without the cluster.
 
 pub mod actors;
+mod command;
 pub mod measure;
 pub mod remote;
+
+pub use command::Benchmark;

@@ -359,8 +359,9 @@ mod tests {
     #[test]
     fn options_of_releases_are_accepted() {
         let ours = |command: &'static str| {
-            let benches = command == "log bench" || command.starts_with("bench");
-            (!benches).then_some(command) // commands of `tepui-bench`
+            let here = ["bench actors", "bench remote", "bench serve"].contains(&command);
+            let benches = command == "log bench" || command.starts_with("bench ");
+            (here || !benches).then_some(command) // the others are commands of `tepui-bench`
         };
         let lost = released::lost(Cli::command(), ours);
         assert!(lost.is_empty(), "{lost:#?}");

@@ -89,6 +89,9 @@ fn main() -> ExitCode {
         Ok(translated) => translated,
         Err(error) => return exit::code(Err(error)),
     };
+    if let Some(shown) = commands::bench::full_help(&translated.arguments) {
+        return exit::code(shown);
+    }
     let cli = cli::Cli::read(&translated.arguments);
     // Dropped when the command is done: sends the last traces.
     let _exporter = cli.log.start(cli.command.daemon());

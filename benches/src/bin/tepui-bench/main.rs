@@ -1,14 +1,13 @@
 //! `tepui bench`: benchmarks that compare tepui with other software or with the limits of the
 //! machine.
 //!
-//! This is a separate program, which `tepui` runs, so that installing `tepui` does not require
-//! compiling the benchmarks.
+//! This is a separate program, which `tepui` runs, so that installing `tepui` compiles only the
+//! benchmarks of messages.
 
 mod logging;
 mod simulate;
 
 use std::env;
-use std::io;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
@@ -16,10 +15,11 @@ use anyhow::{Context, Result};
 use benches::api::{calls, schedulers, state};
 use benches::measure::output::exit_code;
 use benches::{
-    actors, agents, allocation, containers, cron, deploy, entities, forwarding, jobs, log, masters,
-    remote, services, spawn, tasks,
+    agents, allocation, containers, cron, deploy, entities, forwarding, jobs, log, masters,
+    services, spawn, tasks,
 };
 use clap::Parser;
+use message_benches::Benchmark;
 
 /// Benchmarks of actors, messages between nodes, tasks, the allocator and the API.
 ///
@@ -50,40 +50,8 @@ struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum What {
-    /// Message patterns between processes of one node: ping-pong, one-way, ring, ask, memory and
-    /// others
-    #[command(after_help = "\
-Examples:
-  tepui bench actors
-  tepui bench actors --list
-  tepui bench actors --patterns=ring,ask-1 --arbiters=1,2,4 --rounds=9
-  tepui bench actors --patterns=ask-paced --json=asks.json --plot=asks.svg
-  tepui bench actors --once --patterns=ring --arbiters=1     # for a profiler
-")]
-    Actors(actors::Args),
-    /// Messages between two nodes, compared with raw sockets in the same run
-    #[command(after_help = "\
-Examples:
-  tepui bench serve --bind=10.0.0.7:5060     # there
-  tepui bench remote 10.0.0.7:5060           # here
-  tepui bench remote                         # both on this machine
-  tepui bench remote --cases=paced --rate=20000 --plot=latency.svg
-  tepui bench remote --cases=round-trip,ask-100 --json=-
-")]
-    Remote(remote::Args),
-    /// One message to many actors on several nodes: sent once per node, compared with once per actor
-    #[command(after_help = "\
-Examples:
-  tepui bench broadcast
-  tepui bench broadcast --bytes=100 --actors=1000
-")]
-    Broadcast(remote::broadcast::Args),
-    /// Receive the messages of `tepui bench remote` from another machine, until Ctrl-C
-    #[command(after_help = "\
-Examples:
-  tepui bench serve --bind=10.0.0.7:5060
-")]
-    Serve(remote::ServeArgs),
+    #[command(flatten)]
+    Messages(Benchmark),
     /// Tasks that run `true` on a local cluster, compared with fork, exec and wait
     #[command(after_help = "\
 Examples:
@@ -221,10 +189,7 @@ fn main() -> ExitCode {
 fn run(args: &Args) -> Result<ExitCode> {
     args.log.start();
     match &args.what {
-        What::Actors(args) => actors::run(args, || itself("actors"))?,
-        What::Remote(args) => remote::run(args, || itself("serve"))?,
-        What::Broadcast(args) => remote::broadcast::run(args, || itself("serve"))?,
-        What::Serve(args) => remote::serve(args)?,
+        What::Messages(benchmark) => benchmark.run(|| Ok(Command::new(env::current_exe()?)))?,
         What::Tasks(args) => tasks::run(&tepui()?, args)?,
         What::Agent(args) => agents::run(&tepui()?, args)?,
         What::Executor => agents::run_executor()?,
@@ -256,13 +221,6 @@ fn tepui() -> Result<PathBuf> {
     let beside = env::current_exe()?.with_file_name("tepui");
     let there = beside.is_file().then_some(beside);
     there.context("there is no `tepui` next to this program: run `tepui bench` instead")
-}
-
-/// Returns a command that runs this program with the subcommand `what`.
-fn itself(what: &str) -> io::Result<Command> {
-    let mut command = Command::new(env::current_exe()?);
-    command.arg(what);
-    Ok(command)
 }
 
 #[cfg(test)]

@@ -1,15 +1,17 @@
-//! `tepui bench`: runs `tepui-bench`, a separate program.
+//! `tepui bench`: runs a benchmark of messages, or `tepui-bench`, a separate program.
 //!
-//! With the benchmarks and the simulations of `tepui log check --hours`, this program would be
-//! larger by a third, and take longer to build.
+//! With the other benchmarks and the simulations of `tepui log check --hours`, this program would
+//! take longer to build.
 
 use std::env;
 use std::ffi::OsString;
+use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context as _, Result, bail};
+use message_benches::Benchmark;
 
 use crate::{logging, output};
 
@@ -20,31 +22,46 @@ const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// Printed in place of the help of `tepui-bench` before that exists, as a build takes minutes.
 const NOT_BUILT: &str = "\
-The benchmarks are in the separate program tepui-bench, which does not exist yet. In a checkout, the first
-benchmark builds it, which takes some minutes:
+The benchmarks of clusters and of the log are in the separate program tepui-bench, which does not exist yet.
+In a checkout, the first of them builds it, which takes some minutes:
 
-  tepui bench actors    # messages between actors of one process
-  tepui bench remote    # messages between two processes
   tepui bench tasks     # tasks on a cluster on this machine
 
 Then `tepui bench --help` lists all.";
 
 /// Measures actors, messages, tasks, allocation or the API on this machine.
 ///
-/// Runs the separate program `tepui-bench`, which is installed beside this one or on the PATH. In a
-/// checkout it is built at the first use.
+/// The benchmarks of messages run at once. All others are in the separate program `tepui-bench`,
+/// which is installed beside this one or on the PATH. In a checkout it is built at the first use.
 #[derive(Debug, clap::Args)]
 #[command(
-    disable_help_flag = true,
+    disable_help_subcommand = true,
     after_help = "\
 Examples:
   tepui bench actors
   tepui bench remote
-  tepui bench --help          # what there is
+  tepui bench tasks           # in tepui-bench
+  tepui bench help            # the list of all benchmarks
 "
 )]
 pub(crate) struct Args {
-    /// Benchmark and its options
+    #[command(subcommand)]
+    what: Option<What>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum What {
+    #[command(flatten)]
+    Messages(Box<Benchmark>),
+    #[command(external_subcommand)]
+    Other(Vec<OsString>),
+}
+
+/// Options of `tepui log bench`.
+#[derive(Debug, clap::Args)]
+#[command(disable_help_flag = true)]
+pub(crate) struct LogArgs {
+    /// Options of the benchmark
     #[arg(
         value_name = "ARGUMENT",
         trailing_var_arg = true,
@@ -53,14 +70,15 @@ pub(crate) struct Args {
     arguments: Vec<OsString>,
 }
 
-/// Replaces this process by `tepui-bench`.
+/// Runs a benchmark of messages, or replaces this process by `tepui-bench`.
 ///
 /// # Errors
-/// Fails if the program is not installed and cannot be built.
+/// Fails if the benchmark fails, or if that program is not installed and cannot be built.
 pub(crate) fn run(args: &Args) -> Result<ExitCode> {
-    match args.asks_for_help() || args.arguments.is_empty() {
-        true => help(args.arguments.iter().cloned()),
-        false => hand_over(args.arguments.iter().cloned()),
+    match &args.what {
+        Some(What::Messages(benchmark)) => benchmark.run(itself).map(|()| ExitCode::SUCCESS),
+        Some(What::Other(words)) => separately(words.clone()),
+        None => separately(vec!["help".into()]),
     }
 }
 
@@ -68,30 +86,44 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
 ///
 /// # Errors
 /// Fails if the program is not installed and cannot be built.
-pub(crate) fn log(args: &Args) -> Result<ExitCode> {
-    let arguments = args.arguments.iter().cloned();
-    let arguments = std::iter::once("log".into()).chain(arguments);
-    match args.asks_for_help() {
-        true => help(arguments),
-        false => hand_over(arguments),
-    }
+pub(crate) fn log(args: &LogArgs) -> Result<ExitCode> {
+    separately([&["log".into()], args.arguments.as_slice()].concat())
 }
 
-impl Args {
-    fn asks_for_help(&self) -> bool {
-        let mut words = self.arguments.iter();
-        words.any(|word| word == "--help" || word == "-h")
+/// Handles `tepui bench --help` if `tepui-bench` is installed, because only its help lists all
+/// benchmarks. `line` is the whole command line.
+pub(crate) fn full_help(line: &[OsString]) -> Option<Result<ExitCode>> {
+    let [_, command, option] = line else {
+        return None;
+    };
+    if command != "bench" || !is_help_option(option) {
+        return None;
     }
+    find(&env::current_exe().ok()?)?;
+    Some(hand_over([option.clone()]))
 }
 
-/// Prints the help of `tepui-bench`, or how to build it if it is not installed.
-fn help(arguments: impl IntoIterator<Item = OsString>) -> Result<ExitCode> {
+fn is_help_option(word: &OsString) -> bool {
+    word == "--help" || word == "-h"
+}
+
+/// Returns the command `tepui bench`.
+fn itself() -> io::Result<Command> {
+    let mut command = Command::new(env::current_exe()?);
+    command.arg("bench");
+    logging::hand_down(&mut command);
+    Ok(command)
+}
+
+/// Replaces this process by `tepui-bench`, which is not built only to print a help text.
+fn separately(words: Vec<OsString>) -> Result<ExitCode> {
+    let is_help = words.first().is_some_and(|word| word == "help");
     let this = env::current_exe().context("could not find this program")?;
-    if find(&this).is_some() {
-        return hand_over(arguments);
+    if (is_help || words.iter().any(is_help_option)) && find(&this).is_none() {
+        output::line(NOT_BUILT)?;
+        return Ok(ExitCode::SUCCESS);
     }
-    output::line(NOT_BUILT)?;
-    Ok(ExitCode::SUCCESS)
+    hand_over(words)
 }
 
 /// Replaces this process by `tepui-bench` with these arguments.
@@ -129,7 +161,7 @@ fn find(this: &Path) -> Option<PathBuf> {
 fn build(this: &Path) -> Result<PathBuf> {
     if !Path::new(SOURCE).join("benches/Cargo.toml").is_file() {
         bail!(
-            "the benchmarks are in the separate program {NAME}, which was not found beside this \
+            "this benchmark is in the separate program {NAME}, which was not found beside this \
              program or on the PATH; install it in the same way as tepui, for example with \
              `cargo install --git URL benches`"
         );

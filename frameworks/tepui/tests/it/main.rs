@@ -4,6 +4,7 @@
 
 mod access;
 mod actors;
+mod bench;
 mod changes;
 mod clients;
 mod compose;

@@ -60,7 +60,7 @@ Examples:
   tepui log bench --parts=appends --seconds=10 --dir=/var/lib/bench
   tepui log bench --parts=restart,catch-up,failover --json
 ")]
-    Bench(bench::Args),
+    Bench(bench::LogArgs),
 }
 
 impl Args {

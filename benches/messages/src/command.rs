@@ -1,0 +1,69 @@
+//! The benchmarks of messages as subcommands, which `tepui bench` and `tepui-bench` both have.
+
+use std::io;
+use std::process::Command;
+
+use crate::{actors, remote};
+
+/// A benchmark of messages, with its options.
+#[derive(Debug, clap::Subcommand)]
+#[non_exhaustive]
+pub enum Benchmark {
+    /// Message patterns between processes of one node: ping-pong, one-way, ring, ask, memory and
+    /// others
+    #[command(after_help = "\
+Examples:
+  tepui bench actors
+  tepui bench actors --list
+  tepui bench actors --patterns=ring,ask-1 --arbiters=1,2,4 --rounds=9
+  tepui bench actors --patterns=ask-paced --json=asks.json --plot=asks.svg
+  tepui bench actors --once --patterns=ring --arbiters=1     # for a profiler
+")]
+    Actors(actors::Args),
+    /// Messages between two nodes, compared with raw sockets in the same run
+    #[command(after_help = "\
+Examples:
+  tepui bench serve --bind=10.0.0.7:5060     # there
+  tepui bench remote 10.0.0.7:5060           # here
+  tepui bench remote                         # both on this machine
+  tepui bench remote --cases=paced --rate=20000 --plot=latency.svg
+  tepui bench remote --cases=round-trip,ask-100 --json=-
+")]
+    Remote(remote::Args),
+    /// One message to many actors on several nodes: sent once per node, compared with once per actor
+    #[command(after_help = "\
+Examples:
+  tepui bench broadcast
+  tepui bench broadcast --bytes=100 --actors=1000
+")]
+    Broadcast(remote::broadcast::Args),
+    /// Receive the messages of `tepui bench remote` from another machine, until Ctrl-C
+    #[command(after_help = "\
+Examples:
+  tepui bench serve --bind=10.0.0.7:5060
+")]
+    Serve(remote::ServeArgs),
+}
+
+impl Benchmark {
+    /// Runs the benchmark and prints the results.
+    ///
+    /// `parent` returns a command that runs this program, with all words that come before the name
+    /// of a benchmark. The benchmarks start their other OS processes with it.
+    ///
+    /// # Errors
+    /// Fails if the options are invalid, or a measurement does not complete.
+    pub fn run(&self, parent: impl Fn() -> io::Result<Command>) -> anyhow::Result<()> {
+        let child = |name: &str| -> io::Result<Command> {
+            let mut command = parent()?;
+            command.arg(name);
+            Ok(command)
+        };
+        match self {
+            Benchmark::Actors(args) => actors::run(args, || child("actors")),
+            Benchmark::Remote(args) => remote::run(args, || child("serve")),
+            Benchmark::Broadcast(args) => remote::broadcast::run(args, || child("serve")),
+            Benchmark::Serve(args) => remote::serve(args),
+        }
+    }
+}
