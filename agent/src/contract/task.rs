@@ -17,8 +17,8 @@ decide! {
         check: checked by check "see CheckInfo; passed on to custom executors";
         kill_policy: within "see KillPolicy";
         data: silent "passed on to custom executors; commands do not receive it";
-        labels: silent "informational";
-        discovery: silent "informational, for service discovery tools";
+        labels: done "shown; those that begin with tepui. set priorities and other options";
+        discovery: done "shown; describes the ports of services for checks and forwarders";
         max_completion_time: done "the task fails if it runs longer";
         limits: done "enforced where containers have control groups";
     }

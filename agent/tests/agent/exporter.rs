@@ -43,7 +43,7 @@ const READ: [(&str, &str); 4] = [
     ),
 ];
 
-/// Metrics that only agents with XFS quotas have, which are not supported.
+/// Metrics of the ids of project quotas, which the agent does not report.
 const ABSENT: [&str; 2] = [
     "containerizer/mesos/disk/project_ids_free",
     "containerizer/mesos/disk/project_ids_total",

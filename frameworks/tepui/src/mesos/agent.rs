@@ -14,7 +14,7 @@ const PERF: &str = "perf events are not supported";
 const STORAGE: &str = "storage plugins are not supported";
 const SYSTEMD: &str = "the unit of the agent controls systemd settings";
 const SHARING: &str = "tasks can always request to share namespaces with the agent; by default, all of them do unless they have an image or volumes";
-const XFS: &str = "XFS quotas are not supported: use --isolation=disk/du";
+const XFS: &str = "the isolator disk/du uses project quotas without these settings";
 
 /// All options except those for logging.
 #[rustfmt::skip] // a line a flag
