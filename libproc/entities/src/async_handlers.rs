@@ -26,7 +26,7 @@ pub(crate) struct Queued<A: Entity> {
     /// Name of its message. `None`: [`Scope::run_async`] has started it, and it counts as pending.
     message: Option<&'static str>,
     origin: Option<Origin>,
-    /// Set if the handler of a letter has begun it.
+    /// Set if a letter or a reminder has begun it.
     work: Option<Work>,
     run: Run<A>,
 }
@@ -142,21 +142,15 @@ impl<A: Entity> Scope<'_, A> {
 }
 
 impl<A: Entity> Inner<A> {
-    /// Leaves a reminder to the handler at this position of the queue, if there is one. Until that has stored
-    /// something, the reminder stays in the store as if it had panicked.
-    pub(crate) fn pass_reminder(&mut self, position: usize, name: &str, panics: u32) {
-        if let Some(queued) = self.queued.get_mut(position) {
-            self.journal
-                .postpone(name, panics, self.entity_store.now_ms());
-            let name = name.to_owned();
-            queued.origin = Some(Origin::Reminder { name, panics });
-        }
+    /// Returns true if the current `async` handler has changed, stopped or deleted the entity since its last write.
+    pub(crate) fn has_acted(&self) -> bool {
+        self.journal.has_changed() || self.is_closing || self.deletes == Some(true)
     }
 
     /// Returns true if the handler of a reminder waits for its turn. No reminder runs meanwhile.
     pub(crate) fn has_queued_reminder(&self) -> bool {
-        let mut origins = self.queued.iter().map(|queued| &queued.origin);
-        origins.any(|origin| matches!(origin, Some(Origin::Reminder { .. })))
+        let mut works = self.queued.iter().filter_map(|queued| queued.work.as_ref());
+        works.any(|work| self.reminders.has(work))
     }
 }
 
@@ -191,8 +185,11 @@ impl<A: Entity> Shell<A> {
         } = queued;
         let open = &self.inner.inbox.open;
         let owes_reply = work.as_ref().is_some_and(|work| open.owes_reply(work));
-        // Waits that the handler begins are work of its letter too.
+        // Waits that the handler begins are work of its letter or reminder too.
         self.inner.inbox.work.clone_from(&work);
+        if let Some((name, panics)) = work.as_ref().and_then(|it| self.inner.reminders.take(it)) {
+            origin = Some(Origin::Reminder { name, panics });
+        }
         let was_open = self.inner.take_letter(work);
         let mut open_name = was_open.as_ref().map(|posted| posted.name.clone());
         origin = was_open.map(Origin::Letter).or(origin);
@@ -236,9 +233,18 @@ impl<A: Entity> Shell<A> {
         let pending = u32::from(message.is_none());
         match handled {
             Ok(()) => {
+                let has_stored = scope.has_stored();
                 let inner = scope.inner.get_mut();
                 let work = inner.inbox.work.take().unwrap_or_default();
-                if let (Some(Origin::Letter(posted)), Some(begun)) = (origin, begun_letter) {
+                if let Some(Origin::Reminder { name, panics }) = origin {
+                    if !has_stored && !inner.has_acted() {
+                        let now_ms = inner.entity_store.now_ms();
+                        let inner = &mut **inner;
+                        inner
+                            .reminders
+                            .open((name, panics), work, &mut inner.journal, now_ms);
+                    }
+                } else if let (Some(Origin::Letter(posted)), Some(begun)) = (origin, begun_letter) {
                     let letter = OpenLetter {
                         posted,
                         work,

@@ -36,7 +36,7 @@ pub(crate) struct Inbox {
     pub(crate) open: OpenLetters,
     /// True while the round waits for open letters.
     is_held_up: bool,
-    /// The work of the letter whose handler or continuation is running. `None`: other code is, or none.
+    /// The work of the letter or reminder whose handler or continuation is running. `None`: other code is, or none.
     pub(crate) work: Option<Work>,
     /// Senders with a letter that this version of the entity cannot decode. Their later letters wait too.
     blocked: BTreeSet<String>,
@@ -98,10 +98,11 @@ impl<A: Entity> Inner<A> {
         Soon::Later(Later::failed(AskError::Lost)) // nobody waits for the reply to a letter
     }
 
-    /// Called after each handler and continuation. Removes its letter if it `has_acted`, and all letters whose work
-    /// is over.
+    /// Called after each handler and continuation. Removes its letter or reminder if it `has_acted`, and all others
+    /// whose work is over.
     pub(crate) fn close_letters(&mut self, has_acted: bool, ctx: &mut Context<Shell<A>>) {
         let own = self.inbox.work.take().filter(|_| has_acted);
+        self.reminders.close(own.as_ref(), &mut self.journal);
         let mut own = own.and_then(|work| self.inbox.open.close(&work));
         while let Some(posted) = own.take().or_else(|| self.inbox.open.close_completed()) {
             self.journal.add(posted.removal());
@@ -123,8 +124,7 @@ impl<A: Entity> Inner<A> {
         letter: OpenLetter,
         ctx: &mut Context<Shell<A>>,
     ) -> Option<Box<Posted>> {
-        let has_acted = self.journal.has_changed() || self.is_closing || self.deletes == Some(true);
-        if has_acted || !letter.has_work() {
+        if self.has_acted() || !letter.has_work() {
             return Some(letter.posted);
         }
         self.inbox.open.open(letter);

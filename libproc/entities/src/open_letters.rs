@@ -11,7 +11,7 @@ use crate::mail::Posted;
 /// Maximum number of open letters of an entity. Less than a page, so that each page has other letters.
 const OPEN_MAX: usize = 32;
 
-/// Marks an ask, a future or an `async` handler as the work of a letter, and keeps that letter open.
+/// Marks an ask, a future or an `async` handler as the work of a letter or a reminder, and keeps that open.
 #[derive(Clone, Default)]
 pub(crate) struct Work(Arc<()>);
 
@@ -20,6 +20,15 @@ pub(crate) struct Work(Arc<()>);
 pub(crate) struct TimerWork(Weak<()>);
 
 impl Work {
+    /// Returns true if an ask, a future or an `async` handler has this mark too.
+    pub(crate) fn is_in_progress(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
+    pub(crate) fn is_same(&self, other: &Work) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     pub(crate) fn for_timer(&self) -> TimerWork {
         TimerWork(Arc::downgrade(&self.0))
     }
@@ -43,8 +52,7 @@ pub(crate) struct OpenLetter {
 
 impl OpenLetter {
     pub(crate) fn has_work(&self) -> bool {
-        let work = &self.work.0;
-        Arc::strong_count(work) > 1 || (self.owes_reply && Arc::weak_count(work) > 0)
+        self.work.is_in_progress() || (self.owes_reply && Arc::weak_count(&self.work.0) > 0)
     }
 }
 
@@ -80,13 +88,13 @@ impl OpenLetters {
 
     /// Closes the letter that this work belongs to, if it is still open.
     pub(crate) fn close(&mut self, work: &Work) -> Option<Box<Posted>> {
-        self.close_if(|letter| Arc::ptr_eq(&letter.work.0, &work.0))
+        self.close_if(|letter| letter.work.is_same(work))
     }
 
     /// Returns true if the letter that this work belongs to is open, and has no reply yet.
     pub(crate) fn owes_reply(&self, work: &Work) -> bool {
         let mut letters = self.open.iter();
-        letters.any(|it| it.owes_reply && Arc::ptr_eq(&it.work.0, &work.0))
+        letters.any(|it| it.owes_reply && it.work.is_same(work))
     }
 
     /// Closes a letter whose work is over.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use libproc::prelude::*;
 
 use crate::entity::Entity;
+use crate::open_letters::Work;
 use crate::origin::Origin;
 use crate::shell::Shell;
 
@@ -41,14 +42,26 @@ impl<A: Entity> Shell<A> {
                 break;
             };
             let reminded = self.run(ctx, |state, scope| {
-                scope.inner.origin = Some(Origin::Reminder {
+                let inner = &mut *scope.inner;
+                if inner
+                    .reminders
+                    .extend((&name, panics), &mut inner.journal, now_ms)
+                {
+                    return;
+                }
+                inner.origin = Some(Origin::Reminder {
                     name: name.clone(),
                     panics,
                 });
-                let (length, queued) = (scope.inner.journal.length(), scope.inner.queued.len());
+                inner.inbox.work = Some(Work::default());
+                let length = inner.journal.length();
                 state.reminded(&name, scope);
-                if scope.inner.journal.length() == length && !scope.inner.is_closing {
-                    scope.inner.pass_reminder(queued, &name, panics);
+                let inner = &mut *scope.inner;
+                let work = inner.inbox.work.take().unwrap_or_default();
+                if inner.journal.length() == length && !inner.is_closing {
+                    inner
+                        .reminders
+                        .open((name, panics), work, &mut inner.journal, now_ms);
                 }
             });
             if reminded.is_err() {

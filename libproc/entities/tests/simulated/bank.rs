@@ -102,6 +102,9 @@ impl Entity for Account {
             scope.keep(self, Event::Changed(1));
             return scope.remind(name, std::time::Duration::ZERO);
         }
+        if let Some(way) = name.strip_prefix("wait ") {
+            return credit_after_waiting(way, scope);
+        }
         if name == "job" {
             return scope.run_async(|account, scope| {
                 Box::pin(async move {
@@ -114,6 +117,36 @@ impl Entity for Account {
         }
         scope.keep(self, Event::Changed(1));
         assert!(!IS_BROKEN.get(), "as planned");
+    }
+}
+
+/// Ways in which a reminder waits. Each takes longer than the pause of a postponed reminder.
+pub(crate) const WAITS: [&str; 5] = ["defer", "async, defer", "async, async", "two", "nothing"];
+
+/// Adds 1 to the total after eight seconds, except in the way `nothing`.
+fn credit_after_waiting(way: &str, scope: &mut Scope<'_, Account>) {
+    fn by_defer(scope: &mut Scope<'_, Account>) {
+        scope.defer(sleep(8 * SECOND), |account, (), scope| {
+            scope.keep(account, Event::Changed(1));
+        });
+    }
+    fn by_async(scope: &mut Scope<'_, Account>) {
+        scope.run_async(|account, scope| {
+            Box::pin(async move {
+                sleep(8 * SECOND).await;
+                scope.keep(account, Event::Changed(1));
+            })
+        });
+    }
+    match way {
+        "defer" => by_defer(scope),
+        "async, defer" => scope.run_async(|_, scope| Box::pin(async move { scope.with(by_defer) })),
+        "async, async" => scope.run_async(|_, scope| Box::pin(async move { scope.with(by_async) })),
+        "two" => {
+            scope.run_async(|_, _| Box::pin(async {}));
+            by_async(scope);
+        }
+        _ => scope.defer(sleep(8 * SECOND), |_, (), _| {}),
     }
 }
 
@@ -308,6 +341,7 @@ entity! {
             scope.with(|scope| scope.once(self, request, |_, _| ()));
         }
         fn RemindForEver(&mut self) { scope.remind("again", std::time::Duration::ZERO) }
+        fn PlanWait(&mut self, way: String) { scope.remind(&format!("wait {way}"), SECOND) }
         fn PlanJob(&mut self) { scope.remind("job", SECOND) }
         fn Remind(&mut self) { scope.remind("interest", SECOND) }
     }

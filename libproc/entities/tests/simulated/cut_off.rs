@@ -246,6 +246,28 @@ fn job_of_a_reminder_runs_again_until_it_has_stored_something() {
 }
 
 #[test]
+fn reminder_that_waits_runs_again_only_if_it_is_cut_off() {
+    check(HOSTS, async |bank| {
+        for (number, way) in WAITS.into_iter().enumerate() {
+            for is_lost in [false, true] {
+                let key = format!("key{number}-{is_lost}");
+                let host = bank.host_of(&key).await;
+                REMINDED.set(0);
+                let plan = PlanWait { way: way.into() };
+                bank.accounts.ask(&key, plan).await.unwrap();
+                if is_lost {
+                    lose(&bank, &host).await;
+                }
+                bank.world.sleep(30 * SECOND).await;
+                let runs = REMINDED.get();
+                assert_eq!(runs, if is_lost { 2 } else { 1 }, "{way}, {is_lost}");
+                assert_eq!(bank.total(&key).await, i64::from(way != "nothing"), "{way}");
+            }
+        }
+    });
+}
+
+#[test]
 fn reminder_that_sets_itself_without_a_delay_lets_its_entity_answer() {
     check(HOSTS, async |bank| {
         bank.accounts.ask("ada", RemindForEver {}).await.unwrap();
