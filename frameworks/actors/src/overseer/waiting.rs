@@ -58,6 +58,12 @@ struct Batch {
     spawned: Spawned,
 }
 
+impl Batch {
+    fn is_abandoned(&self) -> bool {
+        self.is_team && self.spawned.is_closed()
+    }
+}
+
 impl Waiting {
     fn batch(&mut self, actor: ActorNumber) -> Option<(ActorNumber, &mut Batch, usize)> {
         let (first, batch) = self.spawns.range_mut(..=actor).next_back()?;
@@ -71,7 +77,9 @@ impl Waiting {
         };
         batch.left -= usize::from(batch.addresses[index].is_none());
         batch.addresses[index] = Some(address);
+        // An abandoned team stays here until it is stopped.
         if batch.left == 0
+            && !batch.is_abandoned()
             && let Some(batch) = self.spawns.remove(&first)
         {
             let addresses = batch.addresses.into_iter().flatten().collect();
@@ -79,10 +87,10 @@ impl Waiting {
         }
     }
 
-    /// Returns the members of teams that have not started, and that the program no longer waits for.
+    /// Returns the members of teams whose addresses the program no longer waits for.
     pub(super) fn abandoned(&self) -> Vec<ActorNumber> {
         let spawns = self.spawns.iter();
-        let teams = spawns.filter(|(_, batch)| batch.is_team && batch.spawned.is_closed());
+        let teams = spawns.filter(|(_, batch)| batch.is_abandoned());
         let members = teams.flat_map(|(first, batch)| (*first..).take(batch.addresses.len()));
         members.collect()
     }

@@ -136,6 +136,22 @@ fn two_teams_that_fit_one_after_the_other_both_start() {
 }
 
 #[test]
+fn team_that_is_given_up_just_before_there_is_room_holds_nothing() {
+    simulate(1, shape(), async |cluster| {
+        let end = start(&cluster, "program", async |actors| {
+            let need = Resources::new().cpus(1.0);
+            let team = || actors.team::<Member>(&need, &[], 0..4);
+            let first = team().await.unwrap();
+            assert!(tokio::time::timeout(SECOND, team()).await.is_err());
+            first.pids().iter().for_each(|member| actors.stop(member));
+            team().await.unwrap();
+        });
+        let has_ended = || end.borrow().is_some();
+        cluster.eventually("it ends", 30 * SECOND, has_ended).await;
+    });
+}
+
+#[test]
 fn team_that_is_given_up_while_it_waits_does_not_start() {
     simulate(1, shape(), async |cluster| {
         let end = start(&cluster, "program", async |actors| {
