@@ -20,10 +20,10 @@ use crate::run::runner::Work;
 use crate::terminal_session::{self, InputSource, Printed, SessionKind, TerminalSession};
 use crate::{copying, sessions};
 
-/// Creates the pipe, unless the other process has done so.
-const PIPE: &str = "[ -p .stdin ] || mkfifo -m 600 .stdin 2>/dev/null";
+/// Creates the pipe, unless the other process has done so. The working directory of an image often belongs to root.
+const PIPE: &str = r#"tepui_pipe=.stdin; [ -w . ] || tepui_pipe=$MESOS_SANDBOX/.stdin; [ -p "$tepui_pipe" ] || mkfifo -m 600 "$tepui_pipe" 2>/dev/null"#;
 /// Waits at the pipe, and then runs the command.
-const WAIT: &str = r#"{ rm -f .stdin; exec "$@"; } < .stdin"#;
+const WAIT: &str = r#"{ rm -f "$tepui_pipe"; exec "$@"; } < "$tepui_pipe""#;
 
 /// Waits until the task is ended.
 const HOLD: &str = "while :; do sleep 3600; done";
@@ -83,8 +83,8 @@ impl Feeding {
             return self.connect(work, &sandbox).await.map(Some);
         }
         let writer = match self.input {
-            true => "exec cat > .stdin",
-            false => ": > .stdin",
+            true => r#"exec cat > "$tepui_pipe""#,
+            false => r#": > "$tepui_pipe""#,
         };
         let writer = CommandInfo::argv(["sh", "-c", &format!("{PIPE}; {writer}")]);
         let (session, Printed(ended)) = beside(&sandbox, writer, None).await?;
@@ -204,7 +204,7 @@ mod tests {
                 run.stdout(Stdio::piped()).spawn().unwrap()
             };
             let waits = run(awaited.words());
-            let script = format!("{PIPE}; echo typed > .stdin");
+            let script = format!("{PIPE}; echo typed > $tepui_pipe");
             let mut writes = run(&["sh".into(), "-c".into(), script]);
             writes.wait().unwrap();
             let printed = waits.wait_with_output().unwrap().stdout;
