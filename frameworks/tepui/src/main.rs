@@ -66,6 +66,7 @@ mod tasks;
 mod terminal_session;
 mod text_file;
 mod top;
+mod uploading;
 mod variables;
 mod views;
 

@@ -4,17 +4,16 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, bail};
 use api::uploads::format_size;
 use libproc::env::unix_ms;
-use sdk::uploads::{
-    Content, UploadError, UploadInfo, UploadList, UploadRefusal, UploadSummary, Uploads,
-};
+use sdk::uploads::{Content, UploadInfo, UploadList, UploadSummary, Uploads};
 use serde_json::json;
 use types::Role;
 
 use crate::client::{Client, MasterFlag};
 use crate::rights::{self, ClientRights};
+use crate::uploading::{explained, send};
 use crate::{flags, format, output, table};
 
 /// Maximum time for which a request that only reads or removes is repeated.
@@ -185,34 +184,6 @@ async fn add(
         output::json(&uris)
     } else {
         output::line(&uris.join("\n"))
-    }
-}
-
-/// Sends an upload. Repeats that once if no master has the file afterwards: the deletion of a removed upload with the same
-/// content can take effect after the transfer.
-///
-/// # Errors
-/// Fails if the master refuses the upload or does not answer, or the file cannot be read.
-pub(crate) async fn send(
-    uploads: &Uploads,
-    role: &Role,
-    content: &Content,
-) -> Result<(), UploadError> {
-    match uploads.send(role, content).await {
-        Err(UploadError::Refused(UploadRefusal::NoMajority { able: 0, .. })) => {
-            uploads.send(role, content).await
-        }
-        sent => sent,
-    }
-}
-
-/// Adds to a lack of room the cause that `tepui uploads` does not show.
-pub(crate) fn explained(error: UploadError) -> anyhow::Error {
-    match error {
-        UploadError::Refused(UploadRefusal::Full { .. }) => anyhow!(
-            "{error}.\nAn interrupted upload keeps its room for a minute: if `tepui uploads` shows enough room, try again then"
-        ),
-        error => error.into(),
     }
 }
 

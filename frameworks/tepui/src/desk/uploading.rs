@@ -7,7 +7,7 @@ use types::{FrameworkInfo, Role};
 
 use super::{Client, DeskFlag};
 use crate::client;
-use crate::commands::uploads::{explained, send};
+use crate::uploading::{explained, send};
 
 impl<F: DeskFlag> Client<F> {
     /// Uploads a file for the tasks of this scheduler. `role`: chooses the role of the tasks among those of the scheduler.

@@ -32,12 +32,12 @@ use super::deployed::{Apps, Cluster, Member, counted};
 use super::left::EarlierVolumes;
 use super::room::{self, Part};
 use super::{backup, gateway, remove};
+use crate::commands::daemon;
 use crate::commands::services::{ServicesFlag, closed, ready, url};
-use crate::commands::{daemon, uploads};
 use crate::desk::DeskFlag as _;
 use crate::local::temporary;
 use crate::variables::EnvFlags;
-use crate::{exit, flags, output, relay};
+use crate::{exit, flags, output, relay, uploading};
 
 /// Maximum time to wait until a machine listens on the published port.
 const LISTEN: Duration = Duration::from_secs(20);
@@ -290,9 +290,9 @@ fn not_uploaded(error: UploadError, apps: &Apps) -> anyhow::Error {
              executable smaller. `tepui actors remove {0} --keep-data` stops the program and lets you remove its versions: then \
              deploy it with all options of its hosts",
             apps.name,
-            uploads::explained(error)
+            uploading::explained(error)
         ),
-        error => uploads::explained(error),
+        error => uploading::explained(error),
     }
 }
 
@@ -339,7 +339,7 @@ impl Deploying<'_> {
             })?;
         }
         self.foresee(Part::Host, &hosts).await?;
-        uploads::send(
+        uploading::send(
             &Uploads::new(&cluster.master.sdk()?),
             &cluster.role,
             &content,
