@@ -86,6 +86,7 @@ impl Restate {
             node.envs([
                 ("DO_NOT_TRACK", "1".to_owned()),
                 ("RESTATE_DISABLE_TELEMETRY", "true".to_owned()),
+                // A write is confirmed by a majority of the nodes, as in our store.
                 ("RESTATE_DEFAULT_REPLICATION", (nodes / 2 + 1).to_string()),
                 ("RESTATE_ADMIN__BIND_ADDRESS", address(ADMIN)),
                 ("RESTATE_INGRESS__BIND_ADDRESS", address(INGRESS)),

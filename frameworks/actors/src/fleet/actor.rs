@@ -356,7 +356,7 @@ impl Fleet {
         actor.failures += 1;
         let mut retries = self.limits.retries;
         if !actor.has_run {
-            // Its `spawn` is waiting, and the later delays are the long ones.
+            // The caller of `spawn` is still waiting, so skip the last retries, which have the longest delays.
             retries.most = retries.most.div_ceil(2);
         }
         match retries.wait_after(actor.failures) {
