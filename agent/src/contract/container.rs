@@ -31,7 +31,7 @@ decide! {
         network: checked by docker_network "all but HOST require Linux containers; USER also requires network_infos";
         port_mappings: checked by with_other_fields "only with the networks BRIDGE and USER";
         privileged: refused "privileged containers are not supported: request capabilities instead";
-        parameters: checked by parameters "the options of `docker run` in TASKS; not supported for single tasks of a group";
+        parameters: checked by parameters "the options of `docker run` in IMAGES; not supported for single tasks of a group";
         force_pull_image: done "the registry is asked for a newer image";
         volume_driver: refused "volume drivers are not supported";
     }

@@ -517,10 +517,10 @@ fn table() -> String {
 
 #[test]
 fn documentation_lists_every_unsupported_field() {
-    let page = include_str!("../../../docs/COMPATIBILITY.md");
+    let page = include_str!("../../../docs/MESOS-AGENT.md");
     let table = table();
     assert!(
         page.contains(&table),
-        "docs/COMPATIBILITY.md should have:\n{table}"
+        "docs/MESOS-AGENT.md should have:\n{table}"
     );
 }

@@ -12,11 +12,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The pages that contain programs.
-const PAGES: [&str; 5] = [
+const PAGES: [&str; 8] = [
     "README.md",
     "libproc/README.md",
     "frameworks/actors/README.md",
     "docs/FRAMEWORKS.md",
+    "docs/FRAMEWORK-QUEUES.md",
+    "docs/FRAMEWORK-STATE.md",
+    "docs/EXECUTORS.md",
     "docs/SECURITY.md",
 ];
 /// Prefix of the command that adds dependencies.

@@ -69,7 +69,7 @@
 //!
 //! # State
 //! [`Calls::store`] saves values before any call that follows it takes effect. A restarted framework gets them
-//! back, together with its id: see [`Options::kept_in`] and the manual, `docs/FRAMEWORKS.md`.
+//! back, together with its id: see [`Options::kept_in`] and the manual, `docs/FRAMEWORK-STATE.md`.
 //!
 //! # Data that stays on its machine
 //! [`Calls::operate`] reserves resources for a role and creates persistent volumes, also together with the task that
@@ -98,6 +98,9 @@
 /// Runs the examples of the manual as tests.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/FRAMEWORKS.md")]
+#[doc = include_str!("../../../docs/FRAMEWORK-QUEUES.md")]
+#[doc = include_str!("../../../docs/FRAMEWORK-STATE.md")]
+#[doc = include_str!("../../../docs/EXECUTORS.md")]
 pub struct Manual;
 
 mod address;

@@ -10,7 +10,7 @@ use state::{MemoryStorage, State};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Runs each command successfully once. Same framework as in `docs/FRAMEWORKS.md`.
+/// Runs each command successfully once. Same framework as in `docs/FRAMEWORK-STATE.md`.
 #[derive(Default)]
 struct Errands(BTreeMap<u32, Errand>);
 

@@ -285,7 +285,7 @@ fn unsupported_guard_prevents_start() {
 /// The manual's list of flags that are not ours.
 #[test]
 fn manual_lists_every_flag_without_effect() {
-    let manual = include_str!("../../../../docs/COMPATIBILITY.md");
+    let manual = include_str!("../../../../docs/MESOS-FLAGS.md");
     let mut missing = String::new();
     for (program, table) in [
         ("master", master::FLAGS),
@@ -312,5 +312,5 @@ fn manual_lists_every_flag_without_effect() {
             }
         }
     }
-    assert!(missing.is_empty(), "docs/COMPATIBILITY.md lacks\n{missing}");
+    assert!(missing.is_empty(), "docs/MESOS-FLAGS.md lacks\n{missing}");
 }

@@ -1,4 +1,4 @@
-//! "Networks and ports" of docs/TASKS.md: other machines reach the published ports of containers.
+//! "Networks and ports" of docs/CONTAINERS.md: other machines reach the published ports of containers.
 
 use std::collections::BTreeSet;
 
