@@ -9,7 +9,7 @@ import tomllib
 PROGRAMS = ["tepui", "benches", "java"]
 
 
-def permitted(expression, accepted):
+def permitted(expression: str, accepted: set[str]) -> bool:
     """Evaluates an SPDX expression.
 
     >>> permitted("(MIT OR GPL-3.0) AND Zlib", {"MIT", "Zlib"}), permitted("MIT AND GPL-3.0", {"MIT"})
@@ -24,7 +24,7 @@ def permitted(expression, accepted):
     return bool(values) and eval(" ".join(values))  # only parentheses, operators, True and False
 
 
-def main():
+def main() -> None:
     os.chdir(os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
     with open("frameworks/tepui/package/licences/about.toml", "rb") as file:
         accepted = set(tomllib.load(file)["accepted"])

@@ -7,12 +7,13 @@ machine: their names are written to the file REPORT.
 import re
 import subprocess
 import sys
+from collections.abc import Iterable, Iterator
 
 # If more tests fail, chance is not the reason, and repeating them would take long.
 MOST_REPEATED = 10
 
 
-def failures(lines):
+def failures(lines: Iterable[str]) -> Iterator[tuple[str, str | None]]:
     """Returns the failed tests in the output of `cargo test --no-fail-fast`.
 
     Each is a pair: cargo's options for the test program, and the name of the test. The name is empty for
@@ -48,7 +49,8 @@ def failures(lines):
      ('-p libproc --doc', 'libproc/src/lib.rs - Node (line 12)'),
      ('-p entities --test stops', ''), ('-p agent --lib', None)]
     """
-    names, listing, harness = [], False, False
+    names: list[str | None] = []
+    listing, harness = False, False
     for line in lines:
         program = re.match(r"error: (?:doc)?test failed, to rerun pass `(.*)`", line)
         if program:
@@ -66,9 +68,10 @@ def failures(lines):
             listing = False
 
 
-def run(command):
+def run(command: list[str]) -> tuple[int, list[str]]:
     """Runs a command, prints its output, and returns its exit code and the lines."""
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
+    assert process.stdout
     lines = []
     for line in process.stdout:
         print(line, end="", flush=True)
@@ -76,7 +79,7 @@ def run(command):
     return process.wait(), lines
 
 
-def passes_alone(program, name):
+def passes_alone(program: str, name: str | None) -> bool:
     """Runs one test again."""
     command = ["cargo", "test", "--locked", *program.split()]
     if name:
@@ -87,7 +90,7 @@ def passes_alone(program, name):
     return code == 0 and (not name or any(" 1 passed;" in line for line in lines))
 
 
-def main(report):
+def main(report: str) -> None:
     code, lines = run(["cargo", "test", "--workspace", "--locked", "--no-fail-fast"])
     if code == 0:
         return

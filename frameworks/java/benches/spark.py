@@ -8,7 +8,7 @@ from pyspark.sql import SparkSession
 marks = [time.time()]
 
 
-def took(what):
+def took(what: str) -> None:
     marks.append(time.time())
     print(f"{sys.argv[1]:<22}{what:<38}{marks[-1] - marks[-2]:8.1f} s", flush=True)
 
