@@ -46,8 +46,7 @@ impl MasterAddress {
         let upid = leader.pid.upid();
         MasterAddress {
             id: upid.id().to_string(),
-            host: upid.address().ip().to_string(),
-            port: upid.address().port(),
+            ..upid.address().into()
         }
     }
 
@@ -72,6 +71,16 @@ impl MasterAddress {
         }
         found.sort_by_key(SocketAddr::is_ipv6);
         Ok(found)
+    }
+}
+
+impl From<SocketAddr> for MasterAddress {
+    fn from(address: SocketAddr) -> MasterAddress {
+        MasterAddress {
+            id: api::MASTER.to_owned(),
+            host: address.ip().to_string(),
+            port: address.port(),
+        }
     }
 }
 

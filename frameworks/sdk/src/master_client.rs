@@ -58,10 +58,7 @@ impl MasterClient {
                 }
                 answer
             }
-            Master::Http(master) => {
-                let answer = timeout(within, master.ask(message)).await;
-                answer.unwrap_or(Err(AskError::Timeout))
-            }
+            Master::Http(master) => Ok(master.ask("", message, within).await?),
         }
     }
 

@@ -1,10 +1,9 @@
 //! Programs of members: users who have an access token in place of the secret or a certificate of the cluster.
 
 use std::env;
-use std::path::Path;
 use std::time::Duration;
 
-use api::access::{AccessSummary, Jws};
+use api::access::AccessSummary;
 use api::authority::Rights;
 use api::master::GetAccess;
 use election::{Detector, Masters};
@@ -18,14 +17,14 @@ use crate::address::MasterAddress;
 use crate::error::{Error, Result};
 use crate::http::HttpMaster;
 use crate::run::Options;
-use crate::security::{SecurityFiles, SecurityFilesError};
+use crate::security::{SecurityFiles, SecurityFilesError, TOKEN_FILE, read_authorization};
 
-/// Variable with the file that contains an access token.
-const TOKEN_FILE: &str = "TEPUI_TOKEN_FILE";
 /// Variable with the role for tasks.
 const ROLE: &str = "TEPUI_ROLE";
 /// Pause before the masters are asked again, because none leads.
 const ELECTION: Duration = Duration::from_millis(200);
+/// Time limit for one attempt to find the leader and to ask it.
+const ATTEMPT: Duration = Duration::from_secs(5);
 /// Validity of the certificate of a member's node. Longer than any program runs.
 const LIFE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
@@ -50,18 +49,12 @@ impl Options {
             has_role = true;
         }
         let files = SecurityFiles::from_env();
-        let is_node =
-            self.security.is_some() || !files.secrets.is_empty() || files.certificate.is_some();
+        let is_node = self.security.is_some() || files.admit_a_node();
         let Some(file) = set(TOKEN_FILE).filter(|_| !is_node) else {
             return Ok((self, info));
         };
-        let security = match &files.authorities {
-            Some(file) => Authorities::from_file(file)
-                .and_then(|authorities| Security::tls(Identity::none(), authorities))
-                .map_err(SecurityFilesError::from)?,
-            None => Security::none(),
-        };
-        let authorization = format!("Bearer {}", token(file.as_ref())?);
+        let security = files.load_for_token()?;
+        let authorization = read_authorization(file.as_ref())?;
         let reached = Box::pin(async {
             let master = connection(&self.master, &security).await?;
             let master = master.authorization(Some(authorization));
@@ -89,18 +82,6 @@ impl Options {
     }
 }
 
-fn token(file: &Path) -> Result<String> {
-    let shown = file.display();
-    let text = std::fs::read_to_string(file);
-    let text = text.map_err(|why| Error::Failed(format!("could not read {shown}: {why}")))?;
-    match Jws::parse(text.trim()) {
-        Some(_) => Ok(text.trim().to_owned()),
-        None => Err(Error::Failed(format!(
-            "{shown} does not contain an access token: `tepui admin token` issues them"
-        ))),
-    }
-}
-
 /// Returns the connection to the masters for a client that cannot send messages to their election.
 async fn connection(masters: &str, security: &Security) -> Result<HttpMaster> {
     match masters.parse() {
@@ -121,9 +102,15 @@ async fn connection(masters: &str, security: &Security) -> Result<HttpMaster> {
 /// Asks for the name and the grants of the client, until a master leads.
 async fn access(master: &HttpMaster) -> Result<AccessSummary> {
     loop {
-        match master.ask(GetAccess {}).await {
+        match master
+            .ask("", GetAccess {}, ATTEMPT)
+            .await
+            .map_err(AskError::from)
+        {
             Ok(access) => return Ok(access),
-            Err(AskError::Unreachable | AskError::Lost) => tokio::time::sleep(ELECTION).await,
+            Err(AskError::Unreachable | AskError::Lost | AskError::Timeout) => {
+                tokio::time::sleep(ELECTION).await
+            }
             Err(_) => {
                 return Err(Error::Failed(format!(
                     "the master at {master} does not accept the access token in {TOKEN_FILE}: `tepui status` says why, and \

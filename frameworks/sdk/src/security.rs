@@ -1,10 +1,15 @@
 //! Credentials for the cluster from the environment.
 
 use std::env;
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
 
+use api::access::Jws;
 use libproc::security::{Authorities, Identity, Keys};
 use libproc::{Security, SecurityError};
+
+use crate::error::Error;
 
 /// File with the secret of the cluster. During a rotation there are two, separated by a comma.
 pub const SECRET_FILE: &str = "TEPUI_SECRET_FILE";
@@ -14,6 +19,27 @@ pub const TLS_CERT: &str = "TEPUI_TLS_CERT";
 pub const TLS_KEY: &str = "TEPUI_TLS_KEY";
 /// File with the trusted certificate authorities.
 pub const TLS_CA: &str = "TEPUI_TLS_CA";
+/// File with an access token.
+pub const TOKEN_FILE: &str = "TEPUI_TOKEN_FILE";
+/// Maximum size of a file with an access token, in bytes.
+const TOKEN_MAX: u64 = 32 << 10;
+
+/// Returns the value of the `Authorization` header for the access token in a file.
+///
+/// # Errors
+/// The file cannot be read, or contains no token.
+pub fn read_authorization(path: &Path) -> crate::Result<String> {
+    let (shown, mut bytes) = (path.display(), Vec::new());
+    let read = File::open(path).and_then(|file| file.take(TOKEN_MAX).read_to_end(&mut bytes));
+    read.map_err(|why| Error::Failed(format!("could not read {shown}: {why}")))?;
+    let text = libproc::text::decode(&bytes).unwrap_or_default();
+    match Jws::parse(text.trim()) {
+        Some(_) => Ok(format!("Bearer {}", text.trim())),
+        None => Err(Error::Failed(format!(
+            "{shown} does not contain an access token: `tepui admin token` issues them"
+        ))),
+    }
+}
 
 /// Files with credentials for the cluster: a secret, a certificate, or neither.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -54,6 +80,25 @@ impl SecurityFiles {
             certificate: set(TLS_CERT).map(PathBuf::from),
             key: set(TLS_KEY).map(PathBuf::from),
             authorities: set(TLS_CA).map(PathBuf::from),
+        }
+    }
+
+    /// Returns true if there is a secret or a certificate, with which a program is a node of the cluster.
+    pub fn admit_a_node(&self) -> bool {
+        !self.secrets.is_empty() || self.certificate.is_some() || self.key.is_some()
+    }
+
+    /// Reads the files of a client with an access token. It needs no certificate, only the authorities.
+    ///
+    /// # Errors
+    /// Files are missing, or cannot be used.
+    pub fn load_for_token(&self) -> Result<Security, SecurityFilesError> {
+        match self.authorities.as_ref().filter(|_| !self.admit_a_node()) {
+            Some(file) => Ok(Security::tls(
+                Identity::none(),
+                Authorities::from_file(file)?,
+            )?),
+            None => self.load(),
         }
     }
 

@@ -27,6 +27,7 @@ pub mod authentication;
 pub mod authority;
 pub mod certificates;
 pub mod clock;
+pub mod error_code;
 pub mod executor;
 pub mod explain;
 pub mod master;

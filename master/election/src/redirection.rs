@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use api::error_code;
 use libproc::http::{Body, Respond as _, Response, StatusCode, header};
 use types::MasterInfo;
 
@@ -20,6 +21,8 @@ pub fn redirection(detector: &Detector, here: SocketAddr, target: &str) -> Respo
         let mut response = Response::error(StatusCode::SERVICE_UNAVAILABLE, text);
         let seconds = header::HeaderValue::from_static("1");
         response.headers_mut().insert(header::REFRESH, seconds); // browsers load the page again
+        let code = header::HeaderValue::from_static(error_code::NO_LEADER);
+        response.headers_mut().insert(error_code::HEADER, code);
         return response;
     };
     let location = format!("//{}{target}", host_and_port(&leader));
@@ -53,6 +56,7 @@ mod tests {
         let response = redirection(&Detector::told(leader), here, "/");
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(response.headers()[header::REFRESH], "1");
+        assert_eq!(response.headers()[error_code::HEADER], "no_leader");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use api::authentication::Realm;
 use api::authority::NotAllowed;
+use api::error_code;
 use libproc::http::{Method, Request, Respond, Response, StatusCode, header};
 use mesos_api::BadCall;
 use mesos_api::convert::FieldError;
@@ -19,6 +20,8 @@ pub(crate) struct ApiError {
     allow: Option<String>,
     /// How to authenticate, if the request did not.
     challenge: Option<String>,
+    /// One of [`error_code`]. `None`: the status is enough for clients.
+    code: Option<&'static str>,
 }
 
 /// A response, or the reason why there is none.
@@ -31,7 +34,14 @@ impl ApiError {
             text: text.into(),
             allow: None,
             challenge: None,
+            code: None,
         }
+    }
+
+    /// Adds one of [`error_code`].
+    pub(crate) fn with_code(self, code: &'static str) -> Self {
+        let code = Some(code);
+        Self { code, ..self }
     }
 
     /// 401: the client is not authenticated for the realm.
@@ -127,6 +137,9 @@ impl From<ApiError> for Response {
             response
                 .headers_mut()
                 .insert(header::WWW_AUTHENTICATE, challenge);
+        }
+        if let Some(code) = error.code.map(header::HeaderValue::from_static) {
+            response.headers_mut().insert(error_code::HEADER, code);
         }
         let allow = error.allow.map(header::HeaderValue::try_from);
         if let Some(Ok(allow)) = allow {

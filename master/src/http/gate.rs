@@ -116,7 +116,7 @@ fn by_token(
 
 fn invalid_token(why: &str) -> ApiError {
     let text = format!("The access token is not valid: {why}.\n");
-    ApiError::new(StatusCode::UNAUTHORIZED, text)
+    ApiError::new(StatusCode::UNAUTHORIZED, text).with_code(api::error_code::INVALID_TOKEN)
 }
 
 /// Returns the client of a request with its permissions.

@@ -130,18 +130,20 @@ impl Connection {
             .map_err(Trouble::Broken)
     }
 
-    /// Sends an encoded message, without a time limit. Returns the response with its unread body.
-    pub(super) async fn post_message(
+    /// Sends a request, without a time limit. Returns the response with its unread body.
+    pub(super) async fn send(
         &mut self,
         to: &Endpoint,
-        name: &str,
-        body: Bytes,
+        request: &Request<Bytes>,
     ) -> Result<Response<Incoming>, Trouble> {
-        let request = self.request(to, &format!("/messages/{name}"));
-        let request = request.header(header::CONTENT_TYPE, libproc::http::MESSAGE);
-        let request = request.body(Full::new(body))?;
+        let mut sent = self.request(to, "/").method(request.method());
+        for (name, value) in request.headers() {
+            sent = sent.header(name, value);
+        }
+        let body = Full::new(request.body().clone());
+        let sent = sent.uri(request.uri()).body(body)?;
         self.sender.ready().await.map_err(Trouble::Broken)?;
-        let response = self.sender.send_request(request).await;
+        let response = self.sender.send_request(sent).await;
         response.map_err(Trouble::Broken)
     }
 

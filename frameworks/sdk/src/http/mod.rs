@@ -11,23 +11,28 @@ mod event;
 mod exchange;
 mod messages;
 mod records;
+mod search;
 mod stream;
 
 pub use self::caller::Caller;
 pub use self::endpoint::Endpoint;
+pub use self::messages::HttpError;
 pub use self::records::{Ended, Opened, Records};
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use election::{Detector, Leader};
 use libproc::Security;
 use mesos_api::scheduler::Call;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 use types::FrameworkId;
 
 use self::exchange::{Credentials, ENCODING, Trouble};
+use self::messages::Answered;
 use self::stream::End;
 use crate::address::MasterAddress;
 use crate::error::Error;
@@ -37,6 +42,8 @@ use crate::session::{Input, ToMaster};
 const NEWS_MAX: usize = 256;
 /// Maximum number of calls that wait for the master. If there are more, it counts as disconnected.
 const CALLS_MAX: usize = 16_384;
+/// Time limit for one search of the leader, before a subscription. The session then starts another.
+const SEARCH: Duration = Duration::from_secs(10);
 
 /// A master with its HTTP address.
 #[derive(Debug, Clone)]
@@ -47,8 +54,8 @@ pub struct HttpMaster {
     detector: Option<Detector>,
     /// Other masters of the cluster, for clients that cannot follow the election because they are not nodes.
     others: Vec<MasterAddress>,
-    /// The master that has answered the last message. Clones share it.
-    answered: Arc<Mutex<Option<MasterAddress>>>,
+    /// The master that has answered the last request. Clones share it.
+    answered: Arc<Mutex<Option<Answered>>>,
 }
 
 impl HttpMaster {
@@ -89,10 +96,19 @@ impl HttpMaster {
         self
     }
 
-    /// Adds masters that are tried in turn when the first one does not answer.
+    /// Adds other masters of the cluster, any of which may lead.
+    #[must_use]
+    pub fn among(self, others: impl IntoIterator<Item = SocketAddr>) -> HttpMaster {
+        self.or_others(others.into_iter().map(MasterAddress::from).collect())
+    }
+
     pub(crate) fn or_others(mut self, others: Vec<MasterAddress>) -> HttpMaster {
-        self.others = others;
+        self.others.extend(others);
         self
+    }
+
+    fn endpoint(&self, at: MasterAddress) -> Endpoint {
+        Endpoint::of_schedulers(at, self.credentials.clone())
     }
 
     pub(crate) fn detector(&self) -> Option<&Detector> {
@@ -137,7 +153,7 @@ pub(crate) enum News {
 /// HTTP connection of one framework to its master.
 pub(crate) struct HttpConnection {
     master: HttpMaster,
-    /// Address for the next attempt.
+    /// Address for the next attempt, unless the leader is searched among several masters.
     next: MasterAddress,
     subscription: Option<Subscription>,
     /// Number of subscriptions, to recognize events of earlier ones.
@@ -227,10 +243,18 @@ impl HttpConnection {
 
     fn subscribe(&mut self, call: Call) -> Listener {
         let (teller, news) = mpsc::channel(NEWS_MAX);
-        let to = Endpoint::of_schedulers(self.next.clone(), self.master.credentials.clone());
-        let told = teller.clone();
+        let (master, next, told) = (self.master.clone(), self.next.clone(), teller.clone());
         let task = tokio::spawn(async move {
-            let end = stream::subscription(to, call, told.clone()).await;
+            let leader = if master.others.is_empty() {
+                Ok(next)
+            } else {
+                let found = master.search(Instant::now() + SEARCH).await;
+                found.map(|(at, _)| at)
+            };
+            let end = match leader {
+                Ok(at) => stream::subscription(master.endpoint(at), call, told.clone()).await,
+                Err(why) => End::Unready(why.to_string()),
+            };
             // The framework may have ended.
             let _ = told.send(News::Ended(end)).await;
         });
@@ -298,18 +322,14 @@ impl HttpConnection {
 
     fn broken(&mut self) -> Option<Input> {
         self.subscription = None;
-        // The last leader may be gone. Ask the election, or the known masters in turn.
+        // The last leader may be gone. Ask the election, or else the master that redirects to it.
         self.next = match self.master.detector() {
             Some(detector) => {
                 detector.miss();
                 let leader = detector.leader();
                 leader.map_or_else(|| self.next.clone(), |leader| MasterAddress::of(&leader))
             }
-            None => {
-                let turn = self.count as usize % (self.master.others.len() + 1);
-                let other = turn.checked_sub(1).map(|at| &self.master.others[at]);
-                other.unwrap_or(&self.master.address).clone()
-            }
+            None => self.master.address.clone(),
         };
         Some(Input::Broken)
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use api::authentication::Realm;
 use api::authority::{AGENT, APPLIES_RULES, CHECKS_CLIENTS, Right};
+use api::error_code::NOT_CONNECTED;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use libproc::http::{Answer, Body, Method, Request, Response, Routes, StatusCode, header};
@@ -206,7 +207,7 @@ impl MasterProcess {
         let framework = framework.filter(|it| it.is_active() && self.shows(&client, &it.id));
         let framework = framework.ok_or_else(|| {
             let text = "No framework of this id is connected.\n";
-            ApiError::new(StatusCode::NOT_FOUND, text)
+            ApiError::new(StatusCode::NOT_FOUND, text).with_code(NOT_CONNECTED)
         })?;
         // Schedulers that use HTTP have a process on this node. Their own address is unknown.
         let node = framework.pid.as_ref().map(|pid| pid.upid().address());
@@ -255,7 +256,7 @@ impl MasterProcess {
 }
 
 fn unknown_agent() -> ApiError {
-    ApiError::new(StatusCode::NOT_FOUND, "Unknown agent.\n")
+    ApiError::new(StatusCode::NOT_FOUND, "Unknown agent.\n").with_code(NOT_CONNECTED)
 }
 
 /// Returns the error for a client with limited permissions, which an earlier version would not limit.
