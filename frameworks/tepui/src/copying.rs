@@ -15,14 +15,14 @@ use archives::{
     Access, ArchiveError, MissingDirectories, OutputFile, PackError, Packer, Shown, name_of,
     receive, receive_to_stream, write_pieces,
 };
+use client::{STDERR, STDOUT, Sandbox};
 use libproc::Pid;
 use tokio::sync::{mpsc, oneshot};
 use types::CommandInfo;
 
-use crate::follow::{STDERR, STDOUT, Sandbox};
 use crate::output::OutputError;
 use crate::terminal_session::{Printed, TerminalSession};
-use crate::{output, sessions, table};
+use crate::{output, table};
 
 /// Path that stands for standard input or output.
 const STDIO: &str = "-";
@@ -196,9 +196,9 @@ async fn run(
 ) -> Result<()> {
     let messages = Messages::default();
     let (client, Printed(ended)) = TerminalSession::writing_to(output, messages.clone());
-    let client = sandbox.node.spawn_anonymous(client);
+    let client = sandbox.client.node.spawn_anonymous(client);
     let exited = connect(sandbox, (copy, name), &client, ended, &mut input).await;
-    sandbox.node.terminate(client.upid()); // closes the output, also if the agent has not done so
+    sandbox.client.node.terminate(client.upid()); // closes the output, also if the agent has not done so
     let exit = exited?;
     let messages = messages.0.lock().unwrap_or_else(PoisonError::into_inner);
     let messages = String::from_utf8_lossy(&messages);
@@ -229,7 +229,7 @@ async fn connect(
     ended: oneshot::Receiver<io::Result<Exit>>,
     input: &mut mpsc::Receiver<Vec<u8>>,
 ) -> Result<Option<Exit>> {
-    let (node, agent) = (&sandbox.node, &sandbox.agent);
+    let (node, agent) = (&sandbox.client.node, &sandbox.agent);
     let exec = Exec {
         framework_id: sandbox.framework_id.clone(),
         task_id: sandbox.task_id.clone(),
@@ -238,7 +238,7 @@ async fn connect(
         client: client.clone(),
         copy: Some(copy),
     };
-    let session = sessions::exec(node, agent, exec).await?;
+    let session = sandbox.client.exec(agent, exec).await?;
     let session = session.with_context(|| failed(sandbox))?;
     let sending = async {
         while let Some(data) = input.recv().await {

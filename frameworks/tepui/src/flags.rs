@@ -14,7 +14,7 @@ use types::{
     Scalar,
 };
 
-use crate::{addresses, text_file};
+use crate::{client, text_file};
 
 /// Prefix of a value that is read from a file.
 pub(crate) const FILE: &str = "file://";
@@ -60,7 +60,7 @@ pub(crate) fn cpus(value: &str) -> Result<Scalar, String> {
 /// Checks the address of one or several masters.
 pub(crate) fn master(value: &str) -> Result<String, String> {
     let text = text(value)?;
-    addresses::elected(&text).map_err(|error| error.to_string())?;
+    client::elected(&text).map_err(|error| error.to_string())?;
     Ok(text)
 }
 

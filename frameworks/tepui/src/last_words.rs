@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::master::TaskSummary;
-use sdk::{FailedTask, Sandbox};
+use sdk::FailedTask;
 use tokio::task::JoinSet;
 use types::{FrameworkId, TaskId, TaskState};
 
-use crate::client::{Client, pid_at};
+use crate::client::Client;
 
 /// Maximum number of tasks to read from, the newest first.
 const ASKED_MAX: usize = 20;
@@ -26,14 +26,9 @@ impl LastWords {
     pub(crate) async fn of(client: &Client, tasks: &[TaskSummary]) -> LastWords {
         let mut readers = JoinSet::new();
         for one in tasks.iter().filter(|one| has_failed(one)).take(ASKED_MAX) {
-            let Some((agent, status)) = one.agent.as_ref().zip(one.task.statuses.last()) else {
+            let (Ok(sandbox), Some(status)) = (client.sandbox_of(one), one.task.statuses.last())
+            else {
                 continue;
-            };
-            let sandbox = Sandbox {
-                node: client.node.clone(),
-                agent: pid_at(api::AGENT, agent.upid().address()),
-                framework_id: one.task.framework_id.clone(),
-                task_id: one.task.task_id.clone(),
             };
             let update = status.clone();
             readers.spawn_local(async move {

@@ -227,7 +227,7 @@ impl Cluster {
                 Ok(client) => break client,
                 // Several masters need some time to elect a leader.
                 Err(error) if self.plan.masters > 1 => progress.set_message(error.to_string()),
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.into()),
             }
         };
         loop {

@@ -5,13 +5,11 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod access_flags;
-mod addresses;
 mod authentication;
 mod cli;
 mod client;
 mod command_words;
 mod commands;
-mod connecting;
 mod containers;
 mod copying;
 mod definition;
@@ -24,12 +22,10 @@ mod exit;
 mod fetching;
 mod file_names;
 mod flags;
-mod follow;
 mod format;
 mod guards;
 mod habits;
 mod hints;
-mod http_token;
 mod ids;
 mod images;
 mod job_files;
@@ -39,30 +35,25 @@ mod local;
 mod log_lines;
 mod logging;
 mod machine;
-mod masters;
 mod mesos;
 mod misplaced;
 mod oidc;
-mod operator;
 mod output;
 #[cfg(test)]
 mod package;
 mod problems;
 mod published;
-mod relay;
 mod rights;
 mod run;
 #[cfg(test)]
 mod same_task;
 mod security;
-mod sessions;
 mod setting_names;
 mod settings;
 mod simulation;
 mod table;
 mod task_flags;
 mod task_usage;
-mod tasks;
 mod terminal_session;
 mod text_file;
 mod top;

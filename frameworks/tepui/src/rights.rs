@@ -2,12 +2,10 @@
 
 use anyhow::Result;
 use api::authority::Rights;
-use api::master::GetAccess;
-use libproc::AskError;
 use types::Role;
 
 use crate::client::Client;
-use crate::{exit, relay};
+use crate::exit;
 
 /// Variable with the role for tasks and secrets.
 pub(crate) const ROLE: &str = "TEPUI_ROLE";
@@ -22,13 +20,9 @@ impl ClientRights {
     /// # Errors
     /// Fails if the master does not answer.
     pub(crate) async fn of(client: &Client) -> Result<ClientRights> {
-        let access = match relay::current().and_then(relay::Relay::access) {
-            Some(access) => access.clone(),
-            None => match client.try_ask(GetAccess {}).await {
-                Ok(access) => access,
-                Err(AskError::NotAccepted) => return Ok(ClientRights(None)),
-                Err(error) => return Err(client.explain(&error)),
-            },
+        let access = match client.access().await {
+            Err(error) if error.is_unsupported() => return Ok(ClientRights(None)),
+            access => access?,
         };
         Ok(ClientRights(access.client.filter(|_| !access.has_acls)))
     }

@@ -1,7 +1,6 @@
 //! Flags that authenticate a command to the cluster.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use api::authority::Grants;
 use clap::{Args, ValueEnum};
-use libproc::security::{Authorities, HttpAccess, Identity};
-use libproc::{Denied, Security, env};
+use libproc::security::HttpAccess;
+use libproc::{Security, env};
 use rand::Rng as _;
 use sdk::SecurityFiles;
 use sdk::security::{SECRET_FILE, TLS_CA, TLS_CERT, TLS_KEY};
@@ -110,13 +109,13 @@ impl SecurityFlags {
     }
 
     /// Returns where the key of the authority may be: beside the certificates.
-    fn authority_keys(&self) -> impl Iterator<Item = PathBuf> {
+    pub(crate) fn authority_keys(&self) -> impl Iterator<Item = PathBuf> {
         let certificates = self.tls_ca.iter().chain(&self.tls_cert);
         let keys = certificates.map(|file| file.with_file_name(AUTHORITY_KEY));
         keys.collect::<BTreeSet<_>>().into_iter()
     }
 
-    fn files(&self) -> SecurityFiles {
+    pub(crate) fn files(&self) -> SecurityFiles {
         SecurityFiles {
             secrets: self.secret_file.clone(),
             certificate: self.tls_cert.clone(),
@@ -137,26 +136,6 @@ impl SecurityFlags {
             "could not load the files of --secret-file or --tls-cert, --tls-key, \
          --tls-ca",
         )
-    }
-
-    /// Returns whether there is a secret or a certificate.
-    pub(crate) fn has_credentials(&self) -> bool {
-        self.tls_cert.is_some() || self.tls_key.is_some() || !self.secret_file.is_empty()
-    }
-
-    /// Reads the files for a client that proves its name with a token. It needs no certificate.
-    ///
-    /// # Errors
-    /// Fails if one is missing or invalid.
-    pub(crate) fn load_with_token(&self) -> Result<Security> {
-        let Some(authorities) = &self.tls_ca else {
-            return self.load();
-        };
-        if self.has_credentials() {
-            return self.load();
-        }
-        let authorities = Authorities::from_file(authorities)?;
-        Ok(Security::tls(Identity::none(), authorities)?)
     }
 
     /// Returns environment variables with the same meaning. Paths are absolute.
@@ -277,34 +256,6 @@ async fn keep_fresh(security: Security) {
 pub(crate) fn new_key() -> String {
     let key: [u8; SECRET_BYTES] = env::rng().random();
     key.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Error: a node does not accept the credentials of this command. Another attempt would fail, too.
-#[derive(Debug)]
-pub(crate) struct NotAccepted(String);
-
-impl fmt::Display for NotAccepted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for NotAccepted {}
-
-/// Explains a refused connection, and names the options that may help.
-pub(crate) fn denied(who: &str, why: Denied) -> anyhow::Error {
-    let flags = match why {
-        Denied::SecretWanted | Denied::NoSecretThere | Denied::WrongSecret => {
-            " (--secret-file or TEPUI_SECRET_FILE)"
-        }
-        Denied::TlsWanted
-        | Denied::NoTlsThere
-        | Denied::CertificateWanted
-        | Denied::BadCertificate => " (--tls-cert, --tls-key and --tls-ca)",
-        Denied::OtherAddress => " (`tepui certs --hosts`)",
-        _ => "",
-    };
-    NotAccepted(format!("no connection to {who}: {why}{flags}")).into()
 }
 
 #[cfg(test)]

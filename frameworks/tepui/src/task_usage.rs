@@ -5,10 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use api::master::TaskSummary;
+use client::Operator;
 use serde_json::Value;
 use tokio::task::JoinSet;
-
-use crate::operator::Operator;
 
 /// Maximum time for all agents together.
 const ANSWERS: Duration = Duration::from_secs(5);

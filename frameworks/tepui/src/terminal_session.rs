@@ -22,7 +22,6 @@ use tokio::sync::{mpsc, oneshot};
 use crate::exit::{NOT_RUN, SIGNAL};
 use crate::lifeline::{Asked, Signals};
 use crate::output::{self, OutputError};
-use crate::relay;
 
 /// Maximum number of pieces of [`READ_BYTES`] that are read ahead.
 const PIECES_MAX: usize = 4;
@@ -266,12 +265,7 @@ pub(crate) async fn connect(
 }
 
 fn ended(printed: Result<Result<Exit, io::Error>, oneshot::error::RecvError>) -> Result<ExitCode> {
-    let lost = match relay::current() {
-        None => "the session was lost: the agent ended it, or cannot be reached",
-        Some(_) => {
-            "the session was lost: the agent or the leading master ended it, or cannot be reached. Start it again"
-        }
-    };
+    let lost = "the session was lost: the agent ended it, or the connection broke. Start it again";
     match printed {
         Ok(Ok(Exit::Code(code))) => Ok(ExitCode::from(code as u8)),
         Ok(Ok(Exit::Signal(signal))) => Ok(ExitCode::from(SIGNAL.wrapping_add(signal as u8))),

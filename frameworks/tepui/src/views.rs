@@ -8,10 +8,9 @@ use api::master::{
 };
 use serde::Serialize;
 use serde_json::{Number, Value as Json};
-use types::{AttributeValue, Attributes, Resources, TaskStatus, Value};
+use types::{AttributeValue, Attributes, Reason, Resources, Task, TaskState, TaskStatus, Value};
 
 use crate::problems::Problem;
-use crate::tasks::failure_reason;
 
 /// Converts resources: scalars to numbers, ranges and sets to text. Reserved amounts are added.
 pub(crate) fn resources(resources: &Resources) -> BTreeMap<String, Json> {
@@ -285,6 +284,23 @@ impl From<&TaskSummary> for TaskView {
             statuses: task.statuses.iter().map(status).collect(),
         }
     }
+}
+
+/// Returns why a task has failed or was killed. Empty for other tasks.
+pub(crate) fn failure_reason(task: &Task) -> String {
+    let is_well = matches!(
+        task.state,
+        TaskState::Staging
+            | TaskState::Starting
+            | TaskState::Running
+            | TaskState::Killing
+            | TaskState::Finished
+    );
+    let output_may_be_missing =
+        |last: &TaskStatus| last.reason == Some(Reason::ContainerLimitationDisk);
+    let last = task.statuses.last();
+    let last = last.filter(|last| !is_well || output_may_be_missing(last));
+    last.map(sdk::reason).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 use api::master::{AgentState, AgentSummary};
+use client::Operator;
 use libproc::env::unix_ms;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -12,7 +13,6 @@ use types::{ResourceLimits, ResourceName, ResourceQuantities, Role, Scalar};
 
 use crate::client::{Client, MasterFlag};
 use crate::flags::{self, Weights};
-use crate::operator::Operator;
 use crate::{ids, output, table, views};
 
 /// Empties agents, takes machines down for maintenance, sets quotas, weights and reservations of
@@ -107,7 +107,7 @@ enum What {
 pub(crate) fn run(args: Args) -> Result<ExitCode> {
     super::alone(async {
         let client = Client::new(&args.master).await?;
-        let operator = Operator::new(&client, args.master.load_security()?).await?;
+        let operator = Operator::new(&client).await?;
         let said = match args.what {
             What::Drain(args) => {
                 return Box::pin(super::drain::run(&args, &client, &operator)).await;

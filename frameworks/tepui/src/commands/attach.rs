@@ -8,7 +8,6 @@ use api::agent::Attach;
 use crate::client::{Client, MasterFlag};
 use crate::commands::exec::agent_of;
 use crate::commands::kill::{find_all, newest_running};
-use crate::sessions;
 use crate::terminal_session::{InputSource, SessionKind, TerminalSession, connect};
 
 /// Prints the output of a running task from now on, and exits with its exit code.
@@ -52,7 +51,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             task_id: found.task.task_id.clone(),
             client: client.node.spawn_anonymous(sitter),
         };
-        let session = sessions::attach(&client.node, &agent, attach).await?;
+        let session = client.attach(&agent, attach).await?;
         let task = &found.task.task_id;
         let attached = session.map_err(|why| anyhow!("could not attach to {task}: {why}"))?;
         let (reads, kind) = match attached.terminal && !args.no_stdin {

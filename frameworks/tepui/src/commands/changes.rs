@@ -125,12 +125,12 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
                 })?;
             }
             tokio::time::sleep(FOLLOW).await;
-            changes = match client.try_ask(GetChanges { after: last }).await {
+            changes = match client.ask(GetChanges { after: last }).await {
                 Ok(changes) => {
                     missed = 0;
                     changes
                 }
-                Err(error) if missed >= PATIENCE => return Err(client.explain(&error)),
+                Err(error) if missed >= PATIENCE => return Err(error.into()),
                 Err(_) => {
                     if missed == 0 {
                         note_master_lost();

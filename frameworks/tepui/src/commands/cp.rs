@@ -10,7 +10,6 @@ use anyhow::{Result, bail};
 use crate::client::{Client, MasterFlag};
 use crate::commands::exec::agent_of;
 use crate::commands::kill::{find_all, newest_running};
-use crate::follow::Sandbox;
 use crate::{copying, ids};
 
 /// Copies files and directories to and from a task. The task may have ended.
@@ -131,12 +130,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         // Several tasks can have had this name.
         let found = newest_running(task, &tasks)
             .or_else(|_| ids::find("task", task, &tasks, |one| one.task.task_id.as_str()))?;
-        let sandbox = Sandbox {
-            node: client.node.clone(),
-            agent: agent_of(found)?,
-            framework_id: found.task.framework_id.clone(),
-            task_id: found.task.task_id.clone(),
-        };
+        let (agent, task) = (agent_of(found)?.upid().address(), &found.task);
+        let sandbox = client.sandbox(agent, task.framework_id.clone(), task.task_id.clone());
         match (from, to) {
             (End::Task(_, path), End::Here(to)) => {
                 copying::download(&sandbox, path.as_bytes(), &to).await?;

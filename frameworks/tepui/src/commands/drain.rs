@@ -5,19 +5,19 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use api::master::{AgentState, AgentSummary, FrameworkState, FrameworkSummary};
-use api::master::{GetTasks, Mastering, TaskSelection, TaskSummary};
+use api::master::{AgentState, AgentSummary, FrameworkSummary};
+use api::master::{GetTasks, TaskSelection, TaskSummary};
+use client::Operator;
 use libproc::env::Instant;
-use libproc::{Accepts, AskError, Pid, Wire};
+use libproc::{Accepts, Wire};
 use serde_json::{Value, json};
 use services::path::PathId;
-use services::protocol::{SERVICES, Serving, Stranded, Vacating};
+use services::protocol::{Serving, Stranded, Vacating};
+use services::scheduler::ServiceScheduler;
 use types::{AgentId, FrameworkId, TaskId};
 
 use super::admin::find;
-use crate::client::{Client, MASTER_LOST, pid_at};
-use crate::operator::Operator;
-use crate::relay::{self, To};
+use crate::client::{Client, MASTER_LOST};
 use crate::{flags, output};
 
 /// Interval at which the progress is checked.
@@ -128,52 +128,30 @@ where
 {
     let mut answers = Vec::new();
     for framework in client.frameworks().await? {
-        if let Some(desk) = desk_of(&framework) {
-            let answer = ask_desk(client, &framework, &desk, message.clone()).await;
-            answers.extend(answer.ok().and_then(Result::ok));
-        }
+        answers.extend(ask_one(client, &framework, message.clone()).await);
     }
     Ok(answers)
 }
 
-/// Asks a scheduler of services, through the master if the command has an access token.
-async fn ask_desk<M: Wire>(
-    client: &Client,
-    framework: &FrameworkSummary,
-    desk: &Pid<Serving>,
-    message: M,
-) -> Result<M::Result, AskError>
+/// Asks a scheduler of services. `None`: the framework is another one, does not answer, or refuses.
+async fn ask_one<T, M>(client: &Client, framework: &FrameworkSummary, message: M) -> Option<T>
 where
+    M: Wire<Result = Result<T, String>> + Clone,
     Serving: Accepts<M>,
+    T: Send + 'static,
 {
-    match relay::current().zip(framework.info.id.as_ref()) {
-        Some((relay, id)) => {
-            let scheduler = To::Scheduler(id.as_str());
-            relay.ask(scheduler, &message, ANSWER).await
-        }
-        None => client.node.ask_within(desk, message, ANSWER).await,
-    }
-}
-
-/// Returns the API of a scheduler of services. `None`: the framework is another one, or not connected.
-fn desk_of(framework: &FrameworkSummary) -> Option<Pid<Serving>> {
-    let label = framework.info.labels.get(sdk::desk::LABEL);
-    let is_active = framework.state == FrameworkState::Active;
-    let pid = framework.pid.as_ref();
-    let pid = pid.filter(|_| is_active && label == Some(SERVICES))?;
-    Some(pid_at(SERVICES, pid.upid().address()))
+    let scheduler = client.scheduler_of::<ServiceScheduler>(framework).await;
+    let scheduler = scheduler.ok()??;
+    let answer = tokio::time::timeout(ANSWER, scheduler.ask(message)).await;
+    answer.ok()?.ok()
 }
 
 /// Waits until an agent is drained, and prints what that waits for. Tolerates a failover of the
 /// master.
 async fn wait(args: &Args, client: &Client, agent: &AgentSummary) -> Result<()> {
-    let mut master = Patient {
-        client,
-        silent_since: None,
-    };
     let mut said = Vec::new();
     loop {
-        let agents = master.agents().await?;
+        let agents = repeat(async || client.agents().await).await?;
         let found = agents.iter().find(|one| one.agent_id == agent.agent_id);
         let waits = match found.map(|agent| agent.state) {
             Some(AgentState::Drained) => return Ok(()),
@@ -188,7 +166,7 @@ async fn wait(args: &Args, client: &Client, agent: &AgentSummary) -> Result<()> 
             Some(AgentState::Disconnected | AgentState::Unreachable) | None => {
                 vec![format!("{} to reconnect", agent.hostname)]
             }
-            Some(AgentState::Draining) => left(&mut master, &agent.agent_id).await?,
+            Some(AgentState::Draining) => left(client, &agent.agent_id).await?,
         };
         for waits in waits.iter().filter(|it| !said.contains(*it)) {
             output::note(&format!("waits for {waits}"));
@@ -198,54 +176,23 @@ async fn wait(args: &Args, client: &Client, agent: &AgentSummary) -> Result<()> 
     }
 }
 
-/// Requests to the master, repeated while it restarts or another one takes over.
-struct Patient<'a> {
-    client: &'a Client,
-    /// Time of the first error in a row.
-    silent_since: Option<Instant>,
-}
-
-impl Patient<'_> {
-    async fn ask<M: Wire + Clone>(&mut self, message: M) -> Result<M::Result>
-    where
-        Mastering: Accepts<M>,
-    {
-        self.repeat(async |client| client.try_ask(message.clone()).await)
-            .await
-    }
-
-    async fn agents(&mut self) -> Result<Vec<AgentSummary>> {
-        self.repeat(async |client| client.try_agents().await).await
-    }
-
-    async fn frameworks(&mut self) -> Result<Vec<FrameworkSummary>> {
-        self.repeat(async |client| client.try_frameworks().await)
-            .await
-    }
-
-    /// Repeats a request until the master answers.
-    async fn repeat<T>(&mut self, ask: impl AsyncFn(&Client) -> Result<T, AskError>) -> Result<T> {
-        loop {
-            let error = match ask(self.client).await {
-                Ok(answer) => {
-                    self.silent_since = None;
-                    return Ok(answer);
-                }
-                Err(error) => self.client.explain(&error),
-            };
-            match self.silent_since {
-                None => output::note(&format!("tepui: {error:#}; trying again")),
-                Some(since) if since.elapsed() > MASTER_LOST => return Err(error),
-                Some(_) => {}
-            }
-            self.silent_since.get_or_insert_with(Instant::now);
-            tokio::time::sleep(LOOK).await;
+/// Repeats a request to the master while it restarts or another one takes over.
+async fn repeat<T>(ask: impl AsyncFn() -> client::Result<T>) -> Result<T> {
+    let mut since: Option<Instant> = None;
+    loop {
+        match (ask().await, since) {
+            (Ok(answer), _) => return Ok(answer),
+            (Err(error), None) => output::note(&format!("tepui: {error}; trying again")),
+            (Err(error), Some(since)) if since.elapsed() > MASTER_LOST => return Err(error.into()),
+            (Err(_), Some(_)) => {}
         }
+        since.get_or_insert_with(Instant::now);
+        tokio::time::sleep(LOOK).await;
     }
 }
 
 /// Returns what still runs on an agent, and what its end waits for.
-async fn left(master: &mut Patient<'_>, agent_id: &AgentId) -> Result<Vec<String>> {
+async fn left(client: &Client, agent_id: &AgentId) -> Result<Vec<String>> {
     let message = GetTasks {
         framework_id: None,
         ended: false,
@@ -254,15 +201,15 @@ async fn left(master: &mut Patient<'_>, agent_id: &AgentId) -> Result<Vec<String
             ..TaskSelection::default()
         },
     };
-    let tasks = master.ask(message).await?;
-    let frameworks = master.frameworks().await?;
+    let tasks = repeat(async || client.ask(message.clone()).await).await?;
+    let frameworks = repeat(async || client.frameworks().await).await?;
     let mut left = Vec::new();
     for (id, tasks) in by_framework(&tasks, agent_id) {
         let framework = frameworks
             .iter()
             .find(|one| one.info.id.as_ref() == Some(id));
         let apps = match framework {
-            Some(framework) => apps(master.client, framework, agent_id).await,
+            Some(framework) => apps(client, framework, agent_id).await,
             None => None,
         };
         match apps {
@@ -297,10 +244,8 @@ async fn apps(
     framework: &FrameworkSummary,
     agent_id: &AgentId,
 ) -> Option<Vec<String>> {
-    let desk = desk_of(framework)?;
     let agent_id = agent_id.clone();
-    let answer = ask_desk(client, framework, &desk, Vacating { agent_id }).await;
-    let apps = answer.ok()?.ok()?;
+    let apps = ask_one(client, framework, Vacating { agent_id }).await?;
     let app = |(app, waits): (PathId, Vec<String>)| {
         let app = app.as_str().trim_start_matches('/');
         format!("{app}: {}", waits.join("; "))

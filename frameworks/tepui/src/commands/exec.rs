@@ -11,9 +11,9 @@ use types::CommandInfo;
 
 use crate::client::{Client, MasterFlag, pid_at};
 use crate::commands::kill::{find_all, newest_running};
+use crate::exit;
 use crate::terminal_session::{InputSource, SessionKind, TerminalSession, connect, window};
 use crate::variables::EnvFlags;
-use crate::{exit, sessions};
 
 /// Program that a terminal runs by default.
 const SHELL: &str = "sh";
@@ -121,7 +121,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             client: sitter,
             copy: None,
         };
-        let session = sessions::exec(&client.node, &agent, exec).await?;
+        let session = client.exec(&agent, exec).await?;
         let session = session.map_err(|why| {
             let text = format!("could not run the command in {}: {why}", found.task.task_id);
             exit::error(exit::NOT_RUN, text)

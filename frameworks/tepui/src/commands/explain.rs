@@ -8,7 +8,6 @@ use ::services::scheduler::ServiceScheduler;
 use anyhow::{Result, anyhow};
 use api::explain::{ExplainQuery, Explanation, Reason};
 use api::master::{Explain, FrameworkState};
-use libproc::AskError;
 use sdk::desk::{LABEL, Served};
 use serde_json::json;
 use types::is_request_named;
@@ -127,12 +126,12 @@ async fn ask(client: &Client, name: Option<String>) -> Result<Result<Vec<Explana
         name,
         ..ExplainQuery::default()
     };
-    match client.try_ask(Explain { query }).await {
+    match client.ask(Explain { query }).await {
         Ok(found) => Ok(found),
-        Err(AskError::NotAccepted) => Err(anyhow!(
+        Err(error) if error.is_unsupported() => Err(anyhow!(
             "the master has an earlier version, which cannot explain this: upgrade the masters"
         )),
-        Err(error) => Err(client.explain(&error)),
+        Err(error) => Err(error.into()),
     }
 }
 

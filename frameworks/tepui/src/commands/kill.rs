@@ -7,7 +7,7 @@ use api::master::{KillTask, TaskSummary};
 use types::{Task, TaskState};
 
 use crate::client::{Client, MasterFlag};
-use crate::{format, ids, output, tasks};
+use crate::{format, ids, output};
 
 /// Ends tasks with SIGTERM, and after their grace period with SIGKILL.
 #[derive(Debug, clap::Args)]
@@ -175,7 +175,7 @@ pub(crate) async fn find_all(
         Some(text) => Some(super::teardown::find(client, text).await?),
         None => None,
     };
-    tasks::all_tasks(client, framework_id, ended).await
+    Ok(client.tasks(framework_id, ended).await?)
 }
 
 #[cfg(test)]

@@ -8,12 +8,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::agent::READ_MAX;
 use api::master::TaskSummary;
+use client::{Follower, Part, STDERR, STDOUT, Sandbox};
 use libproc::env::Instant;
 use tokio::task::JoinSet;
 
 use crate::client::{Client, MASTER_LOST, MasterFlag};
 use crate::commands::kill::{began, find_all, is_called};
-use crate::follow::{Follower, Part, STDERR, STDOUT, Sandbox};
 use crate::run::printer::{Marked, Stream, emit};
 use crate::{ids, output};
 
@@ -263,8 +263,9 @@ async fn print_file(
     reading: &Reading,
     mut write: impl FnMut(&[u8]) -> Result<()>,
 ) -> Result<()> {
-    let size =
-        async |sandbox: &Sandbox| -> Result<u64> { Ok(sandbox.read(path, 0, 0).await?.size) };
+    let size = async |sandbox: &Sandbox| -> client::Result<u64> {
+        Ok(sandbox.read(path, 0, 0).await?.size)
+    };
     let size = match reading.follow {
         true => file.read(size).await,
         false => size(&file.sandbox()?).await,
@@ -273,7 +274,7 @@ async fn print_file(
         Ok(size) => size,
         // A task that has just started may not have the file yet.
         Err(_) if reading.follow && reading.file.is_none() => 0,
-        Err(error) => return Err(explain(&file.sandbox()?, path, error).await),
+        Err(error) => return Err(explain(&file.sandbox()?, path, error.into()).await),
     };
     let mut offset = match reading.lines {
         Some(lines) => start_of_last(&file.sandbox()?, path, size, lines).await?,
@@ -294,8 +295,8 @@ async fn print_file(
                 write(&bytes)?;
             }
             Part::End => return Ok(()),
-            Part::NoneYet | Part::NoFile if reading.follow => tokio::time::sleep(LOOK).await,
-            Part::NoneYet | Part::NoFile => return Ok(()),
+            _ if reading.follow => tokio::time::sleep(LOOK).await,
+            _ => return Ok(()),
         }
     }
 }

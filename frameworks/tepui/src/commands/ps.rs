@@ -4,17 +4,17 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use api::master::TaskSummary;
+use client::Operator;
 use libproc::env::unix_ms;
 use types::{ResourceName, TaskState};
 
 use crate::client::{Client, MasterFlag};
 use crate::commands::kill::find_all;
 use crate::last_words::LastWords;
-use crate::operator::Operator;
 use crate::table::{self, StatusColor};
 use crate::task_usage::TaskUsage;
-use crate::tasks::failure_reason;
 use crate::views::TaskView;
+use crate::views::failure_reason;
 use crate::{format, output};
 
 /// Column of the used memory, after the reserved one.
@@ -66,7 +66,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         let words = LastWords::of(&client, &tasks).await;
         let usage = match args.usage {
             true => {
-                let operator = Operator::new(&client, args.master.load_security()?).await?;
+                let operator = Operator::new(&client).await?;
                 Some(TaskUsage::of(operator, &tasks).await)
             }
             false => None,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use api::master::{AgentHoldings, HeldResources};
+use client::Operator;
 use libproc::env::unix_ms;
 use mesos_api::convert::{ResourceFormat, resources_for};
 use serde::Serialize;
@@ -11,7 +12,6 @@ use serde_json::{Value, json};
 use types::{Holding, Role};
 
 use crate::client::Client;
-use crate::operator::Operator;
 use crate::{format, output, table, views};
 
 /// List reserved resources: for whom, by which framework, and when a task last used them. Static

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use api::master::PlanTasks;
 use clap::builder::RangedU64ValueParser;
+use libproc::env;
 use libproc::security::LocalUser;
-use libproc::{AskError, env};
 use nix::unistd::User;
 use rand::Rng as _;
 use sdk::Command;
@@ -25,7 +25,7 @@ use crate::run::printer::{Printer, Style};
 use crate::run::runner::Work;
 use crate::run::session::Session;
 use crate::task_flags::TaskFlags;
-use crate::{command_words, exit, hints, output, relay};
+use crate::{command_words, exit, hints, output};
 
 /// Maximum number of instances of a command.
 const INSTANCES_MAX: u64 = 100_000;
@@ -161,7 +161,6 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
         },
     };
     let mut info = FrameworkInfo::new(format!("run {}", work.name));
-    info.user = args.task.run_as.clone().or_else(sdk::submitter);
     let is_own_program =
         args.task.image.is_some() && (args.command.is_empty() || uses_entrypoint(&args));
     let wants_image_user = is_own_program && args.task.run_as.is_none();
@@ -177,20 +176,20 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
         // The master may not run yet. The framework waits for it, and reports its errors.
         let rights = ClientRights::of(&client).await.unwrap_or_default();
         let role = rights.role(args.role.as_ref())?;
-        if let Some(relay) = relay::current() {
-            // The master determines the user: that of this machine has no meaning there.
-            info.user = args.task.run_as.clone();
-            info.principal = relay.client();
-            if wants_image_user && !rights.is_only_root(&role) {
+        info.user = args.task.run_as.clone().or_else(|| client.submitter());
+        info.principal = client.principal();
+        match &info.user {
+            Some(user) if wants_image_user => {
+                hints::warn_image_user(user, LocalUser::listening_at(client.leader()));
+            }
+            None if wants_image_user && !rights.is_only_root(&role) => {
                 hints::warn_granted_user(rights.may_be_root(&role) == Some(true));
             }
-        } else if let Some(user) = info.user.as_ref().filter(|_| wants_image_user) {
-            let master = LocalUser::listening_at(client.master.upid().address());
-            hints::warn_image_user(user, master);
+            _ => {}
         }
         let info = info.role(role);
-        let master = match args.http || relay::current().is_some() {
-            true => client.http_line(&args.master.load_security()?).await?,
+        let master = match args.http {
+            true => client.http_master().await?.into(),
             false => client.line(),
         };
         let session = Session::start(client, master, work, info, style)?;
@@ -212,13 +211,13 @@ fn plan(args: &Args, work: &Work) -> Result<ExitCode> {
             role: ClientRights::of(&client).await?.role(args.role.as_ref())?,
             ..work.spec.request(format!("run {}", work.name), count)
         };
-        let plan = match client.try_ask(PlanTasks { request }).await {
+        let plan = match client.ask(PlanTasks { request }).await {
             Ok(plan) => plan.map_err(|error| anyhow!(error))?,
-            Err(AskError::NotAccepted) => bail!(
+            Err(error) if error.is_unsupported() => bail!(
                 "the master has an earlier version, which cannot plan: upgrade it to {}",
                 api::VERSION
             ),
-            Err(error) => return Err(client.explain(&error)),
+            Err(error) => return Err(error.into()),
         };
         if args.json {
             output::json(&plan)?;

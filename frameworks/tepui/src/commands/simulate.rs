@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail};
+use client::Operator;
 use libproc::env::unix_ms;
 use serde_json::{Value, json};
 use types::Role;
 
 use crate::client::{Client, MasterFlag};
-use crate::operator::Operator;
 use crate::simulation::{AgentRecord, Outcome, Record, RoleRecord};
-use crate::{flags, output, simulation, tasks};
+use crate::{flags, output, simulation};
 
 /// Simulates how long tasks would wait with other agents, weights or quotas.
 ///
@@ -133,8 +133,8 @@ async fn remembered(master: &MasterFlag) -> Result<Vec<Record>> {
     let client = Client::new(master).await?;
     client.settled().await?;
     let agents = client.agents().await?;
-    let tasks = tasks::all_tasks(&client, None, true).await?;
-    let operator = Operator::new(&client, master.load_security()?).await?;
+    let tasks = client.tasks(None, true).await?;
+    let operator = Operator::new(&client).await?;
     // Users who may not see them simulate their tasks without quotas and weights.
     let quotas = operator.ask("GET_QUOTA").await.unwrap_or_default();
     let weights = operator.ask("GET_WEIGHTS").await.unwrap_or_default();

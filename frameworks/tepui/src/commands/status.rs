@@ -8,19 +8,19 @@ use actors::deployment::{self, StoreShape};
 use anyhow::Result;
 use api::master::{FrameworkState, FrameworkSummary};
 use api::master::{GetMaster, GetUploads, MasterSummary};
+use client::ErrorKind;
+use client::Operator;
 use election::MasterState;
 use futures_util::future::join_all;
-use hyper::StatusCode;
 use libproc::env::unix_ms;
 use serde_json::Value;
 use services::scheduler::{AbsentSlot, AppVolume};
 use types::{FrameworkId, ResourceName};
 
 use crate::client::{Client, MasterFlag};
-use crate::operator::{Operator, Refusal};
 use crate::problems::{self, Facts, Program, Service, Unlisted};
 use crate::views::MasterView;
-use crate::{exit, format, masters, output, relay, table};
+use crate::{exit, format, output, table};
 
 /// Maximum time for a scheduler to list its services.
 const SCHEDULER: Duration = Duration::from_secs(5);
@@ -55,11 +55,11 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         let master = client.ask(GetMaster {}).await?;
         let agents = client.agents().await?;
         let frameworks = client.frameworks().await?;
-        let operator = Operator::new(&client, args.master.load_security()?).await?;
+        let operator = Operator::new(&client).await?;
         let (masters, listed, uploads) = tokio::join!(
-            ensemble(&client, &operator),
+            client.masters(),
             services(&operator, &frameworks),
-            Box::pin(client.try_ask(GetUploads {}))
+            Box::pin(client.ask(GetUploads {}))
         );
         let uploads = uploads.ok().and_then(Result::ok);
         let are_masters_unknown = masters.is_none() && master.masters.len() > 1;
@@ -99,14 +99,6 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     })
 }
 
-/// Returns the state of all masters; empty if there is only one. `None`: it could not be requested.
-async fn ensemble(client: &Client, operator: &Operator) -> Option<Vec<MasterState>> {
-    if relay::current().is_none() {
-        return Some(election::survey(&client.node, client.master.upid().address()).await);
-    }
-    serde_json::from_value(operator.page("/console/survey").await.ok()?).ok()
-}
-
 /// The answers of schedulers of services.
 #[derive(Default)]
 struct Listed {
@@ -143,10 +135,9 @@ async fn services_of(operator: &Operator, id: &FrameworkId) -> Result<Listed, Un
     let path = format!("/schedulers/{id}/v2/apps?embed=apps.lastTaskFailure&embed=apps.serving");
     let asked = tokio::time::timeout(SCHEDULER, operator.page(&path)).await;
     let answer = asked.map_err(|_| Unlisted::Late)?;
-    let answer = answer.map_err(|error| match error.downcast_ref::<Refusal>() {
-        Some(refusal) if refusal.status == StatusCode::FORBIDDEN => Unlisted::Forbidden,
-        Some(Refusal { status, why }) => Unlisted::Failed(format!("{status}: {why}")),
-        None => Unlisted::Failed(format!("{error:#}")),
+    let answer = answer.map_err(|error| match error.kind() {
+        ErrorKind::Forbidden => Unlisted::Forbidden,
+        _ => Unlisted::Failed(error.to_string()),
     })?;
     let apps = answer["apps"].as_array();
     let services = apps.and_then(|apps| apps.iter().map(service).collect());
@@ -253,9 +244,19 @@ fn described(master: &MasterSummary, masters: &[MasterState], now_ms: u64) -> St
         ("disk MB", used(&ResourceName::DISK)),
     ];
     if !masters.is_empty() {
-        rows.insert(1, ("masters", masters::described(masters)));
+        rows.insert(1, ("masters", described_masters(masters)));
     }
     table::pairs(&rows)
+}
+
+/// Describes all masters in one line, with the required majority.
+fn described_masters(masters: &[MasterState]) -> String {
+    let each = masters
+        .iter()
+        .map(|master| format!("{} {}", master.name(), master.role.word()));
+    let each: Vec<String> = each.collect();
+    let (count, quorum) = (masters.len(), masters.len() / 2 + 1);
+    format!("{}; {quorum} of {count} are required", each.join(", "))
 }
 
 #[cfg(test)]
@@ -319,5 +320,21 @@ mod tests {
         );
         app["lastTaskFailure"]["version"] = app["versionInfo"]["lastConfigChangeAt"].clone();
         assert_eq!(service(&app).unwrap().failure.as_deref(), Some("exit"));
+    }
+
+    #[test]
+    fn masters_are_described_with_their_quorum() {
+        use election::MasterRole;
+        let one = |port, role| MasterState::new(([127, 0, 0, 1], port).into(), role);
+        let masters = [
+            one(1, MasterRole::Follows),
+            one(2, MasterRole::Leads),
+            one(3, MasterRole::Missing),
+        ];
+        assert_eq!(
+            described_masters(&masters),
+            "127.0.0.1:1 follows, 127.0.0.1:2 leads, 127.0.0.1:3 does not answer; \
+             2 of 3 are required"
+        );
     }
 }

@@ -1,17 +1,15 @@
 //! `tepui top`: shows the activity of a node and its processes.
 
 use std::io::IsTerminal as _;
-use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
-use libproc::Security;
+use anyhow::{Result, bail};
+use client::NodePages;
 
-use crate::addresses::reachable;
-use crate::client::{self, Client, MasterFlag};
-use crate::top::{Feed, Sort, Wanted, live, measured, report};
-use crate::{flags, http_token, output, relay};
+use crate::client::MasterFlag;
+use crate::top::{Sort, Wanted, live, measured, report};
+use crate::{flags, output};
 
 /// Shortest and longest refresh interval.
 const INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(60)];
@@ -61,81 +59,6 @@ pub(crate) struct Args {
     master: MasterFlag,
 }
 
-/// Returns the connection to the pages of a node. With an access token, the master forwards the requests to agents and
-/// schedulers.
-///
-/// # Errors
-/// Fails if the master does not answer, or if there is an access token and the node does not belong to its cluster.
-pub(super) async fn feed(
-    client: &Client,
-    (address, name): (SocketAddr, String),
-    security: Security,
-) -> Result<Feed> {
-    let Some(relay) = relay::current() else {
-        return Ok(Feed::new(address, name, security));
-    };
-    let authorization = Some(relay.authorization());
-    let agents = client.agents().await?;
-    let mut agents = agents.iter().map(|agent| agent.pid.upid().address());
-    // Schedulers that use HTTP have processes at the leading master.
-    let root = if address == relay.master() {
-        Some(String::new())
-    } else if agents.any(|agent| agent == address) {
-        Some(format!("/agents/{address}"))
-    } else {
-        let frameworks = client.frameworks().await?;
-        let found = frameworks.iter().find_map(|framework| {
-            let pid = framework.pid.as_ref()?;
-            (pid.upid().address() == address).then_some(framework.info.id.as_ref()?)
-        });
-        found.map(|id| format!("/schedulers/{id}"))
-    };
-    if let Some(root) = root {
-        let feed = Feed::new(relay.master(), name, security).following(client.clone());
-        return Ok(feed.authorized(authorization).below(root));
-    }
-    if !relay.masters().contains(&address) {
-        return Err(not_listed(&name, client.name()));
-    }
-    Ok(Feed::new(address, name, security).authorized(authorization))
-}
-
-/// Returns the error for a node that must not receive the access token.
-fn not_listed(node: &str, master: &str) -> anyhow::Error {
-    anyhow!(
-        "the cluster of the master at {master} has no node at {node} that this access token may see, and the token is \
-         only sent to its cluster: check the address and --master, or leave out the token"
-    )
-}
-
-/// Returns the connection to the node that the user has named, or else to the master.
-async fn connect(args: &Args) -> Result<Feed> {
-    let mut flag = args.master.clone();
-    let has_token = flag.token.file().is_some();
-    let name = args.address.clone().unwrap_or_else(|| flag.text());
-    let is_elected = client::elected(&name)?.is_some();
-    if is_elected {
-        if has_token && flag.is_named() && flag.text() != name {
-            return Err(not_listed(&name, &flag.text()));
-        }
-        // Several masters can be named here in place of --master.
-        flag.master = Some(name.clone());
-    }
-    let security = flag.load_security()?;
-    if is_elected || (has_token && args.address.is_none()) {
-        let client = Client::new(&flag).await?;
-        let authorization = client.authorization(&security).await?;
-        let feed = Feed::new(client.leader().upid().address(), name, security);
-        return Ok(feed.authorized(authorization).following(client));
-    }
-    let address = reachable(&name, api::MASTER_PORT).await?;
-    if has_token {
-        return feed(&Client::new(&flag).await?, (address, name), security).await;
-    }
-    let authorization = http_token::for_node_at(address, &security).await;
-    Ok(Feed::new(address, name, security).authorized(authorization))
-}
-
 /// Shows the activity of the node.
 ///
 /// # Errors
@@ -146,7 +69,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         bail!("--interval must be between 100ms and 1mins");
     }
     super::alone(async {
-        let mut feed = connect(args).await?;
+        let mut feed = NodePages::named((&args.master).into(), args.address.as_deref()).await?;
         let wanted = Wanted {
             sort: args.sort,
             prefix: args.prefix.clone(),
@@ -156,9 +79,9 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             live(feed, wanted, args.interval).await?;
             return Ok(ExitCode::SUCCESS);
         }
-        let before = feed.fetch(&wanted).await?;
+        let before = wanted.fetch(&mut feed).await?;
         tokio::time::sleep(args.interval).await;
-        let now = feed.fetch(&wanted).await?;
+        let now = wanted.fetch(&mut feed).await?;
         let mut view = measured(&before, &now, args.sort);
         view.processes.truncate(args.limit.into());
         if args.json {

@@ -99,7 +99,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
 async fn connect(master: &MasterFlag) -> Result<(Uploads, ClientRights)> {
     let client = Client::new(master).await?;
     let rights = ClientRights::of(&client).await?;
-    Ok((Uploads::new(&client.sdk()?), rights))
+    Ok((Uploads::new(&client.sdk()), rights))
 }
 
 async fn list(args: &Args) -> Result<()> {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use api::master::{AgentHoldings, HeldResources};
+use client::Operator;
 use libproc::env::unix_ms;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -15,7 +16,6 @@ use types::{AgentId, Holding, Resource, Role, Scalar, VolumeFiles};
 
 use super::drain::ask_services;
 use crate::client::{Client, MasterFlag};
-use crate::operator::Operator;
 use crate::{flags, format, output, table};
 
 /// Maximum time until schedulers of services know the volumes of all agents. They list them every 5 s.
@@ -123,7 +123,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             false => apps(&client).await?,
         };
         if args.destroy || args.size.is_some() {
-            let operator = Operator::new(&client, args.master.load_security()?).await?;
+            let operator = Operator::new(&client).await?;
             let (volume, agent_id) = match args.size {
                 Some(size) => resize(&agents, &apps, size, &operator).await?,
                 None => destroy(&agents, &apps, &operator).await?,

@@ -1,11 +1,9 @@
-//! Schedulers with clients: the options to start one, and the client.
+//! Schedulers with clients: the options to start one, and those that name one.
 
-mod belonging;
-mod client;
-mod find;
-mod standby;
+mod naming;
 mod start;
 mod uploading;
 
-pub(crate) use client::{Client, DeskFlag};
+pub(crate) use naming::{DeskFlag, options};
 pub(crate) use start::{Kept, StartFlags};
+pub(crate) use uploading::upload;

@@ -11,14 +11,14 @@ use agent::ImageSummary;
 use anyhow::{Context as _, Result, bail};
 use api::agent::{Exec, READ_MAX};
 use api::session::{Input, Sessioning, Window};
+use client::Sandbox;
 use libproc::Pid;
 use sdk::Command;
 use types::CommandInfo;
 
-use crate::follow::Sandbox;
+use crate::copying;
 use crate::run::runner::Work;
 use crate::terminal_session::{self, InputSource, Printed, SessionKind, TerminalSession};
-use crate::{copying, sessions};
 
 /// Creates the pipe, unless the other process has done so. The working directory of an image often belongs to root.
 const PIPE: &str = r#"tepui_pipe=.stdin; [ -w . ] || tepui_pipe=$MESOS_SANDBOX/.stdin; [ -p "$tepui_pipe" ] || mkfifo -m 600 "$tepui_pipe" 2>/dev/null"#;
@@ -91,12 +91,18 @@ impl Feeding {
         if self.input {
             let mut typed = terminal_session::read();
             while let Some(data) = typed.recv().await {
-                if sandbox.node.ask(&session, Input { data }).await.is_err() {
+                if sandbox
+                    .client
+                    .node
+                    .ask(&session, Input { data })
+                    .await
+                    .is_err()
+                {
                     return Ok(None); // the command has exited, or has closed its standard input
                 }
             }
             let end = Input { data: Vec::new() };
-            let _ = sandbox.node.ask(&session, end).await; // fails if the command has exited
+            let _ = sandbox.client.node.ask(&session, end).await; // fails if the command has exited
         }
         let _ = ended.await; // the command has started in any case
         Ok(None)
@@ -137,7 +143,7 @@ impl Feeding {
             true => InputSource::Stdin,
             false => InputSource::Nothing,
         };
-        terminal_session::connect(&sandbox.node, &session, printed, reads, kind).await
+        terminal_session::connect(&sandbox.client.node, &session, printed, reads, kind).await
     }
 }
 
@@ -161,10 +167,10 @@ async fn beside(
         task_id: sandbox.task_id.clone(),
         command,
         terminal,
-        client: sandbox.node.spawn_anonymous(client),
+        client: sandbox.client.node.spawn_anonymous(client),
         copy: None,
     };
-    let session = sessions::exec(&sandbox.node, &sandbox.agent, exec).await?;
+    let session = sandbox.client.exec(&sandbox.agent, exec).await?;
     let failed = || format!("could not start a process in {}", sandbox.task_id);
     let session = session.with_context(failed)?;
     Ok((session, printed))

@@ -28,8 +28,8 @@ impl Stream {
     /// Returns the file name in the sandbox, which is also the name in JSON.
     pub(crate) fn file(self) -> &'static str {
         match self {
-            Stream::Stdout => crate::follow::STDOUT,
-            Stream::Stderr => crate::follow::STDERR,
+            Stream::Stdout => sdk::STDOUT,
+            Stream::Stderr => sdk::STDERR,
         }
     }
 }

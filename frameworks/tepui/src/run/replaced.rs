@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use libproc::{AskError, env};
+use libproc::env;
 use sdk::TaskUpdate;
 use types::{AgentId, Reason, Source, TaskId, TaskState, TaskStatus};
 
@@ -16,8 +16,8 @@ use crate::client::Client;
 pub(crate) async fn lost_tasks(
     client: &Client,
     tasks: Vec<(TaskId, AgentId)>,
-) -> Result<Vec<TaskUpdate>, AskError> {
-    let agents = client.try_agents().await?;
+) -> client::Result<Vec<TaskUpdate>> {
+    let agents = client.agents().await?;
     let known = agents.into_iter().map(|agent| agent.agent_id).collect();
     Ok(lost(client.name(), tasks, &known))
 }

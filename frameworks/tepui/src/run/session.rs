@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ::client::Sandbox;
 use anyhow::{Context as _, Result, anyhow};
 use api::session::SessionError;
 use libproc::AskError;
@@ -16,8 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use types::{AgentId, FrameworkInfo, TaskState};
 
-use crate::client::{self, Client, MASTER_LOST, pid_at};
-use crate::follow::Sandbox;
+use crate::client::{self, Client, MASTER_LOST};
 use crate::lifeline::{Asked, Signals};
 use crate::run::feeding::{Feeding, holding};
 use crate::run::outcome::Outcome;
@@ -167,7 +167,7 @@ impl Session {
                 }
                 () = sleep_until(self.deadline) => {
                     if self.interrupted.is_none() {
-                        return Err(self.client.master_lost());
+                        return Err(client::master_lost(&self.client));
                     }
                     break;
                 }
@@ -228,12 +228,8 @@ impl Session {
                 self.addresses
                     .extend(instances.iter().copied().zip(addresses));
                 for instance in instances {
-                    let sandbox = Sandbox {
-                        node: self.client.node.clone(),
-                        agent: pid_at(api::AGENT, agent),
-                        framework_id: framework_id.clone(),
-                        task_id: self.work.task_id(instance),
-                    };
+                    let task_id = self.work.task_id(instance);
+                    let sandbox = self.client.sandbox(agent, framework_id.clone(), task_id);
                     let (sender, stage) = watch::channel(Stage::Launched);
                     self.feed(sandbox.clone(), stage.clone());
                     let printer = self.printer.clone();
@@ -374,9 +370,9 @@ impl Session {
         let why = match waiting::why(&self.client, &self.handle.remote()).await {
             Ok(Some(why)) => why,
             Ok(None) => return Ok(()),
-            Err(error @ AskError::Denied(_)) => return Err(self.client.explain(&error)),
+            Err(error) if error.is_denied() => return Err(error.into()),
             Err(error) => {
-                let text = format!("tepui: {}; trying again", self.client.explain(&error));
+                let text = format!("tepui: {error}; trying again");
                 if self.deadline.is_none() && text != self.told {
                     output::note(&text); // a lost connection has been reported already
                     self.told = text;
@@ -456,10 +452,10 @@ impl Session {
     fn ended_early(&self, ended: sdk::Result) -> anyhow::Error {
         match ended {
             Err(sdk::Error::NoMaster { .. } | sdk::Error::NoAnswer { .. }) => {
-                self.client.explain(&libproc::AskError::Unreachable)
+                self.client.explain(&AskError::Unreachable).into()
             }
             Err(sdk::Error::Denied { reason, .. }) => {
-                self.client.explain(&libproc::AskError::Denied(reason))
+                self.client.explain(&AskError::Denied(reason)).into()
             }
             Err(sdk::Error::Rejected(reason)) => anyhow!(reason),
             Err(error) => anyhow!(error).context("the command did not finish"),

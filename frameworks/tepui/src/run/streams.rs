@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use api::agent::FileError;
-use libproc::AskError;
+use client::ErrorKind;
+use client::{Part, Sandbox};
 use libproc::env::Instant;
 use tokio::sync::watch;
 
-use crate::follow::{Part, Sandbox};
 use crate::output;
 use crate::run::printer::{Printer, Stream};
 
@@ -79,7 +79,7 @@ enum Stopped {
     /// Our stdout is closed.
     Output(anyhow::Error),
     /// The agent does not answer, or refuses.
-    Agent(anyhow::Error),
+    Agent(client::Error),
 }
 
 /// Result of reading the new output.
@@ -122,7 +122,7 @@ async fn follow_both(
         let (out, err) = tokio::join!(stdout.catch_up(), stderr.catch_up());
         match patience.judge(out.and(err)) {
             // The agent may come back until the master reports the end of the task.
-            Err(Stopped::Agent(error)) if error.is::<AskError>() => {
+            Err(Stopped::Agent(error)) if error.is_transient() => {
                 if !std::mem::replace(&mut missed, true) {
                     let task = &sandbox.task_id;
                     output::note(&format!(
@@ -206,11 +206,11 @@ impl Follower<'_> {
                     let written = printer.write(self.instance, self.stream, &bytes);
                     written.map_err(Stopped::Output)?;
                 }
-                Ok(Part::NoneYet) => return Ok(Seen::SoFar),
                 // Agents create both files before the task starts, so a missing file stays missing.
                 Ok(Part::NoFile | Part::End) => return Ok(Seen::All),
+                Ok(_) => return Ok(Seen::SoFar),
                 // The agent does not know the task, so there is no output.
-                Err(error) if error.downcast_ref() == Some(&FileError::UnknownTask) => {
+                Err(error) if error.kind() == &ErrorKind::File(FileError::UnknownTask) => {
                     return Ok(Seen::All);
                 }
                 Err(error) => return Err(Stopped::Agent(error)),
@@ -245,12 +245,9 @@ mod tests {
         let node = Node::bind("127.0.0.1:0").await.unwrap();
         let agent = node.probe::<Agenting>(api::AGENT);
         let (stage, receiver) = watch::channel(Stage::Launched);
-        let sandbox = Sandbox {
-            node,
-            agent: agent.pid(),
-            framework_id: FrameworkId::new("f").unwrap(),
-            task_id: TaskId::new("t").unwrap(),
-        };
+        let (here, ids) = (node.address(), (FrameworkId::new("f"), TaskId::new("t")));
+        let client = client::ClusterClient::on_node(node, here);
+        let sandbox = client.sandbox(here, ids.0.unwrap(), ids.1.unwrap());
         let printer = Rc::new(RefCell::new(Printer::new(Style::Plain, "t".into())));
         let followed = tokio::task::spawn_local(follow(sandbox, (0, 1), receiver, printer));
         Played {

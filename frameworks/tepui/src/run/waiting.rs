@@ -2,7 +2,6 @@
 
 use api::explain::{ExplainQuery, Explanation};
 use api::master::Explain;
-use libproc::AskError;
 use sdk::{Framework, Remote};
 
 use crate::client::Client;
@@ -15,7 +14,7 @@ use crate::client::Client;
 pub(crate) async fn why<F: Framework>(
     client: &Client,
     framework: &Remote<F>,
-) -> Result<Option<Explanation>, AskError> {
+) -> client::Result<Option<Explanation>> {
     let id = framework.ask(|_, calls| calls.framework_id()).await;
     let framework_id = id.flatten();
     let is_known = framework_id.is_some();
@@ -23,9 +22,9 @@ pub(crate) async fn why<F: Framework>(
         framework_id,
         ..ExplainQuery::default()
     };
-    let found = match client.try_ask(Explain { query }).await {
+    let found = match client.ask(Explain { query }).await {
         Ok(found) => found.unwrap_or_default(),
-        Err(AskError::NotAccepted) => Vec::new(),
+        Err(error) if error.is_unsupported() => Vec::new(),
         Err(error) => return Err(error),
     };
     let mut waiting = found.into_iter().filter(|it| is_known && it.waiting > 0);

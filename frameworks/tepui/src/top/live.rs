@@ -18,7 +18,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
-use super::feed::{self, Feed, Wanted};
+use super::feed::{self, Wanted};
 use super::screen::{Line, Style, cut, node_lines, table};
 use super::view::{Sort, View, measured};
 use crate::output;
@@ -34,8 +34,12 @@ const KEYS: &str = "b busy  h handled  m mailbox  / filter  p pause  ↑↓ scro
 ///
 /// # Errors
 /// Fails if the node does not answer the first time, or the terminal is gone.
-pub(crate) async fn live(mut feed: Feed, wanted: Wanted, interval: Duration) -> Result<()> {
-    let first = feed.fetch(&wanted).await?; // errors are printed before the screen changes
+pub(crate) async fn live(
+    mut feed: client::NodePages,
+    wanted: Wanted,
+    interval: Duration,
+) -> Result<()> {
+    let first = wanted.fetch(&mut feed).await?; // errors are printed before the screen changes
     let (ask, asked) = watch::channel(wanted.clone());
     let (sender, mut states) = mpsc::channel(1);
     tokio::task::spawn_local(refresh(feed, asked, interval, sender));
@@ -82,7 +86,7 @@ async fn told_to_end() -> Result<()> {
 
 /// Fetches the state every `interval`, and immediately when `wanted` changes.
 async fn refresh(
-    mut feed: Feed,
+    mut feed: client::NodePages,
     mut wanted: watch::Receiver<Wanted>,
     interval: Duration,
     states: mpsc::Sender<(Wanted, Result<feed::NodeState>)>,
@@ -90,7 +94,7 @@ async fn refresh(
     loop {
         let next = Instant::now() + interval;
         let asked = wanted.borrow_and_update().clone();
-        let state = feed.fetch(&asked).await;
+        let state = asked.fetch(&mut feed).await;
         if states.send((asked, state)).await.is_err() {
             return;
         }

@@ -5,7 +5,7 @@ mod live;
 mod screen;
 mod view;
 
-pub(crate) use feed::{Feed, Wanted};
+pub(crate) use feed::Wanted;
 pub(crate) use live::live;
 pub(crate) use screen::report;
 pub(crate) use view::{Sort, measured};

@@ -1,4 +1,5 @@
-//! Checks that the modules of the program do not import each other in a circle, and which code uses messages of the v1 API.
+//! Checks that the modules of the program do not import each other in a circle, that the client is below the program, and
+//! which code uses messages of the v1 API.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -124,6 +125,20 @@ fn modules_import_only_what_is_below_them() {
         above.is_empty(),
         "these modules import each other in a circle: {above:#?}"
     );
+}
+
+#[test]
+fn client_depends_on_no_command_line_and_no_scheduler() {
+    let manifest = include_str!("../../../client/Cargo.toml");
+    let (_, dependencies) = manifest.split_once("[dependencies]").unwrap();
+    let (dependencies, _) = dependencies.split_once("[dev-dependencies]").unwrap();
+    let names: Vec<&str> = dependencies.lines().map(name).collect();
+    assert!(names.contains(&"sdk"), "{names:?}");
+    for above in [
+        "clap", "anyhow", "master", "agent", "jobs", "cron", "services",
+    ] {
+        assert!(!names.contains(&above), "the client depends on {above}");
+    }
 }
 
 #[test]

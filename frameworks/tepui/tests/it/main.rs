@@ -9,6 +9,7 @@ mod changes;
 mod clients;
 mod compose;
 mod console;
+mod credentials;
 mod cron;
 mod daemons;
 mod databases;

@@ -34,10 +34,9 @@ use super::room::{self, Part};
 use super::{backup, gateway, remove};
 use crate::commands::daemon;
 use crate::commands::services::{ServicesFlag, closed, ready, url};
-use crate::desk::DeskFlag as _;
 use crate::local::temporary;
 use crate::variables::EnvFlags;
-use crate::{exit, flags, output, relay, uploading};
+use crate::{exit, flags, output, uploading};
 
 /// Maximum time to wait until a machine listens on the published port.
 const LISTEN: Duration = Duration::from_secs(20);
@@ -305,11 +304,10 @@ async fn open_key(cluster: &Cluster, apps: &Apps, run_as: Option<&str>) -> Resul
         (_, Some(user)) => Some(user.to_owned()),
         (None, None) => match apps.volumes.iter().find_map(|it| it.user.clone()) {
             Some(owner) => Some(owner),
-            None if relay::current().is_some() => None, // the master knows the user of the grant
-            None => sdk::submitter(),
+            None => cluster.master.submitter(),
         },
     };
-    let master = cluster.master.sdk()?;
+    let master = cluster.master.sdk();
     let created = programs::create(&master, &cluster.role, name, user.as_deref()).await;
     created.map_err(|error| cluster.key_error(name, error))
 }
@@ -340,7 +338,7 @@ impl Deploying<'_> {
         }
         self.foresee(Part::Host, &hosts).await?;
         uploading::send(
-            &Uploads::new(&cluster.master.sdk()?),
+            &Uploads::new(&cluster.master.sdk()),
             &cluster.role,
             &content,
         )
@@ -369,8 +367,9 @@ impl Deploying<'_> {
 
     /// Returns the protection of the cluster, or that of the running tasks, which can only change for all at once.
     fn protection(&self) -> Result<Protection> {
-        let of_cluster = match Protection::of(&self.args.services.master().load_security()?) {
-            Protection::None if relay::current().is_some() => Protection::Secret,
+        let master = &self.cluster.master;
+        let of_cluster = match Protection::of(master.security()) {
+            Protection::None if master.has_credentials() => Protection::Secret,
             protection => protection,
         };
         let deployed = self.before.protection().unwrap_or(of_cluster);
@@ -479,7 +478,7 @@ impl Deploying<'_> {
         };
         match room::advice(part, &typed(app)?, &self.cluster.role, self.agents, &[]) {
             Some(advice) => bail!("{impossible}\n{advice}. Nothing was changed."),
-            None => Err(impossible),
+            None => Err(impossible.into()),
         }
     }
 

@@ -91,7 +91,7 @@ impl Cluster {
 
     /// Asks the master for the key of a program. `None`: it has none.
     pub(super) async fn key(&self, name: &str) -> Result<Option<Opened>> {
-        match programs::open(&self.master.sdk()?, &self.role, name).await {
+        match programs::open(&self.master.sdk(), &self.role, name).await {
             Ok(opened) => Ok(Some(opened)),
             Err(ProgramError::Refused(ProgramRefusal::NotFound)) => Ok(None),
             Err(error) => Err(self.key_error(name, error)),
@@ -101,7 +101,7 @@ impl Cluster {
     /// Explains why the master has not returned or changed the key of a program.
     pub(super) fn key_error(&self, name: &str, error: ProgramError) -> anyhow::Error {
         match error {
-            ProgramError::NoAnswer(error) => self.master.explain(&error),
+            ProgramError::NoAnswer(error) => self.master.explain(&error).into(),
             error => anyhow!("{name}: {error}"),
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use actors::member::Access;
 use anyhow::{Context as _, Result, anyhow, bail};
+use client::http::connect;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Bytes;
 use hyper::header::{self, HeaderValue};
@@ -16,7 +17,6 @@ use services::view::AppView;
 
 use super::deployed::{Cluster, http_address};
 use crate::commands::services::ServicesFlag;
-use crate::connecting::connect;
 use crate::{output, table, text_file};
 
 /// Maximum time for a host to accept a connection.

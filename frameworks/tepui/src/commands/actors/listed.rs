@@ -94,7 +94,7 @@ pub(super) async fn all(master: &Master, flag: &ServicesFlag) -> Result<(Vec<Lis
         answers.push(async { of(&Client::new(flag).await?, None).await }.await);
     } else {
         for scheduler in &schedulers {
-            let answer = of_framework(master, flag, scheduler).await;
+            let answer = of_framework(master, scheduler).await;
             answers.push(answer.with_context(|| format!("of the role {}", role(scheduler))));
         }
     }
@@ -113,19 +113,12 @@ fn role(scheduler: &FrameworkSummary) -> Role {
     roles.first().cloned().unwrap_or_else(Role::any)
 }
 
-async fn of_framework(
-    master: &Master,
-    flag: &ServicesFlag,
-    scheduler: &FrameworkSummary,
-) -> Result<Vec<Listed>> {
-    let pid = scheduler.pid.as_ref();
-    let pid = pid.filter(|_| scheduler.state == FrameworkState::Active);
-    let (pid, id) = pid
-        .zip(scheduler.info.id.clone())
+async fn of_framework(master: &Master, scheduler: &FrameworkSummary) -> Result<Vec<Listed>> {
+    let services: Option<Client> = master.scheduler_of(scheduler).await?;
+    let (services, pid) = services
+        .zip(scheduler.pid.as_ref())
         .context("its scheduler is not connected: see `tepui status`")?;
-    let address = pid.upid().address();
-    let services = Client::of_framework(flag, master, id, address).await?;
-    of(&services, Some((role(scheduler), address))).await
+    of(&services, Some((role(scheduler), pid.upid().address()))).await
 }
 
 async fn of(services: &Client, scheduler: Option<(Role, SocketAddr)>) -> Result<Vec<Listed>> {

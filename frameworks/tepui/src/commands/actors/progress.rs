@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use api::explain::{ExplainQuery, Explanation};
 use api::master::Explain;
+use client::STDERR;
 use libproc::env::Instant;
 use sdk::FailedTask;
 use services::app::App;
@@ -17,9 +18,7 @@ use services::view::AppView;
 use super::deployed::Cluster;
 use super::rollout::{FAILURES, Rollout, Setback};
 use super::room::{self, Part};
-use crate::client::pid_at;
-use crate::follow::{STDERR, Sandbox};
-use crate::{output, tasks};
+use crate::output;
 
 /// Interval at which an app is checked.
 const LOOK: Duration = Duration::from_millis(100);
@@ -103,7 +102,7 @@ impl Cluster {
             framework_id: self.services.framework().await,
             ..ExplainQuery::default()
         };
-        let answer = self.master.try_ask(Explain { query }).await;
+        let answer = self.master.ask(Explain { query }).await;
         answer.ok().and_then(Result::ok).unwrap_or_default()
     }
 
@@ -151,27 +150,16 @@ impl Cluster {
     async fn last_words(&self, failure: &Failure) -> Option<String> {
         let framework_id = self.services.framework().await?;
         let task_id = failure.task_id.parse().ok()?;
-        let found = tasks::one_task(&self.master, &framework_id, &task_id)
-            .await
-            .ok()??;
+        let found = self.master.task(&framework_id, &task_id).await.ok()??;
         let update = found
             .task
             .statuses
             .last()
             .filter(|it| it.exit_code.is_some())?
             .clone();
-        let sandbox = Sandbox {
-            node: self.master.node.clone(),
-            agent: pid_at(api::AGENT, found.agent?.upid().address()),
-            framework_id,
-            task_id,
-        };
-        let size = sandbox.read(STDERR, 0, 0).await.ok()?.size;
-        let tail = sandbox
-            .read(STDERR, size.saturating_sub(TAIL.into()), TAIL)
-            .await
-            .ok()?;
-        let tail = String::from_utf8_lossy(&tail.data);
+        let sandbox = self.master.sandbox_of(&found).ok()?;
+        let tail = sandbox.tail(STDERR, TAIL).await.ok()?;
+        let tail = String::from_utf8_lossy(&tail);
         let own = tail.lines().filter(|line| !line.starts_with(FETCHER));
         let stderr = Some(own.collect::<Vec<_>>().join("\n"));
         FailedTask { update, stderr }.last_line()
@@ -193,7 +181,7 @@ impl Cluster {
         if let Some(back) = back {
             self.await_end(back, ROLLBACK).await?;
         }
-        self.services.ask_patiently(Show { app }).await
+        Ok(self.services.ask_patiently(Show { app }).await?)
     }
 
     /// Waits until the deployment of a change has ended. Returns false if that takes longer than `within`.

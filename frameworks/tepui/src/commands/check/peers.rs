@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result};
+use client::http::connect;
 use election::{Electing, WhoLeads};
 use http_body_util::Empty;
 use hyper::Request;
@@ -13,8 +14,7 @@ use libproc::{AskError, Denied, Node, Pid, Security};
 use tokio::time::timeout;
 
 use super::report::Level;
-use crate::client::{denied, ip_towards, pid_at};
-use crate::connecting::connect;
+use crate::client::{ip_towards, pid_at};
 
 /// Maximum time for a master to answer.
 const ANSWER: Duration = Duration::from_secs(3);
@@ -51,7 +51,7 @@ pub(super) async fn problems(name: &str, address: SocketAddr, security: &Securit
     match asked {
         Err(AskError::Denied(Denied::SameAddress)) => Vec::new(),
         Err(AskError::Denied(why)) => {
-            let error = denied(&format!("the master {name}"), why);
+            let error = client::Error::denied(&format!("the master {name}"), why);
             vec![Problem {
                 is_denied: true,
                 ..Problem::new(Level::Error, error.to_string())

@@ -8,7 +8,7 @@ use services::compose::PROJECT;
 use services::deployment::DeploymentId;
 use services::path::PathId;
 use services::protocol::{Deployments, Remove};
-use services::scheduler::{LeftVolumes, Refused};
+use services::scheduler::LeftVolumes;
 
 use super::deletion::Plan;
 use super::project::ProjectFlags;
@@ -74,7 +74,6 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
             force: true,
             volumes: Some(left),
         };
-        let missing = Refused::NoSuchApp(path.clone()).to_string();
         match client.ask(remove).await {
             Ok(deployed) => {
                 wait_for(&client, deployed.id).await?;
@@ -82,11 +81,10 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
                     output::line(&format!("{path} has ended"))?;
                 }
             }
-            // The client adds advice to the error.
-            Err(error) if error.to_string().starts_with(&missing) => {
+            Err(error) if error.kind() == &client::ErrorKind::NotFound => {
                 output::note(&format!("{path} has no services"));
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         }
         if let Some((master, plan)) = deletion {
             let role = deployed::role(&client, &master).await?;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use agent::ImageSummary;
 use anyhow::{Result, bail};
+use client::Sandbox;
 use futures_util::future::join_all;
 use libproc::env::unix_ms;
 use serde_json::{Value, json};
@@ -14,10 +15,9 @@ use services::view::{AppView, TaskView};
 use types::TaskId;
 
 use super::stop::name;
-use crate::client::{Client as Master, pid_at};
+use crate::client::Client as Master;
 use crate::commands::services::{Client, ServicesFlag};
 use crate::desk::DeskFlag as _;
-use crate::follow::Sandbox;
 use crate::output;
 use crate::run::feeding::image_of;
 
@@ -110,12 +110,11 @@ async fn summaries(
     let sandbox = |task: &TaskView| {
         let mut agents = agents.iter();
         let agent = agents.find(|it| it.agent_id.as_str() == task.agent_id)?;
-        Some(Sandbox {
-            node: master.node.clone(),
-            agent: pid_at(api::AGENT, agent.pid.upid().address()),
-            framework_id: framework.clone()?,
-            task_id: TaskId::new(task.id.clone()).ok()?,
-        })
+        let (agent, task_id) = (
+            agent.pid.upid().address(),
+            TaskId::new(task.id.clone()).ok()?,
+        );
+        Some(master.sandbox(agent, framework.clone()?, task_id))
     };
     let mut all = Vec::new();
     for view in views {

@@ -18,17 +18,17 @@ use types::{FrameworkCapability, FrameworkInfo, Role};
 use super::project::{ProjectFlags, target, warn};
 use super::users::RunAsFlag;
 use super::{deployed, images, secrets, up, volumes};
-use crate::client::{Client as Master, MASTER_LOST, MasterFlag};
+use crate::client::{Client as Master, MASTER_LOST};
 use crate::commands;
 use crate::commands::run::FAILOVER;
 use crate::commands::services::{Client, ServicesFlag, ready};
 use crate::desk::DeskFlag as _;
+use crate::exit;
 use crate::run::feeding::{Feeding, holding};
 use crate::run::printer::Style;
 use crate::run::runner::Work;
 use crate::run::session::Session;
 use crate::variables::EnvFlags;
-use crate::{exit, relay};
 
 /// Runs a command in a new container with the image, variables and files of a service, and exits with its exit code.
 ///
@@ -115,7 +115,7 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
         }
         volumes::make_directories(&converted)?;
         secrets::store(&master, &converted.files).await?;
-        start(master, args.scheduler.master(), role, work, feeding).await
+        start(master, role, work, feeding).await
     }))
 }
 
@@ -234,27 +234,15 @@ fn work(args: &Args, app: &App, feeding: &Feeding) -> Result<Work> {
 }
 
 /// Runs the task to its end.
-async fn start(
-    client: Master,
-    flag: &MasterFlag,
-    role: Role,
-    work: Work,
-    feeding: Feeding,
-) -> Result<ExitCode> {
+async fn start(client: Master, role: Role, work: Work, feeding: Feeding) -> Result<ExitCode> {
     let mut info = FrameworkInfo::new(format!("run {}", work.name)).role(role);
-    info.user = work.spec.run_as.clone().or_else(sdk::submitter);
+    info.user = work.spec.run_as.clone().or_else(|| client.submitter());
+    info.principal = client.principal();
     info.failover_timeout = FAILOVER;
     if !work.spec.need.total_gpus().is_zero() {
         info.capabilities.insert(FrameworkCapability::GpuResources);
     }
-    if let Some(relay) = relay::current() {
-        info.user.clone_from(&work.spec.run_as); // by default, the master determines it
-        info.principal = relay.client();
-    }
-    let master = match relay::current() {
-        Some(_) => client.http_line(&flag.load_security()?).await?,
-        None => client.line(),
-    };
+    let master = client.line();
     let session = Session::start(client, master, work, info, Style::Plain)?;
     session.feeding(feeding).run(false).await
 }

@@ -109,7 +109,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     commands::alone(async {
         let client = Client::new(&args.cron).await?;
         if let Some(content) = &upload {
-            client.upload(content, <[_]>::first).await?;
+            crate::desk::upload(&client, content, <[_]>::first).await?;
         }
         if job.task.run_as.is_none() {
             job.task.run_as = client.submitter().await;

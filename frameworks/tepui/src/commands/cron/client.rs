@@ -1,5 +1,6 @@
 //! The client of the cron scheduler.
 
+use client::{SchedulerClient, SchedulerOptions};
 use cron::timetable::Timetable;
 
 use crate::client::MasterFlag;
@@ -27,13 +28,15 @@ impl CronFlag {
 }
 
 /// The client of the cron scheduler.
-pub(super) type Client = desk::Client<CronFlag>;
+pub(super) type Client = SchedulerClient<Timetable>;
+
+impl From<&CronFlag> for SchedulerOptions {
+    fn from(flag: &CronFlag) -> SchedulerOptions {
+        desk::options(flag, "TEPUI_CRON")
+    }
+}
 
 impl DeskFlag for CronFlag {
-    type Framework = Timetable;
-    const HINTS: (&'static str, &'static str) = ("tepui cron start", "--cron");
-    const VARIABLE: &'static str = "TEPUI_CRON";
-
     fn address(&self) -> Option<&str> {
         self.cron.as_deref()
     }

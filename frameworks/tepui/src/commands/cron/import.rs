@@ -129,5 +129,5 @@ async fn add_all(client: &Client, jobs: Vec<Spec>, existing: Existing) -> Result
         count,
         existing,
     };
-    client.ask(add).await
+    Ok(client.ask(add).await?)
 }

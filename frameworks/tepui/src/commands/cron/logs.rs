@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ::client::Follower;
 use anyhow::{Result, anyhow, bail};
 use api::master::TaskSummary;
 use cron::protocol::{Outputs, Show};
@@ -11,10 +12,9 @@ use libproc::env::Instant;
 use types::TaskId;
 
 use super::client::{self, CronFlag};
-use crate::client::{Client, MASTER_LOST, MasterFlag, pid_at};
+use crate::client::{Client, MASTER_LOST, MasterFlag};
 use crate::commands::kill::find_all;
 use crate::commands::logs::{LOOK, Reading, of_all, print};
-use crate::follow::{Follower, Sandbox};
 use crate::run::printer::emit;
 use crate::{commands, output};
 
@@ -173,7 +173,7 @@ async fn remembered(args: &Args) -> Result<Vec<Output>> {
     let flag = CronFlag::of(&args.master);
     let cron = client::Client::new(&flag).await?;
     let name = args.job.clone();
-    cron.ask(Outputs { name }).await
+    Ok(cron.ask(Outputs { name }).await?)
 }
 
 fn place(client: &Client, output: Output) -> Result<Follower> {
@@ -181,11 +181,6 @@ fn place(client: &Client, output: Output) -> Result<Follower> {
     let agent = output.agent.ok_or_else(|| {
         anyhow!("the agent of {task_id} is not connected: its files cannot be read")
     })?;
-    let sandbox = Sandbox {
-        node: client.node.clone(),
-        agent: pid_at(api::AGENT, agent.parse()?),
-        framework_id: output.framework_id,
-        task_id,
-    };
-    Ok(Follower::of_sandbox(client, sandbox))
+    let sandbox = client.sandbox(agent.parse()?, output.framework_id, task_id);
+    Ok(Follower::of_sandbox(sandbox))
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::Result;
 use api::master::FrameworkState;
 use clap::CommandFactory as _;
+use client::{NodePages, TOKEN_FILE};
 use libproc::env::unix_ms;
 
 use self::bundle::Bundle;
@@ -20,8 +21,6 @@ use self::redact::Redactor;
 use crate::cli::Cli;
 use crate::client::{Client, MasterFlag};
 use crate::commands::check::unit::{self, Unit};
-use crate::commands::top::feed;
-use crate::relay::TOKEN_FILE;
 use crate::setting_names::Names;
 use crate::{flags, output, settings};
 
@@ -196,7 +195,7 @@ fn settings(bundle: &mut Bundle, args: &Args) -> Result<(Vec<String>, Redactor)>
 /// Returns the nodes to read metrics from, and the address of the masters' replicated log.
 async fn nodes(args: &Args) -> Result<(Vec<Node>, Option<String>)> {
     let client = Client::new(&args.master).await?;
-    let leader = client.master.upid().address();
+    let leader = client.leader();
     let agents = client.agents().await?;
     let frameworks = client.frameworks().await?;
     let ensemble = election::survey(&client.node, leader).await;
@@ -236,14 +235,10 @@ async fn observe(
     if nodes.is_empty() {
         return Ok(()); // the master does not answer
     }
-    let (client, security) = (
-        Client::new(&args.master).await?,
-        args.master.load_security()?,
-    );
+    let client = Client::new(&args.master).await?;
     let mut servers = Vec::new();
     for Node { name, address } in nodes {
-        let node = (address, address.to_string());
-        match feed(&client, node, security.clone()).await {
+        match NodePages::of(&client, address, address.to_string()).await {
             Ok(server) => servers.push((name, server)),
             Err(error) => output::note(&format!("{name} is missing in the bundle: {error:#}")),
         }

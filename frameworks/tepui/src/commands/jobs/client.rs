@@ -1,5 +1,6 @@
 //! The client of the job queue.
 
+use client::{SchedulerClient, SchedulerOptions};
 use jobs::queue::Queue;
 
 use crate::client::MasterFlag;
@@ -27,13 +28,15 @@ impl JobsFlag {
 }
 
 /// The client of the job queue.
-pub(super) type Client = desk::Client<JobsFlag>;
+pub(super) type Client = SchedulerClient<Queue>;
+
+impl From<&JobsFlag> for SchedulerOptions {
+    fn from(flag: &JobsFlag) -> SchedulerOptions {
+        desk::options(flag, "TEPUI_JOBS")
+    }
+}
 
 impl DeskFlag for JobsFlag {
-    type Framework = Queue;
-    const HINTS: (&'static str, &'static str) = ("tepui jobs start", "--jobs");
-    const VARIABLE: &'static str = "TEPUI_JOBS";
-
     fn address(&self) -> Option<&str> {
         self.jobs.as_deref()
     }

@@ -43,7 +43,7 @@ impl NamedJob {
         };
         match (find(key).await, with_index(key)) {
             (Ok(job), _) => Ok(Target { job, index: None }),
-            (Err(error), None) => Err(error),
+            (Err(error), None) => Err(error.into()),
             (Err(error), Some((key, index))) => {
                 let job = find(key).await.map_err(|_| error)?;
                 let index = Some(index);

@@ -215,7 +215,7 @@ pub(super) async fn copy(
 /// Copies a file from `offset` to its present end, and advances `offset`. After an error, the next
 /// call continues there.
 async fn copy_from(
-    read: impl AsyncFn(ReadOutput) -> Result<Chunk>,
+    read: impl AsyncFn(ReadOutput) -> client::Result<Chunk>,
     target: Target,
     path: &str,
     offset: &mut u64,
@@ -306,9 +306,8 @@ impl Followed {
             Err(error) => {
                 let since = self.missed_since.get_or_insert_with(Instant::now);
                 // Any other error than a silent agent is final.
-                if sdk::SandboxError::is_said_by_silent_agent(&error.to_string())
-                    && since.elapsed() < AWAY
-                {
+                let kind = error.downcast_ref().map(client::Error::kind);
+                if kind == Some(&client::ErrorKind::AgentUnreachable) && since.elapsed() < AWAY {
                     return Ok(());
                 }
                 self.is_done = true;

@@ -193,7 +193,7 @@ async fn submit(
     upload: Option<Content>,
 ) -> Result<Vec<JobId>> {
     if let Some(content) = &upload {
-        client.upload(content, <[_]>::first).await?;
+        crate::desk::upload(client, content, <[_]>::first).await?;
     }
     if let Some(user) = client.submitter().await {
         let apps = client.ask(Apps {}).await?;
@@ -203,7 +203,7 @@ async fn submit(
             job.task.run_as = Some(user.clone());
         }
     }
-    client.ask(Submit { jobs }).await
+    Ok(client.ask(Submit { jobs }).await?)
 }
 
 impl JobFlags {

@@ -9,7 +9,7 @@ use libproc::{AskError, Node, Pid};
 use replog::{Log, LogError, NAME, ReplicaStatus, Replication};
 
 use super::PORT;
-use crate::client::{denied, ip_towards, pid_at, resolve};
+use crate::client::{ip_towards, pid_at, resolve};
 use crate::security::SecurityFlags;
 
 /// Maximum time for a replica to answer.
@@ -134,7 +134,9 @@ fn explain(name: &str, error: LogError) -> anyhow::Error {
         AskError::NoProcess => {
             anyhow!("the server at {name} is not a log replica: {advice}")
         }
-        AskError::Denied(why) => denied(&format!("the replica at {name}"), *why),
+        AskError::Denied(why) => {
+            client::Error::denied(&format!("the replica at {name}"), *why).into()
+        }
         AskError::NotAccepted | AskError::Undecodable => {
             anyhow!("the replica at {name} has a version that does not support this request")
         }

@@ -5,8 +5,9 @@ use std::process::ExitCode;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ::client::ErrorKind;
+use ::client::Sandbox;
 use anyhow::{Context as _, Result, anyhow};
-use api::agent::FileError;
 use api::explain::Explanation;
 use libproc::AskError;
 use libproc::env::{self, Instant};
@@ -20,9 +21,8 @@ use tokio::task::JoinSet;
 use types::{AgentId, FrameworkInfo, TaskState, TaskStatus};
 
 use super::launcher::{Launcher, Program};
-use crate::client::{self, Client, MASTER_LOST, pid_at};
+use crate::client::{self, Client, MASTER_LOST};
 use crate::exit;
-use crate::follow::Sandbox;
 use crate::lifeline::{Asked, Signals};
 use crate::output;
 use crate::run::printer::{Printer, Style};
@@ -46,9 +46,9 @@ const DEATH_MAX: u32 = 128;
 /// # Errors
 /// Fails with the missing resources. If the master does not answer, the program waits for it later.
 pub(super) async fn refuse_impossible(client: &Client, plan: &Plan, wait: bool) -> Result<()> {
-    let agents = match client.try_agents().await {
+    let agents = match client.agents().await {
         Ok(agents) => agents,
-        Err(error @ AskError::Denied(_)) => return Err(client.explain(&error)),
+        Err(error) if error.is_denied() => return Err(error.into()),
         Err(_) => return Ok(()),
     };
     match placement::check(plan, &agents) {
@@ -163,7 +163,7 @@ impl Session {
                 }
                 () = sleep_until(self.deadline) => {
                     if self.interrupted.is_none() {
-                        return Err(self.client.master_lost());
+                        return Err(client::master_lost(&self.client));
                     }
                     break;
                 }
@@ -208,12 +208,8 @@ impl Session {
                 for (number, member) in members.iter().enumerate() {
                     let address = member.agent_address.parse();
                     let address = address.context("an agent has no address")?;
-                    let sandbox = Sandbox {
-                        node: self.client.node.clone(),
-                        agent: pid_at(api::AGENT, address),
-                        framework_id: framework_id.clone(),
-                        task_id: member.task_id.clone(),
-                    };
+                    let task_id = member.task_id.clone();
+                    let sandbox = self.client.sandbox(address, framework_id.clone(), task_id);
                     let (sender, stage) = watch::channel(Stage::Launched);
                     self.members.push((sandbox.clone(), sender));
                     let which = (number, members.len());
@@ -305,7 +301,7 @@ impl Session {
                     evidence.deaths.extend(death.map(|death| (number, death)));
                 }
                 // No rank has failed there.
-                Ok(Err(error)) if error.is::<FileError>() => {}
+                Ok(Err(error)) if matches!(error.kind(), ErrorKind::File(_)) => {}
                 Ok(Err(_)) | Err(_) => evidence.silent.push(number),
             }
         }
@@ -321,7 +317,7 @@ impl Session {
         let why = match waiting::why(&self.client, &self.handle.remote()).await {
             Ok(why) => why,
             Err(error) => {
-                let text = format!("tepui: {}; trying again", self.client.explain(&error));
+                let text = format!("tepui: {error}; trying again");
                 if self.deadline.is_none() && text != self.told {
                     output::note(&text); // of a master that was there before it is said elsewhere
                     self.told = text;
@@ -364,10 +360,10 @@ impl Session {
     fn ended_early(&self, ended: sdk::Result) -> anyhow::Error {
         match ended {
             Err(sdk::Error::NoMaster { .. } | sdk::Error::NoAnswer { .. }) => {
-                self.client.explain(&libproc::AskError::Unreachable)
+                self.client.explain(&AskError::Unreachable).into()
             }
             Err(sdk::Error::Denied { reason, .. }) => {
-                self.client.explain(&libproc::AskError::Denied(reason))
+                self.client.explain(&AskError::Denied(reason)).into()
             }
             Err(error) => anyhow!(error).context("the program did not finish"),
             Ok(_) => anyhow!("the framework ended before its ranks"),

@@ -1,5 +1,6 @@
 //! The client of the services scheduler.
 
+use client::{SchedulerClient, SchedulerOptions};
 use services::scheduler::ServiceScheduler;
 
 use crate::client::MasterFlag;
@@ -27,13 +28,15 @@ impl ServicesFlag {
 }
 
 /// The client of the services scheduler.
-pub(in crate::commands) type Client = desk::Client<ServicesFlag>;
+pub(in crate::commands) type Client = SchedulerClient<ServiceScheduler>;
+
+impl From<&ServicesFlag> for SchedulerOptions {
+    fn from(flag: &ServicesFlag) -> SchedulerOptions {
+        desk::options(flag, "TEPUI_SERVICES")
+    }
+}
 
 impl DeskFlag for ServicesFlag {
-    type Framework = ServiceScheduler;
-    const HINTS: (&'static str, &'static str) = ("tepui services start", "--services");
-    const VARIABLE: &'static str = "TEPUI_SERVICES";
-
     fn address(&self) -> Option<&str> {
         self.services.as_deref()
     }

@@ -27,7 +27,7 @@ pub(super) struct PlaceFlags {
 
 /// Returns the process of the leading master that stores the registry.
 pub(super) fn registry_of(client: &Client) -> Pid<StateAccess> {
-    let address = client.master.upid().address();
+    let address = client.leader();
     let upid = Upid::new(election::VARIABLES, address).expect("the id of a process is an id");
     Pid::assume(upid)
 }

@@ -139,7 +139,7 @@ async fn into_cluster(
         .check_absent("tepui snapshot restore")?;
     let client = Client::new(&args.place.master).await?;
     let (node, registry) = (&client.node, registry_of(&client));
-    let address = client.master.upid().address();
+    let address = client.leader();
     let failed = |error: state::Error| {
         anyhow!(error).context(format!(
             "could not restore into the cluster of master {address}"

@@ -157,7 +157,7 @@ async fn of_cluster(args: &Args) -> Result<(Snapshot, Vec<String>, Option<Origin
         .token
         .check_absent("tepui snapshot save")?;
     let client = Client::new(&args.place.master).await?;
-    let address = client.master.upid().address();
+    let address = client.leader();
     let registry = registry_of(&client);
     let fetched = state::remote::fetch_snapshot(&client.node, &registry, |_, _| ());
     let (entries, cluster) = fetched.await.map_err(|error| {

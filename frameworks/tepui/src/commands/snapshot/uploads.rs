@@ -86,7 +86,7 @@ pub(super) async fn restore_into_cluster(
     entries: &[Entry],
     client: &Client,
 ) -> Result<()> {
-    let (uploads, digests) = (Uploads::new(&client.sdk()?), saved.digests());
+    let (uploads, digests) = (Uploads::new(&client.sdk()), saved.digests());
     for upload in needed(entries)? {
         if digests.contains(&upload.digest) {
             let mut bytes = Vec::new();

@@ -3,17 +3,15 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::Result;
 use http_body_util::Empty;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::LOCATION;
 use hyper::{Request, Response, StatusCode};
 use libproc::Security;
 
-use crate::client::resolve;
-use crate::connecting::connect;
-use crate::http_token;
-use crate::security::SecurityFlags;
+use crate::addresses::resolve;
+use crate::http::{authorization_for, connect};
+use crate::options::Options;
 
 /// Maximum time for a standby to name the leader.
 const ANSWER: Duration = Duration::from_secs(3);
@@ -22,15 +20,14 @@ const RETRY: Duration = Duration::from_millis(100);
 
 /// Returns the address of the scheduler to which the node at `address` redirects. `None`: it does
 /// not redirect, or there is no leader yet.
-pub(super) async fn leader(address: SocketAddr, security: &SecurityFlags) -> Option<SocketAddr> {
-    let location = tokio::time::timeout(ANSWER, Box::pin(location(address, security))).await;
-    let location = location.ok()?.ok()??;
-    resolve(host_of(&location)?, address.port()).ok()
+pub(super) async fn leader(address: SocketAddr, options: &Options) -> Option<SocketAddr> {
+    let location = tokio::time::timeout(ANSWER, Box::pin(location(address, options))).await;
+    resolve(host_of(&location.ok()??)?, address.port()).ok()
 }
 
-async fn location(address: SocketAddr, security: &SecurityFlags) -> Result<Option<String>> {
-    let security = security.load()?;
-    let authorization = http_token::for_node_at(address, &security).await;
+async fn location(address: SocketAddr, options: &Options) -> Option<String> {
+    let security = options.load_security().ok()?;
+    let authorization = authorization_for(address, &security).await;
     loop {
         let response = ping(address, &security, authorization.as_deref()).await?;
         if response.status() == StatusCode::SERVICE_UNAVAILABLE {
@@ -39,7 +36,7 @@ async fn location(address: SocketAddr, security: &SecurityFlags) -> Result<Optio
         }
         let location = response.headers().get(LOCATION);
         let location = location.filter(|_| response.status().is_redirection());
-        return Ok(location.and_then(|it| Some(it.to_str().ok()?.to_owned())));
+        return Some(location?.to_str().ok()?.to_owned());
     }
 }
 
@@ -47,14 +44,14 @@ async fn ping(
     address: SocketAddr,
     security: &Security,
     authorization: Option<&str>,
-) -> Result<Response<Incoming>> {
-    let mut connection = connect(address, security).await?;
+) -> Option<Response<Incoming>> {
+    let mut connection = connect(address, security).await.ok()?;
     let mut request = Request::get("/ping").header("host", address.to_string());
     if let Some(authorization) = authorization {
         request = request.header("authorization", authorization);
     }
-    let request = request.body(Empty::<Bytes>::new())?;
-    Ok(connection.send_request(request).await?)
+    let request = request.body(Empty::<Bytes>::new()).ok()?;
+    connection.send_request(request).await.ok()
 }
 
 /// Returns the host and port of a URL, which may have no scheme.

@@ -101,23 +101,6 @@ pub(super) fn with_roles(listed: &[Listed], address: SocketAddr) -> String {
     }
 }
 
-/// Returns the scheduler that the user has named. `None`: it is the one that belongs to the master.
-///
-/// `scheduler` and `master` are the values of an option and of its variable. A master that is named on the command line
-/// precedes a variable for the scheduler, which may be meant for another cluster.
-pub(super) fn named(
-    (scheduler, scheduler_variable): (Option<&str>, Option<&str>),
-    (master, master_variable): (Option<&str>, Option<&str>),
-) -> Option<String> {
-    let scheduler = scheduler.filter(|text| !text.is_empty())?;
-    let is_typed = |value: Option<&str>, variable| value.is_some() && value != variable;
-    let is_for_any_master = scheduler == "masters";
-    let is_replaced = is_typed(master, master_variable)
-        && !is_typed(Some(scheduler), scheduler_variable)
-        && !is_for_any_master;
-    (!is_replaced).then(|| scheduler.to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -197,17 +180,5 @@ mod tests {
         assert_eq!(select(FrameworkState::Recovered), Selection::Disconnected);
         assert_eq!(select(FrameworkState::Completed), Selection::Missing);
         assert_eq!(super::select(&[], 8080), Selection::Missing);
-    }
-
-    #[test]
-    fn master_on_the_command_line_precedes_a_variable_for_the_scheduler() {
-        let (prod, test) = (Some("prod:8080"), Some("test:5050"));
-        let named = |scheduler, master| named(scheduler, master).as_deref() == prod;
-        assert!(named((prod, prod), (None, None)) && named((prod, prod), (test, test)));
-        assert!(named((prod, None), (test, None)) && named((prod, Some("x")), (test, None)));
-        assert!(!named((prod, prod), (test, None)) && !named((prod, prod), (test, Some("x"))));
-        assert!(!named((None, None), (test, None)) && !named((Some(""), None), (None, None)));
-        let elected = super::named((Some("masters"), Some("masters")), (test, None));
-        assert_eq!(elected.as_deref(), Some("masters"));
     }
 }

@@ -1,82 +1,115 @@
-//! Opens sessions with tasks. Commands with an access token only reach the master, which forwards the messages. They use a
+//! Opens sessions with tasks. Clients with an access token only reach the master, which forwards the messages. They use a
 //! local process, [`StandIn`], in place of the session on the agent.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::Result;
 use api::agent::{Agenting, Attach, Exec};
 use api::session::{Attached, Attending, Input, Resize, SessionError, Sessioning, Signal};
-use api::web_session::{FromSession, ToSession, decode, encode};
+use api::web_session::{FromSession, PROTOCOL, ToSession, decode, encode};
 use futures_util::{SinkExt as _, Stream, StreamExt as _};
 use libproc::http::Connection;
 use libproc::prelude::*;
+use sdk::http::HttpError;
 use tokio::sync::mpsc;
-use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::{Error, Message};
+use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Error, Message};
+use tokio_tungstenite::{WebSocketStream, client_async};
 
-use crate::client::agent_unreachable;
-use crate::relay::{self, Relay};
+use crate::cluster::ClusterClient;
+use crate::error::Result;
+use crate::relay::Relay;
 
 /// Maximum time for the master to accept a session, before the agent opens it.
 const OPENING: Duration = Duration::from_secs(10);
 
-/// Runs a command or a copy beside a task.
-///
-/// # Errors
-/// Fails if the agent does not answer. The inner error is its refusal.
-pub(crate) async fn exec(
-    node: &Node,
-    agent: &Pid<Agenting>,
-    exec: Exec,
-) -> Result<Result<Pid<Sessioning>, SessionError>> {
-    let answer = match relay::current() {
-        None => node.ask(agent, exec).await,
-        Some(relay) => {
-            let client = exec.client.clone();
-            let opened = open((relay, agent), (node, client), ToSession::Exec(exec)).await;
-            opened.map(|opened| opened.map(|attached| attached.session))
-        }
-    };
-    answer.map_err(|error| agent_unreachable(agent, error))
+impl ClusterClient {
+    /// Runs a command or a copy beside a task. The client in `exec` is a process on [`node`](ClusterClient::node).
+    ///
+    /// # Errors
+    /// Fails if the agent does not answer. The inner error is its refusal.
+    pub async fn exec(
+        &self,
+        agent: &Pid<Agenting>,
+        exec: Exec,
+    ) -> Result<Result<Pid<Sessioning>, SessionError>> {
+        let (address, client) = (agent.upid().address(), exec.client.clone());
+        let Some(relay) = &self.route.relay else {
+            let answer = self.node.ask(agent, exec).await;
+            return answer.map_err(|error| crate::Error::of_ask(&who(address), error));
+        };
+        let opened = Box::pin(open(self, relay, address, client, ToSession::Exec(exec))).await;
+        let opened = opened.map_err(|error| relay.explain(&who(address), error))?;
+        Ok(opened.map(|attached| attached.session))
+    }
+
+    /// Follows a task. The client in `attach` is a process on [`node`](ClusterClient::node).
+    ///
+    /// # Errors
+    /// Fails if the agent does not answer. The inner error is its refusal.
+    pub async fn attach(
+        &self,
+        agent: &Pid<Agenting>,
+        attach: Attach,
+    ) -> Result<Result<Attached, SessionError>> {
+        let (address, client) = (agent.upid().address(), attach.client.clone());
+        let Some(relay) = &self.route.relay else {
+            let answer = self.node.ask(agent, attach).await;
+            return answer.map_err(|error| crate::Error::of_ask(&who(address), error));
+        };
+        let first = ToSession::Attach(attach);
+        let opened = Box::pin(open(self, relay, address, client, first)).await;
+        opened.map_err(|error| relay.explain(&who(address), error))
+    }
 }
 
-/// Follows a task.
-///
-/// # Errors
-/// Fails if the agent does not answer. The inner error is its refusal.
-pub(crate) async fn attach(
-    node: &Node,
-    agent: &Pid<Agenting>,
-    attach: Attach,
-) -> Result<Result<Attached, SessionError>> {
-    let answer = match relay::current() {
-        None => node.ask(agent, attach).await,
-        Some(relay) => {
-            let client = attach.client.clone();
-            open((relay, agent), (node, client), ToSession::Attach(attach)).await
+/// Names an agent in errors.
+pub(crate) fn who(agent: SocketAddr) -> String {
+    format!("the agent at {agent}")
+}
+
+/// Opens a WebSocket to the leading master for a session with an agent. See [`api::web_session`].
+async fn socket(
+    cluster: &ClusterClient,
+    relay: &Relay,
+    agent: SocketAddr,
+) -> Result<WebSocketStream<Connection>, HttpError> {
+    let master = relay.masters.find_leader(OPENING).await?;
+    let uri = format!("ws://{master}/agents/{agent}/session").parse();
+    let request = ClientRequestBuilder::new(uri.map_err(|_| HttpError::Unreachable)?)
+        .with_sub_protocol(PROTOCOL)
+        .with_header("Authorization", &relay.authorization);
+    let opening = async {
+        let stream = libproc::http::connect(master, cluster.security()).await;
+        match client_async(request, stream.map_err(|_| HttpError::Unreachable)?).await {
+            Ok((socket, _)) => Ok(socket),
+            Err(Error::Http(response)) => {
+                let body = response.body().as_deref().unwrap_or_default();
+                Err(HttpError::of_response(&response, body))
+            }
+            Err(_) => Err(HttpError::Lost),
         }
     };
-    answer.map_err(|error| agent_unreachable(agent, error))
+    let opened = tokio::time::timeout(OPENING, opening).await;
+    opened.unwrap_or(Err(HttpError::Timeout))
 }
 
 /// Opens a session through the master.
 async fn open(
-    (relay, agent): (&Relay, &Pid<Agenting>),
-    (node, client): (&Node, Pid<Attending>),
+    cluster: &ClusterClient,
+    relay: &Relay,
+    agent: SocketAddr,
+    client: Pid<Attending>,
     first: ToSession,
-) -> Result<Result<Attached, SessionError>, AskError> {
-    let opening = relay.open_session(agent.upid().address());
-    let mut socket = tokio::time::timeout(OPENING, opening)
-        .await
-        .map_err(|_| AskError::Timeout)??;
+) -> Result<Result<Attached, SessionError>, HttpError> {
+    let (node, mut socket) = (&cluster.node, socket(cluster, relay, agent).await?);
     let sent = socket.send(Message::binary(encode(&first))).await;
-    sent.map_err(|_| AskError::Lost)?;
+    sent.map_err(|_| HttpError::Lost)?;
     let terminal = match next(&mut socket).await {
         Some(FromSession::Opened(Ok(terminal))) => terminal,
         Some(FromSession::Opened(Err(refused))) => return Ok(Err(refused)),
-        Some(_) | None => return Err(AskError::Lost),
+        Some(_) | None => return Err(HttpError::Lost),
     };
     let (sender, outgoing) = mpsc::unbounded_channel();
     let session = node.spawn_anonymous(StandIn(sender));

@@ -1,12 +1,15 @@
 //! Addresses of masters and other nodes, as users write them.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::str::FromStr;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
 use election::Masters;
 use libproc::{Pid, Upid};
 use tokio::net::TcpStream;
+
+use crate::error::ErrorKind::Invalid;
+use crate::error::Result;
 
 /// Maximum time for one of several addresses to accept a connection.
 const CONNECTING: Duration = Duration::from_secs(1);
@@ -15,12 +18,18 @@ const CONNECTING: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// Fails if the address is invalid.
-pub(crate) fn elected(text: &str) -> Result<Option<Masters>> {
+pub fn elected(text: &str) -> Result<Option<Masters>> {
     if !text.contains(',') && !text.starts_with("zk://") {
         return Ok(None);
     }
-    let masters: Masters = text.parse()?;
+    let masters: Masters = parse(text)?;
     Ok((!matches!(masters, Masters::One(_))).then_some(masters))
+}
+
+/// Parses what a user has written.
+pub(crate) fn parse<T: FromStr<Err: ToString>>(text: &str) -> Result<T> {
+    let parsed = text.parse();
+    parsed.map_err(|error: T::Err| Invalid.error(error.to_string()))
 }
 
 /// Parses the masters that a daemon follows: several, or one whose name can get another address.
@@ -28,7 +37,7 @@ pub(crate) fn elected(text: &str) -> Result<Option<Masters>> {
 ///
 /// # Errors
 /// Fails if the address is invalid.
-pub(crate) fn followed(text: &str) -> Result<Option<Masters>> {
+pub fn followed(text: &str) -> Result<Option<Masters>> {
     let one = || {
         text.parse()
             .ok()
@@ -41,16 +50,16 @@ pub(crate) fn followed(text: &str) -> Result<Option<Masters>> {
 ///
 /// # Errors
 /// Fails if its hostname cannot be resolved.
-pub(crate) async fn look_up_one(masters: &Masters) -> Result<SocketAddr> {
+pub async fn look_up_one(masters: &Masters) -> Result<SocketAddr> {
     let found = masters.look_up_one().await;
-    found.with_context(|| format!("could not look up {masters}"))
+    found.map_err(|error| Invalid.caused(&format!("could not look up {masters}"), &error))
 }
 
 /// Returns the address of a process by its id and the address of its node.
 ///
 /// # Panics
 /// Panics if the id is invalid.
-pub(crate) fn pid_at<P>(id: &str, address: SocketAddr) -> Pid<P> {
+pub fn pid_at<P>(id: &str, address: SocketAddr) -> Pid<P> {
     let upid = Upid::new(id, address).expect("the ids of masters and agents are ids");
     upid.to_string()
         .parse()
@@ -62,7 +71,7 @@ pub(crate) fn pid_at<P>(id: &str, address: SocketAddr) -> Pid<P> {
 ///
 /// # Errors
 /// Fails if the address is invalid, or its hostname cannot be resolved.
-pub(crate) async fn reachable(text: &str, default_port: u16) -> Result<SocketAddr> {
+pub async fn reachable(text: &str, default_port: u16) -> Result<SocketAddr> {
     let addresses = resolve_all(text, default_port)?;
     if addresses.len() > 1 {
         for address in &addresses {
@@ -80,14 +89,16 @@ pub(crate) async fn reachable(text: &str, default_port: u16) -> Result<SocketAdd
 ///
 /// # Errors
 /// Fails if the address is invalid, or its hostname cannot be resolved.
-pub(crate) fn resolve(text: &str, default_port: u16) -> Result<SocketAddr> {
+pub fn resolve(text: &str, default_port: u16) -> Result<SocketAddr> {
     Ok(resolve_all(text, default_port)?[0])
 }
 
 /// Returns all addresses of a name, at least one.
 fn resolve_all(text: &str, default_port: u16) -> Result<Vec<SocketAddr>> {
     if text.starts_with("zk://") {
-        bail!("`{text}`: expected the host:port of a single node, not a ZooKeeper URL");
+        return Err(Invalid.error(format!(
+            "`{text}`: expected the host:port of a single node, not a ZooKeeper URL"
+        )));
     }
     let bare = text
         .strip_prefix("http://")
@@ -101,31 +112,24 @@ fn resolve_all(text: &str, default_port: u16) -> Result<Vec<SocketAddr>> {
         return Ok(vec![SocketAddr::new(ip, default_port)]);
     }
     let (host, port) = match bare.split_once(':') {
-        Some((host, port)) => {
-            let port = port.parse();
-            (
-                host,
-                port.with_context(|| format!("`{text}` is not an address like host:port"))?,
-            )
-        }
-        None => (bare, default_port),
+        Some((host, port)) => (host, port.parse().ok()),
+        None => (bare, Some(default_port)),
     };
-    if host.is_empty() {
-        bail!("`{text}` is not an address like host:port");
-    }
+    let Some(port) = port.filter(|_| !host.is_empty()) else {
+        return Err(Invalid.error(format!("`{text}` is not an address like host:port")));
+    };
     let found = (host, port).to_socket_addrs();
-    let mut found: Vec<SocketAddr> = found
-        .with_context(|| format!("could not find the host `{host}`"))?
-        .collect();
+    let unknown = |error| Invalid.caused(&format!("could not find the host `{host}`"), &error);
+    let mut found: Vec<SocketAddr> = found.map_err(unknown)?.collect();
     found.sort_by_key(SocketAddr::is_ipv6); // nodes listen on IPv4 unless told otherwise
     if found.is_empty() {
-        bail!("the host `{host}` has no address");
+        return Err(Invalid.error(format!("the host `{host}` has no address")));
     }
     Ok(found)
 }
 
 /// Returns the address of this machine on the way to another one.
-pub(crate) fn ip_towards(other: SocketAddr) -> IpAddr {
+pub fn ip_towards(other: SocketAddr) -> IpAddr {
     if other.ip().is_loopback() {
         return other.ip();
     }

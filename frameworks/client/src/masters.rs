@@ -1,21 +1,113 @@
-//! Describes several masters, and explains why none of them leads.
+//! Finds the leading master for a client that is a node of the cluster, and explains why none leads.
 
-use anyhow::anyhow;
-use election::{MasterState, Place, replica_status, who_leads};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use api::master::{GetMaster, Mastering};
+use election::{Detector, Electing, Leader, Masters, Place, WhoLeads, replica_status, who_leads};
 use futures_util::future::join_all;
-use libproc::{AskError, Denied, Node};
+use libproc::{AskError, Denied, Node, Pid, Security};
 use replog::Status;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
-use crate::security::denied;
+use crate::addresses::{elected, look_up_one, pid_at, reachable};
+use crate::cluster::{ANSWER, patiently};
+use crate::error::ErrorKind::{Invalid, NoLeader, Unreachable};
+use crate::error::{Error, Result};
+use crate::options::Options;
+use crate::route::Route;
 
-/// Describes all masters in one line, with the required majority.
-pub(crate) fn described(masters: &[MasterState]) -> String {
-    let each = masters
-        .iter()
-        .map(|master| format!("{} {}", master.name(), master.role.word()));
-    let each: Vec<String> = each.collect();
-    let (count, quorum) = (masters.len(), masters.len() / 2 + 1);
-    format!("{}; {quorum} of {count} are required", each.join(", "))
+/// Maximum time for a ZooKeeper server to accept a connection.
+const ZOOKEEPER: Duration = Duration::from_secs(2);
+/// Maximum time for a master to name the leading one.
+const REDIRECTION: Duration = Duration::from_secs(1);
+
+/// Starts a node. Returns its route, the leading master, and the detector of its successors if there can be any.
+pub(crate) async fn find(
+    options: &Options,
+    security: &Security,
+    patience: Duration,
+) -> Result<(Route, (Pid<Mastering>, Option<Detector>))> {
+    let name = options.master_name();
+    let elected = elected(&name)?;
+    let address = match &elected {
+        Some(masters) => look_up_one(masters).await?,
+        None => reachable(&name, api::MASTER_PORT).await?,
+    };
+    let route = Route::direct(address, security.clone()).await?;
+    let masters = match elected {
+        Some(masters) => masters,
+        None => match masters_by(&route.node, address).await {
+            Followed::One(master) => return Ok((route, (master, None))),
+            Followed::Several(masters) => masters,
+        },
+    };
+    let detector = Detector::of(&masters, &route.node).await;
+    let failed = |error| Invalid.caused(&format!("could not look up {masters}"), &error);
+    let mut detector = detector.map_err(failed)?;
+    let find = async |within| match (timeout(within, detector.found()).await, &masters) {
+        (Ok(leader), _) => Ok(leader),
+        (Err(_), Masters::List(places)) => Err(nobody_leads(&route.node, places).await),
+        (Err(_), masters) => Err(nobody_registered(masters).await),
+    };
+    let leader = patiently(options, patience, find, |error| !error.is_denied()).await?;
+    Ok((route, (leader.pid, Some(detector))))
+}
+
+/// The masters that a client uses.
+enum Followed {
+    /// The only master, or the leader if it does not name the others.
+    One(Pid<Mastering>),
+    /// Masters that elect a leader.
+    Several(Masters),
+}
+
+/// Asks the master at an address for all masters of its cluster.
+async fn masters_by(node: &Node, address: SocketAddr) -> Followed {
+    let election: Pid<Electing> = pid_at(election::ELECTION, address);
+    let asked = timeout(REDIRECTION, node.ask(&election, WhoLeads {})).await;
+    // A master without election has no such process.
+    let told = asked.ok().and_then(Result::ok).unwrap_or_default();
+    let leader = told.leader.and_then(Leader::of);
+    let leader = leader.map_or_else(|| pid_at(api::MASTER, address), |leader| leader.pid);
+    if told.masters.len() < 2 {
+        return Followed::One(leader);
+    }
+    let masters: Vec<Place> = match node.ask_within(&leader, GetMaster {}, ANSWER).await {
+        Ok(master) if master.masters.is_empty() => return Followed::One(leader),
+        // This machine may not know the names of the masters, or may only reach the address that the leader announces.
+        Ok(master) => {
+            let known = leader.upid().address();
+            let others = master.masters.into_iter().filter(|other| *other != known);
+            std::iter::once(known)
+                .chain(others)
+                .map(Place::from)
+                .collect()
+        }
+        // There is no leader, or another one takes over.
+        Err(_) => {
+            let names = told.masters.iter();
+            names.filter_map(|name| name.parse().ok()).collect()
+        }
+    };
+    Followed::Several(Masters::List(masters))
+}
+
+/// Explains why ZooKeeper does not name a leading master.
+async fn nobody_registered(masters: &Masters) -> Error {
+    let server = match look_up_one(masters).await {
+        Ok(server) => server,
+        Err(error) => return error,
+    };
+    match timeout(ZOOKEEPER, TcpStream::connect(server)).await {
+        Ok(Ok(_)) => NoLeader.error(format!(
+            "no master is registered in ZooKeeper at {masters}: check the path, or start masters with --zk={masters}"
+        )),
+        Ok(Err(_)) | Err(_) => Unreachable.error(format!(
+            "ZooKeeper does not answer at {server}: start it, or name the masters themselves with --master=HOST,HOST"
+        )),
+    }
 }
 
 /// What a master replied when there was no leader.
@@ -55,7 +147,7 @@ async fn reply_of(node: &Node, place: &Place) -> Reply {
 }
 
 /// Explains why none of these masters leads, and what to do.
-pub(crate) async fn nobody_leads(node: &Node, places: &[Place]) -> anyhow::Error {
+async fn nobody_leads(node: &Node, places: &[Place]) -> Error {
     let asked = places.iter().cloned().map(|place| {
         let node = node.clone();
         async move {
@@ -67,7 +159,7 @@ pub(crate) async fn nobody_leads(node: &Node, places: &[Place]) -> anyhow::Error
 }
 
 /// Explains these replies of all masters.
-fn explain(replies: &[(Place, Reply)]) -> anyhow::Error {
+fn explain(replies: &[(Place, Reply)]) -> Error {
     let named = |is: fn(&Reply) -> bool| -> Vec<String> {
         let named = replies.iter().filter(|(_, reply)| is(reply));
         named.map(|(place, _)| place.to_string()).collect()
@@ -104,70 +196,58 @@ fn explain(replies: &[(Place, Reply)]) -> anyhow::Error {
     if let Some((place, why)) = refused
         && there.len() < required
     {
-        return denied(&format!("the master at {place}"), why);
+        return Error::denied(&format!("the master at {place}"), why);
     }
     let unknown = named(|reply| *reply == Reply::UnknownHost);
     if unknown.len() == replies.len() {
-        return anyhow!(
+        return Invalid.error(format!(
             "the names {names} have no addresses: correct --master, or add them to DNS or /etc/hosts"
-        );
+        ));
     }
     if there.len() >= majority && there.len() - full.len() < majority {
-        return anyhow!(
+        return NoLeader.error(format!(
             "no master leads, because the disks of {} are full: free space in their work directories",
             full.join(", ")
-        );
+        ));
     }
-    match there.len() {
-        count if has_new && count < replies.len() => anyhow!(
+    let kind = if there.is_empty() {
+        Unreachable
+    } else {
+        NoLeader
+    };
+    kind.error(match there.len() {
+        count if has_new && count < replies.len() => format!(
             "no master leads yet: {}: {}",
             election::FIRST,
             named(|reply| !matches!(reply, Reply::Running { .. })).join(", ")
         ),
-        0 => anyhow!(
+        0 => format!(
             "no master is running at {names}: start them with `tepui master --masters={names}`, \
              or name others with --master"
         ),
-        count if count <= replies.len() / 2 => anyhow!(
+        count if count <= replies.len() / 2 => format!(
             "there is no leading master: of {names} only {} is running, and more than half are \
              required. Start the others",
             there.join(", ")
         ),
         _ if lost > (replies.len() - 1) / 2 => match with_log.first() {
-            Some(place) => anyhow!(
+            Some(place) => format!(
                 "no master leads: {lost} of {} have lost their logs. To continue from the log of {place}, run \
                  `tepui log recover --replica={place}`",
                 replies.len()
             ),
-            None => anyhow!("no master leads: {}", election::LOST),
+            None => format!("no master leads: {}", election::LOST),
         },
-        _ => anyhow!(
+        _ => format!(
             "there is no leading master, although {} are running: see their logs",
             there.join(", ")
         ),
-    }
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use election::MasterRole;
-
     use super::*;
-
-    #[test]
-    fn masters_are_described_with_their_quorum() {
-        let one = |port, role| MasterState::new(([127, 0, 0, 1], port).into(), role);
-        let masters = [
-            one(1, MasterRole::Follows),
-            one(2, MasterRole::Leads),
-            one(3, MasterRole::Missing),
-        ];
-        assert_eq!(
-            described(&masters),
-            "127.0.0.1:1 follows, 127.0.0.1:2 leads, 127.0.0.1:3 does not answer; \
-             2 of 3 are required"
-        );
-    }
 
     #[test]
     fn missing_leader_is_explained_by_what_the_masters_reply() {

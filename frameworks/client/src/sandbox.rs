@@ -1,37 +1,66 @@
 //! Reads files from the sandboxes of tasks, also while they grow.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
 use api::agent::{Agenting, Chunk, FileError, ListFiles, READ_MAX, ReadFile};
 use api::master::TaskSummary;
 use libproc::env::Instant;
-use libproc::{Accepts, AskError, Node, Pid, Wire};
+use libproc::{Accepts, Pid, Wire};
 use types::{FrameworkId, TaskId};
 
-use crate::client::{Client, MASTER_LOST, pid_at};
-use crate::relay::{self, To};
-use crate::{output, tasks};
-
-/// File with the standard output of a task.
-pub(crate) const STDOUT: &str = "stdout";
-/// File with the standard error of a task.
-pub(crate) const STDERR: &str = "stderr";
+use crate::addresses::pid_at;
+use crate::cluster::{ClusterClient, MASTER_LOST};
+use crate::error::{ErrorKind, Result};
+use crate::route::To;
+use crate::sessions::who;
 
 /// Maximum time for an agent to answer. A suspended agent keeps its connections open.
 const ANSWER: Duration = Duration::from_secs(10);
 
 /// The sandbox of a task on an agent.
-#[derive(Clone)]
-pub(crate) struct Sandbox {
-    pub(crate) node: Node,
-    pub(crate) agent: Pid<Agenting>,
-    pub(crate) framework_id: FrameworkId,
-    pub(crate) task_id: TaskId,
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Sandbox {
+    /// The client of its cluster.
+    pub client: ClusterClient,
+    /// Its agent.
+    pub agent: Pid<Agenting>,
+    /// The framework of its task.
+    pub framework_id: FrameworkId,
+    /// Its task.
+    pub task_id: TaskId,
+}
+
+impl ClusterClient {
+    /// Returns the sandbox of a task on the agent with this address.
+    pub fn sandbox(
+        &self,
+        agent: SocketAddr,
+        framework_id: FrameworkId,
+        task_id: TaskId,
+    ) -> Sandbox {
+        Sandbox {
+            client: self.clone(),
+            agent: pid_at(api::AGENT, agent),
+            framework_id,
+            task_id,
+        }
+    }
+
+    /// Returns the sandbox of a task that the master lists.
+    ///
+    /// # Errors
+    /// Fails if the agent of the task is not connected.
+    pub fn sandbox_of(&self, found: &TaskSummary) -> Result<Sandbox> {
+        Follower::new(self, found).sandbox()
+    }
 }
 
 /// The next part of a growing file.
-pub(crate) enum Part {
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Part {
     /// Bytes with their offset. It is larger than requested if earlier output was deleted.
     Bytes(Vec<u8>, u64),
     /// No more bytes yet.
@@ -47,7 +76,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// Fails if the agent does not answer, or refuses.
-    pub(crate) async fn read(&self, path: &str, offset: u64, length: u32) -> Result<Chunk> {
+    pub async fn read(&self, path: &str, offset: u64, length: u32) -> Result<Chunk> {
         let message = ReadFile {
             framework_id: self.framework_id.clone(),
             task_id: self.task_id.clone(),
@@ -63,27 +92,28 @@ impl Sandbox {
     where
         Agenting: Accepts<M>,
     {
-        let answer = match relay::current() {
-            Some(relay) => {
-                let agent = To::Agent(self.agent.upid().address());
-                relay.ask(agent, &message, ANSWER).await
-            }
-            None => self.node.ask_within(&self.agent, message, ANSWER).await,
-        };
-        answer.map_err(|error| self.unreachable(error))
+        let who = who(self.agent.upid().address());
+        let to = (To::Agent, &self.agent);
+        let answer = Box::pin(self.client.route.ask(to, &who, message, ANSWER)).await;
+        // All versions accept these messages, except while the agent starts.
+        answer.map_err(|error| match &error.unanswered {
+            Some(cause) => ErrorKind::Unreachable
+                .caused(&format!("could not read the output from {who}"), cause),
+            None => error,
+        })
     }
 
     /// Reads the next part of a growing file.
     ///
     /// # Errors
     /// Fails if the agent does not answer, does not know the task, or cannot read the file.
-    pub(crate) async fn next(&self, path: &str, offset: u64) -> Result<Part> {
+    pub async fn next(&self, path: &str, offset: u64) -> Result<Part> {
         let chunk = match self.read(path, offset, READ_MAX).await {
             Ok(chunk) => chunk,
-            Err(error) => match error.downcast_ref() {
-                Some(FileError::NotFound) => return Ok(Part::NoFile),
-                Some(_) | None => return Err(error),
-            },
+            Err(error) if error.kind() == &ErrorKind::File(FileError::NotFound) => {
+                return Ok(Part::NoFile);
+            }
+            Err(error) => return Err(error),
         };
         Ok(match chunk {
             Chunk { data, offset, .. } if !data.is_empty() => Part::Bytes(data, offset),
@@ -92,11 +122,30 @@ impl Sandbox {
         })
     }
 
+    /// Reads the last `length` bytes of a file.
+    ///
+    /// # Errors
+    /// Fails if the agent does not answer, or refuses.
+    pub async fn tail(&self, path: &str, length: u32) -> Result<Vec<u8>> {
+        let size = self.read(path, 0, 0).await?.size;
+        let (mut at, mut tail) = (size.saturating_sub(length.into()), Vec::new());
+        // Rotated output consists of several files, and each answer comes from one of them.
+        while at < size {
+            let chunk = self.read(path, at, length.min(READ_MAX)).await?;
+            if chunk.data.is_empty() {
+                break;
+            }
+            at = chunk.offset + chunk.data.len() as u64;
+            tail.extend(chunk.data);
+        }
+        Ok(tail)
+    }
+
     /// Returns the names of the files in the sandbox.
     ///
     /// # Errors
     /// Fails if the agent does not answer, or refuses.
-    pub(crate) async fn files(&self) -> Result<Vec<String>> {
+    pub async fn files(&self) -> Result<Vec<String>> {
         let (framework_id, task_id) = (self.framework_id.clone(), self.task_id.clone());
         let message = ListFiles {
             framework_id,
@@ -107,22 +156,11 @@ impl Sandbox {
         Ok(entries.into_iter().map(|entry| entry.name).collect())
     }
 
-    /// Prints how much output was deleted before it could be printed.
-    pub(crate) fn missed(&self, path: &str, from: u64, to: u64) {
+    /// Tells the user how much output was deleted before it could be read.
+    pub fn missed(&self, path: &str, from: u64, to: u64) {
         let (bytes, task) = (types::format_bytes(to - from), &self.task_id);
-        output::note(&format!(
-            "tepui: {bytes} of the {path} of {task} have already been deleted"
-        ));
-    }
-
-    fn unreachable(&self, error: libproc::AskError) -> anyhow::Error {
-        let agent = self.agent.upid().address();
-        if let libproc::AskError::Denied(why) = error {
-            return crate::client::denied(&format!("the agent at {agent}"), why);
-        }
-        anyhow!(error).context(format!(
-            "could not read the output from the agent at {agent}"
-        ))
+        let text = format!("{bytes} of the {path} of {task} have already been deleted");
+        self.client.options().note(&text);
     }
 }
 
@@ -134,19 +172,20 @@ const ENDED: Duration = MASTER_LOST;
 const UNKNOWN: Duration = Duration::from_secs(5);
 
 /// Reads files of a task while they grow. Tolerates restarts of the agent and of masters.
-#[derive(Clone)]
-pub(crate) struct Follower {
-    client: Client,
+#[derive(Debug, Clone)]
+pub struct Follower {
+    client: ClusterClient,
     framework_id: FrameworkId,
     task_id: TaskId,
     /// `None`: the agent is not connected to the master.
-    agent: Option<Pid<Agenting>>,
+    agent: Option<SocketAddr>,
     /// True if users are told that the agent does not answer.
     has_notes: bool,
 }
 
 impl Follower {
-    pub(crate) fn new(client: &Client, found: &TaskSummary) -> Follower {
+    /// Reads the files of a task that the master lists.
+    pub fn new(client: &ClusterClient, found: &TaskSummary) -> Follower {
         Follower {
             client: client.clone(),
             framework_id: found.task.framework_id.clone(),
@@ -157,7 +196,8 @@ impl Follower {
     }
 
     /// Leaves messages about the agent to another follower of the same task.
-    pub(crate) fn without_notes(self) -> Follower {
+    #[must_use]
+    pub fn without_notes(self) -> Follower {
         Follower {
             has_notes: false,
             ..self
@@ -165,12 +205,12 @@ impl Follower {
     }
 
     /// Reads the files of a task that the master may no longer know.
-    pub(crate) fn of_sandbox(client: &Client, sandbox: Sandbox) -> Follower {
+    pub fn of_sandbox(sandbox: Sandbox) -> Follower {
         Follower {
-            client: client.clone(),
+            client: sandbox.client,
             framework_id: sandbox.framework_id,
             task_id: sandbox.task_id,
-            agent: Some(sandbox.agent),
+            agent: Some(sandbox.agent.upid().address()),
             has_notes: true,
         }
     }
@@ -179,24 +219,21 @@ impl Follower {
     ///
     /// # Errors
     /// Fails if the agent of the task is not connected.
-    pub(crate) fn sandbox(&self) -> Result<Sandbox> {
-        let agent = self.agent.clone();
-        Ok(Sandbox {
-            node: self.client.node.clone(),
-            agent: agent.with_context(|| {
-                let task = &self.task_id;
-                format!("the agent of {task} is not connected: its files cannot be read")
-            })?,
-            framework_id: self.framework_id.clone(),
-            task_id: self.task_id.clone(),
-        })
+    pub fn sandbox(&self) -> Result<Sandbox> {
+        let (framework_id, task) = (self.framework_id.clone(), &self.task_id);
+        match self.agent {
+            Some(agent) => Ok(self.client.sandbox(agent, framework_id, task.clone())),
+            None => Err(ErrorKind::Unreachable.error(format!(
+                "the agent of {task} is not connected: its files cannot be read"
+            ))),
+        }
     }
 
     /// Calls `read`, and repeats it while the agent restarts.
     ///
     /// # Errors
     /// Fails if the agent refuses, or does not come back and the task has ended.
-    pub(crate) async fn read<T>(&mut self, read: impl AsyncFn(&Sandbox) -> Result<T>) -> Result<T> {
+    pub async fn read<T>(&mut self, read: impl AsyncFn(&Sandbox) -> Result<T>) -> Result<T> {
         let (mut since, mut pause) = (None::<Instant>, RETRY.0);
         loop {
             let result = match self.sandbox() {
@@ -207,13 +244,15 @@ impl Follower {
                 Ok(part) => return Ok(part),
                 Err(error) => error,
             };
-            let unknown = error.downcast_ref() == Some(&FileError::UnknownTask);
-            let away = self.agent.is_none() || error.is::<AskError>();
+            let unknown = error.kind() == &ErrorKind::File(FileError::UnknownTask);
+            let away = error.is_transient();
             if !away && !unknown {
                 return Err(error);
             }
             if since.is_none() && away && self.has_notes {
-                output::note(&format!("tepui: {error:#}; trying again"));
+                self.client
+                    .options()
+                    .note(&format!("{error}; trying again"));
             }
             let since = *since.get_or_insert_with(Instant::now);
             tokio::time::sleep(pause).await;
@@ -222,7 +261,7 @@ impl Follower {
             if !self.find().await && since.elapsed() > limit {
                 let task = &self.task_id;
                 return Err(
-                    error.context(format!("could not read the rest of the output of {task}"))
+                    error.context(&format!("could not read the rest of the output of {task}"))
                 );
             }
         }
@@ -230,17 +269,16 @@ impl Follower {
 
     /// Asks the master for the present address of the agent. Returns whether the task still runs.
     async fn find(&mut self) -> bool {
-        let found = tasks::one_task(&self.client, &self.framework_id, &self.task_id);
+        let found = self.client.task(&self.framework_id, &self.task_id);
         let Ok(Some(found)) = found.await else {
             return false;
         };
-        self.agent = agent_of(&found).or_else(|| self.agent.take());
+        self.agent = agent_of(&found).or(self.agent);
         !found.task.state.is_terminal()
     }
 }
 
-/// Returns the agent of a task. The master knows its address; its id is the same everywhere.
-fn agent_of(found: &TaskSummary) -> Option<Pid<Agenting>> {
-    let agent = found.agent.as_ref();
-    agent.map(|agent| pid_at(api::AGENT, agent.upid().address()))
+/// Returns the address of a task's agent. `None`: it is not connected.
+fn agent_of(found: &TaskSummary) -> Option<SocketAddr> {
+    found.agent.as_ref().map(|agent| agent.upid().address())
 }
