@@ -125,12 +125,6 @@ fn is_root(path: &Path) -> bool {
     path.components().eq([Component::RootDir])
 }
 
-/// Returns whether an absolute path names a directory below the root of a container.
-pub(super) fn is_directory_within(path: &str) -> bool {
-    let path = Path::new(path);
-    path.is_absolute() && !is_root(path) && !leads_out(path)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,6 +6,7 @@
 pub mod agent;
 pub mod body;
 pub mod codec;
+mod container_options;
 pub mod convert;
 pub mod executor;
 pub mod maintenance;
@@ -27,4 +28,5 @@ pub const VERSION: &str = "1.11.0";
 
 pub use body::{BadCall, Encoding};
 pub use codec::Message;
+pub use container_options::{BadContainerOption, ContainerOptions, TmpfsOption};
 pub use noun::*;
