@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::protocol::{
     Add, AddUploaded, CRON, CRON_PORT, Disable, Enable, Kill, List, Outputs, RIGHTS, Remove,
-    RunNow, Show, Timing, Upload,
+    RunNow, Show, TaskFormat, Timing, Upload,
 };
 use crate::spec::Spec;
 use crate::timetable::{JOBS_MAX, Timetable};
@@ -45,6 +45,12 @@ impl Answers<Add> for Timetable {
     fn answer(&mut self, Add { job, existing }: Add, calls: &mut Calls) -> Result<(), String> {
         let added = self.add(job, existing, calls);
         added.map_err(|refused| refused.to_string())
+    }
+}
+
+impl Answers<TaskFormat> for Timetable {
+    fn answer(&mut self, _: TaskFormat, _: &mut Calls) -> Result<u32, String> {
+        Ok(sdk::TaskSpec::FORMAT)
     }
 }
 

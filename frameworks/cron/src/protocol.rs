@@ -37,13 +37,16 @@ protocol! {
         message Remove { name: String } -> Result<(), String>;
         /// Kills the runs of a job. Returns their number.
         message Kill { name: String } -> Result<u64, String>;
+        /// Returns the latest [format](sdk::TaskSpec::format) of tasks that the scheduler supports. Those with format 1 do not
+        /// accept this message.
+        message TaskFormat {} -> Result<u32, String>;
     }
 }
 
 api::rights! {
     /// The purposes of the messages to a scheduler of cron jobs.
     RIGHTS of Timing {
-        Read: List, Show, Outputs;
+        Read: List, Show, Outputs, TaskFormat;
         Write: Add, Upload, AddUploaded, RunNow, Enable, Disable, Remove, Kill;
     }
 }

@@ -12,7 +12,7 @@ use crate::ids::{JobId, Target};
 use crate::job::App;
 use crate::protocol::{
     Apps, Find, JOBS, JOBS_PORT, Jobbing, Kill, List, ListOutput, PutApp, RIGHTS, ReadOutput,
-    RemoveApp, Show, Submit,
+    RemoveApp, Show, Submit, TaskFormat,
 };
 use crate::queue::Queue;
 use crate::view::JobView;
@@ -47,6 +47,12 @@ impl Answers<Submit> for Queue {
     fn answer(&mut self, Submit { jobs }: Submit, calls: &mut Calls) -> Result<Vec<JobId>, String> {
         let taken = self.submit(jobs, calls);
         taken.map_err(|refused| refused.to_string())
+    }
+}
+
+impl Answers<TaskFormat> for Queue {
+    fn answer(&mut self, _: TaskFormat, _: &mut Calls) -> Result<u32, String> {
+        Ok(sdk::TaskSpec::FORMAT)
     }
 }
 

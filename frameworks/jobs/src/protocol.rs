@@ -39,13 +39,16 @@ protocol! {
         message RemoveApp { id: String } -> Result<bool, String>;
         /// Returns the job with a key.
         message Find { key: String } -> Result<JobId, String>;
+        /// Returns the latest [format](sdk::TaskSpec::format) of tasks that the scheduler supports. Those with format 1 do not
+        /// accept this message.
+        message TaskFormat {} -> Result<u32, String>;
     }
 }
 
 api::rights! {
     /// The purposes of the messages to a queue.
     RIGHTS of Jobbing {
-        Read: List, Show, ReadOutput, ListOutput, Apps, Find;
+        Read: List, Show, ReadOutput, ListOutput, Apps, Find, TaskFormat;
         Write: Submit, Kill, PutApp, RemoveApp;
     }
 }

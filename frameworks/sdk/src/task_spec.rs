@@ -1,6 +1,7 @@
 //! The description of a task that `tepui run` and the schedulers of jobs and services share.
 
 mod check;
+mod options;
 mod volume;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use crate::published_port::{BRIDGE, PublishedPort};
 use crate::task::{Task, is_path};
 
 pub use check::BadTaskSpec;
+pub use options::TaskOptions;
 pub use volume::Volume;
 
 /// Description of a task, without its command and files, which schedulers store in forms of their own.
@@ -70,6 +72,9 @@ pub struct TaskSpec {
     /// Priority among the tasks of its role. Low ones can be stopped to make room.
     #[serde(skip_serializing_if = "Priority::is_normal")]
     pub urgency: Priority,
+    /// Options of the container, the time to stop, and others.
+    #[serde(skip_serializing_if = "TaskOptions::is_empty")]
+    pub options: TaskOptions,
 }
 
 /// The command of a task.
@@ -109,11 +114,21 @@ impl Default for TaskSpec {
             run_as: None,
             timeout: None,
             urgency: Priority::Normal,
+            options: TaskOptions::default(),
         }
     }
 }
 
 impl TaskSpec {
+    /// The latest [format](TaskSpec::format), which this release supports.
+    pub const FORMAT: u32 = 2;
+
+    /// Returns the earliest format that can hold the description. Schedulers with format 1 would ignore its
+    /// [`options`](TaskSpec::options).
+    pub fn format(&self) -> u32 {
+        if self.options.is_empty() { 1 } else { 2 }
+    }
+
     /// Returns the number of ports that an offer has to contain.
     pub fn offered_ports(&self) -> u32 {
         let published = PublishedPort::count_offered(&self.publish);
@@ -223,13 +238,14 @@ impl TaskSpec {
             run_as,
             timeout,
             urgency,
+            options,
         } = self;
         let task = match command {
             Command::Shell(line) => Task::command(line, used),
             Command::Argv(words) => Task::new(used).argv(words),
             Command::Image(arguments) => Task::new(used).arguments(arguments),
         };
-        let mut task = task.priority(*urgency);
+        let mut task = options.apply(task.priority(*urgency));
         for (name, value) in env {
             task = task.env(name, value);
         }
@@ -259,7 +275,8 @@ impl TaskSpec {
 
     /// Returns the approximate size of the description in bytes, without command and files.
     pub fn bytes(&self) -> usize {
-        self.env_bytes() + self.volumes.iter().map(Volume::bytes).sum::<usize>()
+        let volumes = self.volumes.iter().map(Volume::bytes);
+        self.env_bytes() + self.options.bytes() + volumes.sum::<usize>()
     }
 
     fn env_bytes(&self) -> usize {

@@ -251,11 +251,6 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
         "`tepui services run NAME` restarts a program whenever it ends",
     ),
     (
-        &["services run"],
-        &["-w", "--workdir"],
-        "change the directory in the command: 'cd DIRECTORY && …'",
-    ),
-    (
         &["run", "services run"],
         &["--network", "--net"],
         "with -p a container has a network of its own, without it that of its machine",
@@ -263,9 +258,13 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
     (
         &["services run", "cron add"],
         &["-u", "--user"],
-        "--run-as sets the user",
+        "--run-as sets the user, and --container-user that of an image",
     ),
-    (&["jobs submit"], &["-u"], "--run-as sets the user"),
+    (
+        &["jobs submit"],
+        &["-u"],
+        "--run-as sets the user, and --container-user that of an image",
+    ),
     (
         &["services run"],
         &["--command", "--cmd"],

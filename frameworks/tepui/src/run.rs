@@ -1,6 +1,5 @@
 //! The parts of `tepui run`: one command on the cluster, as one or many tasks.
 
-pub(crate) mod container_flags;
 pub(crate) mod feeding;
 pub(crate) mod outcome;
 pub(crate) mod printer;

@@ -91,7 +91,14 @@ fn all_commands_start_the_same_task() {
                  --file=http://files/a.tar --constraint=hostname:LIKE:a.* -- sleep 5";
     let in_image = "--cpus=1 --mem=64 --image=redis --volume=/srv:/data:ro -p 80 --publish=53/udp \
                     --secret=/run/secrets/db=db --run-as=nobody -- --port 7000";
-    for options in [plain, in_image] {
+    let all = "--cpus=1 --mem=64 --image=redis -p 80 --run-as=nobody --stop-timeout=1m --container-user=33 --pull=always \
+               -w /app --read-only --tmpfs=/b --tmpfs=/a:exec --shm-size=1g --ulimit=nofile=7 --add-host=db:10.0.0.7 \
+               --hostname=web --cap-add=NET_ADMIN --cap-drop=ALL --init -- --port 7000";
+    let last = task(COMMANDS[0], &all.split(' ').collect::<Vec<_>>()).unwrap();
+    let container = mesos_api::convert::container_of_task(&last.opaque).unwrap();
+    assert_eq!(container.docker.unwrap().parameters.len(), 13);
+    assert_eq!(last.kill_policy.unwrap().grace_period.as_secs(), 60);
+    for options in [plain, in_image, all] {
         let options: Vec<&str> = options.split(' ').collect();
         let tasks = COMMANDS.map(|command| task(command, &options).unwrap());
         let [run, others @ ..] = &tasks;
@@ -108,6 +115,14 @@ fn all_commands_reject_a_mistake_with_the_same_text() {
     for (options, expected) in [
         (["--cpus=0", "--mem=0"], "the task needs no resources"),
         (["--run-as=a/b", "--cpus=1"], "the user to run as"),
+        (
+            ["--image=a", "--shm-size=abc"],
+            "shm-size=abc: expected a size",
+        ),
+        (
+            ["--image=a", "--privileged"],
+            "--privileged: containers cannot",
+        ),
         (["-p=80:80", "-p=80:81"], "the published port 80:81"),
     ] {
         let options = [&options[..], &["--", "sleep", "5"]].concat();

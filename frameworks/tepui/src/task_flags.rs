@@ -1,21 +1,25 @@
 //! Options of tasks: the same for every command that starts tasks.
 
 use std::num::NonZero;
+use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use api::secrets::SecretName;
 use clap::builder::NonEmptyStringValueParser;
 use sdk::placement::Constraint;
-use sdk::{PublishedPort, TaskSpec, Volume};
+use sdk::{PublishedPort, TaskOptions, TaskSpec, Volume};
 use services::app::{DataVolume, DiskChoice};
 use types::{Priority, Resource, ResourceName, Resources, Scalar};
 
-use crate::flags;
 use crate::published::Published;
 use crate::variables::EnvFlags;
+use crate::{exit, flags};
 
 /// Maximum number of ports that `--ports` counts. A larger number, such as 8080, is the name of a port.
 const COUNT_MAX: u32 = 79;
+
+/// Heading of the options of containers in the help.
+const CONTAINER: &str = "Container, as for `docker run`";
 
 /// Value of `--volume`.
 #[derive(Debug, Clone)]
@@ -118,6 +122,48 @@ pub(crate) struct TaskFlags {
     /// Operating system user to run as [default: you, or with an access token the user of your grant]
     #[arg(long, value_name = "USER")]
     pub(crate) run_as: Option<String>,
+    /// Time for a task to end before it is killed, such as 1m for a database [default: 10s with an image or a persistent
+    /// volume, else 3s]
+    #[arg(long, value_name = "TIME", value_parser = flags::duration)]
+    stop_timeout: Option<Duration>,
+    /// User of the image that runs the command, as a name or UID[:GID] [default: that of the image]
+    #[arg(long, value_name = "USER[:GROUP]", requires = "image", help_heading = CONTAINER)]
+    pub(crate) container_user: Option<String>,
+    /// When to pull the image: always, or only if it is missing on the agent
+    #[arg(long, value_name = "always|missing", requires = "image", help_heading = CONTAINER, value_parser = ["always", "missing"])]
+    pull: Option<String>,
+    /// Directory in which the command starts [default: that of the image]
+    #[arg(long, short, value_name = "PATH", requires = "image", help_heading = CONTAINER)]
+    workdir: Option<String>,
+    /// Make the files of the image read-only, but not volumes and the sandbox
+    #[arg(long, requires = "image", help_heading = CONTAINER)]
+    read_only: bool,
+    /// Mount a directory in memory: /run, or /run:size=64m,mode=755,exec. Repeatable
+    #[arg(long, value_name = "PATH[:OPTIONS]", requires = "image", help_heading = CONTAINER)]
+    tmpfs: Vec<String>,
+    /// Size of /dev/shm, such as 1g [default: half of the machine's memory]
+    #[arg(long, value_name = "SIZE", requires = "image", help_heading = CONTAINER)]
+    shm_size: Option<String>,
+    /// Limit of each process, such as nofile=65536 or core=0:-1. Repeatable
+    #[arg(long = "ulimit", value_name = "NAME=SOFT[:HARD]", requires = "image", help_heading = CONTAINER)]
+    ulimits: Vec<String>,
+    /// Add a line to /etc/hosts. The IP host-gateway is that of the machine. Repeatable
+    #[arg(long = "add-host", value_name = "NAME:IP", requires = "image", help_heading = CONTAINER)]
+    hosts: Vec<String>,
+    /// Host name in the container
+    #[arg(long, value_name = "NAME", requires = "image", help_heading = CONTAINER)]
+    hostname: Option<String>,
+    /// Add a capability of root, such as NET_ADMIN, if the agents allow it. Repeatable
+    #[arg(long, value_name = "NAME", requires = "image", help_heading = CONTAINER)]
+    cap_add: Vec<String>,
+    /// Remove a capability of root, or ALL. Repeatable
+    #[arg(long, value_name = "NAME", requires = "image", help_heading = CONTAINER)]
+    cap_drop: Vec<String>,
+    /// Start the program of the image by an init process, which reaps orphans
+    #[arg(long, requires = "image", help_heading = CONTAINER)]
+    init: bool,
+    #[arg(long, hide = true)]
+    privileged: bool,
 }
 
 impl TaskFlags {
@@ -157,6 +203,7 @@ impl TaskFlags {
     /// # Errors
     /// Fails if a file with variables cannot be read, or the name of a port is invalid.
     pub(crate) fn spec_without_data(&self) -> Result<TaskSpec> {
+        self.check()?;
         let mut need = Resources::new();
         for (name, amount) in [
             (ResourceName::CPUS, self.cpus),
@@ -186,11 +233,49 @@ impl TaskFlags {
             constraints: self.rules(),
             run_as: self.run_as.clone(),
             urgency: self.urgency(),
+            options: self.options(),
             ..TaskSpec::default()
         };
         // Schedulers of earlier releases do not add those that follow from other fields.
         spec.constraints = spec.constraints().cloned().collect();
         Ok(spec)
+    }
+
+    /// Refuses options of `docker run` that are not supported.
+    ///
+    /// # Errors
+    /// Fails if such an option is set, and names the alternative.
+    pub(crate) fn check(&self) -> Result<()> {
+        let why = "--privileged: containers cannot have all rights. Add those that the program needs with --cap-add";
+        match self.privileged {
+            true => Err(exit::error(exit::USAGE, why)),
+            false => Ok(()),
+        }
+    }
+
+    fn options(&self) -> TaskOptions {
+        let yes = ["true".to_owned()];
+        let switch = |is_set: bool| &yes[..usize::from(is_set)];
+        let mut options = TaskOptions::default();
+        for (name, values) in [
+            ("user", self.container_user.as_slice()),
+            ("pull", self.pull.as_slice()),
+            ("workdir", self.workdir.as_slice()),
+            ("read-only", switch(self.read_only)),
+            ("tmpfs", &self.tmpfs),
+            ("shm-size", self.shm_size.as_slice()),
+            ("ulimit", &self.ulimits),
+            ("add-host", &self.hosts),
+            ("hostname", self.hostname.as_slice()),
+            ("cap-add", &self.cap_add),
+            ("cap-drop", &self.cap_drop),
+            ("init", switch(self.init)),
+        ] {
+            let named = values.iter().map(|it| (name.to_owned(), it.clone()));
+            options.container.extend(named);
+        }
+        options.stop_timeout = self.stop_timeout;
+        options
     }
 
     /// Returns the maximum number of tasks on one agent. `None`: no limit.
@@ -199,7 +284,7 @@ impl TaskFlags {
     }
 
     /// Returns the priority of the tasks.
-    pub(crate) fn urgency(&self) -> Priority {
+    fn urgency(&self) -> Priority {
         match (self.urgent, self.preemptible) {
             (true, _) => Priority::High,
             (false, true) => Priority::Low,
@@ -240,6 +325,22 @@ impl TaskFlags {
         }
         Ok(ports)
     }
+}
+
+/// Checks that a scheduler supports a task of this [format](TaskSpec::format): an earlier one would ignore its options.
+/// `ask` asks the scheduler for its latest format.
+///
+/// # Errors
+/// Fails if the scheduler does not answer, or has an earlier version.
+pub(crate) async fn check_format(
+    format: u32,
+    ask: impl Future<Output = Result<u32>>,
+) -> Result<()> {
+    let why = "could not use the options for the container and for stopping";
+    if format > 1 && ask.await.context(why)? < format {
+        bail!("{why}: the scheduler has an earlier version. Upgrade it");
+    }
+    Ok(())
 }
 
 #[cfg(test)]

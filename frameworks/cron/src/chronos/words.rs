@@ -48,11 +48,13 @@ const CONTAINER: &[Field] = &[
         ),
     ),
     ("volumes", Form::List(&Form::Object(VOLUME))),
-    (
-        "parameters",
-        Form::Void("Docker does not start the containers, and these are its flags"),
-    ),
+    ("parameters", Form::List(&Form::Object(PARAMETER))),
     ("forcePullImage", Form::Flag),
+];
+
+const PARAMETER: &[Field] = &[
+    ("key", Form::Needed(&Form::Text)),
+    ("value", Form::Needed(&Form::Text)),
 ];
 
 const VOLUME: &[Field] = &[
@@ -249,6 +251,7 @@ pub(super) fn json_of_job(job: &JobView) -> Value {
             let mode = if volume.read_only { "RO" } else { "RW" };
             json!({"containerPath": volume.container_path, "hostPath": volume.host_path, "mode": mode})
         };
+        let parameter = |(key, value): &(String, String)| json!({"key": key, "value": value});
         told["container"] = json!({
             "type": "MESOS",
             "image": image,
@@ -260,7 +263,7 @@ pub(super) fn json_of_job(job: &JobView) -> Value {
             "networkInfos": [],
             "volumes": spec.task.volumes.iter().map(volume).collect::<Vec<_>>(),
             "forcePullImage": spec.task.force_pull,
-            "parameters": [],
+            "parameters": spec.task.options.container.iter().map(parameter).collect::<Vec<_>>(),
         });
         if let Some(name) = spec.task.network.as_deref().filter(|name| *name != BRIDGE) {
             told["container"]["networkName"] = json!(name);
@@ -450,6 +453,9 @@ impl Said<'_> {
         spec.task.image = Some(text(container, "image"));
         spec.task.force_pull = container["forcePullImage"].as_bool().unwrap_or_default();
         spec.task.volumes = volumes.map(volume).collect();
+        let parameters = container["parameters"].as_array().into_iter().flatten();
+        let parameters = parameters.map(|it| (text(it, "key"), text(it, "value")));
+        spec.task.options.container = parameters.collect();
         Ok(())
     }
 
@@ -561,6 +567,7 @@ mod tests {
             "name": "a", "schedule": "R//PT1H",
             "container": {
                 "type": "Docker", "image": "busybox", "forcePullImage": true,
+                "parameters": [{"key": "shm-size", "value": "1g"}],
                 "volumes": [{"containerPath": "/in", "hostPath": "/srv", "mode": "RO"}],
             },
         });
@@ -585,5 +592,6 @@ mod tests {
             (&spec.task.image, true)
         );
         assert_eq!(again.task.volumes, spec.task.volumes);
+        assert_eq!(again.task.options.container[0].1, "1g");
     }
 }

@@ -238,7 +238,7 @@ impl Timetable {
         let name: Name = spec.name.as_str().into();
         self.uploads
             .add(spec.files.iter().map(|file| file.value.as_str()));
-        calls.store(job_name(&name), &spec);
+        calls.store_in_format(job_name(&name), spec.task.format(), &spec);
         calls.store(progress_name(&name), &progress);
         let mut job = Job::new(spec, progress, calls.now_ms());
         if let Some(old) = self.jobs.remove(&name) {

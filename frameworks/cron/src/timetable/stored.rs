@@ -1,9 +1,10 @@
-//! The stored state of a timetable. It has the same format in all releases.
+//! The stored state of a timetable. Jobs have the [format](TaskSpec::format) of their task. The rest is the same in all
+//! releases.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use sdk::{Calls, Kept};
+use sdk::{Calls, Kept, TaskSpec};
 
 use super::Timetable;
 use crate::due::Record;
@@ -40,7 +41,7 @@ impl Timetable {
         self.floor = kept.take("floor")?.unwrap_or(0);
         let mut progress: BTreeMap<String, Progress> =
             kept.take_all("progress/")?.into_iter().collect();
-        for (_, spec) in kept.take_all::<Arc<Spec>>("job/")? {
+        for (_, spec) in kept.take_all_up_to::<Arc<Spec>, { TaskSpec::FORMAT }>("job/")? {
             let progress = progress.remove(&progress_name(&spec.name));
             let job = Job::new(spec, progress.unwrap_or_default(), calls.now_ms());
             self.jobs.insert(job.name.clone(), job);

@@ -86,7 +86,7 @@ impl Origin for Submitted {
             submitted_ms: job.submitted_ms,
             rest: Some(over.clone()),
         };
-        calls.store(job_name(job.id), &record);
+        calls.store_in_format(job_name(job.id), job.spec.task.format(), &record);
         true
     }
 

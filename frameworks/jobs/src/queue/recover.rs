@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use sdk::{Calls, Kept};
+use sdk::{Calls, Kept, TaskSpec};
 use types::Attributes;
 
 use super::share::Amounts;
@@ -22,7 +22,7 @@ impl Queue {
         }
         self.next = kept.take("next")?.unwrap_or(0);
         let mut jobs = BTreeMap::new();
-        for (name, record) in kept.take_all::<JobRecord>("job/")? {
+        for (name, record) in kept.take_all_up_to::<JobRecord, { TaskSpec::FORMAT }>("job/")? {
             let Some(id) = number(&name).map(JobId) else {
                 continue;
             };

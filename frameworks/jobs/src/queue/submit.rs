@@ -231,7 +231,7 @@ impl Queue {
             submitted_ms: calls.now_ms(),
             rest: None,
         };
-        calls.store(job_name(id), &record);
+        calls.store_in_format(job_name(id), spec.task.format(), &record);
         calls.store("next", &self.next);
         let job = Job::new(id, spec, Submitted, record.submitted_ms);
         self.insert(job, before.iter().copied());

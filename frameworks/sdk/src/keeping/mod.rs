@@ -7,6 +7,7 @@
 //! Changes that arrive during a commit go together into the next one, so a slow disk delays many turns as little as
 //! one. Effects keep their order.
 
+mod format;
 mod keeper;
 mod moving;
 mod owner;

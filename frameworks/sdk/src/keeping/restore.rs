@@ -50,6 +50,14 @@ impl Kept {
         &mut self,
         prefix: &str,
     ) -> Result<Vec<(String, T)>, state::Error> {
+        self.take_all_by(prefix, |name, value| value.decode(name))
+    }
+
+    pub(super) fn take_all_by<T>(
+        &mut self,
+        prefix: &str,
+        decode: impl Fn(&str, &Encoded) -> Result<T, state::Error>,
+    ) -> Result<Vec<(String, T)>, state::Error> {
         let mut rest = self.0.split_off(prefix);
         let mut taken = Vec::new();
         while let Some((name, value)) = rest.pop_first() {
@@ -57,7 +65,7 @@ impl Kept {
                 self.0.insert(name, value);
                 break;
             }
-            let value = value.decode(&name)?;
+            let value = decode(&name, &value)?;
             taken.push((name, value));
         }
         self.0.append(&mut rest);

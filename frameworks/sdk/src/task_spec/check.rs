@@ -53,6 +53,12 @@ pub enum BadTaskSpec {
         /// The error in its name.
         why: api::secrets::InvalidSecretName,
     },
+    /// An option of the container is invalid.
+    #[error(transparent)]
+    Container(#[from] mesos_api::BadContainerOption),
+    /// The master would refuse the time to stop.
+    #[error("the time to stop is too long: the maximum is {} s", types::MAX_TASK_DURATION.as_secs())]
+    StopTimeout,
 }
 
 impl BadTaskSpec {
@@ -111,6 +117,7 @@ impl TaskSpec {
             run_as,
             timeout: _,
             urgency: _,
+            options,
         } = self;
         let is_missing = match command {
             Command::Image(_) => image.is_none(),
@@ -132,6 +139,7 @@ impl TaskSpec {
         {
             return Err(BadTaskSpec::NoImage(field));
         }
+        options.validate(image.is_some())?;
         if let Some(user) = run_as {
             BadTaskSpec::check_name("the user to run as", user)?;
         }
@@ -175,6 +183,7 @@ impl TaskSpec {
         let texts = [
             ("the command", command.bytes()),
             ("the environment", self.env_bytes()),
+            ("the list of options", self.options.bytes()),
             ("the image", self.image.as_ref().map_or(0, String::len)),
             (
                 "the list of files",
@@ -236,7 +245,12 @@ mod tests {
             let error = checked(&command, |_| {});
             assert!(error.starts_with("the command is empty"), "{error}");
         }
-        let cases: [(Change, &str); 8] = [
+        let cases: [(Change, &str); 10] = [
+            (|it| it.options.set_container("init", ""), "needs an image"),
+            (
+                |it| it.options.stop_timeout = Some(std::time::Duration::MAX),
+                "the time to stop is too long",
+            ),
             (|it| it.need = Resources::new(), "needs no resources"),
             (|it| it.need = Resources::new().ports(1..=2), "has ports"),
             (|it| it.force_pull = true, "`force_pull` needs an image"),

@@ -98,10 +98,7 @@ impl App {
             "/id",
             "this is the root group: an app needs a name",
         );
-        let has_image = self
-            .container
-            .as_ref()
-            .is_some_and(|it| it.docker.is_some());
+        let has_image = self.docker().is_some();
         let has_cmd = self.line().is_some();
         let args = self.args.as_deref().unwrap_or_default();
         let both = has_cmd && !args.is_empty();
@@ -229,6 +226,7 @@ impl App {
             let times = time(check.interval_seconds) && time(check.timeout_seconds);
             wrong(!times, "/readinessChecks", "expected 0 or more seconds");
         }
+        flaws.extend(self.docker().into_iter().flat_map(super::Docker::flaws));
         flaws.extend(self.flaws_of_endings());
         flaws.extend(self.flaw_of_secrets());
         flaws.extend(self.flaws_of_published_ports());

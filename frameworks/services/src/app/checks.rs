@@ -84,6 +84,21 @@ pub struct ReadinessCheck {
 }
 
 impl HealthCheck {
+    /// Returns a check that runs a shell line with the default times of Docker. If the line stands for the check of the
+    /// image, agents replace it and these times by those of the image.
+    pub fn of_image(line: &str) -> HealthCheck {
+        let value = line.to_owned();
+        HealthCheck {
+            protocol: HealthProtocol::Command,
+            command: Some(CheckCommand { value }),
+            delay_seconds: 0.0,
+            interval_seconds: 30.0,
+            grace_period_seconds: 30.0,
+            timeout_seconds: 30.0,
+            ..HealthCheck::default()
+        }
+    }
+
     /// Returns the check as the agent performs it. If the definition has no delay, the first check runs at once, so
     /// that upgrades are fast, and failures during the default delay are ignored.
     pub(crate) fn as_performed(&self) -> HealthCheck {

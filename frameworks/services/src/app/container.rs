@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use mesos_api::{BadContainerOption, ContainerOptions};
 use serde::{Deserialize, Serialize};
 
-use super::{Persistent, PullConfig};
+use super::{App, Flaw, Persistent, PullConfig};
 
 /// Mode of the network of the agent, which is the default.
 pub const HOST: &str = "host";
@@ -34,7 +35,7 @@ pub struct Container {
 }
 
 /// An image, and settings of Docker.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Docker {
     /// Name of the image.
@@ -133,6 +134,52 @@ impl Default for PortMapping {
             name: None,
             labels: BTreeMap::new(),
         }
+    }
+}
+
+impl App {
+    /// Returns the image and its settings. `None`: instances see the files of their agent.
+    pub fn docker(&self) -> Option<&Docker> {
+        self.container.as_ref()?.docker.as_ref()
+    }
+}
+
+impl Docker {
+    /// Returns the errors in the parameters.
+    pub(super) fn flaws(&self) -> impl Iterator<Item = Flaw> {
+        let parameters = self.parameters.iter().enumerate();
+        parameters.filter_map(|(place, Parameter { key, value })| {
+            let at = |field: &str| format!("/container/docker/parameters({place})/{field}");
+            Some(match ContainerOptions::parse([(&**key, &**value)]).err()? {
+                BadContainerOption::Name(_) => {
+                    let names = ContainerOptions::NAMES;
+                    let text = format!("not supported. The options of `docker run` are {names}");
+                    Flaw::new(at("key"), text)
+                }
+                error => Flaw::new(at("value"), error),
+            })
+        })
+    }
+}
+
+impl Volume {
+    /// Returns a volume without a source.
+    pub(crate) fn at(container_path: &str, is_read_only: bool) -> Volume {
+        Volume {
+            container_path: container_path.to_owned(),
+            host_path: None,
+            mode: if is_read_only { "RO" } else { "RW" }.to_owned(),
+            secret: None,
+            persistent: None,
+        }
+    }
+}
+
+impl Network {
+    /// Returns the networks of an app that has only this mode.
+    pub(crate) fn only(mode: &str) -> Vec<Network> {
+        let mode = mode.to_owned();
+        vec![Network { mode, name: None }]
     }
 }
 

@@ -167,35 +167,8 @@ const DOCKER: &[Field] = &[
     ("pullConfig", Form::Object(SECRET)),
 ];
 
-/// Options of `docker run` that agents support.
-const OPTIONS: &[&str] = &[
-    "add-host",
-    "cap-add",
-    "cap-drop",
-    "hostname",
-    "init",
-    "pull",
-    "read-only",
-    "shm-size",
-    "stop-signal",
-    "sysctl",
-    "tmpfs",
-    "ulimit",
-    "user",
-    "volume",
-    "volume-copy",
-    "workdir",
-];
-
 const PARAMETER: &[Field] = &[
-    (
-        "key",
-        Form::Needed(&Form::Only(
-            OPTIONS,
-            "not supported. The options of `docker run` are add-host, cap-add, cap-drop, hostname, init, pull, read-only, \
-             shm-size, stop-signal, sysctl, tmpfs, ulimit, user, volume, volume-copy and workdir",
-        )),
-    ),
+    ("key", Form::Needed(&Form::Text)),
     ("value", Form::Needed(&Form::Text)),
 ];
 
@@ -409,13 +382,6 @@ mod tests {
         refused(
             docker("parameters", json!([{"key": "init"}])),
             "/container/docker/parameters(0)/value",
-        );
-        refused(
-            docker(
-                "parameters",
-                json!([{"key": "log-driver", "value": "syslog"}]),
-            ),
-            "/container/docker/parameters(0)/key",
         );
         refused(
             json!({"networks": [{"mode": "overlay"}]}),

@@ -1,6 +1,7 @@
 //! Definitions of apps, in Marathon's JSON: a command, its number of instances, and the rules for
 //! running them.
 
+mod build;
 mod check;
 mod checks;
 mod constraints;
@@ -17,8 +18,8 @@ mod volumes;
 
 use std::collections::BTreeMap;
 
+use sdk::Command;
 use sdk::placement::Constraint;
-use sdk::{BRIDGE, Command, TaskSpec};
 use serde::{Deserialize, Serialize};
 use types::{Priority, Resources, Uri};
 
@@ -244,40 +245,10 @@ impl App {
         self.cmd.as_deref().filter(|line| !line.trim().is_empty())
     }
 
-    /// Describes an instance as a task, without ports and container, which follow the rules of Marathon.
-    pub fn task_spec(&self) -> TaskSpec {
-        let docker = self.container.as_ref().and_then(|it| it.docker.as_ref());
-        let bridge = self.is_bridged().then_some(BRIDGE);
-        let texts = self.env.iter().filter_map(|(name, value)| match value {
-            Variable::Text(text) => Some((name.clone(), text.clone())),
-            Variable::Secret { .. } => None,
-        });
-        let secrets = self.given_secrets().into_iter();
-        let forwards = self.service().is_some();
-        let forwards = forwards.then(Constraint::forwards_connections);
-        let mut spec = TaskSpec {
-            need: self.need(),
-            image: docker.map(|docker| docker.image.clone()),
-            network: self.joined_network().or(bridge).map(str::to_owned),
-            env: texts.collect(),
-            secrets: secrets
-                .map(|(place, name)| (place, name.to_owned()))
-                .collect(),
-            constraints: self.constraints.iter().cloned().chain(forwards).collect(),
-            run_as: self.user.clone(),
-            ..TaskSpec::default()
-        };
-        spec.require_agents_for(self.file_uris());
-        spec
-    }
-
     /// Returns the command of an instance.
     pub(crate) fn command(&self) -> Command {
         let words = self.args.clone().unwrap_or_default();
-        let has_image = self
-            .container
-            .as_ref()
-            .is_some_and(|it| it.docker.is_some());
+        let has_image = self.docker().is_some();
         match self.line() {
             Some(line) => Command::Shell(line.to_owned()),
             None => match &self.entrypoint {
@@ -393,6 +364,11 @@ impl App {
             let mut app = app.spelled_out();
             app.instances = 0;
             app.dependencies.clear();
+            if let Some(container) = &mut app.container {
+                // The order of secrets has no effect.
+                let key = |it: &Volume| it.secret.is_some().then(|| it.container_path.clone());
+                container.volumes.sort_by_key(key);
+            }
             // Earlier releases stored the default port without a name.
             if let [port] = app.port_definitions.as_mut_slice() {
                 port.name = port.name.take().filter(|name| name != DEFAULT_PORT);

@@ -19,27 +19,21 @@ impl App {
                 .network
                 .take_if(|network| ["HOST", "BRIDGE"].contains(&network.as_str()));
         }
-        let only = |mode: &str| {
-            vec![Network {
-                mode: mode.to_owned(),
-                name: None,
-            }]
-        };
         if is_bridged {
-            self.networks = only(BRIDGED);
+            self.networks = Network::only(BRIDGED);
             let ports = self.container.iter_mut().flat_map(Container::mappings_mut);
             for port in ports {
                 port.host_port.get_or_insert(0);
             }
         } else if self.networks.is_empty() {
-            self.networks = only(HOST);
+            self.networks = Network::only(HOST);
         }
         self
     }
 
     /// Returns whether instances are on the bridge of their agent, which publishes their ports.
     pub fn is_bridged(&self) -> bool {
-        let docker = self.container.as_ref().and_then(|it| it.docker.as_ref());
+        let docker = self.docker();
         self.joined_network().is_none()
             && (docker.is_some_and(|docker| docker.network.as_deref() == Some("BRIDGE"))
                 || self.networks.iter().any(|network| network.mode == BRIDGED))

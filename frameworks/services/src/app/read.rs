@@ -409,6 +409,11 @@ mod tests {
         assert_eq!(flaw(json!({"dependencies": ["A"]})), "/dependencies(0)");
         assert_eq!(flaw(json!({"cpus": "many"})), "/cpus");
         assert_eq!(flaw(json!({"env": {"VAT": 19}})), "/env/VAT");
+        for (key, field) in [("log-driver", "key"), ("shm-size", "value")] {
+            let docker = json!({"image": "i", "parameters": [{"key": key, "value": "abc"}]});
+            let path = flaw(json!({"container": {"docker": docker}}));
+            assert_eq!(path, format!("/container/docker/parameters(0)/{field}"));
+        }
         let near = json!({"constraints": [["a", "UNIQUE"], ["a", "NEAR"]]});
         assert_eq!(flaw(near), "/constraints(1)");
         let check = json!({"protocol": "TCP", "maxConsecutiveFailure": 9});

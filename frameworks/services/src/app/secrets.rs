@@ -69,8 +69,7 @@ impl App {
 
     /// Returns the secret with the credentials for the image.
     pub(crate) fn image_secret(&self) -> Option<&str> {
-        let docker = self.container.as_ref()?.docker.as_ref()?;
-        self.source(&docker.pull_config.as_ref()?.secret)
+        self.source(&self.docker()?.pull_config.as_ref()?.secret)
     }
 
     fn source(&self, entry: &str) -> Option<&str> {

@@ -126,13 +126,13 @@ impl App {
         })
     }
 
-    fn volumes(&self) -> &[Volume] {
+    pub(crate) fn volumes(&self) -> &[Volume] {
         self.container.as_ref().map_or(&[], |it| &it.volumes)
     }
 
     /// Sets the strategies for upgrades and unreachable agents of an app with persistent volumes, unless its definition
     /// has them: an instance ends before its successor starts, and none is replaced on another machine.
-    pub(super) fn with_data_strategies(mut self, [upgrade, unreachable]: [bool; 2]) -> App {
+    pub(crate) fn with_data_strategies(mut self, [upgrade, unreachable]: [bool; 2]) -> App {
         if !self.keeps_data() {
             return self;
         }

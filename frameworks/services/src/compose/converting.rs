@@ -10,7 +10,8 @@ use super::loading::Files;
 use super::project::Project;
 use super::values::{Fields, text_of, texts};
 use super::volumes::{NamedVolume, plain};
-use crate::app::{Flaw, Flaws};
+use crate::app::{App, Flaw, Flaws};
+use crate::path::PathId;
 
 /// The cluster that a project runs on.
 #[derive(Debug, Clone, Copy, Default)]
@@ -31,8 +32,8 @@ pub struct StoredFile {
 /// A project as the scheduler takes it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Converted {
-    /// The group in Marathon's JSON.
-    pub group: Value,
+    /// The app of each service.
+    pub apps: Vec<App>,
     /// Secrets that the apps need.
     pub files: Vec<StoredFile>,
     /// Directories of this machine that services mount, and that have to be created.
@@ -41,6 +42,21 @@ pub struct Converted {
     pub volumes: Vec<NamedVolume>,
     /// Keys without effect, and other warnings.
     pub warnings: Vec<Flaw>,
+}
+
+impl Converted {
+    /// Returns the group of the apps in Marathon's JSON, with ids that are relative to it.
+    pub fn group(&self) -> Value {
+        let relative = |id: &PathId| json!(id.names().next_back());
+        let member = |app: &App| {
+            let mut json = app.to_json();
+            json["id"] = relative(&app.id);
+            json["dependencies"] = app.dependencies.iter().map(relative).collect();
+            json
+        };
+        let apps: Vec<Value> = self.apps.iter().map(member).collect();
+        json!({"id": self.apps.first().map(|app| app.id.parent()), "apps": apps})
+    }
 }
 
 /// What the services of a project need to know about each other.
@@ -119,7 +135,7 @@ impl Project {
         let Findings { errors, warnings } = converter.findings;
         match errors.is_empty() {
             true => Ok(Converted {
-                group: json!({"id": format!("/{}", id_of(&self.name)), "apps": apps}),
+                apps,
                 files: converter.stored,
                 directories: converter.directories.into_iter().collect(),
                 volumes: converter.volumes,

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::values::{Fields, flag, seconds, texts, whole};
-use crate::app::Flaw;
+use crate::app::{Flaw, HealthCheck};
 
 /// Shell line that stands for the health check of an image. Agents replace it.
 pub const IMAGE_CHECK: &str = "eval \"${TEPUI_HEALTHCHECK:?the image has no health check}\"";
@@ -15,17 +15,8 @@ pub const CHECK_VARIABLES: [&str; 2] = ["TEPUI_HEALTHCHECK", "TEPUI_HEALTHCHECK_
 /// A health check, and the variables that describe it.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Check {
-    /// Health check in Marathon's JSON.
-    pub(super) check: Value,
+    pub(super) check: HealthCheck,
     pub(super) variables: Vec<(String, String)>,
-}
-
-/// Returns a check with the default times of Docker, which agents replace by those of the image.
-fn of_image() -> Value {
-    json!({
-        "protocol": "COMMAND", "command": {"value": IMAGE_CHECK}, "delaySeconds": 0, "intervalSeconds": 30,
-        "gracePeriodSeconds": 30, "timeoutSeconds": 30, "maxConsecutiveFailures": 3,
-    })
 }
 
 /// Returns whether a service has its health check disabled.
@@ -92,7 +83,7 @@ pub(super) fn check(
     config["Test"] = json!(test);
     let [as_line, as_json] = CHECK_VARIABLES.map(str::to_owned);
     Ok(Some(Check {
-        check: of_image(),
+        check: HealthCheck::of_image(IMAGE_CHECK),
         variables: vec![(as_line, line), (as_json, config.to_string())],
     }))
 }
@@ -100,10 +91,10 @@ pub(super) fn check(
 /// Returns the check of the image with other times, as far as they are set. `is_needed`: an image without a check is an
 /// error.
 fn with_times(times: &Value, is_needed: bool) -> Check {
-    let mut check = of_image();
-    if !is_needed {
-        check["command"]["value"] = json!(OPTIONAL_IMAGE_CHECK);
-    }
+    let mut check = HealthCheck::of_image(match is_needed {
+        true => IMAGE_CHECK,
+        false => OPTIONAL_IMAGE_CHECK,
+    });
     let seconds = |name: &str| {
         times[name]
             .as_i64()
@@ -111,16 +102,14 @@ fn with_times(times: &Value, is_needed: bool) -> Check {
             .map(|it| it as f64 / 1e9)
     };
     for (field, time) in [
-        ("intervalSeconds", seconds("Interval")),
-        ("gracePeriodSeconds", seconds("StartPeriod")),
-        ("timeoutSeconds", seconds("Timeout")),
+        (&mut check.interval_seconds, seconds("Interval")),
+        (&mut check.grace_period_seconds, seconds("StartPeriod")),
+        (&mut check.timeout_seconds, seconds("Timeout")),
     ] {
-        if let Some(time) = time {
-            check[field] = json!(time);
-        }
+        *field = time.unwrap_or(*field);
     }
     if let Some(retries) = times["Retries"].as_u64().filter(|it| *it > 0) {
-        check["maxConsecutiveFailures"] = json!(retries);
+        check.max_consecutive_failures = retries as u32;
     }
     Check {
         check,
@@ -159,11 +148,13 @@ mod tests {
     fn check_of_the_image_is_used_if_others_need_it() {
         assert_eq!(read(Value::Null, false), Ok(None));
         let needed = read(Value::Null, true).unwrap().unwrap();
-        assert_eq!((needed.check, needed.variables), (of_image(), Vec::new()));
+        assert_eq!(needed.check, HealthCheck::of_image(IMAGE_CHECK));
+        assert_eq!(needed.variables, []);
         let faster = read(json!({"interval": "2s"}), false).unwrap().unwrap();
-        assert_eq!(faster.check["intervalSeconds"], json!(2.0));
+        assert_eq!(json!(faster.check.interval_seconds), 2.0);
         assert_eq!(
-            faster.check["command"]["value"], OPTIONAL_IMAGE_CHECK,
+            faster.check.command.unwrap().value,
+            OPTIONAL_IMAGE_CHECK,
             "the image may have no check"
         );
         for disable in [true, false] {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
 use super::converting::{Awaited, Converter, StoredFile};
 use super::findings::ignored;
@@ -11,7 +11,7 @@ use super::service::Service;
 use super::stored_files::name_of;
 use super::values::{flag, mebibytes, text, text_of};
 use super::volumes::{NamedVolume, plain};
-use crate::app::Flaw;
+use crate::app::{App, DataVolume, DiskChoice, Flaw, Volume};
 
 /// Size of a volume that sets none, in MiB.
 const VOLUME_MIB: f64 = 10_240.0;
@@ -25,16 +25,12 @@ const SECRETS: &str = "/run/secrets";
 /// What is mounted into the container of a service.
 #[derive(Debug, Default)]
 pub(super) struct Mounts {
-    /// Volumes in Marathon's JSON.
-    pub(super) volumes: Vec<Value>,
-    /// Entries of `secrets` in Marathon's JSON.
-    pub(super) secrets: Map<String, Value>,
+    /// An app with only the volumes and secrets.
+    pub(super) app: App,
     /// Options of `docker run`.
     pub(super) parameters: Vec<(&'static str, String)>,
     /// Name of each named volume, by its key.
     pub(super) names: BTreeMap<String, String>,
-    /// True if a volume is persistent.
-    pub(super) keeps_data: bool,
     /// True if the service can write to a directory of its machine, which two instances must not use at the same time.
     pub(super) writes_directory: bool,
 }
@@ -42,21 +38,18 @@ pub(super) struct Mounts {
 impl Mounts {
     /// Adds a file or directory of the machine.
     fn add_path(&mut self, path: &Path, target: &str, is_read_only: bool) {
-        let mode = if is_read_only { "RO" } else { "RW" };
         let path = path.display().to_string();
-        self.volumes
-            .push(json!({"containerPath": target, "hostPath": path, "mode": mode}));
+        self.app.add_directory(&path, target, is_read_only);
     }
 
     /// Adds a persistent volume of this size in MiB.
     fn add_data(&mut self, name: &str, size: Option<f64>, target: &str) {
-        let name = plain(name);
-        let size = size.unwrap_or(VOLUME_MIB).ceil().max(1.0) as u64;
-        self.volumes.extend([
-            json!({"containerPath": name, "persistent": {"type": "root", "size": size}}),
-            json!({"containerPath": target, "hostPath": name}),
-        ]);
-        self.keeps_data = true;
+        self.app.add_data(&DataVolume {
+            name: plain(name),
+            path: target.to_owned(),
+            size_mib: size.unwrap_or(VOLUME_MIB).ceil().max(1.0) as u64,
+            disk: DiskChoice::default(),
+        });
     }
 
     /// Adds a directory in the sandbox, which gets the files of the image at each start. `place` distinguishes it from others.
@@ -68,17 +61,17 @@ impl Mounts {
 
     /// Returns whether a path is inside of a mounted directory.
     fn covers(&self, path: &str) -> bool {
-        let volumes = self.volumes.iter();
-        let mut targets = volumes.filter_map(|it| it["containerPath"].as_str());
-        targets.any(|target| Path::new(path).starts_with(target))
+        let mut volumes = self.app.volumes().iter();
+        volumes.any(|it| Path::new(path).starts_with(&it.container_path))
     }
 
     /// Adds a secret of the cluster as a file.
     fn add_file(&mut self, secret: &str, path: &str) {
-        self.secrets
-            .insert(secret.to_owned(), json!({"source": secret}));
-        self.volumes
-            .push(json!({"containerPath": path, "mode": "RO", "secret": secret}));
+        let secret = Some(self.app.secret_entry(secret));
+        self.app.container_mut().volumes.push(Volume {
+            secret,
+            ..Volume::at(path, true)
+        });
     }
 }
 

@@ -1,12 +1,13 @@
 //! Where the instances of a service run, and how they are updated.
 
-use serde_json::{Value, json};
+use sdk::placement::Constraint;
+use serde_json::Value;
 
 use super::findings::{Findings, ignored};
 use super::values::{Fields, text_of, texts, whole};
-use crate::app::Flaw;
+use crate::app::{Flaw, UpgradeStrategy};
 
-/// Returns the constraints of a service in Marathon's JSON.
+/// Returns the constraints of a service.
 ///
 /// # Errors
 /// Fails if a constraint has another form than `node.labels.zone==a`.
@@ -14,7 +15,7 @@ pub(super) fn constraints(
     placement: &Value,
     at: &str,
     findings: &mut Findings,
-) -> Result<Vec<Value>, Flaw> {
+) -> Result<Vec<Constraint>, Flaw> {
     let mut all = Vec::new();
     let said = texts(placement.get("constraints").unwrap_or(&Value::Null), at)?;
     for (place, text) in said.iter().enumerate() {
@@ -55,10 +56,11 @@ pub(super) fn constraints(
                 label.unwrap_or(field)
             }
         };
-        all.push(match equals {
-            true => json!([field, "IS", value]),
-            false => json!([field, "UNLIKE", literal(value)]),
-        });
+        let constraint = match equals {
+            true => Constraint::new(field, "IS", Some(value)),
+            false => Constraint::new(field, "UNLIKE", Some(&literal(value))),
+        };
+        all.push(constraint.map_err(|error| Flaw::new(at, error))?);
     }
     let preferences = placement.get("preferences").and_then(Value::as_array);
     for preference in preferences.into_iter().flatten() {
@@ -67,20 +69,18 @@ pub(super) fn constraints(
             .and_then(text_of)
             .unwrap_or_default();
         let field = spread.strip_prefix("node.labels.").unwrap_or(&spread);
-        all.push(json!([field, "GROUP_BY"]));
+        let at = format!("{at}/preferences");
+        let constraint = Constraint::new(field, "GROUP_BY", None);
+        all.push(constraint.map_err(|error| Flaw::new(&at, error))?);
         let text = format!(
             "instances are only balanced among the values of {field} that already have one, so all can get the same \
              value: use `constraints` or `max_replicas_per_node` to keep them apart"
         );
-        findings
-            .warnings
-            .push(Flaw::new(format!("{at}/preferences"), text));
+        findings.warnings.push(Flaw::new(at, text));
     }
     if let Some(most) = placement.get("max_replicas_per_node") {
         let most = whole(most, &format!("{at}/max_replicas_per_node"))?;
-        if most > 0 {
-            all.push(json!(["@agent", "MAX_PER", most.to_string()]));
-        }
+        all.extend(std::num::NonZero::new(most).map(Constraint::per_agent));
     }
     Ok(all)
 }
@@ -97,12 +97,16 @@ fn literal(text: &str) -> String {
     expression
 }
 
-/// Returns the limits during an update in Marathon's JSON. `None`: the default, in which new instances are ready before old
+/// Returns the limits during an update. `None`: the default, in which new instances are ready before old
 /// ones end.
 ///
 /// # Errors
 /// Fails if a field has an invalid value.
-pub(super) fn update(config: &Fields, instances: u32, at: &str) -> Result<Option<Value>, Flaw> {
+pub(super) fn update(
+    config: &Fields,
+    instances: u32,
+    at: &str,
+) -> Result<Option<UpgradeStrategy>, Flaw> {
     let get = |key: &str| config.get(key).filter(|value| !value.is_null());
     let (order, parallelism) = (get("order").and_then(text_of), get("parallelism"));
     if order.is_none() && parallelism.is_none() {
@@ -127,13 +131,16 @@ pub(super) fn update(config: &Fields, instances: u32, at: &str) -> Result<Option
         }
     };
     // Not rounded: the scheduler multiplies these fractions by the number of instances again.
-    Ok(Some(
-        json!({"minimumHealthCapacity": least, "maximumOverCapacity": more}),
-    ))
+    Ok(Some(UpgradeStrategy {
+        minimum_health_capacity: least,
+        maximum_over_capacity: more,
+    }))
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -145,14 +152,10 @@ mod tests {
         });
         let mut findings = Findings::default();
         let found = constraints(&placement, "/placement", &mut findings).unwrap();
-        let expected = json!([
-            ["zone", "IS", "eu"],
-            ["@hostname", "UNLIKE", "n\\.1"],
-            ["disktype", "IS", "ssd"],
-            ["rack", "GROUP_BY"],
-            ["@agent", "MAX_PER", "2"],
-        ]);
-        assert_eq!(json!(found), expected);
+        let found: Vec<String> = found.iter().map(ToString::to_string).collect();
+        let expected =
+            "zone:IS:eu @hostname:UNLIKE:n\\.1 disktype:IS:ssd rack:GROUP_BY @agent:MAX_PER:2";
+        assert_eq!(found.join(" "), expected);
         assert_eq!(findings.warnings[0].path, "/placement/constraints(3)");
         let wrong = json!({"constraints": ["zone"]});
         assert!(constraints(&wrong, "", &mut findings).is_err());
@@ -162,12 +165,10 @@ mod tests {
     fn updates_have_an_order_and_a_batch() {
         let limits = |config: Value, instances| {
             let update = update(config.as_object().unwrap(), instances, "").unwrap();
-            update.map(|it| {
-                [&it["minimumHealthCapacity"], &it["maximumOverCapacity"]].map(Value::as_f64)
-            })
+            update.map(|it| [it.minimum_health_capacity, it.maximum_over_capacity])
         };
         assert_eq!(limits(json!({"delay": "1s"}), 4), None);
-        let expected = |least, more| Some([Some(least), Some(more)]);
+        let expected = |least, more| Some([least, more]);
         assert_eq!(limits(json!({"parallelism": 1}), 4), expected(0.75, 0.0));
         assert_eq!(
             limits(json!({"order": "start-first", "parallelism": 2}), 4),
@@ -179,7 +180,7 @@ mod tests {
         );
         for (order, expected) in [("stop-first", (2, 0)), ("start-first", (3, 1))] {
             let shares = limits(json!({"order": order, "parallelism": 1}), 3);
-            let [least, more] = shares.unwrap().map(Option::unwrap);
+            let [least, more] = shares.unwrap();
             let found = sdk::rolling::Limits::fractions(3, least, more);
             assert_eq!((found.healthy_min, found.extra_max), expected, "{order}");
         }

@@ -1,16 +1,16 @@
 //! Resources that a service requests, and their limits.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::service::Service;
 use super::values::{mebibytes, number, texts, whole};
-use crate::app::Flaw;
+use crate::app::{App, Flaw, Limit, ResourceLimits, Unlimited};
 
 /// CPUs and MiB that a service requests if the file has no reservation. It may use more.
 const USUAL: [f64; 2] = [0.1, 128.0];
 
-/// Returns the requested resources and their limits, as fields of an app.
-pub(super) fn resources(service: Service<'_>) -> Result<Vec<(&'static str, Value)>, Flaw> {
+/// Sets the requested resources of an app, and their limits.
+pub(super) fn set_resources(app: &mut App, service: Service<'_>) -> Result<(), Flaw> {
     let limit = |keys: [&[&str]; 2], read: fn(&Value, &str) -> Result<f64, Flaw>| {
         let read = |value: &Value, at: &str| match *value == -1 || value == "-1" {
             true => Ok(0.0),
@@ -43,9 +43,8 @@ pub(super) fn resources(service: Service<'_>) -> Result<Vec<(&'static str, Value
             mebibytes,
         )?,
     ];
-    let mut fields = Vec::new();
-    let mut maximum = json!({});
-    for (place, field) in ["cpus", "mem"].into_iter().enumerate() {
+    let amounts = [("cpus", &mut app.cpus), ("mem", &mut app.mem)];
+    for (place, (field, requested)) in amounts.into_iter().enumerate() {
         let limit = limits[place];
         let usual = limit.map_or(USUAL[place], |limit| USUAL[place].min(limit));
         let amount = reserved[place].unwrap_or(usual);
@@ -53,11 +52,11 @@ pub(super) fn resources(service: Service<'_>) -> Result<Vec<(&'static str, Value
             let text = format!("the reservation of {field} is larger than the limit");
             return Err(Flaw::new(service.at("deploy/resources"), text));
         }
-        fields.push((field, json!(amount)));
-        maximum[field] = limit.map_or(json!("unlimited"), |limit| json!(limit));
+        *requested = amount;
     }
-    fields.push(("resourceLimits", maximum));
-    let mut gpus = 0;
+    let unlimited = Limit::Unlimited(Unlimited::Unlimited);
+    let [cpus, mem] = limits.map(|limit| Some(limit.map_or(unlimited, Limit::Amount)));
+    app.resource_limits = Some(ResourceLimits { cpus, mem });
     for keys in [
         &["gpus"][..],
         &["deploy", "resources", "reservations", "devices"],
@@ -71,7 +70,7 @@ pub(super) fn resources(service: Service<'_>) -> Result<Vec<(&'static str, Value
             if !kinds.iter().all(is_gpu) {
                 return Err(Flaw::new(at, "only the capability gpu is supported"));
             }
-            gpus += match device.get("count") {
+            app.gpus += match device.get("count") {
                 Some(count) if count != "all" => whole(count, &at)?,
                 _ => {
                     let text = "the cluster chooses the machine and its GPUs: set `count` to the number that the service needs";
@@ -80,8 +79,5 @@ pub(super) fn resources(service: Service<'_>) -> Result<Vec<(&'static str, Value
             };
         }
     }
-    if gpus > 0 {
-        fields.push(("gpus", json!(gpus)));
-    }
-    Ok(fields)
+    Ok(())
 }

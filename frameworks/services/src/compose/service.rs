@@ -7,11 +7,13 @@ use serde_json::{Value, json};
 
 use super::converting::{Awaited, Converter};
 use super::findings::ignored;
-use super::resources::resources;
+use super::resources::set_resources;
 use super::values::{Fields, flag, mebibytes, seconds, text, text_of, texts, whole};
 use super::{PROJECT, SERVICE, VOLUMES, health, placement, ports};
 use crate::app::publishing::{is_own_machine, name_error, port, words};
-use crate::app::{BRIDGED, Flaw, HOST, NAMES, PORTS, PUBLISH};
+use crate::app::{App, BRIDGED, Completes, Disabled, Flaw, HOST, NAMES, Network, PORTS, PUBLISH};
+use crate::app::{PortMapping, UnreachableStrategy};
+use crate::path::PathId;
 
 /// A service, and where it is in the file.
 #[derive(Debug, Clone, Copy)]
@@ -66,11 +68,11 @@ fn unfindable(name: &str) -> Option<&'static str> {
 }
 
 impl Converter<'_> {
-    /// Returns an app in Marathon's JSON.
+    /// Returns the app of a service.
     ///
     /// # Errors
     /// Returns the first value that is invalid or not supported.
-    pub(super) fn app(&mut self, name: &str, fields: &Fields) -> Result<Value, Flaw> {
+    pub(super) fn app(&mut self, name: &str, fields: &Fields) -> Result<App, Flaw> {
         let service = Service { name, fields };
         let awaited = self.awaited.get(name).copied();
         let instances = service.read(&["deploy", "replicas"], whole)?;
@@ -84,63 +86,35 @@ impl Converter<'_> {
         let is_unchecked = health::is_disabled(health, &health_at)?;
         let mut check = health::check(health, awaited == Some(Awaited::Healthy), &health_at)?;
         env.extend(check.iter_mut().flat_map(|check| check.variables.drain(..)));
-        let mut checks: Vec<Value> = check.into_iter().map(|check| check.check).collect();
-        let everywhere = published
-            .iter()
-            .position(|port| port["protocol"] == "tcp" && port["labels"].get(PUBLISH).is_some());
-        if let Some(place) = everywhere.filter(|_| checks.is_empty() && !is_unchecked) {
-            // Connections only reach instances that are ready, so it matters when they are. A program that opens its port
-            // late, or for a time not at all, is not replaced.
-            checks.push(json!({
-                "protocol": "TCP", "portIndex": place, "delaySeconds": 0, "intervalSeconds": 1, "timeoutSeconds": 5,
-                "gracePeriodSeconds": 300, "maxConsecutiveFailures": 0,
-            }));
-        }
-
-        let mut app = json!({
-            "id": self.ids[name],
-            "instances": instances,
-            "env": env,
-            "secrets": mounts.secrets,
-            "healthChecks": checks,
-            "dependencies": self.dependencies(service)?,
-            "constraints": placement::constraints(
-                service.inner(&["deploy", "placement"]).unwrap_or(&Value::Null),
+        let delay = service.read(&["deploy", "restart_policy", "delay"], seconds)?;
+        let keeps_data = mounts.app.keeps_data();
+        let has_fixed_port = published.iter().any(|port| port.host_port != Some(0));
+        let mut app = App {
+            id: self.id_of(service, name)?,
+            instances,
+            health_checks: check.into_iter().map(|check| check.check).collect(),
+            dependencies: self.dependencies(service)?,
+            constraints: placement::constraints(
+                service
+                    .inner(&["deploy", "placement"])
+                    .unwrap_or(&Value::Null),
                 &service.at("deploy/placement"),
                 &mut self.findings,
             )?,
-            "networks": [{"mode": if own_network { BRIDGED } else { HOST }}],
-            "portDefinitions": [],
-        });
-        let mut set = |name: &str, value: Option<Value>| {
-            if let Some(value) = value {
-                app[name] = value;
-            }
+            networks: Network::only(if own_network { BRIDGED } else { HOST }),
+            entrypoint: service.read(&["entrypoint"], texts)?,
+            args: Some(service.texts("command")?).filter(|words| !words.is_empty()),
+            task_kill_grace_period_seconds: service.read(&["stop_grace_period"], seconds)?,
+            backoff_seconds: delay.unwrap_or(mounts.app.backoff_seconds),
+            completes: self.completes(service, awaited, keeps_data)?,
+            ..mounts.app
         };
-        let entrypoint = service.texts("entrypoint")?;
-        let command = service.texts("command")?;
-        set(
-            "entrypoint",
-            service.get("entrypoint").map(|_| json!(entrypoint)),
-        );
-        set("args", (!command.is_empty()).then(|| json!(command)));
-        let grace = service.read(&["stop_grace_period"], seconds)?;
-        set(
-            "taskKillGracePeriodSeconds",
-            grace.map(|seconds| json!(seconds)),
-        );
-        let delay = service.read(&["deploy", "restart_policy", "delay"], seconds)?;
-        set("backoffSeconds", delay.map(|seconds| json!(seconds)));
-        for (field, value) in resources(service)? {
-            set(field, Some(value));
+        app.set_variables(env);
+        app.container_mut().port_mappings = published;
+        if app.health_checks.is_empty() && !is_unchecked {
+            app.check_published_port();
         }
-        let keeps_data = mounts.keeps_data;
-        set(
-            "completes",
-            self.completes(service, awaited, keeps_data)?
-                .map(|word| json!(word)),
-        );
-        let has_fixed_port = published.iter().any(|port| port["hostPort"] != 0);
+        set_resources(&mut app, service)?;
         let order = service.inner(&["deploy", "update_config", "order"]);
         if (keeps_data || has_fixed_port) && order.is_some_and(|it| it == "start-first") {
             let at = service.at("deploy/update_config/order");
@@ -149,7 +123,7 @@ impl Converter<'_> {
         }
         if mounts.writes_directory && self.target.is_local {
             // While its agent cannot be reached, an instance may still write.
-            set("unreachableStrategy", Some(json!("disabled")));
+            app.unreachable_strategy = UnreachableStrategy::Disabled(Disabled::Disabled);
         }
         if !keeps_data {
             let config = service
@@ -168,30 +142,26 @@ impl Converter<'_> {
                 true => update.or_else(one_by_one),
                 false => update,
             };
-            set(
-                "upgradeStrategy",
-                if has_fixed_port { one_by_one() } else { update },
-            );
+            let update = if has_fixed_port { one_by_one() } else { update };
+            app.upgrade_strategy = update.unwrap_or_default();
         }
-        let mut labels = self.labels(service, own_network)?;
+        app.labels = self.labels(service, own_network)?;
         if !mounts.names.is_empty() {
-            labels.insert(VOLUMES.to_owned(), json!(mounts.names).to_string());
+            let names = json!(mounts.names).to_string();
+            app.labels.insert(VOLUMES.to_owned(), names);
         }
-        set("labels", Some(json!(labels)));
         let (image, pulls) = self.image(service)?;
-        let mut parameters = self.parameters(service)?;
-        parameters.extend(mounts.parameters);
-        let parameters = parameters
-            .iter()
-            .map(|(key, value)| json!({"key": key, "value": value}));
-        let docker = json!({
-            "image": image, "forcePullImage": pulls, "parameters": parameters.collect::<Vec<_>>(),
-        });
-        let container = json!({
-            "type": "MESOS", "docker": docker, "volumes": mounts.volumes, "portMappings": published,
-        });
-        set("container", Some(container));
+        let options = self.parameters(service)?.into_iter();
+        let options = options.chain(mounts.parameters);
+        let options = options.map(|(name, value)| (name.to_owned(), value));
+        app.set_image(image, pulls, options.collect());
         Ok(app)
+    }
+
+    /// Returns the id of the app of the service `name`. `from`: the service that needs it.
+    fn id_of(&self, from: Service<'_>, name: &str) -> Result<PathId, Flaw> {
+        let id = PathId::parse(&self.project.app_of(name), &PathId::root());
+        id.map_err(|error| Flaw::new(format!("/services/{}", from.name), error))
     }
 
     /// Returns the image of a service, and whether it is pulled even if the agent has it.
@@ -334,14 +304,15 @@ impl Converter<'_> {
         Ok(names.into_iter().collect())
     }
 
-    fn dependencies(&self, service: Service<'_>) -> Result<Vec<&String>, Flaw> {
+    fn dependencies(&self, service: Service<'_>) -> Result<Vec<PathId>, Flaw> {
         let needs = service.get("depends_on").and_then(Value::as_object);
         let id = |name: &String| {
             let missing = || {
                 let text = format!("there is no service {name}");
                 Flaw::new(service.at("depends_on"), text)
             };
-            self.ids.get(name).ok_or_else(missing)
+            self.ids.get(name).ok_or_else(missing)?;
+            self.id_of(service, name)
         };
         let names = needs.into_iter().flat_map(Fields::keys);
         names.map(id).collect()
@@ -362,8 +333,12 @@ impl Converter<'_> {
         Err(Flaw::new(service.at("network_mode"), error))
     }
 
-    /// Returns the port mappings of a service in Marathon's JSON.
-    fn published(&mut self, service: Service<'_>, own_network: bool) -> Result<Vec<Value>, Flaw> {
+    /// Returns the port mappings of a service.
+    fn published(
+        &mut self,
+        service: Service<'_>,
+        own_network: bool,
+    ) -> Result<Vec<PortMapping>, Flaw> {
         let ports = service.get("ports").and_then(Value::as_array);
         let mut mappings = Vec::new();
         for (place, port) in ports
@@ -393,27 +368,35 @@ impl Converter<'_> {
             let ip = field("host_ip").filter(|ip| !["0.0.0.0", "::"].contains(&ip.as_str()));
             let mode = field("mode").unwrap_or_default();
             let is_everywhere = mode != "host";
-            let mut mapping =
-                json!({"containerPort": port["target"], "hostPort": 0, "protocol": protocol});
-            mapping["labels"] = match (&published, ip) {
+            let number = |text: &str| {
+                let number = text.parse::<u16>();
+                number.map_err(|_| Flaw::new(&at, "expected a port such as 8000"))
+            };
+            let target = field("target").unwrap_or_default();
+            let labels = match (&published, ip) {
                 (Some(_), Some(ip)) if is_everywhere && !ip.starts_with("127.") => {
                     let text = "all machines listen on published ports: remove the address, or use 127.0.0.1";
                     return Err(Flaw::new(at, text));
                 }
                 (Some(published), ip) if is_everywhere => {
                     let ip = ip.map(|ip| format!("{ip}:")).unwrap_or_default();
-                    json!({PUBLISH: format!("{ip}{published}"), TARGET: port["target"].to_string()})
+                    vec![
+                        (PUBLISH, format!("{ip}{published}")),
+                        (TARGET, target.clone()),
+                    ]
                 }
-                (_, Some(ip)) => json!({"host_ip": ip}),
-                (_, None) => json!({}),
+                (_, ip) => ip.map(|ip| ("host_ip", ip)).into_iter().collect(),
             };
-            if let Some(published) = published.filter(|_| !is_everywhere) {
-                mapping["hostPort"] = json!(published);
-            }
-            if let Some(name) = field("name") {
-                mapping["name"] = json!(name);
-            }
-            mappings.push(mapping);
+            let labels = labels.into_iter();
+            let fixed = published.filter(|_| !is_everywhere);
+            mappings.push(PortMapping {
+                container_port: number(&target)?,
+                host_port: Some(fixed.as_deref().map_or(Ok(0), number)?),
+                service_port: 0,
+                protocol,
+                name: field("name"),
+                labels: labels.map(|(name, it)| (name.to_owned(), it)).collect(),
+            });
         }
         Ok(mappings)
     }
@@ -424,7 +407,7 @@ impl Converter<'_> {
         service: Service<'_>,
         awaited: Option<Awaited>,
         keeps_data: bool,
-    ) -> Result<Option<&'static str>, Flaw> {
+    ) -> Result<Option<Completes>, Flaw> {
         let mode = service.read(&["deploy", "mode"], text)?;
         let is_job = match mode.as_deref() {
             Some("replicated") | None => false,
@@ -466,8 +449,8 @@ impl Converter<'_> {
                 let text = "a service that others wait for to end has no named volumes: remove them, or the condition";
                 Err(Flaw::new(service.at("volumes"), text))
             }
-            (true, false) => Ok(Some("MUST")),
-            (false, false) if !is_restarted => Ok(Some("MAY")),
+            (true, false) => Ok(Some(Completes::Must)),
+            (false, false) if !is_restarted => Ok(Some(Completes::May)),
             (false, _) => Ok(None),
         }
     }

@@ -2,7 +2,6 @@
 //!
 //! A name is `ROLE/compose.PROJECT.FILE.HASH`. Only tasks of that role can use it. The role `*` is left out.
 
-use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use types::Role;
 
@@ -64,12 +63,9 @@ pub fn is_stored_by(project: &str, secret: &str) -> bool {
 impl Converted {
     /// Moves the files of the project below a role. External secrets keep their names.
     pub fn store_in(&mut self, role: &Role) {
-        let apps = self.group.get_mut("apps").and_then(Value::as_array_mut);
-        let secrets = apps.into_iter().flatten();
-        let secrets = secrets.filter_map(|app| app.get_mut("secrets")?.as_object_mut());
-        for (name, secret) in secrets.flatten() {
+        for (name, secret) in self.apps.iter_mut().flat_map(|app| &mut app.secrets) {
             if self.files.iter().any(|file| file.name == *name) {
-                secret["source"] = json!(in_role(role, name));
+                secret.source = in_role(role, name);
             }
         }
         for file in &mut self.files {

@@ -85,8 +85,8 @@ fn one(text: &str) -> Result<Converted, Flaws> {
 /// Returns the app of a service, as the scheduler reads it.
 fn app(converted: &Converted, name: &str) -> App {
     let scheduler = ServiceScheduler::new(Role::any());
-    let change = read_any(&scheduler, &converted.group.to_string());
-    let change = change.unwrap_or_else(|flaws| panic!("{flaws}: {}", converted.group));
+    let change = read_any(&scheduler, &converted.group().to_string());
+    let change = change.unwrap_or_else(|flaws| panic!("{flaws}: {}", converted.group()));
     let mut apps = change.apps.into_values().flatten();
     apps.find(|app| app.id.names().next_back() == Some(name))
         .unwrap()
@@ -192,7 +192,7 @@ fn projects_of_many_kinds_are_accepted() {
             .ports(31_000..=32_000);
         let mut stage = Stage::new(1, || ServiceScheduler::new(Role::any())).agent("agent", room);
         let deployed = stage.visit(|scheduler, calls| {
-            let change: Change = read_any(scheduler, &converted.group.to_string())?;
+            let change: Change = read_any(scheduler, &converted.group().to_string())?;
             assert_eq!(change.apps.len(), services, "{name}");
             scheduler.change(change, calls)
         });
@@ -248,7 +248,7 @@ fn services_keep_their_meaning() {
     let mut request = request("/projects/queue", &[("COMPOSE_PROFILES", "nightly")]);
     request.name = Some("jobs".to_owned());
     let converted = self::converted(&files, &request, false).unwrap();
-    assert_eq!(converted.group["id"], "/jobs");
+    assert_eq!(converted.group()["id"], "/jobs");
     let worker = app(&converted, "worker");
     assert_eq!((worker.instances, worker.mem, worker.cpus), (3, 256.0, 0.1));
     assert_eq!(worker.task_kill_grace_period_seconds, Some(90.0));
@@ -317,7 +317,7 @@ fn mounted_directories_need_one_machine_or_small_files() {
     let files = Memory([(PathBuf::from("/shop/compose.yaml"), text("./data:/data"))].into());
     let local = converted(&files, &request("/shop", &[]), true).unwrap();
     assert_eq!(local.directories, [PathBuf::from("/shop/data")]);
-    let volumes = &local.group["apps"][0]["container"]["volumes"];
+    let volumes = &local.group()["apps"][0]["container"]["volumes"];
     assert_eq!(volumes[0]["hostPath"], "/shop/data");
 }
 
@@ -327,15 +327,15 @@ fn apps_do_not_depend_on_the_selected_services() {
     for kind in KINDS {
         let (name, files, request) = (kind.name, read_project(kind.name), kind.request());
         let all = converted(&files, &request, true).unwrap();
-        for app in all.group["apps"].as_array().unwrap() {
-            let service = app["labels"][SERVICE].as_str().unwrap().to_owned();
+        for app in &all.apps {
+            let service = app.labels[SERVICE].clone();
             for alone in [true, false] {
                 let mut project = Project::load(&request, &files).unwrap();
                 project
                     .select(std::slice::from_ref(&service), alone)
                     .unwrap();
                 let some = project.convert(Target { is_local: true }, &files).unwrap();
-                let apps = some.group["apps"].as_array().unwrap();
+                let apps = some.apps;
                 assert!(apps.contains(app), "{name}, {service}: {apps:#?}");
                 assert!(apps.len() == 1 || !alone, "{name}, {service}");
             }
@@ -356,7 +356,7 @@ fn volumes_of_several_services_are_directories_if_all_agents_are_here() {
     assert!(homeless.to_string().contains("set HOME"), "{homeless}");
     let app = app(&local, "app");
     assert_eq!(app.data_volumes()[0].name, "own");
-    let volumes = &local.group["apps"][1]["container"]["volumes"];
+    let volumes = &local.group()["apps"][1]["container"]["volumes"];
     let expected = json!([{"containerPath": "/srv", "hostPath": directory, "mode": "RO"}]);
     assert_eq!(*volumes, expected);
     let refused = converted(&files, &request, false).unwrap_err().to_string();
@@ -375,7 +375,7 @@ fn volumes_of_several_services_are_directories_if_all_agents_are_here() {
         .insert(format!("{directory}/file").into(), String::new());
     let local = converted(&files, &request, true).unwrap();
     assert_eq!(
-        local.group["apps"][0]["container"]["volumes"][0]["hostPath"],
+        local.group()["apps"][0]["container"]["volumes"][0]["hostPath"],
         directory
     );
     let refused = converted(&files, &request, false).unwrap_err().to_string();
@@ -541,7 +541,7 @@ fn files_are_found_merged_and_included() {
     let web = &project
         .convert(Target { is_local: true }, &files)
         .unwrap()
-        .group["apps"][1];
+        .group()["apps"][1];
     assert_eq!(web["env"], json!({"A": "outer", "B": ""}));
 
     let below = Project::load(&request("/a/deep/er", &[("COMPOSE_FILE", "")]), &files);

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::converting::id_of;
 use super::{PROJECT, VOLUMES};
+use crate::app::App;
 use crate::path::PathId;
 
 /// A named volume as one service mounts it.
@@ -216,20 +217,21 @@ impl Existing {
     }
 
     /// Adds the names of the volumes that an app has, but no longer mounts, to its labels. Only its last definition records
-    /// them. `app`: in Marathon's JSON, with an absolute id.
-    pub fn keep_names(&self, app: &mut Value) {
-        let names = app["labels"][VOLUMES].as_str();
+    /// them.
+    pub fn keep_names(&self, app: &mut App) {
+        let names = app.labels.get(VOLUMES);
         let names = names.and_then(|it| serde_json::from_str(it).ok());
         let mut names: BTreeMap<String, String> = names.unwrap_or_default();
         let mounted = names.len();
         let volumes = self.volumes.iter();
-        for volume in volumes.filter(|it| app["id"] == it.app.as_str()) {
+        for volume in volumes.filter(|it| app.id == it.app) {
             if !names.keys().any(|key| plain(key) == volume.plain) {
                 names.extend(volume.recorded.clone());
             }
         }
         if names.len() > mounted {
-            app["labels"][VOLUMES] = json!(json!(names).to_string());
+            app.labels
+                .insert(VOLUMES.to_owned(), json!(names).to_string());
         }
     }
 
@@ -424,17 +426,18 @@ mod tests {
 
     #[test]
     fn names_outlast_a_definition_without_the_mount() {
-        let mut app = json!({"id": "/shop/db", "labels": {PROJECT: "shop"}});
+        let read = |json| serde_json::from_value::<App>(json).unwrap();
+        let mut app = read(json!({"id": "/shop/db", "labels": {PROJECT: "shop"}}));
         persistent("/shop/db", Some("x")).keep_names(&mut app);
-        let labels = serde_json::from_value(app["labels"].clone()).unwrap();
+        let labels = app.labels;
         let mut later = Existing::default();
         later.add_volume("shop_db.1.data-6b2c", &"/shop/db".parse().unwrap(), &labels);
         assert!(check(&later, ["db", "data", "y"], false).contains("set `name: x`"));
         assert!(check(&later, ["pg", "data", "x"], false).contains("reattach"));
         assert_eq!(check(&later, ["db", "data", "x"], false), "");
-        let mut other = json!({"id": "/shop/web", "labels": {}});
+        let mut other = read(json!({"id": "/shop/web"}));
         later.keep_names(&mut other);
-        assert_eq!(other["labels"], json!({}));
+        assert!(other.labels.is_empty());
     }
 
     #[test]

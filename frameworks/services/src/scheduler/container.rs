@@ -2,7 +2,7 @@
 
 use mesos_api::{
     ContainerInfo, ContainerType, DockerInfo, DockerNetwork, DockerPortMapping, Label, Labels,
-    NetworkInfo, Parameter, PortMapping, Volume, VolumeMode,
+    NetworkInfo, PortMapping, Volume, VolumeMode,
 };
 use sdk::BRIDGE;
 
@@ -11,7 +11,8 @@ use crate::app::{self, App, Docker, NeededPort};
 /// Label of a port with the address of the agent at which it is published.
 const HOST_IP: &str = "host_ip";
 
-/// Returns the container of an instance that has these ports. `None`: it needs none.
+/// Returns the container of an instance that has these ports, without the options of `docker run`, which its
+/// `TaskSpec` adds. `None`: it needs none.
 pub(super) fn describe(app: &App, ports: &[u16]) -> Option<ContainerInfo> {
     let Some(container) = &app.container else {
         return network(app, ports).map(|network| ContainerInfo {
@@ -40,13 +41,6 @@ pub(super) fn describe(app: &App, ports: &[u16]) -> Option<ContainerInfo> {
     Some(ContainerInfo {
         kind: ContainerType::Mesos,
         mesos: docker.and_then(|it| ContainerInfo::in_image(&it.image, !it.force_pull_image).mesos),
-        docker: docker
-            .filter(|it| !it.parameters.is_empty())
-            .map(|docker| DockerInfo {
-                image: docker.image.clone(),
-                parameters: parameters(docker),
-                ..DockerInfo::default()
-            }),
         network_infos: network(app, ports).into_iter().collect(),
         volumes,
         ..ContainerInfo::default()
@@ -93,15 +87,6 @@ fn network(app: &App, ports: &[u16]) -> Option<NetworkInfo> {
     })
 }
 
-/// Returns the options of `docker run` for a container.
-fn parameters(docker: &Docker) -> Vec<Parameter> {
-    let parameter = |it: &app::Parameter| Parameter {
-        key: it.key.clone(),
-        value: it.value.clone(),
-    };
-    docker.parameters.iter().map(parameter).collect()
-}
-
 fn by_docker(app: &App, docker: &Docker, ports: &[u16]) -> DockerInfo {
     let network = match docker.network.as_deref() {
         _ if app.joined_network().is_some() => DockerNetwork::User,
@@ -128,7 +113,6 @@ fn by_docker(app: &App, docker: &Docker, ports: &[u16]) -> DockerInfo {
         },
         network,
         privileged: docker.privileged,
-        parameters: parameters(docker),
         force_pull_image: Some(docker.force_pull_image),
         ..DockerInfo::default()
     }

@@ -23,9 +23,9 @@ const NEVER: u32 = u32::MAX;
 /// Maximum time to wait for open connections before the only instance of an app with persistent volumes is stopped. Short,
 /// because its successor starts only after it has ended, and new connections have to wait until then.
 const DRAIN_ALONE: &str = "1s";
-/// Time in seconds between SIGTERM and SIGKILL for instances with persistent volumes. Agents use the same for tasks with an
+/// Time between SIGTERM and SIGKILL for instances with persistent volumes. Agents use the same for tasks with an
 /// image. Their default for other tasks may be too short to write data to disk.
-const KILL_GRACE_WITH_DATA: f64 = 10.0;
+const KILL_GRACE_WITH_DATA: Duration = Duration::from_secs(10);
 
 /// Takes the ports of an instance from the rest of an offer; `None` if some are missing. Containers with their own
 /// network can also publish ports that are not among the resources of the agent, which then checks that they are free.
@@ -81,6 +81,10 @@ pub(super) fn describe(app: &App, id: InstanceId, instance: &Instance, used: &Re
         (false, true) => Priority::High,
         (false, false) => Priority::Normal,
     };
+    if app.keeps_data() {
+        let time = &mut spec.options.stop_timeout;
+        time.get_or_insert(KILL_GRACE_WITH_DATA);
+    }
     let name = app.id.reversed(".");
     let task_id = id.task_id(&app.id);
     // Images of Compose projects have their own PORT and HOST.
@@ -110,10 +114,6 @@ pub(super) fn describe(app: &App, id: InstanceId, instance: &Instance, used: &Re
     task = task.id(task_id).name(&name);
     if let Some(name) = app.image_secret() {
         task = task.image_secret(name);
-    }
-    let grace = app.task_kill_grace_period_seconds;
-    if let Some(seconds) = grace.or_else(|| app.keeps_data().then_some(KILL_GRACE_WITH_DATA)) {
-        task = task.kill_grace(Duration::from_secs_f64(seconds));
     }
     if let Some(check) = app.health_checks.first() {
         task = task.health_check(health(check, app, &instance.ports));

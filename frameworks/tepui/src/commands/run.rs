@@ -19,7 +19,6 @@ use crate::commands::script;
 use crate::file_names::{self, Writer};
 use crate::flags;
 use crate::rights::{self, ClientRights};
-use crate::run::container_flags::ContainerFlags;
 use crate::run::feeding::Feeding;
 use crate::run::printer::{Printer, Style};
 use crate::run::runner::Work;
@@ -118,8 +117,17 @@ pub(crate) struct Args {
     /// Use the v1 HTTP API of the master instead of actor messages
     #[arg(long)]
     http: bool,
-    #[command(flatten)]
-    container: ContainerFlags,
+    /// User of the command: of the image, as a name or UID[:GID], or of the agents, if this machine knows the name
+    #[arg(
+        long,
+        short,
+        value_name = "USER[:GROUP]",
+        conflicts_with = "container_user"
+    )]
+    user: Option<String>,
+    /// Accepted because containers are always removed.
+    #[arg(long, hide = true)]
+    rm: bool,
     #[command(flatten)]
     master: MasterFlag,
     /// Command to run [default: that of the image, or else the script on standard input]
@@ -132,13 +140,9 @@ pub(crate) struct Args {
 /// # Errors
 /// Fails if there is no master, or no agent can run the command.
 pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
-    args.container.check()?;
+    args.task.check()?;
     check_memory(&args)?;
-    let (has_image, has_run_as) = (args.task.image.is_some(), args.task.run_as.is_some());
-    let is_known = |name: &str| User::from_name(name).is_ok_and(|user| user.is_some());
-    if let Some(user) = args.container.take_user(has_image, has_run_as, is_known) {
-        args.task.run_as.get_or_insert(user);
-    }
+    args.assign_user(|name| User::from_name(name).is_ok_and(|user| user.is_some()));
     check_feeding(&args)?;
     if args.command.is_empty() && args.task.image.is_none() {
         args.command = vec![script::from_stdin()?];
@@ -301,6 +305,17 @@ fn is_url(file: &str) -> bool {
 }
 
 impl Args {
+    /// Decides whether `--user` is a user of the image or of the agents. `is_known` tells whether this machine has a user.
+    fn assign_user(&mut self, is_known: impl Fn(&str) -> bool) {
+        let Some(user) = self.user.take() else { return };
+        let task = &mut self.task;
+        if task.image.is_some() && (task.run_as.is_some() || !is_known(&user)) {
+            task.container_user = Some(user);
+        } else {
+            task.run_as.get_or_insert(user);
+        }
+    }
+
     /// Returns the tasks that the options describe.
     #[cfg(test)]
     pub(crate) fn work(&self) -> Result<Work> {
@@ -344,7 +359,6 @@ fn work(args: &Args) -> Result<Work> {
         wanted: command,
         typed: (args.command.clone(), args.task.files.clone()),
         uses_entrypoint: args.entrypoint == Some(None),
-        options: args.container.options(),
         files: urls.map(file).collect(),
         instances: args.instances as usize,
         mark: format!("{:06x}", env::rng().random_range(0..1 << 24)),
@@ -433,6 +447,21 @@ mod tests {
             (&["--entrypoint=", "a", "b"][..], "a b"),
         ] {
             assert_eq!(command(given), Command::Argv(words(expected)));
+        }
+    }
+
+    #[test]
+    fn user_belongs_to_the_image_or_the_machine() {
+        for (line, is_of_image) in [
+            ("run -upostgres --image=a", true),
+            ("run -upostgres", false),
+            ("run -uwww --image=a", false),
+            ("run -uwww --image=a --run-as=root", true),
+        ] {
+            let mut args = Wrapped::parse_from(line.split(' ')).args;
+            args.assign_user(|name| name == "www");
+            assert_eq!(args.task.container_user.is_some(), is_of_image, "{line}");
+            assert!(is_of_image || args.task.run_as.is_some(), "{line}");
         }
     }
 

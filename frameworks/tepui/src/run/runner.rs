@@ -27,8 +27,6 @@ pub(crate) struct Work {
     pub(crate) typed: (Vec<String>, Vec<String>),
     /// Whether the command is passed to the entrypoint of the image, as with `docker run`.
     pub(crate) uses_entrypoint: bool,
-    /// Options of `docker run` for the container, by name.
-    pub(crate) options: Vec<(String, String)>,
     /// Files that agents fetch for each task.
     pub(crate) files: Vec<Uri>,
     /// Number of tasks.
@@ -154,9 +152,6 @@ impl Runner {
         let mut task = work.spec.task(&work.command, &work.files, used);
         if let (Command::Image(words), true) = (&work.command, work.uses_entrypoint) {
             task = task.entrypoint(words);
-        }
-        for (name, value) in &work.options {
-            task = task.docker_option(name, value);
         }
         if let Some(service) = &work.service {
             task = task.discovery(DiscoveryInfo {
@@ -326,7 +321,6 @@ mod tests {
             wanted: Command::Shell("true".into()),
             typed: (Vec::new(), Vec::new()),
             uses_entrypoint: false,
-            options: Vec::new(),
             files: Vec::new(),
             instances,
             mark: "1f".into(),

@@ -30,7 +30,7 @@ use crate::{exit, hints, output};
 
 /// Time to wait for offers before the reason is printed, and interval of later checks.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Maximum time for tasks to end after they were cancelled.
+/// Maximum time for tasks to end after they were cancelled, besides their time to stop.
 const CANCEL: Duration = Duration::from_secs(20);
 
 /// Maximum time to wait for unreachable tasks. The master reports them after their agent has not
@@ -357,7 +357,8 @@ impl Session {
 
     /// Ends the tasks after a signal.
     fn cancel(&mut self) {
-        self.deadline = Some(Instant::now() + CANCEL);
+        let stop_timeout = self.work.spec.options.stop_timeout.unwrap_or_default();
+        self.deadline = Some(Instant::now() + CANCEL + stop_timeout);
         self.give_up(Instant::now() + UNREACHABLE);
         // Fails only if the framework has ended, which is noticed elsewhere.
         self.handle

@@ -117,7 +117,8 @@ fn behaviour(file: &Value) -> Result<Vec<String>, String> {
     let mut healthy: BTreeSet<TaskId> = BTreeSet::new();
     for revision in ["1", "2"] {
         let mut converted = convert(file, revision).map_err(|flaws| flaws.to_string())?;
-        let group = converted.group.take();
+        let group = converted.group();
+        converted.apps.clear();
         converted.warnings.clear();
         seen.push(format!("{converted:?}")); // what `up` creates and claims beside the apps
         stage.visit(|scheduler, calls| {

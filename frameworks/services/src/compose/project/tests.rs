@@ -112,7 +112,7 @@ fn apps_get_the_variables_of_files_and_of_their_included_project() {
     ]);
     let project = load(&files, &[], &[]).unwrap();
     let converted = project.convert(Target::default(), &files).unwrap();
-    assert_eq!(converted.group["apps"][0]["env"]["URL"], "shop:word@db");
+    assert_eq!(converted.group()["apps"][0]["env"]["URL"], "shop:word@db");
     assert_eq!(converted.files[0].content, b"hidden");
     let printed = project.resolved(&files).unwrap().to_string();
     assert!(

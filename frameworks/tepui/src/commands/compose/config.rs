@@ -64,7 +64,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         let converted = convert(flags, args)?;
         warn(&converted, args.strict)?;
         if args.apps {
-            output::json(&converted.group)?;
+            output::json(&converted.group())?;
         }
         if args.quiet || args.apps {
             return Ok(ExitCode::SUCCESS);

@@ -8,7 +8,6 @@ use anyhow::{Result, bail};
 use client::Sandbox;
 use futures_util::future::join_all;
 use libproc::env::unix_ms;
-use serde_json::{Value, json};
 use services::app::App;
 use services::compose::{Project, SERVICE};
 use services::view::{AppView, TaskView};
@@ -38,42 +37,38 @@ pub(super) enum Pull {
 /// Decides which apps pull their images. `renews`: `pull_policy: always` replaces the instances of services without data.
 /// Returns the services that may use the images that agents have, although their tags may have changed.
 pub(super) fn choose(
-    apps: &mut [Value],
+    apps: &mut [App],
     views: &[AppView],
     pull: Option<Pull>,
     renews: bool,
 ) -> Vec<String> {
     let mut not_pulled = Vec::new();
     for app in apps {
-        let docker = &app["container"]["docker"];
-        let image = docker["image"].as_str().unwrap_or_default().to_owned();
-        if image.contains('@') {
-            continue; // a digest always means the same image
-        }
-        let has_image = |app: &&App| {
-            let docker = app.container.as_ref().and_then(|it| it.docker.as_ref());
-            docker.is_some_and(|docker| docker.image == image)
+        let docker = app.container.as_mut().and_then(|it| it.docker.as_mut());
+        // A digest always means the same image.
+        let Some(docker) = docker.filter(|it| !it.image.contains('@')) else {
+            continue;
         };
-        let before = views.iter().find(|it| app["id"] == it.app.id.as_str());
+        let has_image = |app: &&App| app.docker().is_some_and(|it| it.image == docker.image);
+        let before = views.iter().find(|it| it.app.id == app.id);
         let before = before.map(|view| &view.app).filter(has_image);
         let label = |name: &str| before.and_then(|app| app.labels.get(name));
         // A database must not restart, or get a new major version, without a request.
         let has_data = before.is_some_and(writes_files);
-        let by_file = renews && docker["forcePullImage"] == true && !has_data;
+        let by_file = renews && docker.force_pull_image && !has_data;
         let is_asked = pull == Some(Pull::Always);
         let is_renewed = is_asked || by_file && before.is_some();
         if is_asked || pull.is_none() && label(PULLS).is_some() {
-            app["container"]["docker"]["forcePullImage"] = json!(true);
-            app["labels"][PULLS] = json!("always");
+            docker.force_pull_image = true;
+            app.labels.insert(PULLS.to_owned(), "always".to_owned());
         }
         let now = is_renewed.then(|| unix_ms().to_string());
         if let Some(time) = now.or_else(|| label(PULLED).cloned()) {
-            app["labels"][PULLED] = json!(time);
+            app.labels.insert(PULLED.to_owned(), time);
         }
-        let starts_with_pull =
-            before.is_none() && app["container"]["docker"]["forcePullImage"] == true;
+        let starts_with_pull = before.is_none() && docker.force_pull_image;
         if !is_renewed && !starts_with_pull {
-            not_pulled.extend(app["labels"][SERVICE].as_str().map(str::to_owned));
+            not_pulled.extend(app.labels.get(SERVICE).cloned());
         }
     }
     not_pulled
@@ -128,12 +123,10 @@ async fn summaries(
 
 /// Returns the volumes of images that an app neither keeps nor declares as temporary.
 fn uncovered(app: &App, images: &[ImageSummary]) -> BTreeSet<PathBuf> {
-    let container = app.container.iter();
-    let volumes = container.clone().flat_map(|it| &it.volumes);
+    let volumes = app.container.iter().flat_map(|it| &it.volumes);
     let mounted = volumes.filter(|it| it.host_path.is_some());
     let mounted = mounted.map(|it| it.container_path.as_str());
-    let parameters = container.flat_map(|it| &it.docker);
-    let parameters = parameters.flat_map(|it| &it.parameters);
+    let parameters = app.docker().into_iter().flat_map(|it| &it.parameters);
     let temporary = parameters.filter(|it| it.key == "tmpfs");
     let temporary = temporary.filter_map(|it| it.value.split(':').next());
     let targets: Vec<&str> = mounted.chain(temporary).collect();
@@ -243,29 +236,30 @@ pub(super) async fn confirm_losses(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
     use services::app::read_app;
     use services::path::PathId;
 
     use super::*;
 
-    fn app(image: &str, policy: bool, volumes: Value) -> Value {
+    fn app(image: &str, policy: bool, volumes: Value) -> App {
         let tmpfs = json!({"key": "tmpfs", "value": "/cache:size=1m"});
         let docker = json!({"image": image, "forcePullImage": policy, "parameters": [tmpfs]});
-        json!({
+        let app = json!({
             "id": "/shop/web", "labels": {SERVICE: "web"},
             "container": {"type": "MESOS", "docker": docker, "volumes": volumes},
-        })
+        });
+        read_app(app, &PathId::root()).unwrap()
     }
 
-    fn view(app: &Value) -> AppView {
-        let app = read_app(app.clone(), &PathId::root()).unwrap();
+    fn view(app: &App) -> AppView {
         let view =
             json!({"app": app, "version": 1, "config": 1, "scaled": 1, "tasks": [], "waits": []});
         serde_json::from_value(view).unwrap()
     }
 
     /// Returns an app as `up` sends it, and whether `up` says that it keeps its image.
-    fn chosen(app: &Value, before: &Value, pull: Option<Pull>) -> (Value, bool) {
+    fn chosen(app: &App, before: &App, pull: Option<Pull>) -> (App, bool) {
         let mut apps = [app.clone()];
         let not_pulled = choose(&mut apps, &[view(before)], pull, true);
         (apps[0].clone(), not_pulled == ["web"])
@@ -276,10 +270,10 @@ mod tests {
         let plain = app("a", false, json!([]));
         assert_eq!(chosen(&plain, &plain, None), (plain.clone(), true));
         let (pulled, is_noted) = chosen(&plain, &plain, Some(Pull::Always));
-        assert!(pulled["container"]["docker"]["forcePullImage"] == true && !is_noted);
+        assert!(pulled.docker().unwrap().force_pull_image && !is_noted);
         assert_eq!(chosen(&plain, &pulled, None), (pulled.clone(), true));
         let (reset, _) = chosen(&plain, &pulled, Some(Pull::Missing));
-        assert_eq!(reset["container"], plain["container"]);
+        assert_eq!(reset.container, plain.container);
         let other = app("b", false, json!([]));
         assert_eq!(chosen(&other, &pulled, None), (other, true));
     }
@@ -297,7 +291,7 @@ mod tests {
         let mut apps = [app("a", false, json!([]))];
         let (pulled, _) = chosen(&apps[0], &apps[0], Some(Pull::Always));
         choose(&mut apps, &[view(&pulled)], None, false);
-        assert_eq!(apps[0]["container"]["docker"]["forcePullImage"], true);
+        assert!(apps[0].docker().unwrap().force_pull_image);
     }
 
     #[test]
@@ -320,7 +314,7 @@ mod tests {
         let mut image = ImageSummary::default();
         let declared = ["/data", "data/logs/", "/database", "/var/db", "/cache"];
         image.volumes = declared.map(PathBuf::from).to_vec();
-        let paths = uncovered(&view(&app).app, &[image]);
+        let paths = uncovered(&app, &[image]);
         assert_eq!(listed(&paths), "/database, /var/db");
     }
 }

@@ -9,10 +9,9 @@ use anyhow::{Context as _, Result, bail};
 use libproc::env;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rand::Rng as _;
-use sdk::{Command, Volume};
-use services::app::{App, read_app};
+use sdk::Command;
+use services::app::App;
 use services::compose::Project;
-use services::path::PathId;
 use types::{FrameworkCapability, FrameworkInfo, Role};
 
 use super::project::{ProjectFlags, target, warn};
@@ -100,12 +99,12 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
         // The command does not get the persistent ones.
         converted.volumes.retain(|it| it.directory.is_some());
         volumes::check(&project, &converted, &state, target)?;
-        let mut apps = up::apps(&converted.group);
+        let mut apps = std::mem::take(&mut converted.apps);
         args.run_as.apply(&mut apps, &state, &project);
         images::choose(&mut apps, &state.views, None, false);
         let app = apps.into_iter().next();
         let app = app.context("the file has no such service")?;
-        let app = read_app(app, &PathId::root())?;
+        app.validate()?;
         let feeding = args.feeding();
         let work = work(&args, &app, &feeding)?;
         let needs = unready_needs(&args, &project, &state);
@@ -169,9 +168,6 @@ fn unready_needs(args: &Args, project: &Project, state: &deployed::State) -> Vec
 
 /// Describes the task.
 fn work(args: &Args, app: &App, feeding: &Feeding) -> Result<Work> {
-    let container = app.container.as_ref();
-    let docker = container.and_then(|container| container.docker.as_ref());
-    let docker = docker.context("the service has no image")?;
     if let (Some(volume), false) = (app.data_volumes().first(), args.no_volumes) {
         let (service, name) = (&args.service, &volume.name);
         bail!(
@@ -180,20 +176,7 @@ fn work(args: &Args, app: &App, feeding: &Feeding) -> Result<Work> {
         );
     }
     let mut spec = app.task_spec();
-    spec.force_pull = docker.force_pull_image;
     spec.env.extend(args.env.all()?);
-    let volumes = container.iter().flat_map(|container| &container.volumes);
-    let directories = volumes.filter_map(|volume| {
-        // The others are persistent volumes and secrets.
-        let path = volume.host_path.as_ref()?;
-        let is_persistent = app.data_volumes().iter().any(|it| it.name == *path);
-        (!is_persistent).then(|| Volume {
-            container_path: volume.container_path.clone(),
-            host_path: path.clone(),
-            read_only: volume.mode == "RO",
-        })
-    });
-    spec.volumes = directories.collect();
     let own = app.entrypoint.clone().unwrap_or_default();
     let words = match (args.command.is_empty(), &args.entrypoint) {
         (true, None) => app.args.clone().unwrap_or_default(),
@@ -204,17 +187,12 @@ fn work(args: &Args, app: &App, feeding: &Feeding) -> Result<Work> {
         None if !own.is_empty() => Command::Argv([own, words].concat()),
         None => Command::Image(words),
     };
-    spec.validate(&command)?;
-    let options = docker.parameters.iter();
-    let mut options: Vec<(String, String)> = options
-        .map(|it| (it.key.clone(), it.value.clone()))
-        .collect();
     for (name, value) in [("user", &args.user), ("workdir", &args.workdir)] {
         if let Some(value) = value {
-            options.retain(|(other, _)| other != name);
-            options.push((name.to_owned(), value.clone()));
+            spec.options.set_container(name, value);
         }
     }
+    spec.validate(&command)?;
     Ok(Work {
         name: format!("{}-run", args.service),
         spec,
@@ -225,7 +203,6 @@ fn work(args: &Args, app: &App, feeding: &Feeding) -> Result<Work> {
         uses_entrypoint: matches!(&command, Command::Image(words) if !words.is_empty()),
         wanted: command,
         typed: (args.command.clone(), Vec::new()),
-        options,
         files: Vec::new(),
         instances: 1,
         mark: format!("{:06x}", env::rng().random_range(0..1 << 24)),
@@ -251,6 +228,8 @@ async fn start(client: Master, role: Role, work: Work, feeding: Feeding) -> Resu
 mod tests {
     use clap::Parser as _;
     use serde_json::{Value, json};
+    use services::app::read_app;
+    use services::path::PathId;
 
     use super::*;
 
@@ -283,7 +262,10 @@ mod tests {
         assert_eq!(work.command, Command::Image(words.to_vec()));
         assert_eq!((&*work.spec.env["A"], &*work.spec.env["B"]), ("1", "2"));
         assert!(work.spec.volumes[0].read_only && work.uses_entrypoint);
-        assert_eq!(work.options, [("user".to_owned(), "root".to_owned())]);
+        assert_eq!(
+            work.spec.options.container,
+            [("user".to_owned(), "root".to_owned())]
+        );
         assert_eq!(work.service.as_deref(), Some("/shop/web"));
         let default = work_of(&["web"], app(json!([]))).unwrap();
         assert_eq!(default.command, Command::Image(vec!["serve".to_owned()]));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result, anyhow};
 use api::master::{GetSecrets, RemoveSecret};
 use api::secrets::SecretValue;
-use serde_json::Value;
+use services::app::App;
 use services::compose::{StoredFile, is_stored_by, is_stored_in};
 use types::Role;
 
@@ -31,10 +31,9 @@ pub(super) async fn store(client: &Client, files: &[StoredFile]) -> Result<()> {
 }
 
 /// Warns about secrets of apps that the cluster does not have. The files of the project must have been stored.
-pub(super) async fn warn_about_missing(client: &Client, apps: &[Value]) {
-    let secrets = apps.iter().filter_map(|app| app["secrets"].as_object());
-    let secrets = secrets.flat_map(|it| it.values());
-    let wanted: BTreeSet<&str> = secrets.filter_map(|it| it["source"].as_str()).collect();
+pub(super) async fn warn_about_missing(client: &Client, apps: &[App]) {
+    let secrets = apps.iter().flat_map(|app| app.secrets.values());
+    let wanted: BTreeSet<&str> = secrets.map(|it| it.source.as_str()).collect();
     if wanted.is_empty() {
         return;
     }

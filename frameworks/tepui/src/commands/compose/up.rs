@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use libproc::env::Instant;
-use serde_json::{Value, json};
+use serde_json::Value;
+use services::app::App;
 use services::compose::Project;
 use services::path::PathId;
 use services::protocol::{Apply, Deployments, Foresee, List, Recreate, Remove};
@@ -257,13 +258,13 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     if !converted.files.is_empty() {
         converted.store_in(&deployed::role(client, &master).await?);
     }
-    let mut apps = apps(&converted.group);
+    let mut apps = std::mem::take(&mut converted.apps);
     apps.iter_mut().for_each(|app| existing.keep_names(app));
     args.run_as.apply(&mut apps, &state, &project);
     let not_pulled = images::choose(&mut apps, &state.views, args.pull, !args.is_indirect);
     for (name, instances) in &args.scale {
-        let id = json!(project.app_of(name));
-        let app = apps.iter_mut().find(|app| app["id"] == id);
+        let id = project.app_of(name);
+        let app = apps.iter_mut().find(|app| app.id.as_str() == id);
         let app = app.with_context(|| format!("--scale={name}: there is no such service"))?;
         let mut volumes = converted.volumes.iter();
         let own = volumes.find(|it| it.service == *name && it.directory.is_none());
@@ -273,17 +274,21 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
                 volume.key
             ));
         }
-        app["instances"] = json!(instances);
+        app.instances = *instances;
     }
-    let ids = apps.iter().filter_map(|app| app["id"].as_str());
-    let ids: BTreeSet<String> = ids.map(str::to_owned).collect();
+    let ids: BTreeSet<String> = apps.iter().map(|app| app.id.to_string()).collect();
     let group: PathId = project.group().parse()?;
     if args.no_deps {
-        let known = state.views.iter();
-        let known = known.map(|view| view.app.id.to_string());
-        forget_missing(&mut apps, &known.chain(ids.clone()).collect());
+        let is_known = |need: &PathId| {
+            ids.contains(need.as_str()) || state.views.iter().any(|view| view.app.id == *need)
+        };
+        for app in &mut apps {
+            app.dependencies.retain(is_known);
+        }
     }
-    let json = for_submitter(client, json!(apps).to_string()).await;
+    // A list, not a group, so that other apps in the group stay.
+    let json: Value = apps.iter().map(App::to_json).collect();
+    let json = for_submitter(client, json.to_string()).await;
     let (force, impossible) = (true, Impossibles::Refused); // the last `up` counts
     let foresee = Foresee {
         json: json.clone(),
@@ -347,30 +352,6 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
         apps: ids,
         last,
     }))
-}
-
-/// Returns the apps of a group with absolute ids, so that others in the group stay.
-pub(super) fn apps(group: &Value) -> Vec<Value> {
-    let base = group["id"].as_str().unwrap_or_default();
-    let absolute = |id: &Value| json!(format!("{base}/{}", id.as_str().unwrap_or_default()));
-    let apps = group["apps"].as_array().into_iter().flatten().cloned();
-    let apps = apps.map(|mut app| {
-        app["id"] = absolute(&app["id"]);
-        if let Some(needs) = app["dependencies"].as_array_mut() {
-            needs.iter_mut().for_each(|need| *need = absolute(need));
-        }
-        app
-    });
-    apps.collect()
-}
-
-/// Removes dependencies on apps that do not exist.
-fn forget_missing(apps: &mut [Value], known: &BTreeSet<String>) {
-    let is_known = |need: &Value| need.as_str().is_some_and(|need| known.contains(need));
-    let needs = apps.iter_mut().map(|app| &mut app["dependencies"]);
-    needs
-        .filter_map(Value::as_array_mut)
-        .for_each(|needs| needs.retain(is_known));
 }
 
 /// Removes apps that the file does not contain, or names them.

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
-use serde_json::{Value, json};
 use services::app::App;
 use services::compose::{NamedVolume, Project, SERVICE};
 use services::scheduler::Unused;
@@ -31,7 +30,7 @@ pub(super) struct RunAsFlag {
 impl RunAsFlag {
     /// Sets the user of apps. An earlier choice holds as long as the project has services or volumes, because their files
     /// belong to that user.
-    pub(super) fn apply(&self, apps: &mut [Value], state: &State, project: &Project) {
+    pub(super) fn apply(&self, apps: &mut [App], state: &State, project: &Project) {
         let chosen = |labels: &BTreeMap<String, String>, user: &Option<String>| {
             // The scheduler has checked the right to be this user, but not the label.
             user.clone().filter(|user| labels.get(RUN_AS) == Some(user))
@@ -44,13 +43,13 @@ impl RunAsFlag {
         let volumes = volumes.map(|it| (&it.app, chosen(&it.labels, &it.user)));
         let before: Vec<_> = views.chain(volumes).collect();
         for app in apps {
-            let earlier = match before.iter().find(|(id, _)| app["id"] == id.as_str()) {
+            let earlier = match before.iter().find(|(id, _)| app.id == **id) {
                 Some((_, user)) => user.clone(),
                 None => before.iter().find_map(|(_, user)| user.clone()),
             };
             if let Some(user) = self.run_as.clone().or(earlier) {
-                app["labels"][RUN_AS] = json!(user);
-                app["user"] = json!(user);
+                app.labels.insert(RUN_AS.to_owned(), user.clone());
+                app.user = Some(user);
             }
         }
     }
@@ -124,6 +123,7 @@ pub(super) fn warn<'a>(views: impl Iterator<Item = &'a AppView>) {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use services::app::read_app;
     use services::path::PathId;
 

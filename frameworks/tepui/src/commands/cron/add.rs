@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
-use cron::protocol::{Add, Show};
+use cron::protocol::{Add, Show, TaskFormat};
 use cron::schedule;
 use cron::spec::{About, Missed, Spec, When};
 use cron::timetable::Existing;
@@ -16,7 +16,7 @@ use super::client::{Client, CronFlag};
 use super::show;
 use crate::commands::script;
 use crate::job_files::JobFiles;
-use crate::task_flags::TaskFlags;
+use crate::task_flags::{TaskFlags, check_format};
 use crate::{commands, flags, output};
 
 /// Adds a scheduled job.
@@ -108,6 +108,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     };
     commands::alone(async {
         let client = Client::new(&args.cron).await?;
+        check_format(job.task.format(), client.ask(TaskFormat {})).await?;
         if let Some(content) = &upload {
             crate::desk::upload(&client, content, <[_]>::first).await?;
         }

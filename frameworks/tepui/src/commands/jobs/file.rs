@@ -74,7 +74,7 @@ fn job(given: Value) -> Result<Spec> {
         let known = known.as_object().into_iter().flat_map(Map::keys);
         let resources = RESOURCES.iter().map(|(name, ..)| *name);
         let fields = known.map(String::as_str).chain(resources);
-        let mut fields: Vec<&str> = fields.chain(["nodes", "urgency"]).collect();
+        let mut fields: Vec<&str> = fields.chain(["nodes", "options", "urgency"]).collect();
         fields.sort_unstable();
         fields.dedup();
         bail!(
@@ -90,6 +90,7 @@ fn spelled_out(mut fields: Map<String, Value>) -> Result<Map<String, Value>> {
     let is_default = |name: &str, value: &Value| match name {
         "urgency" => value == "normal",
         "nodes" => value == 0,
+        "options" => *value == json!({}),
         _ => false,
     };
     fields.retain(|name, value| !is_default(name, value));
@@ -131,6 +132,13 @@ fn spelled_out(mut fields: Map<String, Value>) -> Result<Map<String, Value>> {
                     .as_str()
                     .map_or_else(|| value.to_string(), str::to_owned);
                 json!(flags::duration(&text).map_err(|error| anyhow!("timeout: {error}"))?)
+            }
+            ("options", Value::Object(_)) if let Some(text) = value["stop_timeout"].as_str() => {
+                let time =
+                    flags::duration(text).map_err(|error| anyhow!("stop_timeout: {error}"))?;
+                let mut options = value.clone();
+                options["stop_timeout"] = json!(time);
+                options
             }
             ("priority", Value::String(text)) => {
                 let number = text.parse::<i8>();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use jobs::ids::{JobId, Target};
-use jobs::protocol::{Apps, Submit};
+use jobs::protocol::{Apps, Submit, TaskFormat};
 use jobs::spec::{After, Array, Indices, Spec};
 use sdk::uploads::Content;
 
@@ -17,7 +17,7 @@ use super::{file, output as streams, show};
 use crate::commands::script;
 use crate::job_files::JobFiles;
 use crate::output::OutputError;
-use crate::task_flags::TaskFlags;
+use crate::task_flags::{TaskFlags, check_format};
 use crate::{commands, flags, output};
 
 /// Submits a job to the queue, and prints its number.
@@ -192,6 +192,8 @@ async fn submit(
     mut jobs: Vec<Spec>,
     upload: Option<Content>,
 ) -> Result<Vec<JobId>> {
+    let format = jobs.iter().map(|job| job.task.format()).max();
+    check_format(format.unwrap_or(1), client.ask(TaskFormat {})).await?;
     if let Some(content) = &upload {
         crate::desk::upload(client, content, <[_]>::first).await?;
     }

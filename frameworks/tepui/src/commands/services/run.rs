@@ -1,17 +1,13 @@
 //! `tepui services run`: describes a single app by options.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use api::services::{PROXY, TARGET};
-use containers::{CHECK_OF_IMAGE, HealthCheckTimes};
-use sdk::{Command, PublishedPort, Volume};
-use serde_json::{Value, json};
-use services::app::{BRIDGED, DataVolume, PUBLISH};
+use api::services::PROXY;
+use containers::CHECK_OF_IMAGE;
+use services::app::{App, HealthCheck};
 use services::path::PathId;
 use services::scheduler::Impossibles;
-use types::Priority;
 
 use super::apply::{Removal, apply};
 use super::change::ChangeFlags;
@@ -66,10 +62,6 @@ pub(super) struct Args {
     /// Begin connections to the published ports with a header of the PROXY protocol, which contains the address of the client
     #[arg(long)]
     proxy_protocol: bool,
-    /// Time for an instance to end before it is killed, such as 1m for a database [default: 10s with an image
-    /// or a persistent volume, else 3s]
-    #[arg(long, value_name = "TIME", value_parser = flags::duration)]
-    stop_timeout: Option<Duration>,
     /// App or group that has to run first. Repeatable
     #[arg(long = "after", value_name = "PATH", value_parser = flags::value::<PathId>)]
     dependencies: Vec<PathId>,
@@ -99,11 +91,10 @@ pub(super) fn run(args: Args) -> Result<ExitCode> {
             sent.await.map(|()| ExitCode::SUCCESS)
         })?;
     }
-    let app = app.to_string();
-    let mut published = args.task.published.iter().filter(|it| is_everywhere(it));
+    let app = app.to_json().to_string();
     if args.instances > 1
         && args.task.data_volumes().next().is_some()
-        && let Some(port) = published.next().and_then(|it| it.host_port)
+        && let Some(port) = args.task.published.iter().find_map(|it| it.host_port)
     {
         published::note_separate_data(&args.app, args.instances, port);
     }
@@ -115,203 +106,64 @@ const IMAGE_HEALTH: &str = "image";
 
 /// Describes the app in the JSON of Marathon.
 #[cfg(test)]
-pub(super) fn app(args: &Args) -> Result<Value> {
-    Ok(app_with_upload(args)?.0)
+pub(super) fn app(args: &Args) -> Result<serde_json::Value> {
+    Ok(app_with_upload(args)?.0.to_json())
 }
 
-/// Describes the app in the JSON of Marathon. Also returns the upload that it needs.
-fn app_with_upload(args: &Args) -> Result<(Value, Option<sdk::uploads::Content>)> {
+/// Returns the app, and the upload that it needs.
+fn app_with_upload(args: &Args) -> Result<(App, Option<sdk::uploads::Content>)> {
     let task = &args.task;
     let command = command_words::command(&args.command, task.image.is_some());
     let files = JobFiles::of(task, &command)?;
     if task.image.is_none() {
         hints::warn_missing_file(&args.command, &task.files);
     }
-    let health = args.health.iter().map(|path| {
-        if path != IMAGE_HEALTH {
-            return json!({
-                "protocol": "HTTP", "path": path, "portIndex": 0,
-                "intervalSeconds": 2, "timeoutSeconds": 5, "gracePeriodSeconds": 30,
-            });
-        }
-        // Agents replace the command, and times with the default values of Docker, by those of the image.
-        let times = HealthCheckTimes::default();
-        json!({
-            "protocol": "COMMAND", "command": {"value": CHECK_OF_IMAGE}, "delaySeconds": 0,
-            "intervalSeconds": times.interval.as_secs(), "gracePeriodSeconds": times.interval.as_secs(),
-            "timeoutSeconds": times.timeout.as_secs(), "maxConsecutiveFailures": times.retries,
-        })
-    });
-    // Published ports do not limit the instances on a machine: each instance gets a port of its own.
-    let constraints = task.rules_with(false);
-    let constraints = constraints.iter().map(ToString::to_string);
-    let split = |text: String| text.splitn(3, ':').map(str::to_owned).collect::<Vec<_>>();
     let mut spec = task.spec_without_data()?;
     spec.validate(&command)?;
     spec.env.extend(files.variable());
-    let need = &spec.need;
-    let mut app = json!({
-        "id": args.app,
-        "instances": args.instances,
-        "cpus": need.total_cpus().as_f64(),
-        "mem": need.total_mem_mib().as_f64(),
-        "disk": need.total_disk_mib().as_f64(),
-        "gpus": need.total_gpus().units(),
-        "env": spec.env,
-        "uris": files.uris,
-        "healthChecks": health.collect::<Vec<_>>(),
-        "constraints": constraints.map(split).collect::<Vec<_>>(),
-        "dependencies": args.dependencies,
-    });
-    let ports = task.listed_ports()?;
-    let mut checked_port = 0;
-    let port = |name: &Option<String>| match name {
-        Some(name) => json!({"name": name}),
-        None => json!({}),
-    };
-    let ports = ports.iter().map(port);
-    let volumes = spec.volumes.iter().map(mounted);
-    let volumes: Vec<Value> = volumes
-        .chain(task.data_volumes().flat_map(persistent))
-        .collect();
-    if let Some(image) = &task.image {
-        app["container"] = json!({"type": "MESOS", "docker": {"image": image}, "volumes": volumes});
-    } else if !volumes.is_empty() {
-        app["container"] = json!({"type": "MESOS", "volumes": volumes});
+    // Published ports do not limit the instances on a machine: each instance gets a port of its own.
+    spec.constraints = task.rules_with(false);
+    let command = files.unpacked_by(command);
+    let mut app = App::from_spec(args.app.clone(), args.instances, &spec, &command);
+    task.data_volumes().for_each(|volume| app.add_data(volume));
+    (app.uris, app.dependencies) = (files.uris, args.dependencies.clone());
+    if app.default_port && !task.ports.is_empty() && !app.is_bridged() {
+        (app.default_port, app.port_definitions) = (false, Vec::new()); // --ports=0
     }
-    for (place, name) in &task.secrets {
-        app["secrets"][name.as_str()] = json!({"source": name});
-        if !place.contains('/') {
-            app["env"][place.as_str()] = json!({"secret": name});
-            continue;
-        }
-        app["container"]["type"] = json!("MESOS");
-        let volume = json!({"containerPath": place, "mode": "RO", "secret": name});
-        match app["container"]["volumes"].as_array_mut() {
-            Some(volumes) => volumes.push(volume),
-            None => app["container"]["volumes"] = json!([volume]),
-        }
-    }
-    if !task.published.is_empty() {
-        // Such a program needs no network of its own, which would require an agent that runs as root.
-        let reads_port = |word: &String| word.contains("$PORT") || word.contains("${PORT");
-        let serves_port0 =
-            task.published.iter().all(is_everywhere) && args.command.iter().any(reads_port);
-        if serves_port0 {
-            let published = task.published.iter();
-            let published =
-                published.map(|port| json!({"protocol": protocol(port), "labels": labels(port)}));
-            app["portDefinitions"] = published.chain(ports).collect();
-        } else {
-            let own = ports.len();
-            let published = task.published.iter().map(mapping);
-            app["container"]["type"] = json!("MESOS");
-            app["container"]["portMappings"] = ports.chain(published).collect();
-            app["networks"] = json!([{"mode": BRIDGED}]);
-            checked_port = own;
-        }
-        // Connections only reach instances that are ready, so this checks when they are. Only checks of --health end instances.
-        let is_known = serves_port0 || task.image.is_some();
-        let accepts = |port: &PublishedPort| is_everywhere(port) && !port.udp;
-        if let Some(place) = task.published.iter().position(accepts)
-            && args.health.is_none()
-            && is_known
-        {
-            app["healthChecks"] = json!([{
-                "protocol": "TCP", "portIndex": checked_port + place, "delaySeconds": 0,
-                "intervalSeconds": 1, "timeoutSeconds": 5, "gracePeriodSeconds": 300, "maxConsecutiveFailures": 0,
-            }]);
-        }
-    } else if !task.ports.is_empty() {
-        app["portDefinitions"] = ports.collect();
+    if let Some(path) = &args.health {
+        app.health_checks = vec![health_check(path)];
     }
     if args.proxy_protocol {
         let mut published = task.published.iter();
         ensure!(
-            published.any(|port| is_everywhere(port) && !port.udp),
+            published.any(|port| port.host_port.is_some() && !port.udp),
             "--proxy-protocol needs a published port: add one, such as -p 8000:80"
         );
-        app["labels"][PROXY] = json!("true");
-    }
-    if let Some(user) = &task.run_as {
-        app["user"] = json!(user);
-    }
-    if let Some(time) = args.stop_timeout {
-        app["taskKillGracePeriodSeconds"] = json!(time.as_secs_f64());
-    }
-    match task.urgency() {
-        Priority::Low => app["preemptible"] = json!(args.instances),
-        Priority::Normal => {}
-        Priority::High => app["urgent"] = json!(true),
-    }
-    match files.unpacked_by(command) {
-        Command::Shell(line) => app["cmd"] = json!(line),
-        Command::Image(words) if words.is_empty() => {}
-        Command::Image(words) | Command::Argv(words) => app["args"] = json!(words),
+        app.labels.insert(PROXY.to_owned(), "true".to_owned());
     }
     Ok((app, files.upload))
 }
 
-/// Describes a mounted directory in the JSON of Marathon.
-fn mounted(volume: &Volume) -> Value {
-    json!({
-        "containerPath": volume.container_path,
-        "hostPath": volume.host_path,
-        "mode": if volume.read_only { "RO" } else { "RW" },
-    })
-}
-
-/// Returns whether all machines listen on a published port. Ports that agents choose are only published on the machine of
-/// each instance.
-fn is_everywhere(port: &PublishedPort) -> bool {
-    port.host_port.is_some()
-}
-
-/// Describes a persistent volume in the JSON of Marathon, in which another volume says where it is mounted.
-fn persistent(volume: &DataVolume) -> Vec<Value> {
-    let DataVolume {
-        name,
-        path,
-        size_mib,
-        disk: _, // options only name volumes in the work directory
-    } = volume;
-    let data = json!({"containerPath": name, "persistent": {"type": "root", "size": size_mib}});
-    let mount = json!({"containerPath": path, "hostPath": name});
-    std::iter::once(data)
-        .chain((path != name).then_some(mount))
-        .collect()
-}
-
-/// Describes a published port in the JSON of Marathon.
-fn mapping(port: &PublishedPort) -> Value {
-    json!({
-        "containerPort": port.container_port,
-        "hostPort": 0, // the agent chooses one
-        "protocol": protocol(port),
-        "labels": labels(port),
-    })
-}
-
-fn protocol(port: &PublishedPort) -> &'static str {
-    if port.udp { "udp" } else { "tcp" }
-}
-
-/// Returns the labels of a published port.
-fn labels(port: &PublishedPort) -> Value {
-    let mut labels = json!({TARGET: port.container_port.to_string()});
-    match (port.host_port, port.host_ip) {
-        (Some(published), ip) if is_everywhere(port) => {
-            let ip = ip.map(|ip| format!("{ip}:")).unwrap_or_default();
-            labels[PUBLISH] = json!(format!("{ip}{published}"));
-        }
-        (_, Some(ip)) => labels["host_ip"] = json!(ip),
-        (_, None) => {}
+/// Returns the check for a value of `--health`.
+fn health_check(path: &str) -> HealthCheck {
+    if path == IMAGE_HEALTH {
+        return HealthCheck::of_image(CHECK_OF_IMAGE);
     }
-    labels
+    HealthCheck {
+        path: Some(path.to_owned()),
+        port_index: Some(0),
+        interval_seconds: 2.0,
+        timeout_seconds: 5.0,
+        grace_period_seconds: 30.0,
+        default_delay: true,
+        ..HealthCheck::default()
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -320,6 +172,14 @@ mod tests {
         assert_eq!(IMAGE_CHECK, CHECK_OF_IMAGE);
         assert_eq!(OPTIONAL_IMAGE_CHECK, containers::OPTIONAL_CHECK_OF_IMAGE);
         assert_eq!(CHECK_VARIABLES[1], containers::IMAGE_CHECK_VARIABLE);
+        let (check, times) = (
+            health_check("image"),
+            containers::HealthCheckTimes::default(),
+        );
+        let ours = [check.interval_seconds, check.timeout_seconds];
+        let ours = ours.map(std::time::Duration::from_secs_f64);
+        assert_eq!(ours, [times.interval, times.timeout]);
+        assert_eq!(check.max_consecutive_failures, times.retries);
     }
 
     #[test]
