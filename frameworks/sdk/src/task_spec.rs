@@ -166,11 +166,12 @@ impl TaskSpec {
             || self.network.is_some()
             || publishes
             || self.secrets.keys().any(|place| is_path(place));
+        let has_secrets = !self.secrets.is_empty() || self.options.pull_secret.is_some();
         let all = [
             (has_fixed_port, &ONE_PER_AGENT),
             (has_container, &RUNS_IMAGES),
             (is_bridged, &PUBLISHES_PORTS),
-            (!self.secrets.is_empty(), &SUPPORTS_SECRETS),
+            (has_secrets, &SUPPORTS_SECRETS),
         ];
         let needed = all.into_iter().filter(|(is_needed, _)| *is_needed);
         needed.map(|(_, constraint)| &**constraint)

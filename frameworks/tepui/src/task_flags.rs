@@ -132,6 +132,9 @@ pub(crate) struct TaskFlags {
     /// When to pull the image: always, or only if it is missing on the agent
     #[arg(long, value_name = "always|missing", requires = "image", help_heading = CONTAINER, value_parser = ["always", "missing"])]
     pull: Option<String>,
+    /// Secret with the credentials for the registry, in the format of Docker's config.json [default: those of the agent]
+    #[arg(long, value_name = "NAME", requires = "image", help_heading = CONTAINER)]
+    pull_secret: Option<String>,
     /// Directory in which the command starts [default: that of the image]
     #[arg(long, short, value_name = "PATH", requires = "image", help_heading = CONTAINER)]
     workdir: Option<String>,
@@ -275,6 +278,7 @@ impl TaskFlags {
             options.container.extend(named);
         }
         options.stop_timeout = self.stop_timeout;
+        options.pull_secret.clone_from(&self.pull_secret);
         options
     }
 

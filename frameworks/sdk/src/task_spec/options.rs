@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::secrets::SecretName;
 use mesos_api::ContainerOptions;
 use serde::{Deserialize, Serialize};
 use types::MAX_TASK_DURATION;
@@ -24,6 +25,9 @@ pub struct TaskOptions {
     /// Time between the stop signal and SIGKILL. `None`: 10 s with an image, else the agent decides.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_timeout: Option<Duration>,
+    /// Secret with the credentials for the image, in the format of Docker's `config.json`. `None`: those of the agent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pull_secret: Option<String>,
 }
 
 impl TaskOptions {
@@ -44,6 +48,14 @@ impl TaskOptions {
         }
         let container = self.container.iter();
         ContainerOptions::parse(container.map(|(name, value)| (&**name, &**value)))?;
+        if let Some(name) = &self.pull_secret {
+            if !has_image {
+                return Err(BadTaskSpec::NoImage("`options.pull_secret`"));
+            }
+            let place = "the image".to_owned();
+            let name = name.parse::<SecretName>();
+            name.map_err(|why| BadTaskSpec::Secret { place, why })?;
+        }
         if self.stop_timeout > Some(MAX_TASK_DURATION) {
             return Err(BadTaskSpec::StopTimeout);
         }
@@ -62,6 +74,7 @@ impl TaskOptions {
         let TaskOptions {
             container,
             stop_timeout,
+            pull_secret,
         } = self;
         for (name, value) in container {
             task = task.docker_option(name, value);
@@ -69,6 +82,6 @@ impl TaskOptions {
         if let Some(time) = stop_timeout {
             task = task.kill_grace(*time);
         }
-        task
+        pull_secret.iter().fold(task, Task::image_secret)
     }
 }

@@ -63,6 +63,10 @@ impl App {
         if let Some(image) = image {
             app.set_image(image, force_pull, options.container);
         }
+        let secret = options.pull_secret.map(|name| app.secret_entry(&name));
+        if let Some(docker) = app.container.as_mut().and_then(|it| it.docker.as_mut()) {
+            docker.pull_config = secret.map(|secret| super::PullConfig { secret });
+        }
         for volume in volumes {
             app.add_directory(&volume.host_path, &volume.container_path, volume.read_only);
         }
@@ -110,6 +114,7 @@ impl App {
         options.container = parameters.map(|it| (it.key, it.value)).collect();
         let seconds = self.task_kill_grace_period_seconds;
         options.stop_timeout = seconds.and_then(|it| Duration::try_from_secs_f64(it).ok());
+        options.pull_secret = self.image_secret().map(str::to_owned);
         let mut spec = TaskSpec {
             need: self.need(),
             ports: 0,
@@ -317,6 +322,7 @@ mod tests {
         let mut options = TaskOptions::default();
         options.container = vec![pair("tmpfs", "/b"), pair("init", ""), pair("tmpfs", "/a")];
         options.stop_timeout = Some(Duration::from_millis(1_500));
+        options.pull_secret = Some("registry".to_owned());
         let spec = TaskSpec {
             image: Some("redis".to_owned()),
             force_pull: true,
