@@ -112,9 +112,6 @@ pub(super) fn describe(app: &App, id: InstanceId, instance: &Instance, used: &Re
         task = task.entrypoint(words);
     }
     task = task.id(task_id).name(&name);
-    if let Some(name) = app.image_secret() {
-        task = task.image_secret(name);
-    }
     if let Some(check) = app.health_checks.first() {
         task = task.health_check(health(check, app, &instance.ports));
     }
