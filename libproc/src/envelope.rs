@@ -144,7 +144,7 @@ impl<P: MessageTable> Envelope<P> {
             | Envelope::LocalAsk { message, .. }
             | Envelope::Ask { message, .. } => P::name_of(message),
             Envelope::Traced(traced) => P::name_of(&traced.message),
-            Envelope::System(System::Work(_)) => "(work)",
+            Envelope::System(System::Callback(_)) => "(work)",
             Envelope::System(System::Reply { .. }) => "(reply)",
             Envelope::System(System::Exited(_)) => "(exited)",
             #[cfg(feature = "http")]
@@ -169,7 +169,7 @@ pub(crate) enum Sender {
 /// Messages from the engine, which every process accepts.
 pub(crate) enum System {
     /// A closure that knows the actor's type: a local message or a continuation.
-    Work(Box<dyn Work>),
+    Callback(Box<dyn Callback>),
     /// The answer to an ask of this process.
     Reply { number: u64, outcome: Outcome },
     /// A linked process has exited.
@@ -182,7 +182,7 @@ pub(crate) enum System {
 }
 
 /// A closure over an actor and its context, behind one pointer.
-pub(crate) trait Work: Send {
+pub(crate) trait Callback: Send {
     /// Runs the closure with the actor it was made for.
     fn run(self: Box<Self>, actor: &mut dyn Any, ctx: &mut dyn Any);
 }

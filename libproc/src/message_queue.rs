@@ -251,7 +251,7 @@ impl<P: MessageTable> AnyQueue for MessageQueue<P> {
     fn system(&mut self, envelope: System) {
         match envelope {
             System::Stop(_) => self.envelopes.push_front(Envelope::System(envelope)),
-            System::Work(_) | System::Reply { .. } | System::Exited(_) => {
+            System::Callback(_) | System::Reply { .. } | System::Exited(_) => {
                 self.envelopes.push_back(Envelope::System(envelope));
             }
             #[cfg(feature = "http")]

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::envelope::Work;
+use crate::envelope::Callback;
 use crate::node::Node;
 use crate::table::Handle;
 use crate::task::either;
@@ -22,7 +22,7 @@ pub struct Timer(pub(crate) Instant, pub(crate) u64);
 /// The timers of one process. Not generic over the process type, so that it is compiled only once.
 #[derive(Default)]
 pub(crate) struct Timers {
-    queue: BTreeMap<Timer, Box<dyn Work>>,
+    queue: BTreeMap<Timer, Box<dyn Callback>>,
     next: u64,
     /// The earliest time at which the node will wake this process.
     armed: Option<Instant>,
@@ -32,7 +32,7 @@ pub(crate) struct Timers {
 
 impl Timers {
     /// Adds a timer. The flag is true if the node must be told to wake the process earlier.
-    pub(crate) fn add(&mut self, due: Instant, work: Box<dyn Work>) -> (Timer, bool) {
+    pub(crate) fn add(&mut self, due: Instant, work: Box<dyn Callback>) -> (Timer, bool) {
         let timer = Timer(due, self.new_number());
         self.queue.insert(timer, work);
         (timer, self.arm(due))
@@ -50,7 +50,7 @@ impl Timers {
         &mut self,
         number: u64,
         due: Instant,
-        work: Box<dyn Work>,
+        work: Box<dyn Callback>,
     ) -> (Timer, bool) {
         let timer = Timer(due, number);
         self.queue.insert(timer, work);
@@ -71,7 +71,7 @@ impl Timers {
         true
     }
 
-    pub(crate) fn due(&mut self, now: Instant) -> Option<Box<dyn Work>> {
+    pub(crate) fn due(&mut self, now: Instant) -> Option<Box<dyn Callback>> {
         let entry = self.queue.first_entry()?;
         (entry.key().0 <= now).then(|| entry.remove())
     }

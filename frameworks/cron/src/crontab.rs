@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
+use libproc::__private::fnv1a;
 
 use self::fields::{FIELDS, Field, number};
 
@@ -59,7 +60,7 @@ pub(crate) fn pick_random<'a>(text: &'a str, seed: &str) -> Cow<'a, str> {
         let parts = text.split(',').enumerate();
         let pick = |(part, text): (usize, &str)| match field.random_range(text) {
             Some((first, last)) => {
-                let hash = hash(&format!("{seed}/{place}/{part}"));
+                let hash = fnv1a(&format!("{seed}/{place}/{part}"));
                 (first + (hash % u64::from(last - first + 1)) as u32).to_string()
             }
             None => text.to_owned(),
@@ -69,12 +70,6 @@ pub(crate) fn pick_random<'a>(text: &'a str, seed: &str) -> Cow<'a, str> {
     let rest = text.split_whitespace().skip(FIELDS.len());
     let words: Vec<String> = picked.chain(rest.map(str::to_owned)).collect();
     Cow::Owned(words.join(" "))
-}
-
-/// FNV-1a, which is the same in every version of this program.
-fn hash(text: &str) -> u64 {
-    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, step)
 }
 
 impl Crontab {

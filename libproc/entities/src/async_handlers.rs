@@ -13,7 +13,7 @@ use libproc::{AsyncContext, Soon};
 
 use crate::async_scope::{AsyncOn, AsyncScope};
 use crate::entity::Entity;
-use crate::open_letters::{OpenLetter, Work};
+use crate::open_letters::{OpenLetter, WorkToken};
 use crate::origin::Origin;
 use crate::scope::Scope;
 use crate::shell::{Inner, Shell};
@@ -27,7 +27,7 @@ pub(crate) struct Queued<A: Entity> {
     message: Option<&'static str>,
     origin: Option<Origin>,
     /// Set if a letter or a reminder has begun it.
-    work: Option<Work>,
+    work: Option<WorkToken>,
     run: Run<A>,
 }
 

@@ -13,7 +13,7 @@ use state::{Entry, Storage, StorageError};
 
 use crate::entity::Entity;
 use crate::mail::{self, Posted};
-use crate::open_letters::{OpenLetter, OpenLetters, Work};
+use crate::open_letters::{OpenLetter, OpenLetters, WorkToken};
 use crate::origin::Origin;
 use crate::shell::{Inner, Shell};
 
@@ -37,7 +37,7 @@ pub(crate) struct Inbox {
     /// True while the round waits for open letters.
     is_held_up: bool,
     /// The work of the letter or reminder whose handler or continuation is running. `None`: other code is, or none.
-    pub(crate) work: Option<Work>,
+    pub(crate) work: Option<WorkToken>,
     /// Senders with a letter that this version of the entity cannot decode. Their later letters wait too.
     blocked: BTreeSet<String>,
 }
@@ -113,7 +113,7 @@ impl<A: Entity> Inner<A> {
 
     /// Returns the open letter that `work` belongs to. The caller removes it, and then calls
     /// [`closed_letter`](Inner::closed_letter).
-    pub(crate) fn take_letter(&mut self, work: Option<Work>) -> Option<Box<Posted>> {
+    pub(crate) fn take_letter(&mut self, work: Option<WorkToken>) -> Option<Box<Posted>> {
         self.inbox.open.close(&work?)
     }
 
@@ -210,7 +210,7 @@ impl<A: Entity> Shell<A> {
             self.write(ctx);
             return Ok(());
         }
-        self.inner.inbox.work = Some(Work::default());
+        self.inner.inbox.work = Some(WorkToken::default());
         let handled = ctx.handle_encoded(self, &name, &body);
         (self.inner.origin, self.inner.inbox.work) = (None, None);
         handled

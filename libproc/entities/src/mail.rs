@@ -10,11 +10,12 @@
 
 use std::collections::BTreeMap;
 
+use libproc::__private::fnv1a;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use state::{Change, Entry, Version};
 
-use crate::record::{FORMAT, decode, encode, hash, set};
+use crate::record::{FORMAT, decode, encode, set};
 
 const WORK: &str = "work/";
 const FAILED: &str = "failed/";
@@ -98,7 +99,7 @@ pub(crate) fn keys_with_work(names: &[String]) -> BTreeMap<&str, bool> {
 impl Letter {
     /// Returns the change that posts this letter. It has this `number` in this `epoch` of its sender.
     pub(crate) fn post(&self, (kind, key): (&str, &str), epoch: u64, number: u64) -> Change {
-        let (letters, sender) = (letters_to(kind, key), hash(&self.from));
+        let (letters, sender) = (letters_to(kind, key), fnv1a(&self.from));
         let name = format!("{letters}{sender:016x}/{epoch:016x}/{number:016x}");
         set(&name, Version::fresh(), encode(self), None)
     }

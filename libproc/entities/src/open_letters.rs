@@ -11,39 +11,39 @@ use crate::mail::Posted;
 /// Maximum number of open letters of an entity. Less than a page, so that each page has other letters.
 const OPEN_MAX: usize = 32;
 
-/// Marks an ask, a future or an `async` handler as the work of a letter or a reminder, and keeps that open.
+/// Held by each ask, future and `async` handler that a letter or a reminder has started. Keeps that letter or reminder open.
 #[derive(Clone, Default)]
-pub(crate) struct Work(Arc<()>);
+pub(crate) struct WorkToken(Arc<()>);
 
-/// Marks a timer as the work of a letter. It keeps the letter open only while its reply is missing, because an entity
-/// may have any number of long timers.
-pub(crate) struct TimerWork(Weak<()>);
+/// Weak [`WorkToken`] of a timer. It keeps the letter open only while its reply is missing, because an entity may have any
+/// number of long timers.
+pub(crate) struct TimerToken(Weak<()>);
 
-impl Work {
-    /// Returns true if an ask, a future or an `async` handler has this mark too.
+impl WorkToken {
+    /// Returns true if an ask, a future or an `async` handler holds this token too.
     pub(crate) fn is_in_progress(&self) -> bool {
         Arc::strong_count(&self.0) > 1
     }
 
-    pub(crate) fn is_same(&self, other: &Work) -> bool {
+    pub(crate) fn is_same(&self, other: &WorkToken) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    pub(crate) fn for_timer(&self) -> TimerWork {
-        TimerWork(Arc::downgrade(&self.0))
+    pub(crate) fn for_timer(&self) -> TimerToken {
+        TimerToken(Arc::downgrade(&self.0))
     }
 }
 
-impl TimerWork {
+impl TimerToken {
     /// Returns `None` if the letter has no other work and is closed.
-    pub(crate) fn begin(self) -> Option<Work> {
-        self.0.upgrade().map(Work)
+    pub(crate) fn begin(self) -> Option<WorkToken> {
+        self.0.upgrade().map(WorkToken)
     }
 }
 
 pub(crate) struct OpenLetter {
     pub(crate) posted: Box<Posted>,
-    pub(crate) work: Work,
+    pub(crate) work: WorkToken,
     /// True until a handler with `as answer` has replied.
     pub(crate) owes_reply: bool,
     /// True if the handler continues in [`Scope::run_async`](crate::Scope::run_async).
@@ -87,12 +87,12 @@ impl OpenLetters {
     }
 
     /// Closes the letter that this work belongs to, if it is still open.
-    pub(crate) fn close(&mut self, work: &Work) -> Option<Box<Posted>> {
+    pub(crate) fn close(&mut self, work: &WorkToken) -> Option<Box<Posted>> {
         self.close_if(|letter| letter.work.is_same(work))
     }
 
     /// Returns true if the letter that this work belongs to is open, and has no reply yet.
-    pub(crate) fn owes_reply(&self, work: &Work) -> bool {
+    pub(crate) fn owes_reply(&self, work: &WorkToken) -> bool {
         let mut letters = self.open.iter();
         letters.any(|it| it.owes_reply && it.work.is_same(work))
     }

@@ -5,13 +5,13 @@
 //! removed together with the first change that its own work stores, or when that work is over. Performs no I/O.
 
 use crate::journal::Journal;
-use crate::open_letters::Work;
+use crate::open_letters::WorkToken;
 
 struct OpenReminder {
     name: String,
     /// Number of its panics before this run.
     panics: u32,
-    work: Work,
+    work: WorkToken,
 }
 
 #[derive(Default)]
@@ -22,7 +22,7 @@ impl OpenReminders {
     pub(crate) fn open(
         &mut self,
         (name, panics): (String, u32),
-        work: Work,
+        work: WorkToken,
         journal: &mut Journal,
         now_ms: u64,
     ) {
@@ -49,19 +49,19 @@ impl OpenReminders {
     }
 
     /// Returns true if this work belongs to an open reminder.
-    pub(crate) fn has(&self, work: &Work) -> bool {
+    pub(crate) fn has(&self, work: &WorkToken) -> bool {
         self.0.iter().any(|open| open.work.is_same(work))
     }
 
     /// Returns the name and the panics of the reminder that this work belongs to. The caller removes it from the journal.
-    pub(crate) fn take(&mut self, work: &Work) -> Option<(String, u32)> {
+    pub(crate) fn take(&mut self, work: &WorkToken) -> Option<(String, u32)> {
         let position = self.0.iter().position(|open| open.work.is_same(work))?;
         let open = self.0.remove(position);
         Some((open.name, open.panics))
     }
 
     /// Removes the reminder of the work that has `acted`, and those whose work is over.
-    pub(crate) fn close(&mut self, acted: Option<&Work>, journal: &mut Journal) {
+    pub(crate) fn close(&mut self, acted: Option<&WorkToken>, journal: &mut Journal) {
         self.0.retain(|open| {
             let has_acted = acted.is_some_and(|work| open.work.is_same(work));
             let stays = open.work.is_in_progress() && !has_acted;

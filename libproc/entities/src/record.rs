@@ -173,12 +173,6 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, rmp_serde::
     rmp_serde::from_slice(bytes)
 }
 
-/// FNV-1a. Must not change: it is part of the stored data.
-pub(crate) fn hash(text: &str) -> u64 {
-    let fold = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, fold)
-}
-
 /// Returns a change that sets a variable if it is at the expected version.
 pub(crate) fn set(
     name: &str,

@@ -8,10 +8,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use libproc::__private::fnv1a;
 use state::{Storage, StorageError, Version};
 
 use crate::commit::commit;
-use crate::record::{Names, Record, decode, encode, hash, set};
+use crate::record::{Names, Record, decode, encode, set};
 
 /// Number of variables among which the entities of a kind are distributed.
 const SHARDS: u64 = 64;
@@ -55,7 +56,7 @@ pub(crate) async fn schedule(
         // Fails if another host has just created it.
         commit(storage, &[change], &used, (None, Some(version)), PATIENCE).await?;
     }
-    let name = name_of(kind, Some(hash(key) % SHARDS));
+    let name = name_of(kind, Some(fnv1a(key) % SHARDS));
     loop {
         let (mut shard, was) = read(storage, &name).await?;
         let before = match due {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use libproc::prelude::*;
 
 use crate::entity::Entity;
-use crate::open_letters::Work;
+use crate::open_letters::WorkToken;
 use crate::origin::Origin;
 use crate::shell::Shell;
 
@@ -53,7 +53,7 @@ impl<A: Entity> Shell<A> {
                     name: name.clone(),
                     panics,
                 });
-                inner.inbox.work = Some(Work::default());
+                inner.inbox.work = Some(WorkToken::default());
                 let length = inner.journal.length();
                 state.reminded(&name, scope);
                 let inner = &mut *scope.inner;

@@ -3,22 +3,18 @@
 
 use std::net::SocketAddr;
 
+use libproc::__private::fnv1a;
+
 /// Returns the hosts in the order of preference for this entity.
 pub(crate) fn order(key: &str, hosts: impl IntoIterator<Item = SocketAddr>) -> Vec<SocketAddr> {
-    let key = hash(key.bytes());
-    let weight = |host: &SocketAddr| mix(key ^ hash(host.to_string().bytes()));
+    let key = fnv1a(key);
+    let weight = |host: &SocketAddr| mix(key ^ fnv1a(&host.to_string()));
     let mut hosts: Vec<_> = hosts
         .into_iter()
         .map(|host| (weight(&host), host))
         .collect();
     hosts.sort_unstable_by(|a, b| b.cmp(a));
     hosts.into_iter().map(|(_, host)| host).collect()
-}
-
-/// FNV-1a. Must not change: nodes of all versions must compute the same hash.
-fn hash(bytes: impl Iterator<Item = u8>) -> u64 {
-    let fold = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    bytes.fold(0xcbf2_9ce4_8422_2325, fold)
 }
 
 /// Mixes the bits of a hash (the finalizer of SplitMix64).

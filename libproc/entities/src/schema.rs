@@ -186,10 +186,9 @@ struct Probe<'a> {
     path: u64,
 }
 
-/// FNV-1a. Must not change: it is part of the stored data.
+/// Must not change: it is part of the stored data.
 fn hash(path: u64, name: &str) -> u64 {
-    let fold = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    (name.bytes().chain([0])).fold(path ^ 0xcbf2_9ce4_8422_2325, fold)
+    libproc::__private::fnv1a_seeded(path, name.bytes().chain([0]))
 }
 
 fn no_data<T>() -> Result<T, Error> {

@@ -21,8 +21,8 @@ const CHECK: Duration = Duration::from_millis(5);
 /// Time for which a closing entity waits for asks and futures that no request depends on.
 const BACKGROUND: Duration = Duration::from_secs(2);
 
-/// Handles a message that was set aside.
-type SetAside<A> = Box<dyn FnOnce(&mut Shell<A>, &mut Context<Shell<A>>) + Send>;
+/// Handles a stashed request.
+type Stashed<A> = Box<dyn FnOnce(&mut Shell<A>, &mut Context<Shell<A>>) + Send>;
 
 /// State of an entity that stops once its requests are answered.
 pub(crate) struct Finishing<A: Entity> {
@@ -33,7 +33,7 @@ pub(crate) struct Finishing<A: Entity> {
     lingers: bool,
     /// New requests, which are for its next instance. They are handled in the second half of the time, because an
     /// answer may depend on them. `None`: new requests no longer wait.
-    set_aside: Option<VecDeque<SetAside<A>>>,
+    stash: Option<VecDeque<Stashed<A>>>,
 }
 
 /// Returns the time from which no `async` handler of a new request begins on a host that stops at `until`. The last
@@ -85,7 +85,7 @@ impl<A: Entity> Shell<A> {
                         since: Instant::now(),
                         until,
                         lingers,
-                        set_aside: Some(VecDeque::new()),
+                        stash: Some(VecDeque::new()),
                     }));
                     self.finish(ctx);
                 }
@@ -93,7 +93,7 @@ impl<A: Entity> Shell<A> {
         }
     }
 
-    /// Handles a new request, unless the entity is finishing and sets it aside.
+    /// Handles a new request, unless the entity is finishing and stashes it.
     pub(crate) fn respond_unless_finishing<M: Wire>(
         &mut self,
         message: M,
@@ -104,10 +104,10 @@ impl<A: Entity> Shell<A> {
         A: On<M>,
     {
         let finishing = self.inner.finishing.as_mut();
-        let Some(set_aside) = finishing.and_then(|finishing| finishing.set_aside.as_mut()) else {
+        let Some(stash) = finishing.and_then(|finishing| finishing.stash.as_mut()) else {
             return self.respond_to_new(message, request, ctx);
         };
-        if set_aside.len() >= HELD_MAX {
+        if stash.len() >= HELD_MAX {
             return Soon::Later(Later::failed(AskError::Busy));
         }
         let ((answer, later), deadline) = (Unhandled::new(), current_deadline());
@@ -121,18 +121,18 @@ impl<A: Entity> Shell<A> {
                 Soon::Later(later) => later.forward(answer),
             }
         };
-        set_aside.push_back(Box::new(ctx.postponed(respond)));
+        stash.push_back(Box::new(ctx.postponed(respond)));
         Soon::Later(later)
     }
 
-    /// Handles the requests that were set aside, until one of them has an `async` handler.
-    fn handle_set_aside(&mut self, ctx: &mut Context<Self>) {
+    /// Handles the stashed requests, until one of them has an `async` handler.
+    fn unstash(&mut self, ctx: &mut Context<Self>) {
         while !self.inner.is_handling
             && self.inner.queued.is_empty()
             && let Some(finishing) = &mut self.inner.finishing
         {
-            let Some(respond) = finishing.set_aside.as_mut().and_then(VecDeque::pop_front) else {
-                finishing.set_aside = None;
+            let Some(respond) = finishing.stash.as_mut().and_then(VecDeque::pop_front) else {
+                finishing.stash = None;
                 return;
             };
             respond(self, ctx);
@@ -164,13 +164,13 @@ impl<A: Entity> Shell<A> {
         if now < until && (owes_answer || works || lingers) {
             ctx.after(CHECK, Self::finish);
             if now >= since + (until - since) / 2 {
-                self.handle_set_aside(ctx);
+                self.unstash(ctx);
             }
             return;
         }
-        // Requests that were set aside fail with `NoProcess`, like those that remain in the mailbox.
+        // Stashed requests fail with `NoProcess`, like those that remain in the mailbox.
         let finishing = self.inner.finishing.as_mut();
-        let unhandled = finishing.and_then(|finishing| finishing.set_aside.take());
+        let unhandled = finishing.and_then(|finishing| finishing.stash.take());
         if let Some(messages @ 1..) = unhandled.map(|unhandled| unhandled.len()) {
             tracing::info!(upid = %ctx.upid(), messages, "messages not delivered: the entity stops");
         }

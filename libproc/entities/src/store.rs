@@ -347,7 +347,7 @@ impl Store {
                     () = leases::watch(&entity_store, &tell, address, length) => {}
                 }
             };
-            let work = Some(Box::pin(work) as Work);
+            let work = Some(Box::pin(work) as Task);
             let renewer = self.node.spawn_anonymous(Background { work });
             (lease, renewer.upid().clone())
         };
@@ -356,17 +356,17 @@ impl Store {
     }
 }
 
-type Work = futures_util::future::BoxFuture<'static, ()>;
+type Task = futures_util::future::BoxFuture<'static, ()>;
 
 /// Runs a future until it completes or the node is shut down.
 pub(crate) fn run_in_background(node: &Node, work: impl Future<Output = ()> + Send + 'static) {
-    let work = Some(Box::pin(work) as Work);
+    let work = Some(Box::pin(work) as Task);
     node.spawn_anonymous(Background { work });
 }
 
 /// Runs a future until it completes or the node is shut down.
 struct Background {
-    work: Option<Work>,
+    work: Option<Task>,
 }
 
 impl Actor for Background {

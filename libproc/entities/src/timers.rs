@@ -6,7 +6,7 @@ use std::time::Duration;
 use libproc::prelude::*;
 
 use crate::entity::Entity;
-use crate::open_letters::{TimerWork, Work};
+use crate::open_letters::{TimerToken, WorkToken};
 use crate::scope::Scope;
 
 /// Identifies a timer of an entity, for [`Scope::cancel`].
@@ -92,11 +92,11 @@ impl<A: Entity> Scope<'_, A> {
             Running::Message => Running::Message,
             Running::Start | Running::Timer(_) => Running::Timer(function),
         };
-        let work = self.inner.inbox.work.as_ref().map(Work::for_timer);
+        let work = self.inner.inbox.work.as_ref().map(WorkToken::for_timer);
         let timer = self.ctx.after(after, move |shell, ctx| {
             shell.inner.timers.end(is_repeated);
             shell.inner.timers.running = running;
-            shell.resume(work.and_then(TimerWork::begin), ctx, then);
+            shell.resume(work.and_then(TimerToken::begin), ctx, then);
             shell.inner.timers.running = Running::Message;
         });
         EntityTimer {

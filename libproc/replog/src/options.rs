@@ -123,8 +123,7 @@ const ENTRY_EXTRA: u64 = 4096;
 /// Returns the id for the name of a log. Uses FNV-1a, which must not change.
 #[must_use]
 pub fn cluster_of(log: &str) -> ClusterId {
-    let fold = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    ClusterId(log.bytes().fold(0xcbf2_9ce4_8422_2325, fold))
+    ClusterId(libproc::__private::fnv1a(log))
 }
 
 #[cfg(test)]

@@ -121,21 +121,21 @@ impl<'de> Container<'_, 'de> {
         let left = self.left.checked_sub(1)?;
         let field = match self.unnamed {
             None => Field::Name(self.known_name()?),
-            Some(place) => self.unnamed_field(place),
+            Some(index) => self.unnamed_field(index),
         };
         self.left = left;
         Some(field)
     }
 
     #[cold]
-    fn unnamed_field(&mut self, place: u32) -> Field {
-        self.unnamed = Some(place + 1);
+    fn unnamed_field(&mut self, index: u32) -> Field {
+        self.unnamed = Some(index + 1);
         // `names` may contain aliases, and another version of the struct may have more or fewer
         // fields. In these cases use positions, which hand-written types do not always support.
-        let all = place + self.left;
-        match self.names.get(place as usize) {
+        let all = index + self.left;
+        match self.names.get(index as usize) {
             Some(name) if self.names.len() == all as usize => Field::Name(name),
-            _ => Field::Place(place),
+            _ => Field::Index(index),
         }
     }
 
@@ -147,12 +147,12 @@ impl<'de> Container<'_, 'de> {
             return None;
         };
         let (name, rest) = rest.split_at_checked(usize::from(marker & 0x1f))?;
-        let place = self
+        let index = self
             .names
             .iter()
             .position(|known| is_same(known.as_bytes(), name))?;
-        let known = self.names[place];
-        self.names = &self.names[place + 1..];
+        let known = self.names[index];
+        self.names = &self.names[index + 1..];
         self.decoder.rest = rest;
         Some(known)
     }

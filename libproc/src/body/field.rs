@@ -8,7 +8,7 @@ use serde::forward_to_deserialize_any;
 pub(super) enum Field {
     Name(&'static str),
     /// Position of the field.
-    Place(u32),
+    Index(u32),
 }
 
 impl<'de> Deserializer<'de> for Field {
@@ -18,7 +18,7 @@ impl<'de> Deserializer<'de> for Field {
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self {
             Field::Name(name) => visitor.visit_borrowed_str(name),
-            Field::Place(place) => visitor.visit_u64(place.into()),
+            Field::Index(index) => visitor.visit_u64(index.into()),
         }
     }
 

@@ -7,9 +7,9 @@ use actix::{Handler, Message};
 use tokio::time::Instant;
 
 use super::{Context, due_after};
+use crate::callback::closure;
 use crate::process::Process;
 use crate::timer::Timer;
-use crate::work::closure;
 
 /// # Timers
 /// Do something later.

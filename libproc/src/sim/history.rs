@@ -141,7 +141,7 @@ pub(super) fn record(
 /// Records a system message. Protocol messages are recorded where their content is known.
 pub(crate) fn note(node: &Node, to: &Upid, message: &System) {
     match message {
-        System::Work(_) => record(node, to, None, "(work)", ()),
+        System::Callback(_) => record(node, to, None, "(work)", ()),
         System::Reply { number, outcome } => {
             let error = outcome.as_ref().err().map(ToString::to_string);
             record(node, to, None, "(answer)", (number, error));

@@ -3,6 +3,7 @@
 //! The numbers identify the attempt. The name of the item is only there for people, so its characters can be replaced
 //! and its end cut off. The format must not change: restarted frameworks ask for their tasks by id.
 
+use libproc::__private::fnv1a;
 use types::TaskId;
 
 /// Maximum length of the names of queue and item in a task id, in bytes.
@@ -43,7 +44,7 @@ pub(super) fn number_of(variable: &str) -> Option<u64> {
 
 /// Returns a token for timers that no other queue of the framework has.
 pub(super) fn token(queue: &str) -> u64 {
-    hash(queue) | (1 << 63) // frameworks use small numbers
+    fnv1a(queue) | (1 << 63) // frameworks use small numbers
 }
 
 /// Returns the name of a queue in task ids. It gets a hash if characters are missing, so that it is unique.
@@ -52,7 +53,7 @@ fn prefix(queue: &str) -> String {
     if name == queue && !name.is_empty() {
         name
     } else {
-        format!("{name}-{:016x}", hash(queue))
+        format!("{name}-{:016x}", fnv1a(queue))
     }
 }
 
@@ -62,12 +63,6 @@ fn plain(c: char) -> char {
     } else {
         '-'
     }
-}
-
-/// FNV-1a: the same in all versions and on all machines.
-fn hash(text: &str) -> u64 {
-    let add = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, add)
 }
 
 #[cfg(test)]

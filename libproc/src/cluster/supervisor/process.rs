@@ -370,13 +370,13 @@ fn fault_of(error: &SpawnOnError, placed: bool) -> (Fault, bool) {
     match error {
         // The process was certainly not started.
         SpawnOnError::Node(AskError::Refused | AskError::NoProcess | AskError::Busy) => {
-            (Fault::Place, false)
+            (Fault::Node, false)
         }
-        SpawnOnError::Node(_) => (Fault::Place, true),
+        SpawnOnError::Node(_) => (Fault::Node, true),
         SpawnOnError::NoMember | SpawnOnError::Draining | SpawnOnError::TooMany => {
-            (Fault::Place, false)
+            (Fault::Node, false)
         }
-        SpawnOnError::IdTaken(_) if placed => (Fault::Place, false),
+        SpawnOnError::IdTaken(_) if placed => (Fault::Node, false),
         SpawnOnError::IdTaken(_)
         | SpawnOnError::UnknownKind(_)
         | SpawnOnError::InvalidId(_)

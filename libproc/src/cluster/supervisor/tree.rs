@@ -47,7 +47,7 @@ pub(crate) enum Fault {
     /// The child failed.
     Own,
     /// The node is unreachable or full. Does not count as a restart.
-    Place,
+    Node,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -187,7 +187,7 @@ impl Tree {
         (now, chance): (Instant, f64),
     ) -> Vec<Output> {
         // One unavailable node must not keep independent children from starting on other nodes.
-        self.child(index).was_started |= fault == Fault::Place;
+        self.child(index).was_started |= fault == Fault::Node;
         self.over(index, fault, why, (now, chance));
         self.advance()
     }

@@ -147,7 +147,7 @@ fn child_on_unreachable_node_is_retried_and_blocks_later_children() {
         }
         assert_eq!(tree.begin(), [Start(0)]);
         for round in 0..20 {
-            let outputs = tree.not_started(0, Fault::Place, "far", (now, 0.0));
+            let outputs = tree.not_started(0, Fault::Node, "far", (now, 0.0));
             let mut expected = vec![Wait(0, Backoff::new().wait(round, 0.0))];
             expected.extend((others && round == 0).then_some(Start(1)));
             assert_eq!(outputs, expected);

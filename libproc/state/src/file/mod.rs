@@ -243,7 +243,7 @@ fn are_applied(
 }
 
 /// Runs blocking work on a thread for blocking tasks.
-async fn aside<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
 ) -> Result<T, StorageError> {
     let done = tokio::task::spawn_blocking(work).await;
@@ -259,13 +259,13 @@ impl Storage for FileStorage {
             let entry = record.map(|record| Entry::from_record(&name, &record).ok_or(()));
             entry.transpose().map_err(|()| StorageError::Damaged(name))
         };
-        aside(work).boxed()
+        run_blocking(work).boxed()
     }
 
     fn names(&self) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
         let this = self.clone();
         let work = move || this.with(names).map_err(|error| this.error("read", error));
-        aside(work).boxed()
+        run_blocking(work).boxed()
     }
 
     fn names_after(
@@ -279,7 +279,7 @@ impl Storage for FileStorage {
             let names = this.with(|database| names_after(database, &prefix, &after, most));
             names.map_err(|error| this.error("read", error))
         };
-        aside(work).boxed()
+        run_blocking(work).boxed()
     }
 
     fn entries(&self) -> BoxFuture<'_, Result<Vec<Entry>, StorageError>> {
@@ -294,7 +294,7 @@ impl Storage for FileStorage {
                 .map_err(|error| this.error("read", error))?;
             read.map_err(StorageError::Damaged)
         };
-        aside(work).boxed()
+        run_blocking(work).boxed()
     }
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'static, Result<bool, StorageError>> {
@@ -313,7 +313,7 @@ impl Storage for FileStorage {
                 let (storage, wanted) = (this.clone(), Arc::clone(&changes));
                 let work = move || Ok(storage.with(|database| write(database, &wanted, again)));
                 let path = this.shared.path.display();
-                match aside(work).await? {
+                match run_blocking(work).await? {
                     Ok(attempt) => {
                         if again {
                             *this.shared.trouble.lock() = None;
@@ -348,7 +348,7 @@ impl Storage for FileStorage {
         let shared = Arc::clone(&self.shared);
         async move {
             let path = shared.path.clone();
-            let checked = aside(move || room::check(&path, bytes)).await;
+            let checked = run_blocking(move || room::check(&path, bytes)).await;
             let lacks_room = checked.is_err();
             if shared.lacks_room.swap(lacks_room, Relaxed) != lacks_room {
                 room::log(&shared.path, checked.as_ref().err());

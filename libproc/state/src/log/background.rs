@@ -14,25 +14,25 @@ protocol! {
     pub(super) protocol Silent {}
 }
 
-type Work = BoxFuture<'static, ()>;
+type Task = BoxFuture<'static, ()>;
 
 /// Starts background tasks. Cheap to clone; the process ends when the last clone is dropped.
 #[derive(Clone)]
 pub(super) struct BackgroundTasks {
-    works: mpsc::UnboundedSender<Work>,
+    tasks: mpsc::UnboundedSender<Task>,
 }
 
 impl BackgroundTasks {
     pub(super) fn new(node: &Node) -> BackgroundTasks {
-        let (works, waiting) = mpsc::unbounded_channel();
+        let (tasks, waiting) = mpsc::unbounded_channel();
         let waiting = Some(waiting);
         node.spawn_anonymous(Worker { waiting });
-        BackgroundTasks { works }
+        BackgroundTasks { tasks }
     }
 
     /// Runs a task in the background.
-    pub(super) fn start(&self, work: impl Future<Output = ()> + Send + 'static) {
-        if self.works.send(Box::pin(work)).is_err() {
+    pub(super) fn start(&self, task: impl Future<Output = ()> + Send + 'static) {
+        if self.tasks.send(Box::pin(task)).is_err() {
             tracing::debug!("node has shut down, dropping a background task of its variables");
         }
     }
@@ -54,7 +54,7 @@ impl BackgroundTasks {
 }
 
 struct Worker {
-    waiting: Option<mpsc::UnboundedReceiver<Work>>,
+    waiting: Option<mpsc::UnboundedReceiver<Task>>,
 }
 
 impl Actor for Worker {
@@ -64,12 +64,12 @@ impl Actor for Worker {
         let Some(mut waiting) = self.waiting.take() else {
             return;
         };
-        let works = async move {
-            while let Some(work) = waiting.recv().await {
-                tokio::task::spawn_local(work);
+        let tasks = async move {
+            while let Some(task) = waiting.recv().await {
+                tokio::task::spawn_local(task);
             }
         };
-        ctx.defer(works, |_, (), ctx| ctx.stop());
+        ctx.defer(tasks, |_, (), ctx| ctx.stop());
     }
 }
 

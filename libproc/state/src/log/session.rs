@@ -27,7 +27,7 @@ pub(super) struct Inner {
     pub(super) opened: bool,
     /// Damage found in the log. No further entry is applied.
     pub(super) damage: Option<Damage>,
-    session: Option<Session>,
+    session: Option<WriterSession>,
     /// True if this storage was the writer and has been replaced by another one, or lost the leader
     /// of the log.
     pub(super) superseded: bool,
@@ -35,7 +35,7 @@ pub(super) struct Inner {
 }
 
 /// A period in which this storage is the writer.
-pub(super) struct Session {
+pub(super) struct WriterSession {
     pub(super) id: SessionId,
     pub(super) writer: Writer,
     messages: u64,
@@ -95,11 +95,11 @@ impl Inner {
         }
     }
 
-    pub(super) fn session(&self) -> Option<&Session> {
+    pub(super) fn session(&self) -> Option<&WriterSession> {
         self.session.as_ref()
     }
 
-    pub(super) fn session_mut(&mut self, id: SessionId) -> Option<&mut Session> {
+    pub(super) fn session_mut(&mut self, id: SessionId) -> Option<&mut WriterSession> {
         self.session.as_mut().filter(|session| session.id == id)
     }
 
@@ -107,7 +107,7 @@ impl Inner {
     pub(super) fn begin(&mut self, writer: Writer) -> SessionId {
         let id = SessionId::after(self.view.session());
         self.superseded = false;
-        self.session = Some(Session {
+        self.session = Some(WriterSession {
             id,
             writer,
             messages: 0,

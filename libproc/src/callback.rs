@@ -4,13 +4,13 @@ use std::any::Any;
 use std::marker::PhantomData;
 
 use crate::context::Context;
-use crate::envelope::Work;
+use crate::envelope::Callback;
 use crate::process::Process;
 
-/// Boxes `run` as work for an actor of type `A`.
+/// Boxes `run` as a callback for an actor of type `A`.
 pub(crate) fn closure<A: Process>(
     run: impl FnOnce(&mut A, &mut Context<A>) + Send + 'static,
-) -> Box<dyn Work> {
+) -> Box<dyn Callback> {
     Box::new(Closure {
         run,
         of: PhantomData,
@@ -22,7 +22,7 @@ struct Closure<A, F> {
     of: PhantomData<fn(A)>,
 }
 
-impl<A: Process, F: FnOnce(&mut A, &mut Context<A>) + Send> Work for Closure<A, F> {
+impl<A: Process, F: FnOnce(&mut A, &mut Context<A>) + Send> Callback for Closure<A, F> {
     fn run(self: Box<Self>, actor: &mut dyn Any, ctx: &mut dyn Any) {
         if let (Some(actor), Some(ctx)) = (actor.downcast_mut(), ctx.downcast_mut()) {
             (self.run)(actor, ctx);
