@@ -9,17 +9,15 @@ mod downloading;
 mod draining;
 pub(crate) mod fetching;
 mod following;
-pub(crate) mod forwarding;
+mod forwarding;
 mod from_executor;
 mod from_launcher;
 mod from_master;
 mod from_operator;
-mod keeping_volumes;
 pub(crate) mod launching;
 pub(crate) mod limiting;
 pub(crate) mod logs;
 pub(crate) mod members;
-pub(crate) mod naming;
 mod networking;
 mod preparing;
 pub(crate) mod provisioning;
@@ -29,8 +27,6 @@ mod resolving_secrets;
 pub(crate) mod stopping;
 mod taking;
 mod watching_disks;
-mod watching_firewall;
-mod watching_forwarder;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -56,10 +52,7 @@ use types::{Reason, Source, Task, TaskState, TaskStatus, UpdateId};
 
 use crate::agent::checkpointing::Checkpoints;
 use crate::agent::converting::Conversions;
-use crate::agent::forwarding::Forwarding;
 use crate::agent::logs::LogChecks;
-use crate::agent::naming::Naming;
-use crate::agent::networking::Networking;
 use crate::agent::recovering::UnresolvedExecutors;
 use crate::agent::stopping::Stopping;
 use crate::agent::watching_disks::DiskWatch;
@@ -72,6 +65,9 @@ use crate::garbage::Garbage;
 use crate::identity::{AgentIdentity, Home};
 use crate::launcher::{ExitStatus, Launch, LauncherEvent};
 use crate::nested::Nested;
+use crate::network::containers::ContainerNetworks;
+use crate::network::forwarder::Forwarding;
+use crate::network::names::ServiceNames;
 use crate::recovery::Recovery;
 use crate::registration::{Due, Registration};
 use crate::status_updates::{Forward, StatusUpdates, Taken};
@@ -115,10 +111,10 @@ pub(crate) struct Agent {
     /// Images of containers.
     pub(crate) images: Store,
     /// Networks of containers.
-    pub(crate) networking: Networking,
+    pub(crate) networks: ContainerNetworks,
     /// Published ports of services.
     pub(crate) forwarding: Forwarding,
-    pub(crate) naming: Naming,
+    pub(crate) names: ServiceNames,
     /// Containers without an executor: those that clients have started outside of all others, and
     /// nested ones that are still ending after the container around them.
     pub(crate) standalone: Nested,
@@ -232,9 +228,9 @@ impl Agent {
             conversions,
             volumes: Volumes::of(&options.work_dir),
             images: Store::new(options.images.store_directory(&options.work_dir)),
-            networking: Networking::default(),
+            networks: ContainerNetworks::new(&options),
             forwarding: Forwarding::default(),
-            naming: Naming::default(),
+            names: ServiceNames::new(&options, address.port()),
             fetching: Fetching::new(
                 options.fetcher.cache_size,
                 options.fetcher.cache_directory(&options.work_dir),
@@ -479,7 +475,7 @@ impl Agent {
             if status.state.is_terminal() {
                 self.adjust_for(of);
             }
-            self.update_instances();
+            self.forwarding.update_instances(&self.state, self.at.ip());
             let executor = self.state.executor_of(of);
             let network = executor.and_then(|(_, executor)| executor.network.as_ref());
             if network.is_some_and(|network| network.sockets.is_some()) {

@@ -322,12 +322,6 @@ impl Options {
         }
     }
 
-    /// Returns the address on which published ports of services are opened.
-    pub(crate) fn listen_ip(&self, agent: SocketAddr) -> IpAddr {
-        let options = self.forwarder.as_ref();
-        options.map_or(agent.ip(), |options| options.ip)
-    }
-
     /// Returns whether the agent can publish ports of containers: with firewall rules if it runs as root, and otherwise with
     /// its forwarder.
     fn publishes_ports(&self) -> bool {

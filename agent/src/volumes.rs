@@ -4,6 +4,9 @@
 //! data is lost, or its disk is not mounted. Only [`Volumes::discard`] removes data. It moves the directory away first, so
 //! that the agent can undo it until the removal is recorded.
 
+mod attach;
+mod problems;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -112,7 +115,7 @@ impl Volumes {
 
     /// Returns the root directory of the disk of a volume if it is missing: it does not exist, or nothing is mounted there
     /// although the disk has the type MOUNT.
-    pub(crate) fn missing_disk(&self, volume: &Resource) -> Option<PathBuf> {
+    fn missing_disk(&self, volume: &Resource) -> Option<PathBuf> {
         let root = root_of(volume, &self.work_dir)?;
         let is_mount = volume.disk.as_ref().is_some_and(|disk| disk.is_mount());
         let is_there = match is_mount {
@@ -123,7 +126,7 @@ impl Volumes {
     }
 
     /// Returns the directory of a volume. `None`: the resource is not a volume.
-    pub(crate) fn directory(&self, volume: &Resource) -> Option<PathBuf> {
+    fn directory(&self, volume: &Resource) -> Option<PathBuf> {
         place(&self.on_disk(volume).join("roles"), volume)
     }
 
@@ -131,7 +134,7 @@ impl Volumes {
     ///
     /// # Errors
     /// The files of the volume are missing, or the directory could not be made.
-    pub(crate) fn prepare(
+    fn prepare(
         &self,
         holding: &Holding,
         user: Option<&str>,
@@ -263,7 +266,7 @@ impl Volumes {
     }
 
     /// Returns the directories of volumes that still exist because their deletion failed, with the reasons.
-    pub(crate) fn undeleted(&self) -> BTreeMap<PathBuf, String> {
+    fn undeleted(&self) -> BTreeMap<PathBuf, String> {
         let mut all = self.undeleted.all();
         all.retain(|directory, _| directory.exists());
         all.clone()

@@ -10,7 +10,7 @@ use mesos_api::convert::terminal;
 use tokio::sync::mpsc;
 use types::{KillPolicy, Reason, TaskId, TaskInfo, TaskState, TaskStatus};
 
-use crate::checks::{self, Checked, Checker, of_image};
+use crate::checks::{self, Checked, Checker};
 use crate::ends::Input;
 use crate::running::watch;
 use crate::task_command::TaskCommand;
@@ -83,23 +83,7 @@ impl CommandExecutor {
     }
 
     fn start_process(&self, task: &TaskInfo) -> io::Result<TaskProcess> {
-        let Some(command) = &task.command else {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidInput,
-                "the task has no command",
-            ));
-        };
-        let mut environment = self.environment.clone();
-        environment.extend(command.environment.0.clone());
-        of_image::require(task, &environment)?;
-        let command = TaskCommand {
-            shell: command.shell,
-            value: command.value.clone(),
-            arguments: command.arguments.clone(),
-            environment,
-            directory: None,
-            output: None,
-        };
+        let command = TaskCommand::of(task, self.environment.clone())?;
         TaskProcess::start_on(&command, terminal(&task.opaque))
     }
 

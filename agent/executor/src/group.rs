@@ -17,7 +17,7 @@ use mesos_api::convert::terminal;
 use tokio::sync::mpsc;
 use types::{KillPolicy, Reason, TaskId, TaskInfo, TaskState};
 
-use crate::checks::{self, Checked, Checker, of_image};
+use crate::checks::{self, Checked, Checker};
 use crate::command::{Killed, KillingState, tell_end};
 use crate::ends::Input;
 use crate::place;
@@ -115,21 +115,8 @@ impl GroupExecutor {
     }
 
     fn start(&self, task: &TaskInfo, place: &Place, own: &OwnContainer) -> io::Result<TaskProcess> {
-        let Some(command) = &task.command else {
-            let text = "the task has no command";
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
-        };
-        let mut environment = own.variables(self.environment.clone());
-        environment.extend(command.environment.0.clone());
-        of_image::require(task, &environment)?;
-        let command = TaskCommand {
-            shell: command.shell,
-            value: command.value.clone(),
-            arguments: command.arguments.clone(),
-            environment,
-            directory: None,
-            output: Some(output(&task.task_id)?),
-        };
+        let mut command = TaskCommand::of(task, own.variables(self.environment.clone()))?;
+        command.output = Some(output(&task.task_id)?);
         TaskProcess::start_on_in(&command, terminal(&task.opaque), place)
     }
 

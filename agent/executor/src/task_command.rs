@@ -11,6 +11,9 @@ use std::{
 
 use containers::Place;
 use nix::unistd::{AccessFlags, access};
+use types::TaskInfo;
+
+use crate::checks::of_image;
 
 /// Search path of programs if `PATH` is not set, as in `execvp(3)`.
 const PATH_DEFAULT: &str = "/bin:/usr/bin";
@@ -44,6 +47,25 @@ pub struct TaskOutput {
 }
 
 impl TaskCommand {
+    /// Returns the command of a task, whose variables are added to `environment`.
+    pub(crate) fn of(
+        task: &TaskInfo,
+        mut environment: BTreeMap<String, String>,
+    ) -> io::Result<Self> {
+        let missing = || io::Error::new(io::ErrorKind::InvalidInput, "the task has no command");
+        let command = task.command.as_ref().ok_or_else(missing)?;
+        environment.extend(command.environment.0.clone());
+        of_image::require(task, &environment)?;
+        Ok(TaskCommand {
+            shell: command.shell,
+            value: command.value.clone(),
+            arguments: command.arguments.clone(),
+            environment,
+            directory: None,
+            output: None,
+        })
+    }
+
     /// Creates a command that runs a script with `sh -c`, with the environment of the executor.
     pub fn shell(script: impl Into<String>) -> TaskCommand {
         TaskCommand {

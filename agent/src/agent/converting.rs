@@ -6,9 +6,10 @@ use api::agent::Convert;
 use api::master::{ConversionOutcome, Converted, ReportHoldings};
 use libproc::env;
 use libproc::prelude::*;
-use types::Operation;
+use types::{Holding, Operation, VolumeFiles};
 
 use crate::agent::Agent;
+use crate::agent_state::{NotConverted, NotRemoved};
 use crate::volumes::Discarded;
 
 /// Maximum number of outcomes that are remembered.
@@ -101,6 +102,50 @@ impl Handler<Convert> for Agent {
 }
 
 impl Agent {
+    /// Moves the files of volumes away that are being destroyed. On success, `discarded` contains them.
+    fn discard_volumes(
+        &self,
+        operation: &Operation,
+        number: u64,
+        discarded: &mut Vec<Discarded>,
+    ) -> Result<(), NotConverted> {
+        let Operation::Destroy { volumes } = operation else {
+            return Ok(());
+        };
+        self.state.check_conversion(operation)?;
+        for volume in volumes {
+            let moved = self.volumes.discard(volume, number);
+            let moved = moved.map_err(|error| NotRemoved(error.to_string()))?;
+            discarded.extend(moved);
+        }
+        Ok(())
+    }
+
+    /// Looks for the files of all volumes, measures them, and reports changes.
+    pub(super) fn examine_volumes(&self, ctx: &mut Context<Self>) {
+        let holdings = self.state.holdings().iter();
+        let used = holdings.filter(|it| it.files != VolumeFiles::Unused);
+        let used: Vec<Holding> = used.cloned().collect();
+        if used.is_empty() {
+            return;
+        }
+        let volumes = self.volumes.clone();
+        let examined = tokio::task::spawn_blocking(move || {
+            let examine = |it: Holding| Some((it.volume()?.clone(), volumes.examine(&it)));
+            used.into_iter().filter_map(examine).collect::<Vec<_>>()
+        });
+        ctx.defer(examined, |agent, found, ctx| {
+            // Fails only if the examination panics.
+            if agent.state.volumes_examined(&found.unwrap_or_default()) {
+                for problem in agent.volumes.missing(agent.state.holdings()) {
+                    tracing::error!(problem, "a volume is missing");
+                }
+                agent.report_health(ctx);
+                agent.report_holdings(ctx);
+            }
+        });
+    }
+
     /// Tells the master the outcome of an operation when all changes so far are on disk.
     fn tell_outcome(&mut self, outcome: ConversionOutcome, ctx: &mut Context<Self>) {
         let total = self.state.total().clone();

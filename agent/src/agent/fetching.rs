@@ -12,7 +12,6 @@ use libproc::Context;
 use types::{ContainerId, ExecutorKind, Reason, TaskId, TaskInfo, TaskState, Uri};
 
 use crate::agent::Agent;
-use crate::agent::resolving_secrets::names;
 use crate::agent_state::{Executor, Phase, Released};
 use crate::fetcher::jobs::{FetchJob, UploadStep};
 use crate::fetcher::{FetchStep, Request, WHO};
@@ -20,6 +19,7 @@ use crate::helper::{Helper, JobId, Purpose};
 use crate::launcher::{Destroy, ExitStatus, Io, LaunchRequest, What};
 use crate::life::Input;
 use crate::sandbox::Sandbox;
+use crate::secrets::names;
 
 /// Returns the files that an executor needs before it can start: those of its own command, and of
 /// its first task or group.
@@ -90,7 +90,9 @@ impl Agent {
         let Some((_, tasks)) = queued.find(|(number, _)| *number == batch) else {
             return;
         };
-        let secrets = self.secrets_of_batch(container_id, batch);
+        let used = tasks.tasks().iter();
+        let used = used.filter_map(|task| executor.settings.secrets_of_task(&task.task_id));
+        let secrets: BTreeSet<String> = used.flat_map(names).collect();
         if uris.is_empty() && secrets.is_empty() {
             return self.provision_for_members(container_id, batch, ctx);
         }

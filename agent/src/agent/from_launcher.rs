@@ -89,7 +89,7 @@ impl Agent {
             return self.launch.settled(container_id.as_str());
         };
         self.disconnect(network, ctx);
-        self.remove_hosts_file(container_id);
+        self.names.remove_hosts_file(container_id);
         self.counters.executors_terminated += 1;
         let how = status.map_or_else(|| "was not launched".to_owned(), |how| how.to_string());
         tracing::info!(

@@ -98,9 +98,8 @@ impl Agent {
     pub(crate) fn kill_task(&mut self, message: KillTask, ctx: &mut Context<Self>) {
         let of = TaskOf::new(&message.framework_id, &message.task_id);
         self.state.note_kill(&of);
-        if !self.ends_after_connections(&message, ctx) {
-            self.kill_task_now(message, ctx);
-        }
+        let action = self.forwarding.drain(message, self.state.task(&of));
+        self.carry_out(action, ctx);
     }
 
     pub(crate) fn kill_task_now(&mut self, message: KillTask, ctx: &mut Context<Self>) {

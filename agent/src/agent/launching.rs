@@ -13,10 +13,10 @@ use types::{
 use crate::agent::Agent;
 use crate::agent::fetching::wanted;
 use crate::agent::provisioning::image_for;
-use crate::agent::resolving_secrets::add_to_launch;
 use crate::agent_state::{CommandOnly, Outcome, Phase, Prepared};
 use crate::launcher::{Destroy, LaunchError, LaunchRequest, What};
 use crate::life::{Input, Life, Needs, Output};
+use crate::secrets::add_to_launch;
 
 impl Agent {
     /// Starts an executor for its first task.
@@ -32,8 +32,15 @@ impl Agent {
             return;
         };
         let container_id = executor.container_id.clone();
-        if let Err(text) = self.assign_network(framework_id, executor_id) {
-            return self.not_launched(&container_id, text, ctx);
+        let (host, state) = ((self.info.hostname.as_str(), self.at.ip()), &self.state);
+        let network = match self.networks.assign(executor, host, state, &self.names) {
+            Ok(network) => network,
+            Err(text) => return self.not_launched(&container_id, text, ctx),
+        };
+        if network.is_some()
+            && let Some(executor) = self.state.executor_mut(framework_id, executor_id)
+        {
+            executor.network = network;
         }
         let Some(executor) = self.state.executor(framework_id, executor_id) else {
             return;

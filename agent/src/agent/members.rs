@@ -13,11 +13,11 @@ use types::{TaskId, TaskInfo};
 
 use crate::agent::Agent;
 use crate::agent::provisioning::why_not;
-use crate::agent::resolving_secrets::add_credentials;
 use crate::agent_state::Executor;
 use crate::containerizer::{ContainerDevices, ContainerSpec, Demand, Requirement};
 use crate::helper::Purpose;
 use crate::launcher::{ExitStatus, Io, LaunchRequest, What};
+use crate::secrets::{add_credentials, add_to_member};
 
 /// Returns the id under which the image of a task is stored, since its container may have several.
 fn own_id(container_id: &str, task_id: &TaskId) -> ContainerId {
@@ -160,11 +160,16 @@ impl Agent {
     ) {
         let executor = self.state.executor(framework_id, executor_id);
         let container_id = executor.map(|executor| executor.container_id.clone());
-        if let Some(container_id) = &container_id
-            && tasks
-                .iter()
-                .any(|task| self.has_lost_secrets(container_id, &task.task_id))
-        {
+        let container = container_id
+            .as_ref()
+            .and_then(|id| self.state.container(id));
+        let has_lost_secrets = |TaskInfo { task_id, .. }: &TaskInfo| {
+            container.is_some_and(|it| {
+                let used = it.executor.settings.secrets_of_task(task_id);
+                used.is_some() && it.activity.secrets.get(task_id).is_none()
+            })
+        };
+        if tasks.iter().any(has_lost_secrets) {
             let message = "The agent was restarted after it had received the secrets of the task";
             for task in tasks {
                 let of = TaskOf::new(framework_id, &task.task_id);
@@ -180,8 +185,7 @@ impl Agent {
                 self.state.volumes_made(&all);
                 let activity = container_id.and_then(|id| self.state.activity(&id));
                 if let Some(activity) = activity {
-                    let given = |id: &TaskId| tasks.iter().any(|task| task.task_id == *id);
-                    activity.secrets.retain(|task_id, _| !given(task_id));
+                    activity.secrets.remove(&tasks);
                 }
                 let group = LaunchGroup {
                     tasks,
@@ -207,15 +211,15 @@ impl Agent {
             return Ok(Vec::new());
         }
         for task in tasks {
-            let Some(own) = self.own_container(executor, &task.task_id)? else {
+            let Some(mut own) = self.own_container(executor, &task.task_id)? else {
                 continue; // the task uses no secrets either
             };
-            let secrets = self.secrets_of_member(&executor.container_id, &task.task_id)?;
-            let own = OwnContainer {
-                secret_variables: secrets.variables,
-                secret_files: secrets.files,
-                ..own
-            };
+            let container = self.state.container(&executor.container_id);
+            let values = container.and_then(|it| it.activity.secrets.get(&task.task_id));
+            let used = executor.settings.secrets_of_task(&task.task_id);
+            if let Some((used, values)) = used.zip(values) {
+                add_to_member(&mut own, used, values)?;
+            }
             all.insert(task.task_id.clone(), own);
         }
         Ok(match all.is_empty() {
@@ -232,7 +236,13 @@ impl Agent {
     ) -> Result<Option<OwnContainer>, String> {
         let request = executor.settings.of_task(task_id);
         let devices = self.devices_of_member(executor, task_id)?;
-        let volumes = self.volumes_of_member(executor, task_id)?;
+        let mut volumes = Vec::new();
+        if let Some(task) = executor.tasks.get(task_id) {
+            let (user, holdings) = (self.user_for(task.user.as_deref())?, self.state.holdings());
+            volumes = self
+                .volumes
+                .attach(holdings, &task.resources, user.as_deref(), None)?;
+        }
         if request.is_none() && devices == ContainerDevices::default() && volumes.is_empty() {
             return Ok(None);
         }

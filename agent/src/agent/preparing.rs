@@ -94,8 +94,16 @@ impl Agent {
         environment.extend(devices.edits.environment.clone());
         let what = self.program_of(&new, &mut environment, ctx)?;
         let settings = executor.settings.own();
-        let volumes = executor.volumes();
-        let volumes = self.volumes_for(&volumes, user.as_deref(), Some(sandbox.directory()))?;
+        let has_mounts = self.options.containerizer.abilities().mounts;
+        let (used, holdings) = (executor.volumes(), self.state.holdings());
+        let links = (!has_mounts).then(|| sandbox.directory());
+        let volumes = self
+            .volumes
+            .attach(holdings, &used, user.as_deref(), links)?;
+        let hosts = || {
+            self.names
+                .new_hosts_file(framework_id, executor, &self.forwarding)
+        };
         let place = self.options.containerizer.place(&ContainerSpec {
             container_id: executor.container_id.as_str(),
             sandbox: sandbox.directory(),
@@ -107,9 +115,9 @@ impl Agent {
             request: settings,
             network: executor.network.as_ref(),
             volumes,
-            hosts: self.new_hosts_file(framework_id, executor),
+            hosts: has_mounts.then(hosts).flatten(),
         })?;
-        self.create_hosts_file(&place)?;
+        self.names.create_hosts_file(&place)?;
         let grace = match &what {
             What::Task(_) => {
                 let policy = task.kill_policy;
@@ -230,7 +238,7 @@ impl Agent {
             request: executor.settings.own(),
             network: executor.network.as_ref(),
             volumes: Vec::new(), // mounted already
-            hosts: self.hosts_file(&executor.container_id),
+            hosts: self.names.hosts_file(&executor.container_id),
         });
         if let Some(Place::Inside(inside)) = &mut place {
             let store = &self.images;

@@ -13,7 +13,6 @@ use types::{ContainerId, ExecutorKind};
 
 use crate::agent::Agent;
 use crate::agent::members::outermost;
-use crate::agent::resolving_secrets::add_credentials;
 use crate::agent_state::Prepared;
 use crate::containerizer::{ContainerRequest, ImageRequest, remedy};
 use crate::detect::disk_usage_ppm;
@@ -23,6 +22,7 @@ use crate::launcher::{Destroy, ExitStatus, Io, LaunchRequest, What};
 use crate::life::Input;
 use crate::options::ImageOptions;
 use crate::sandbox::Sandbox;
+use crate::secrets::add_credentials;
 
 /// Prefix of its log lines.
 const WHO: &str = "image";

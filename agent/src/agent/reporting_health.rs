@@ -51,6 +51,8 @@ impl Agent {
             ),
             blocks_tasks: false,
         });
+        let state = &self.state;
+        let volumes = self.volumes.problems(state.total(), state.holdings());
         let message = ReportHealth {
             agent_id,
             clock_ms: now_ms,
@@ -58,12 +60,11 @@ impl Agent {
                 .into_iter()
                 .chain(certificate)
                 .chain(deleted)
-                .chain(self.forwarder_problem())
-                .chain(self.forwarder_failure())
+                .chain(self.forwarding.problems())
                 .chain(self.firewall_problem())
-                .chain(self.volume_problems())
+                .chain(volumes)
                 .collect(),
-            unreachable: self.unreachable_peers(),
+            unreachable: self.forwarding.unreachable_peers(),
         };
         ctx.tell(&self.options.master, message);
     }

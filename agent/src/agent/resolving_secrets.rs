@@ -1,35 +1,21 @@
-//! Secrets of tasks. The agent asks the master for their values while it fetches files, keeps them in
-//! memory, and gives them to the process as variables and files.
+//! Asks the master for the secrets of a task, before its files are fetched.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
 use api::master::{FetchSecrets, NoSecrets};
-use api::secrets::{Recipient, Sealed, SecretValue, SecretValues};
-use containers::{Place, SecretFile};
+use api::secrets::{Recipient, Sealed, SecretValues};
 use libproc::{AskError, Context};
-use mesos_api::convert::UsedSecrets;
-use types::{ContainerId, TaskId};
 
 use crate::agent::Agent;
-use crate::containerizer::{ImageRequest, remedy};
 use crate::helper::{JobId, Purpose};
-use crate::launcher::LaunchRequest;
 
 /// Time limit for the answer of the master.
 const ANSWER: Duration = Duration::from_secs(10);
 /// Pause before the master is asked again, because it does not answer or does not know the agent yet.
 const RETRY: Duration = Duration::from_secs(1);
-
-/// Values that a task of a group receives from its executor.
-#[derive(Debug, Default)]
-pub(super) struct MemberSecrets {
-    pub(super) variables: BTreeMap<String, SecretValue>,
-    pub(super) files: Vec<SecretFile>,
-}
 
 impl Agent {
     /// Asks the master for the secrets of a job, until it answers or the job ends.
@@ -115,8 +101,7 @@ impl Agent {
             Purpose::HandOver(batch) => {
                 let tasks = self.state.tasks_of_batch(&id.container_id, batch);
                 if let Some(activity) = self.state.activity(&id.container_id) {
-                    let each = tasks.into_iter().map(|of| (of.task_id, values.clone()));
-                    activity.secrets.extend(each);
+                    activity.secrets.insert(tasks, &values);
                 }
             }
         }
@@ -124,55 +109,6 @@ impl Agent {
             true => self.continue_fetch(id.clone(), ctx),
             false => self.all_fetched(id, ctx),
         }
-    }
-
-    /// Returns the names of the secrets that the tasks of a group use.
-    pub(super) fn secrets_of_batch(
-        &self,
-        container_id: &ContainerId,
-        batch: u64,
-    ) -> BTreeSet<String> {
-        let Some(executor) = self.state.executor_in(container_id) else {
-            return BTreeSet::new();
-        };
-        let tasks = self.state.tasks_of_batch(container_id, batch).into_iter();
-        let used = tasks.filter_map(|of| executor.settings.secrets_of_task(&of.task_id));
-        used.flat_map(names).collect()
-    }
-
-    /// Returns whether the secrets of a task were lost, because the agent was restarted after it had
-    /// received them.
-    pub(super) fn has_lost_secrets(&self, container_id: &ContainerId, task_id: &TaskId) -> bool {
-        let container = self.state.container(container_id);
-        container.is_some_and(|container| {
-            let used = container.executor.settings.secrets_of_task(task_id);
-            used.is_some() && !container.activity.secrets.contains_key(task_id)
-        })
-    }
-
-    /// Returns the variables and files with the secrets of a task of a group.
-    ///
-    /// # Errors
-    /// A value cannot be used as requested.
-    pub(super) fn secrets_of_member(
-        &self,
-        container_id: &ContainerId,
-        task_id: &TaskId,
-    ) -> Result<MemberSecrets, String> {
-        let Some(container) = self.state.container(container_id) else {
-            return Ok(MemberSecrets::default());
-        };
-        let used = container.executor.settings.secrets_of_task(task_id);
-        let values = container.activity.secrets.get(task_id);
-        let Some((used, values)) = used.zip(values) else {
-            return Ok(MemberSecrets::default());
-        };
-        let variables = variables(used, values)?;
-        let variables = variables.map(|(name, text)| (name.to_owned(), SecretValue::new(text)));
-        Ok(MemberSecrets {
-            variables: variables.collect(),
-            files: files(used, values),
-        })
     }
 }
 
@@ -186,119 +122,5 @@ pub(super) fn explain_in_output(sandbox: &Path, who: &str, why: &str) {
         let file = File::create_new(sandbox.join(name));
         // The status of the task has the reason, too.
         let _ = file.and_then(|mut file| file.write_all(text.as_bytes()));
-    }
-}
-
-/// Returns the names of secrets.
-pub(super) fn names(used: &UsedSecrets) -> BTreeSet<String> {
-    used.names().into_iter().map(str::to_owned).collect()
-}
-
-/// Adds the secrets of an executor to the process that is about to be started.
-///
-/// # Errors
-/// A value cannot be used as requested.
-pub(super) fn add_to_launch(
-    request: &mut LaunchRequest,
-    used: &UsedSecrets,
-    values: &SecretValues,
-) -> Result<(), String> {
-    for (name, text) in variables(used, values)? {
-        request.environment.insert(name.to_owned(), text.to_owned());
-    }
-    match (used.files.is_empty(), &mut request.place) {
-        (true, _) => Ok(()),
-        (false, Place::New(container)) => {
-            container.secrets.extend(files(used, values));
-            Ok(())
-        }
-        (false, Place::Here | Place::Inside(_)) => Err(format!(
-            "files with secrets require Linux containers: {}",
-            remedy()
-        )),
-    }
-}
-
-/// Adds the credentials for the registry to the request for an image, if they are a secret.
-pub(super) fn add_credentials(
-    image: &mut ImageRequest,
-    used: Option<&UsedSecrets>,
-    values: Option<&SecretValues>,
-) {
-    let name = used.and_then(|used| used.image.as_ref());
-    if let Some(value) = name.and_then(|name| values?.get(name)) {
-        let text = String::from_utf8_lossy(value.as_bytes());
-        image.credentials = Some(text.into_owned());
-    }
-}
-
-/// Returns the environment variables with their values.
-fn variables<'a>(
-    used: &'a UsedSecrets,
-    values: &'a SecretValues,
-) -> Result<impl Iterator<Item = (&'a str, &'a str)>, String> {
-    let variables = used.variables.iter().map(|(variable, name)| {
-        let text = values.get(name).and_then(SecretValue::as_variable);
-        let text = text.ok_or_else(|| {
-            format!(
-                "the secret {name} is not a text, so it cannot be the value of the variable {variable}: use \
-                 it as a file"
-            )
-        })?;
-        Ok((variable.as_str(), text))
-    });
-    let variables: Vec<_> = variables.collect::<Result<_, String>>()?;
-    Ok(variables.into_iter())
-}
-
-fn files(used: &UsedSecrets, values: &SecretValues) -> Vec<SecretFile> {
-    let files = used.files.iter();
-    let files = files.filter_map(|(path, name)| {
-        Some(SecretFile {
-            target: path.into(),
-            content: values.get(name)?.as_bytes().to_vec(),
-        })
-    });
-    files.collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::launcher::{Io, What};
-
-    #[test]
-    fn values_become_variables_and_files() {
-        let used = UsedSecrets {
-            variables: BTreeMap::from([("PASSWORD".to_owned(), "db".to_owned())]),
-            files: BTreeMap::from([("/run/secrets/db".to_owned(), "db".to_owned())]),
-            image: None,
-        };
-        let values =
-            |value: &[u8]| SecretValues::from([("db".to_owned(), SecretValue::new(value))]);
-        let mut request = LaunchRequest {
-            container_id: "c".to_owned(),
-            sandbox: "/".into(),
-            user: None,
-            environment: BTreeMap::new(),
-            limits: Vec::new(),
-            outlives_agent: false,
-            grace: None,
-            io: Io::Files,
-            place: Place::New(Box::default()),
-            what: What::Builtin { start: Vec::new() },
-        };
-        add_to_launch(&mut request, &used, &values(b"hunter2")).unwrap();
-        assert_eq!(request.environment["PASSWORD"], "hunter2");
-        let Place::New(container) = &request.place else {
-            panic!("the place has changed");
-        };
-        assert_eq!(container.secrets[0].content, b"hunter2");
-        assert!(!format!("{:?}", container.secrets).contains("hunter2"));
-        let refused = add_to_launch(&mut request, &used, &values(&[0xff])).unwrap_err();
-        assert!(refused.contains("use it as a file"), "{refused}");
-        request.place = Place::Here;
-        let refused = add_to_launch(&mut request, &used, &values(b"x")).unwrap_err();
-        assert!(refused.contains("Linux containers"), "{refused}");
     }
 }

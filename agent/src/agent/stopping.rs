@@ -109,7 +109,7 @@ impl Agent {
     pub(crate) fn stop_when_empty(&mut self, ctx: &mut Context<Self>) {
         if self.stopping.is_some()
             && self.state.is_empty_but_for(self.leaves_lasting())
-            && !self.networking.is_busy()
+            && !self.networks.is_busy()
         {
             self.finish(ctx);
         }
@@ -130,7 +130,8 @@ impl Agent {
         }
         match leaving {
             Some(Leaving::ForGood | Leaving::Refused) => {
-                self.end_forwarder();
+                self.forwarding.end(&self.options.work_dir);
+                self.names.remove_from_machine();
                 self.forget_everything();
             }
             Some(Leaving::ForNow | Leaving::ForNewId) | None => {}
@@ -161,7 +162,7 @@ impl Agent {
         } else {
             Vec::new()
         };
-        self.leave_networks(&lasting);
+        self.networks.leave(&self.state, &lasting);
         for container_id in self.containers_to_end() {
             let Some(executor) = self.state.executor_in(&container_id) else {
                 continue;

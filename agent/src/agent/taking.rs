@@ -138,7 +138,7 @@ impl Agent {
         let user = user_of(framework, task.command.as_ref());
         let able = self.options.containerizer.abilities();
         check_task(task, user, able).map_err(|unmet| RejectReason::Invalid(unmet.to_string()))?;
-        self.has_network(match &task.executor {
+        self.networks.check_request(match &task.executor {
             Some(executor) => ContainerRequest::of_executor(executor),
             None => ContainerRequest::of_task(&task.opaque),
         })
@@ -158,7 +158,8 @@ impl Agent {
         let able = self.options.containerizer.abilities();
         let checked = check_group(executor, tasks, user_of(framework, first), able);
         checked.map_err(|unmet| RejectReason::Invalid(unmet.to_string()))?;
-        self.has_network(ContainerRequest::of_executor(executor))?;
+        self.networks
+            .check_request(ContainerRequest::of_executor(executor))?;
         let running = self.state.executor(framework_id, &executor.executor_id);
         let has_volume =
             |task: &TaskInfo| task.resources.iter().any(Resource::is_persistent_volume);

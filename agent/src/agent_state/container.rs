@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::secrets::SecretValues;
 use libproc::Timer;
-use types::{ContainerId, FrameworkId, TaskId, Uri};
+use types::{ContainerId, FrameworkId, Uri};
 
 use super::Executor;
 use crate::checkpoints::Key;
@@ -13,6 +13,7 @@ use crate::fetcher::jobs::FetchJob;
 use crate::helper::Purpose;
 use crate::launcher::LaunchRequest;
 use crate::nested::Nested;
+use crate::secrets::GroupSecrets;
 
 /// A container of an executor, from the admission of its first task until all its processes have
 /// exited.
@@ -37,7 +38,7 @@ pub(crate) struct Activity {
     /// Images that are being pulled, by the id under which the container stores them.
     pub(crate) images: BTreeMap<ContainerId, Purpose>,
     /// Secrets of tasks in groups, until their executor receives them.
-    pub(crate) secrets: BTreeMap<TaskId, SecretValues>,
+    pub(crate) secrets: GroupSecrets,
     /// Nested containers, and commands that were started in the container.
     pub(crate) nested: Nested,
     /// Last measured disk usage in bytes. `None`: the container has no disk limit, or was not

@@ -7,6 +7,7 @@
 use std::cell::Cell;
 use std::fs::{self, DirBuilder};
 use std::io::ErrorKind;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
@@ -14,25 +15,36 @@ use std::sync::OnceLock;
 
 use api::services::{APP, SERVICE};
 use containers::{HostsFile, Place};
-use libproc::Context;
-use networks::{Names, Network, ServiceRange, ServiceRanges, update_machine, update_services};
+use forwarder::Published;
+use networks::{Names, Network, ServiceRange, ServiceRanges, SocketServer};
+use networks::{update_machine, update_services};
 use types::{ContainerId, ExecutorKind, FrameworkId};
 
-use crate::agent::Agent;
-use crate::agent_state::Executor;
+use super::forwarder::Forwarding;
+use crate::Options;
+use crate::agent_state::{AgentState, Executor};
 use crate::containerizer::Requirement;
-use crate::service_names::{Viewer, lines};
+use crate::published_ports::to_name_server;
+use crate::service_names::Viewer;
 
 /// Directory in the work directory for files of containers, which is hidden from tasks.
-pub(crate) const DIRECTORY: &str = "forwarder";
+const DIRECTORY: &str = "forwarder";
 /// Extension of the files for `/etc/hosts`.
 const EXTENSION: &str = "hosts";
 /// Link to the file with the names of services for the machine, so that the next agent can remove them.
 const MACHINE: &str = "machine-names";
 
 /// Addresses and names of services on this machine.
-#[derive(Debug, Default)]
-pub(crate) struct Naming {
+#[derive(Debug)]
+pub(crate) struct ServiceNames {
+    /// Absolute path of [`DIRECTORY`].
+    directory: PathBuf,
+    /// Identifies this agent when it claims `local`.
+    agent: Names,
+    /// Addresses for containers on the bridge. `None`: the agent has no forwarder, so services have no addresses.
+    on_bridge: Option<ServiceRange>,
+    /// Path of `--machine-names`. `None`: only containers get the names.
+    machine_file: Option<PathBuf>,
     /// Addresses for programs that use the network of the machine. `None`: other agents have claimed all.
     local: OnceLock<Option<(ServiceRange, UnixListener)>>,
     /// True while files are being updated.
@@ -41,24 +53,69 @@ pub(crate) struct Naming {
     is_outdated: Cell<bool>,
 }
 
-impl Agent {
+impl ServiceNames {
+    /// Creates the state for the agent that listens on `port`.
+    pub(crate) fn new(options: &Options, port: u16) -> Self {
+        let directory = options.work_dir.join(DIRECTORY);
+        let (networks, forwarder) = (options.containerizer.networks(), options.forwarder.as_ref());
+        ServiceNames {
+            directory: std::path::absolute(&directory).unwrap_or(directory),
+            agent: networks.map_or_else(|| Names::new(port.into()), |it| it.names.clone()),
+            on_bridge: forwarder.map(|it| it.services),
+            machine_file: forwarder.and_then(|it| it.machine_names.clone()),
+            local: OnceLock::new(),
+            is_updating: false,
+            is_outdated: Cell::new(false),
+        }
+    }
+
     /// Returns the addresses of services for programs that use the network of the machine.
-    pub(crate) fn local_services(&self) -> Option<ServiceRange> {
-        self.options.forwarder.as_ref()?;
-        let claimed = self.naming.local.get_or_init(|| {
-            let networks = self.options.containerizer.networks();
-            let other = || Names::new(self.at.port().into());
-            let names = networks.map_or_else(other, |networks| networks.names.clone());
-            ServiceRange::claim(&names)
-        });
+    pub(super) fn local_services(&self) -> Option<ServiceRange> {
+        self.on_bridge?;
+        let claimed = self.local.get_or_init(|| ServiceRange::claim(&self.agent));
         claimed.as_ref().map(|(range, _)| *range)
     }
 
     /// Returns the addresses of services on a machine with a bridge.
-    pub(crate) fn service_ranges(&self) -> Option<ServiceRanges> {
-        let machine = self.local_services()?;
-        let bridge = self.options.forwarder.as_ref()?.services;
+    pub(super) fn service_ranges(&self) -> Option<ServiceRanges> {
+        let (machine, bridge) = (self.local_services()?, self.on_bridge?);
         Some(ServiceRanges { bridge, machine })
+    }
+
+    /// Returns the address at which containers on the bridge reach the name server of the machine. `None`: they cannot.
+    pub(super) fn relay(&self) -> Option<Ipv4Addr> {
+        let ranges = networks::name_server_of_machine().and_then(|_| self.service_ranges());
+        if ranges.is_none() {
+            tracing::warn!(
+                "a container can reach no name server of /etc/resolv.conf: set one with --default_container_dns"
+            );
+        }
+        Some(ranges?.bridge.name_server())
+    }
+
+    /// Returns whether a container reaches its name server through the forwarder.
+    pub(crate) fn needs_relay(&self, network: &Network) -> bool {
+        let is_relay = |range: ServiceRange| network.has_name_server(range.name_server());
+        network.bridge.is_some() && self.on_bridge.is_some_and(is_relay)
+    }
+
+    /// Returns whether any container reaches its name server through the forwarder.
+    pub(crate) fn is_relay_used(&self, state: &AgentState) -> bool {
+        let mut networks = state.living().filter_map(|it| it.network.as_ref());
+        networks.any(|network| self.needs_relay(network))
+    }
+
+    /// Returns the ports that the forwarder opens for these containers.
+    pub(crate) fn relay_ports(&self, state: &AgentState) -> Vec<Published> {
+        let is_used = self.is_relay_used(state);
+        let server = is_used.then(networks::name_server_of_machine).flatten();
+        let ports = server.and_then(|it| Some(to_name_server(self.local_services()?, it)));
+        ports.map(Vec::from).unwrap_or_default()
+    }
+
+    /// Returns the server that creates sockets in the network of a container.
+    pub(super) fn socket_server(&self, container_id: &str) -> SocketServer {
+        SocketServer::at(self.directory.join(container_id))
     }
 
     /// Returns the addresses of services for a container. `None`: it cannot reach them.
@@ -72,9 +129,7 @@ impl Agent {
     }
 
     fn hosts_path(&self, container_id: &ContainerId) -> PathBuf {
-        let path = self.options.work_dir.join(DIRECTORY);
-        let path = path.join(format!("{container_id}.{EXTENSION}"));
-        std::path::absolute(&path).unwrap_or(path)
+        self.directory.join(format!("{container_id}.{EXTENSION}"))
     }
 
     /// Returns the file with the services for a container that is being launched. `None`: it does not get one. Commands
@@ -83,6 +138,7 @@ impl Agent {
         &self,
         framework_id: &FrameworkId,
         executor: &Executor,
+        forwarding: &Forwarding,
     ) -> Option<HostsFile> {
         let is_isolated = executor.network.is_some()
             || executor.requirement_at_launch() == Requirement::Isolation;
@@ -91,10 +147,10 @@ impl Agent {
             ExecutorKind::Custom => is_isolated,
             ExecutorKind::Default => false,
         };
-        if !is_wanted || !self.options.containerizer.abilities().mounts {
+        if !is_wanted {
             return None;
         }
-        let services = self.service_lines(framework_id, executor)?;
+        let services = self.service_lines(framework_id, executor, forwarding)?;
         let path = self.hosts_path(&executor.container_id);
         Some(HostsFile { path, services })
     }
@@ -110,17 +166,14 @@ impl Agent {
         };
         self.make_directory(); // if this fails, writing reports the reason
         // A running update may have lines from before the container had a network.
-        self.naming.is_outdated.set(self.naming.is_updating);
+        self.is_outdated.set(self.is_updating);
         let created = container.create_hosts_file();
         created.map_err(|error| format!("could not write the names of services: {error}"))
     }
 
     fn make_directory(&self) {
-        let directory = self.options.work_dir.join(DIRECTORY);
-        let _ = DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(directory);
+        let mut builder = DirBuilder::new();
+        let _ = builder.recursive(true).mode(0o700).create(&self.directory);
     }
 
     /// Returns the file with the services of a running container. `None`: it has none.
@@ -135,42 +188,45 @@ impl Agent {
         let _ = fs::remove_file(self.hosts_path(container_id)); // most containers have none
     }
 
-    fn service_lines(&self, framework_id: &FrameworkId, executor: &Executor) -> Option<String> {
+    fn service_lines(
+        &self,
+        framework_id: &FrameworkId,
+        executor: &Executor,
+        forwarding: &Forwarding,
+    ) -> Option<String> {
         let range = self.services_for(executor.network.as_ref())?;
         let viewer = Viewer {
             framework_id,
             role: &executor.role(),
             app: app_of(executor),
         };
-        Some(lines(self.services(), self.scopes(), Some(viewer), range))
+        Some(forwarding.hosts_lines(Some(viewer), range))
     }
 
-    /// Updates the files of all containers, and that of the machine, after a change of services.
-    pub(crate) fn update_names(&mut self, ctx: &mut Context<Self>) {
-        let Some(options) = &self.options.forwarder else {
-            return;
-        };
-        if self.naming.is_updating {
-            self.naming.is_outdated.set(true);
-            return;
+    /// Returns a future that updates the files of all containers, and that of the machine, after a change of services. Call
+    /// [`end_update`](Self::end_update) after it. `None`: there are no files, or an update is running.
+    pub(crate) fn begin_update(
+        &mut self,
+        state: &AgentState,
+        forwarding: &Forwarding,
+    ) -> Option<impl Future<Output = ()> + use<>> {
+        self.on_bridge?;
+        if self.is_updating {
+            self.is_outdated.set(true);
+            return None;
         }
-        let of_machine = options.machine_names.clone();
-        let of_machine = of_machine.zip(self.local_services()).map(|(path, range)| {
-            let lines = lines(self.services(), self.scopes(), None, range);
-            (path, lines, Some(range))
-        });
-        let of_containers = self.state.living().filter_map(|executor| {
+        let of_machine = self.machine_file.clone().zip(self.local_services());
+        let of_machine =
+            of_machine.map(|(path, own)| (path, forwarding.hosts_lines(None, own), Some(own)));
+        let of_containers = state.living().filter_map(|executor| {
             let framework_id = executor.info.framework_id.as_ref()?;
             let path = self.hosts_path(&executor.container_id);
-            let lines = self.service_lines(framework_id, executor)?;
+            let lines = self.service_lines(framework_id, executor, forwarding)?;
             Some((path, lines, None))
         });
         let files: Vec<(PathBuf, String, Option<ServiceRange>)> =
             of_machine.into_iter().chain(of_containers).collect();
-        if files.is_empty() {
-            return;
-        }
-        self.naming.is_updating = true;
+        self.is_updating = !files.is_empty();
         let updating = libproc::blocking(move || {
             for (path, lines, of_machine) in files {
                 let updated = match of_machine {
@@ -187,20 +243,20 @@ impl Agent {
                 }
             }
         });
-        ctx.defer(updating, |agent, (), ctx| {
-            agent.naming.is_updating = false;
-            if agent.naming.is_outdated.take() {
-                agent.update_names(ctx);
-            }
-        });
+        self.is_updating.then_some(updating)
+    }
+
+    /// Records the end of an update. Returns true if another one is needed.
+    pub(crate) fn end_update(&mut self) -> bool {
+        self.is_updating = false;
+        self.is_outdated.take()
     }
 
     /// Removes the names of services from the `--machine-names` file of the previous agent, unless this agent uses the same.
-    pub(crate) fn replace_names_file(&self) {
-        let options = self.options.forwarder.as_ref();
-        let file = options.and_then(|options| options.machine_names.as_ref());
+    pub(crate) fn replace_machine_file(&self) {
+        let file = self.machine_file.as_ref();
         let file = file.map(|path| std::path::absolute(path).unwrap_or_else(|_| path.clone()));
-        let link = self.options.work_dir.join(DIRECTORY).join(MACHINE);
+        let link = self.directory.join(MACHINE);
         let earlier = fs::read_link(&link).ok();
         if earlier == file {
             return;
@@ -219,11 +275,10 @@ impl Agent {
     }
 
     /// Removes the names of services from the machine, when the agent does not return.
-    pub(crate) fn forget_names(&self) {
-        let options = self.options.forwarder.as_ref();
-        if let Some(path) = options.and_then(|options| options.machine_names.as_ref()) {
+    pub(crate) fn remove_from_machine(&self) {
+        if let Some(path) = &self.machine_file {
             self.remove_names_from(path);
-            let _ = fs::remove_file(self.options.work_dir.join(DIRECTORY).join(MACHINE));
+            let _ = fs::remove_file(self.directory.join(MACHINE));
         }
     }
 
@@ -239,7 +294,7 @@ impl Agent {
 }
 
 /// Returns the service of a command. `None`: it belongs to none.
-pub(crate) fn service_of(executor: &Executor) -> Option<&str> {
+pub(super) fn service_of(executor: &Executor) -> Option<&str> {
     label(executor, SERVICE)
 }
 
