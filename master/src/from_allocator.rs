@@ -51,7 +51,7 @@ impl Handler<Allocated> for MasterProcess {
             }
         }
         for framework_id in offers.keys() {
-            self.trim_rooms(framework_id);
+            self.preemptions.trim_rooms(&self.cluster, framework_id);
         }
         offers.retain(|_, offers| !offers.is_empty());
         for (framework_id, offers) in offers {
@@ -114,7 +114,7 @@ impl MasterProcess {
         }
         match self.cluster.add_offer(offer.clone()) {
             Ok(()) => {
-                self.room_offered(&offer);
+                self.preemptions.room_offered(&offer);
                 Some(offer)
             }
             Err(NoRoom::Framework | NoRoom::Agent) => {

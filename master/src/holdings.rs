@@ -42,7 +42,9 @@ impl MasterProcess {
         done: Done,
         ctx: &Context<Self>,
     ) {
-        let planned = self.plan_conversions(agent_id, operations, principal);
+        let planned = self
+            .whole_snapshot()
+            .plan_conversions(agent_id, operations, principal);
         let Planned {
             steps,
             offers,
@@ -78,7 +80,9 @@ impl MasterProcess {
         }
         self.debug_check_invariants();
     }
+}
 
+impl Snapshot {
     /// Checks the operations of an operator.
     fn plan_conversions(
         &self,
@@ -138,16 +142,14 @@ impl MasterProcess {
 
     /// Returns what counts for the quota of a role, including its reservations on agents that a new master still awaits.
     fn used_by(&self, role: &Role) -> ResourceQuantities {
-        let known = self.whole_snapshot().known_roles();
+        let known = self.known_roles();
         let mut used = known.get(role).map(|it| it.consumed()).unwrap_or_default();
         for (_, record) in self.recovered.iter() {
             used += &limits::reserved_for(role, &record.info.resources);
         }
         used
     }
-}
 
-impl Snapshot {
     fn holdings(&self) -> Vec<AgentHoldings> {
         let here = self.cluster.agents().map(|agent| {
             let away = agent.disconnected_ms;
@@ -206,9 +208,8 @@ fn held_resources(cluster: &ClusterState, holding: Holding, tasks: &[&Task]) -> 
 impl Handler<GetLimitsLeft> for MasterProcess {
     type Result = libproc::Reply<types::ResourceLimits>;
     fn handle(&mut self, message: GetLimitsLeft, _: &mut Context<Self>) -> Self::Result {
-        libproc::Reply(limits::left(&self.quotas, &message.role, |role| {
-            self.used_by(role)
-        }))
+        let used_by = |role: &Role| self.whole_snapshot().used_by(role);
+        libproc::Reply(limits::left(&self.quotas, &message.role, used_by))
     }
 }
 

@@ -44,13 +44,9 @@ impl MasterProcess {
         done: Done,
         ctx: &mut Context<Self>,
     ) {
-        let stored = self.registrar.apply(Operation::Maintain(maintenance));
-        ctx.defer(stored, move |this, outcome, ctx| {
-            if outcome.is_ok() {
-                this.maintained(ctx);
-                this.debug_check_invariants();
-            }
-            done.finish(outcome.map_err(Into::into));
+        self.store(Operation::Maintain(maintenance), done, ctx, |this, ctx| {
+            this.maintained(ctx);
+            Ok(())
         });
     }
 

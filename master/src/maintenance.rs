@@ -26,21 +26,16 @@ impl MasterProcess {
         if !self.knows_agent(&id) {
             return done.finish(Err(ChangeError::UnknownAgent));
         }
-        let stored = self.registrar.apply(Operation::Deactivate {
+        let operation = Operation::Deactivate {
             agent_id: id.clone(),
             set: set.clone(),
-        });
-        ctx.defer(stored, move |this, outcome, ctx| {
-            if let Err(error) = outcome {
-                return done.finish(Err(error.into()));
+        };
+        self.store(operation, done, ctx, move |this, ctx| {
+            if !this.refresh_awaited(&id) {
+                this.withdraw(&id, ctx);
+                this.cluster.deactivate(&id, set);
             }
-            if this.refresh_awaited(&id) {
-                return done.finish(Ok(()));
-            }
-            this.withdraw(&id, ctx);
-            this.cluster.deactivate(&id, set);
-            this.debug_check_invariants();
-            done.finish(Ok(()));
+            Ok(())
         });
     }
 
@@ -60,18 +55,15 @@ impl MasterProcess {
             return done.finish(Err(ChangeError::BecomesGone));
         }
         let since_ms = unix_ms();
-        let stored = self.registrar.apply(Operation::Drain {
+        let operation = Operation::Drain {
             agent_id: id.clone(),
             config,
             set: set.clone(),
             since_ms,
-        });
-        ctx.defer(stored, move |this, outcome, ctx| {
-            if let Err(error) = outcome {
-                return done.finish(Err(error.into()));
-            }
+        };
+        self.store(operation, done, ctx, move |this, ctx| {
             if this.refresh_awaited(&id) {
-                return done.finish(Ok(())); // it is told when it reregisters
+                return Ok(()); // it is told when it reregisters
             }
             this.withdraw(&id, ctx);
             let drain = Some(Drain {
@@ -82,8 +74,7 @@ impl MasterProcess {
             this.cluster.set_aside(&id, Aside { drain, set });
             this.tell_to_drain(&id, ctx);
             this.look_after_drain(&id, ctx);
-            this.debug_check_invariants();
-            done.finish(Ok(()));
+            Ok(())
         });
     }
 
@@ -99,23 +90,17 @@ impl MasterProcess {
             }
             Some(_) => {}
         }
-        let stored = self.registrar.apply(Operation::Reactivate(id.clone()));
-        ctx.defer(stored, move |this, outcome, _| {
-            if let Err(error) = outcome {
-                return done.finish(Err(error.into()));
-            }
+        let operation = Operation::Reactivate(id.clone());
+        self.store(operation, done, ctx, move |this, _| {
             this.cluster.reactivate(&id);
             if this.refresh_awaited(&id) {
-                return done.finish(Ok(()));
+                return Ok(());
             }
-            let Some(agent) = this.cluster.agent(&id) else {
-                return done.finish(Err(ChangeError::AgentRemoved));
-            };
+            let agent = this.cluster.agent(&id).ok_or(ChangeError::AgentRemoved)?;
             if this.cluster.is_active(agent) {
                 this.allocator_client.send(Command::ActivateAgent(id));
             }
-            this.debug_check_invariants();
-            done.finish(Ok(()));
+            Ok(())
         });
     }
 
@@ -175,7 +160,7 @@ impl MasterProcess {
             return self.awaited_agent_failed(id, ctx);
         }
         self.give_up_conversions(id, OperationState::GoneByOperator, ctx);
-        self.routing.is_outdated = true;
+        self.routing.invalidate();
         for (framework_id, status) in self.cluster.give_up_unreachable(id, word) {
             self.metrics
                 .ended(&framework_id, status.state, status.source, status.reason);

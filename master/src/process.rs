@@ -15,9 +15,10 @@ use types::{AgentId, FrameworkId, MasterInfo, TaskStatus};
 use crate::Options;
 use crate::allocator_client::AllocatorClient;
 use crate::allocator_process::AllocatorProcess;
-use crate::audit::{History, MachineEvents};
+use crate::audit::{Done, History, MachineEvents};
 use crate::awaited::AwaitedAgents;
 use crate::backlog::Backlog;
+use crate::change_error::ChangeError;
 use crate::cluster::{ClusterState, Framework, SnapshotMap};
 use crate::framework_metrics::EventCounts;
 use crate::held_offers::HeldOffers;
@@ -30,7 +31,7 @@ use crate::preemption::Preemptions;
 use crate::quota::Quotas;
 use crate::recall::Recall;
 use crate::registrar::{Recovered, Registrar};
-use crate::registry::{AgentRecord, Machines, RegistryLimits};
+use crate::registry::{AgentRecord, Machines, Operation, RegistryLimits};
 use crate::reregistration::Reregistration;
 use crate::routing::Routing;
 use crate::secrets::Recipients;
@@ -200,6 +201,32 @@ impl MasterProcess {
     /// Sets the files that this master shares with its keeper.
     pub(crate) fn store_uploads_in(&mut self, files: Files, masters: Masters) {
         self.uploading = Uploading::new(files, masters, self.options.uploads_size);
+    }
+
+    /// Returns the sender of the current message.
+    pub(crate) fn requester(&self, ctx: &Context<Self>) -> Requester {
+        if let Some(client) = &self.http_client {
+            return client.clone();
+        }
+        let ip = ctx.sender().map(|sender| sender.address().ip());
+        Requester::new(ctx.caller(), None, &self.options.grants).at(ip)
+    }
+
+    /// Stores an operation in the registry, lets `apply` change the state of the master when that has succeeded, and reports
+    /// the result to `done`.
+    pub(crate) fn store(
+        &mut self,
+        operation: Operation,
+        done: Done,
+        ctx: &mut Context<Self>,
+        apply: impl FnOnce(&mut Self, &mut Context<Self>) -> Result<(), ChangeError> + Send + 'static,
+    ) {
+        ctx.defer(self.registrar.apply(operation), |this, stored, ctx| {
+            let stored = stored.map_err(ChangeError::from);
+            let outcome = stored.and_then(|()| apply(this, ctx));
+            this.debug_check_invariants();
+            done.finish(outcome);
+        });
     }
 
     /// Returns the state at this time for a client.

@@ -14,7 +14,7 @@ use crate::audit::{Action, Change};
 use crate::change_error::ChangeError;
 use crate::cluster::Framework;
 use crate::process::MasterProcess;
-use crate::registry::{Operation, ProgramRecord, RegistryError};
+use crate::registry::{Operation, ProgramRecord, Registry, RegistryError};
 use crate::secrets::SecretError;
 
 /// Role in which the scheduler of services keeps the volumes of apps in the role `*`.
@@ -138,10 +138,7 @@ impl MasterProcess {
                 error => failed(&error),
             }));
         });
-        let stored = self.registrar.apply(operation);
-        ctx.defer(stored, |_, outcome, _| {
-            done.finish(outcome.map_err(ChangeError::from));
-        });
+        self.store(operation, done, ctx, |_, _| Ok(()));
     }
 
     /// Returns running tasks that have received the key of a program and have a port, those with volumes first.
@@ -168,24 +165,24 @@ impl MasterProcess {
         found.truncate(PROGRAM_TASKS_MAX);
         found
     }
+}
 
-    /// Returns the key of a program for one of its tasks.
-    pub(crate) fn key_for_task(
-        &self,
-        program: &str,
-        framework: &Framework,
-        task: &Task,
-    ) -> Result<SecretValue, SecretError> {
-        let (role, user) = (role_of(framework, task), user_of(framework, task));
-        let record = self.registrar.registry().programs().get(&role, program);
-        let record = record.filter(|record| record.user == user);
-        let record = record.ok_or_else(|| SecretError::NoProgram {
-            program: program.to_owned(),
-            role,
-            user: user.to_owned(),
-        })?;
-        Ok(record.key.to_secret())
-    }
+/// Returns the key of a program for one of its tasks.
+pub(crate) fn key_for_task(
+    registry: &Registry,
+    program: &str,
+    framework: &Framework,
+    task: &Task,
+) -> Result<SecretValue, SecretError> {
+    let (role, user) = (role_of(framework, task), user_of(framework, task));
+    let record = registry.programs().get(&role, program);
+    let record = record.filter(|record| record.user == user);
+    let record = record.ok_or_else(|| SecretError::NoProgram {
+        program: program.to_owned(),
+        role,
+        user: user.to_owned(),
+    })?;
+    Ok(record.key.to_secret())
 }
 
 /// Returns the user whose permission was checked when a task was launched.

@@ -58,11 +58,8 @@ pub(crate) enum QuotaError {
 impl MasterProcess {
     /// Sets several quotas after the registry has stored them all.
     pub(crate) fn set_quotas(&mut self, quotas: Quotas, done: Done, ctx: &mut Context<Self>) {
-        let stored = self.registrar.apply(Operation::SetQuotas(quotas.clone()));
-        ctx.defer(stored, move |this, outcome, ctx| {
-            if let Err(error) = outcome {
-                return done.finish(Err(error.into()));
-            }
+        let operation = Operation::SetQuotas(quotas.clone());
+        self.store(operation, done, ctx, move |this, ctx| {
             // This can include changes that are not stored yet. If they cannot be stored, the
             // master ends.
             this.quotas = this.registrar.registry().quotas().clone();
@@ -78,8 +75,7 @@ impl MasterProcess {
                 this.make_room(role, quota, ctx);
             }
             this.watch_claims(ctx);
-            this.debug_check_invariants();
-            done.finish(Ok(()));
+            Ok(())
         });
     }
 
@@ -187,16 +183,11 @@ impl MasterProcess {
             .iter()
             .map(|(role, weight)| (role.clone(), weight.thousandths()));
         let operation = Operation::SetWeights(thousandths.collect());
-        let stored = self.registrar.apply(operation);
-        ctx.defer(stored, move |this, outcome, _| {
-            if let Err(error) = outcome {
-                return done.finish(Err(error.into()));
-            }
+        self.store(operation, done, ctx, move |this, _| {
             tracing::debug!(?weights, "weights updated");
             this.options.weights.extend(weights.iter().cloned());
             this.allocator_client.send(Command::UpdateWeights(weights));
-            this.debug_check_invariants();
-            done.finish(Ok(()));
+            Ok(())
         });
     }
 

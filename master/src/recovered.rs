@@ -70,7 +70,7 @@ impl MasterProcess {
         });
         // Weights set by an operator take precedence over the flags.
         self.options.weights.extend(weights);
-        self.check_secret_keys();
+        self.secrets().check_keys();
     }
 
     /// Waits for agents and frameworks in the registry.

@@ -11,6 +11,7 @@ use types::{Constraint, FrameworkId, MAX_REQUESTS, OfferedTasks, Role};
 
 use crate::cluster::Framework;
 use crate::named_tasks::names_in;
+use crate::preemption::may_claim;
 use crate::process::MasterProcess;
 
 impl MasterProcess {
@@ -57,7 +58,7 @@ impl MasterProcess {
         if !roles.is_empty() {
             self.metrics.frameworks.of(&framework_id).revive(&roles);
         }
-        let may_claim = requests.iter().any(|it| self.may_claim(it));
+        let has_claims = requests.iter().any(|it| may_claim(it, &self.quotas));
         let has_waiting = !requests.is_empty();
         let names_tasks = |all: &[TaskRequest]| names_in(all).next().is_some();
         let names_tasks = names_tasks(&before) || names_tasks(&requests);
@@ -67,11 +68,11 @@ impl MasterProcess {
         if names_tasks {
             self.update_task_names();
         }
-        self.trim_rooms(&framework_id);
+        self.preemptions.trim_rooms(&self.cluster, &framework_id);
         self.allocator_client
             .send(Command::SetRequests(framework_id, entries));
         // Both look at the requests of all frameworks, which is too slow for each message.
-        if may_claim {
+        if has_claims {
             self.watch_claims(ctx);
         }
         if has_waiting {

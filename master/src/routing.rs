@@ -58,7 +58,7 @@ pub(crate) struct Routing {
     /// Instances of services when the routes were last computed.
     members: BTreeMap<FrameworkId, ServiceMembers>,
     /// True if services or forwarders have changed, or unreachable tasks have ended.
-    pub(crate) is_outdated: bool,
+    is_outdated: bool,
     /// True while changes are collected.
     is_running: bool,
     /// Time that the last update has taken.
@@ -108,6 +108,11 @@ impl Routing {
         };
         routing.update_scopes();
         routing
+    }
+
+    /// Makes the next update compute the routes again.
+    pub(crate) fn invalidate(&mut self) {
+        self.is_outdated = true;
     }
 
     fn update_scopes(&mut self) {

@@ -229,12 +229,9 @@ impl MasterProcess {
         ctx: &mut Context<Self>,
         done: crate::audit::Done,
     ) {
-        let stored = self.registrar.apply(Operation::SetAccess(record));
-        ctx.defer(stored, |this, outcome, ctx| {
-            if outcome.is_ok() {
-                this.apply_rules(ctx);
-            }
-            done.finish(outcome.map_err(Into::into));
+        self.store(Operation::SetAccess(record), done, ctx, |this, ctx| {
+            this.apply_rules(ctx);
+            Ok(())
         });
     }
 

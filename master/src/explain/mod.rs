@@ -87,7 +87,9 @@ impl MasterProcess {
                 let answer = master.options.offer_timeout;
                 let answer_ms = answer.map_or(HELD_MAX_MS, |answer| answer.as_millis() as u64);
                 let requests = checked.iter().map(|(id, request, _)| (id, request));
-                let in_vain = master.preempt_in_vain(requests);
+                let in_vain = master
+                    .preemptions
+                    .are_in_vain(&master.whole_snapshot(), requests);
                 let rooms = checked.iter().map(|(id, request, _)| {
                     let rooms = master.preemptions.rooms_for(id, &request.name);
                     let rooms = rooms.map(|(agent, tasks)| (agent.clone(), tasks));

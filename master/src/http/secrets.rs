@@ -45,22 +45,21 @@ fn serve(
         },
     )?;
     if !changes {
-        let secrets = master
-            .secret_summaries(&master.client(request))
-            .map_err(ChangeError::Secret)?;
-        return Ok(json(request, &secrets)?.into());
+        let client = master.client(request);
+        let secrets = master.secrets().summaries(&master.cluster, &client);
+        return Ok(json(request, &secrets.map_err(ChangeError::Secret)?)?.into());
     }
     let path = parts(request.uri().path()).unwrap_or_default();
     let name = path.into_iter().skip_while(|part| part != PATH).skip(1);
     let name = name.collect::<Vec<_>>().join("/");
-    if request.method() == Method::DELETE {
+    let (change, planned) = if request.method() == Method::DELETE {
         let change = master.change(request, Action::RemoveSecret(name.clone()))?;
-        return Ok(later(change, |done| master.remove_secret(&name, done, ctx)));
-    }
-    let change = master.change(request, Action::SetSecret(name.clone()))?;
-    let by = change.operator();
-    let value = SecretValue::new(request.body().to_vec());
-    Ok(later(change, |done| {
-        master.set_secret(&name, &value, &by, done, ctx);
-    }))
+        (change, master.secrets().remove(&name))
+    } else {
+        let change = master.change(request, Action::SetSecret(name.clone()))?;
+        let value = SecretValue::new(request.body().to_vec());
+        let planned = master.secrets().set(&name, &value, &change.operator());
+        (change, planned)
+    };
+    Ok(later(change, |it| master.store_secrets(planned, it, ctx)))
 }

@@ -351,7 +351,7 @@ impl Snapshot {
             Priority::of(&task.labels) == Priority::Low
                 && task.state != TaskState::Killing
                 && claim.may_stop(&task.role)
-                && !preemptions.stopped.contains_key(*of)
+                && !preemptions.was_stopped(of)
         };
         let tasks = self.live_tasks(agent).filter(may_stop);
         // A task without a report has just been launched.

@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 
-use api::authority::Requester;
 use api::master::{FetchSecrets, GetPublicKey, GetSecrets, NoSecrets, PublicKey, ReencryptSecrets};
 use api::master::{RemoveSecret, SecretSummary, SetSecret};
 use api::secrets::{CipherError, Recipient, Sealed, SecretValue};
 use libproc::prelude::*;
 
-use crate::audit::{Action, Change, Done};
+use super::{Planned, Secrets};
+use crate::audit::{Action, Done};
+use crate::change_error::ChangeError;
 use crate::process::MasterProcess;
 
 /// Maximum number of clients that are about to send a secret.
@@ -54,10 +55,14 @@ impl Handler<FetchSecrets> for MasterProcess {
         if !self.authorize_agent(&agent_id, "FetchSecrets", ctx) {
             return Reply(Err(NoSecrets::NotYet));
         }
-        let task = (&framework_id, &task_id);
-        let Some(values) = self.secrets_for(&agent_id, task, &names) else {
-            return Reply(Err(NoSecrets::NotYet));
+        let framework = self.cluster.framework(&framework_id);
+        let task = framework.and_then(|framework| framework.task(&task_id));
+        let Some((framework, task)) = framework.zip(task.filter(|it| it.agent_id == agent_id))
+        else {
+            return Reply(Err(NoSecrets::NotYet)); // this master may learn of the task later
         };
+        let values = self.secrets().for_task(framework, task, &names);
+        let task = (&framework_id, &task_id);
         let sealed = match values {
             Ok(values) => {
                 Sealed::of_values(&public_key, &values).map_err(|error| error.to_string())
@@ -72,11 +77,9 @@ impl Handler<FetchSecrets> for MasterProcess {
 impl Handler<GetSecrets> for MasterProcess {
     type Result = Reply<Result<Vec<SecretSummary>, String>>;
     fn handle(&mut self, _: GetSecrets, ctx: &mut Context<Self>) -> Self::Result {
-        let viewer = self.requester(ctx);
-        Reply(
-            self.secret_summaries(&viewer)
-                .map_err(|error| error.to_string()),
-        )
+        let (secrets, viewer) = (self.secrets(), self.requester(ctx));
+        let summaries = secrets.summaries(&self.cluster, &viewer);
+        Reply(summaries.map_err(|error| error.to_string()))
     }
 }
 
@@ -92,83 +95,69 @@ impl Handler<GetPublicKey> for MasterProcess {
 impl Handler<SetSecret> for MasterProcess {
     type Result = Later<Result<(), String>>;
     fn handle(&mut self, message: SetSecret, ctx: &mut Context<Self>) -> Self::Result {
-        let (answer, later) = Later::new();
-        let SetSecret {
-            name,
-            value,
-            public_key,
-        } = message;
-        match self.recipients.open(&public_key, &value) {
-            Ok(value) => {
-                let action = Action::SetSecret(name.clone());
-                match self.permit(&self.requester(ctx), action) {
-                    Ok(change) => {
-                        let by = change.operator();
-                        let done = answering(change, answer, ());
-                        self.set_secret(&name, &value, &by, done, ctx);
-                    }
-                    Err(refused) => answer.send(Err(refused.to_string())),
-                }
+        let value = match self.recipients.open(&message.public_key, &message.value) {
+            Ok(value) => value,
+            Err(error) => {
+                let (answer, later) = Later::new();
+                answer.send(Err(error.to_string()));
+                return later;
             }
-            Err(error) => answer.send(Err(error.to_string())),
-        }
-        later
+        };
+        let action = Action::SetSecret(message.name.clone());
+        self.change_secrets(action, (), ctx, |it, by| it.set(&message.name, &value, by))
     }
 }
 
 impl Handler<RemoveSecret> for MasterProcess {
     type Result = Later<Result<(), String>>;
     fn handle(&mut self, message: RemoveSecret, ctx: &mut Context<Self>) -> Self::Result {
-        let (answer, later) = Later::new();
         let action = Action::RemoveSecret(message.name.clone());
-        match self.permit(&self.requester(ctx), action) {
-            Ok(change) => {
-                let done = answering(change, answer, ());
-                self.remove_secret(&message.name, done, ctx);
-            }
-            Err(refused) => answer.send(Err(refused.to_string())),
-        }
-        later
+        self.change_secrets(action, (), ctx, |it, _| it.remove(&message.name))
     }
 }
 
 impl Handler<ReencryptSecrets> for MasterProcess {
     type Result = Later<Result<u64, String>>;
     fn handle(&mut self, _: ReencryptSecrets, ctx: &mut Context<Self>) -> Self::Result {
+        let count = self.registrar.registry().secrets().len() as u64;
+        self.change_secrets(Action::ReencryptSecrets, count, ctx, |it, _| it.reencrypt())
+    }
+}
+
+impl MasterProcess {
+    pub(crate) fn secrets(&self) -> Secrets<'_> {
+        Secrets::new(&self.options.secrets, self.registrar.registry())
+    }
+
+    pub(crate) fn store_secrets(&mut self, planned: Planned, done: Done, ctx: &mut Context<Self>) {
+        match planned {
+            Ok(operation) => self.store(operation, done, ctx, |_, _| Ok(())),
+            Err(error) => done.finish(Err(ChangeError::Secret(error))),
+        }
+    }
+
+    /// Stores the change that `plan` returns for the name of the sender, if the sender has the permission. Answers with `value`,
+    /// or with the reason why the change was rejected.
+    fn change_secrets<T: Send + 'static>(
+        &mut self,
+        action: Action,
+        value: T,
+        ctx: &mut Context<Self>,
+        plan: impl FnOnce(Secrets<'_>, &str) -> Planned,
+    ) -> Later<Result<T, String>> {
         let (answer, later) = Later::new();
-        match self.permit(&self.requester(ctx), Action::ReencryptSecrets) {
+        match self.permit(&self.requester(ctx), action) {
             Ok(change) => {
-                let count = self.registrar.registry().secrets().len() as u64;
-                let done = answering(change, answer, count);
-                self.reencrypt_secrets(done, ctx);
+                let planned = plan(self.secrets(), &change.operator());
+                let done = change.logged(move |outcome| {
+                    answer.send(outcome.map(|()| value).map_err(|error| error.to_string()));
+                });
+                self.store_secrets(planned, done, ctx);
             }
             Err(refused) => answer.send(Err(refused.to_string())),
         }
         later
     }
-}
-
-impl MasterProcess {
-    /// Returns the sender of the current message.
-    pub(crate) fn requester(&self, ctx: &Context<Self>) -> Requester {
-        if let Some(client) = &self.http_client {
-            return client.clone();
-        }
-        let ip = ctx.sender().map(|sender| sender.address().ip());
-        Requester::new(ctx.caller(), None, &self.options.grants).at(ip)
-    }
-}
-
-/// Returns the receiver for the result of a change, which answers its request with `value`, or with the reason why the
-/// change was rejected.
-fn answering<T: Send + 'static>(
-    change: Change,
-    answer: Answer<Result<T, String>>,
-    value: T,
-) -> Done {
-    change.logged(move |outcome| {
-        answer.send(outcome.map(|()| value).map_err(|error| error.to_string()));
-    })
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Secrets: values that tasks receive when they start, and that are stored nowhere else.
 //!
-//! The registry contains the values encrypted. `keys` encrypts them, and the messages of agents and
-//! operators are handled here.
+//! The registry contains the values encrypted. `keys` encrypts them, and `messages` handles the requests of
+//! agents and operators.
 
 mod keys;
 mod messages;
@@ -15,14 +15,12 @@ use api::master::SecretSummary;
 use api::programs::program_of_secret;
 use api::secrets::{InvalidSecretName, MAX_SECRET_BYTES, SecretName, SecretValue, SecretValues};
 use libproc::env::unix_ms;
-use libproc::prelude::*;
 use mesos_api::convert::UsedSecrets;
-use types::{AgentId, FrameworkId, Role, TaskId};
+use types::{Role, Task, TaskId};
 
-use crate::audit::Done;
-use crate::change_error::ChangeError;
-use crate::process::MasterProcess;
-use crate::registry::{Operation, SecretRecord};
+use crate::cluster::{ClusterState, Framework};
+use crate::programs::key_for_task;
+use crate::registry::{Operation, Registry, SecretRecord};
 
 pub use keys::KeyFileError;
 use keys::Keys;
@@ -113,38 +111,48 @@ pub(crate) enum SecretError {
     NotRandom,
 }
 
-impl MasterProcess {
-    /// Returns the values of secrets for a task on an agent. `None`: this master does not know the task on
-    /// this agent yet.
-    pub(crate) fn secrets_for(
-        &self,
-        agent_id: &AgentId,
-        (framework_id, task_id): (&FrameworkId, &TaskId),
+/// A change of the secrets that is not stored yet, or the reason why it is refused.
+type Planned = Result<Operation, SecretError>;
+
+/// Encrypts and decrypts the secrets in a registry.
+#[derive(Clone, Copy)]
+pub(crate) struct Secrets<'a> {
+    storage: &'a SecretStorage,
+    registry: &'a Registry,
+}
+
+impl<'a> Secrets<'a> {
+    pub(crate) fn new(storage: &'a SecretStorage, registry: &'a Registry) -> Self {
+        Secrets { storage, registry }
+    }
+
+    /// Returns the values of secrets for a task.
+    fn for_task(
+        self,
+        framework: &Framework,
+        task: &Task,
         names: &[String],
-    ) -> Option<Result<SecretValues, SecretError>> {
-        let framework = self.cluster.framework(framework_id)?;
-        let task = framework.task(task_id)?;
-        let task = Some(task).filter(|task| task.agent_id == *agent_id)?;
+    ) -> Result<SecretValues, SecretError> {
         let value = |name: &String| {
             let value = match program_of_secret(name) {
-                Some(program) => self.key_for_task(program, framework, task),
+                Some(program) => key_for_task(self.registry, program, framework, task),
                 None => self.value(name, &task.role),
             };
             Ok((name.clone(), value?))
         };
-        Some(names.iter().map(value).collect())
+        names.iter().map(value).collect()
     }
 
     /// Returns the secret that a task of a role gets for a name. `None`: there is none.
-    fn secret_meant(&self, name: &SecretName, role: &Role) -> Option<&SecretRecord> {
-        let secrets = self.registrar.registry().secrets();
+    fn resolve(self, name: &SecretName, role: &Role) -> Option<&'a SecretRecord> {
+        let secrets = self.registry.secrets();
         name.meanings(role)
             .iter()
             .find_map(|name| secrets.get(name))
     }
 
-    fn value(&self, name: &str, role: &Role) -> Result<SecretValue, SecretError> {
-        let keys = self.options.secrets.keys()?;
+    fn value(self, name: &str, role: &Role) -> Result<SecretValue, SecretError> {
+        let keys = self.storage.keys()?;
         let name: SecretName = name.parse()?;
         if !name.is_for(role) {
             return Err(SecretError::Forbidden {
@@ -153,7 +161,7 @@ impl MasterProcess {
                 name,
             });
         }
-        let Some(record) = self.secret_meant(&name, role) else {
+        let Some(record) = self.resolve(&name, role) else {
             return Err(SecretError::Unknown(name.within(role)));
         };
         let value = keys.decrypt(&record.name, &record.encrypted);
@@ -161,12 +169,12 @@ impl MasterProcess {
     }
 
     /// Logs an error if this master lacks the key of a secret, for example after a backup was restored without it.
-    pub(crate) fn check_secret_keys(&self) {
-        let secrets = self.registrar.registry().secrets();
+    pub(crate) fn check_keys(self) {
+        let secrets = self.registry.secrets();
         let Some(first) = secrets.values().next() else {
             return;
         };
-        let lost = match self.options.secrets.keys() {
+        let lost = match self.storage.keys() {
             Ok(keys) => secrets.values().find(|it| !keys.has_key_of(&it.encrypted)),
             Err(_) => Some(first),
         };
@@ -179,28 +187,9 @@ impl MasterProcess {
         }
     }
 
-    /// Adds or replaces a secret. `by`: name of the operator.
-    pub(crate) fn set_secret(
-        &mut self,
-        name: &str,
-        value: &SecretValue,
-        by: &str,
-        done: Done,
-        ctx: &mut Context<Self>,
-    ) {
-        match self.encrypted(name, value, by) {
-            Ok(record) => self.store_secrets(Operation::SetSecrets(vec![record]), done, ctx),
-            Err(error) => done.finish(Err(ChangeError::Secret(error))),
-        }
-    }
-
-    fn encrypted(
-        &self,
-        name: &str,
-        value: &SecretValue,
-        by: &str,
-    ) -> Result<SecretRecord, SecretError> {
-        let keys = self.options.secrets.keys()?;
+    /// Returns the operation that adds or replaces a secret. `by`: name of the operator.
+    pub(crate) fn set(self, name: &str, value: &SecretValue, by: &str) -> Planned {
+        let keys = self.storage.keys()?;
         let name: SecretName = name.parse()?;
         if program_of_secret(name.as_str()).is_some() {
             return Err(SecretError::Reserved(name));
@@ -210,71 +199,53 @@ impl MasterProcess {
             1..=MAX_SECRET_BYTES => {}
             length => return Err(SecretError::TooLong(length)),
         }
-        Ok(SecretRecord {
+        Ok(Operation::SetSecrets(vec![SecretRecord {
             encrypted: keys.encrypt(&name, value).ok_or(SecretError::NotRandom)?,
             name,
             changed_ms: unix_ms(),
             by: by.to_owned(),
-        })
+        }]))
     }
 
-    /// Removes a secret. Tasks that have started keep its value.
-    pub(crate) fn remove_secret(&mut self, name: &str, done: Done, ctx: &mut Context<Self>) {
-        let known = || {
-            let name: SecretName = name.parse()?;
-            if self.registrar.registry().secrets().contains_key(&name) {
-                Ok(name)
-            } else {
-                Err(SecretError::Unknown(name))
-            }
-        };
-        match known() {
-            Ok(name) => self.store_secrets(Operation::RemoveSecret(name), done, ctx),
-            Err(error) => done.finish(Err(ChangeError::Secret(error))),
+    /// Returns the operation that removes a secret. Tasks that have started keep its value.
+    pub(crate) fn remove(self, name: &str) -> Planned {
+        let name: SecretName = name.parse()?;
+        match self.registry.secrets().contains_key(&name) {
+            true => Ok(Operation::RemoveSecret(name)),
+            false => Err(SecretError::Unknown(name)),
         }
     }
 
-    /// Encrypts all secrets under the first key, so that the other keys are no longer needed.
-    pub(crate) fn reencrypt_secrets(&mut self, done: Done, ctx: &mut Context<Self>) {
-        let reencrypted = || {
-            let keys = self.options.secrets.keys()?;
-            let all = self.registrar.registry().secrets().values();
-            let old = all.filter(|record| !keys.is_current(&record.encrypted));
-            let records = old.map(|record| {
-                let value = keys.decrypt(&record.name, &record.encrypted);
-                let value = value.ok_or_else(|| SecretError::OtherKey(record.name.clone()))?;
-                let encrypted = keys.encrypt(&record.name, &value);
-                Ok(SecretRecord {
-                    encrypted: encrypted.ok_or(SecretError::NotRandom)?,
-                    ..record.clone()
-                })
-            });
-            records.collect::<Result<Vec<_>, SecretError>>()
-        };
-        match reencrypted() {
-            Ok(records) => self.store_secrets(Operation::SetSecrets(records), done, ctx),
-            Err(error) => done.finish(Err(ChangeError::Secret(error))),
-        }
-    }
-
-    fn store_secrets(&mut self, operation: Operation, done: Done, ctx: &mut Context<Self>) {
-        let stored = self.registrar.apply(operation);
-        ctx.defer(stored, |_, outcome, _| {
-            done.finish(outcome.map_err(ChangeError::from));
+    /// Returns the operation that encrypts all secrets under the first key, so that the other keys are no longer needed.
+    fn reencrypt(self) -> Planned {
+        let keys = self.storage.keys()?;
+        let all = self.registry.secrets().values();
+        let old = all.filter(|record| !keys.is_current(&record.encrypted));
+        let records = old.map(|record| {
+            let value = keys.decrypt(&record.name, &record.encrypted);
+            let value = value.ok_or_else(|| SecretError::OtherKey(record.name.clone()))?;
+            let encrypted = keys.encrypt(&record.name, &value);
+            Ok(SecretRecord {
+                encrypted: encrypted.ok_or(SecretError::NotRandom)?,
+                ..record.clone()
+            })
         });
+        let records: Result<_, SecretError> = records.collect();
+        records.map(Operation::SetSecrets)
     }
 
     /// Returns the secrets without their values, sorted by name.
-    pub(crate) fn secret_summaries(
-        &self,
+    pub(crate) fn summaries(
+        self,
+        cluster: &ClusterState,
         viewer: &Requester,
     ) -> Result<Vec<SecretSummary>, SecretError> {
-        let secrets = self.registrar.registry().secrets();
+        let secrets = self.registry.secrets();
         if secrets.is_empty() {
-            self.options.secrets.keys()?; // explains why there are none
+            self.storage.keys()?; // explains why there are none
         }
         let mut users: BTreeMap<String, Vec<TaskId>> = BTreeMap::new();
-        let frameworks = self.cluster.frameworks().filter(|_| !secrets.is_empty());
+        let frameworks = cluster.frameworks().filter(|_| !secrets.is_empty());
         let tasks = frameworks.flat_map(|framework| {
             let tasks = framework.tasks();
             tasks.filter(move |entry| viewer.sees_task(&framework.info, &entry.task))
@@ -283,7 +254,7 @@ impl MasterProcess {
         for entry in active.filter(|entry| !entry.task.opaque.is_empty()) {
             for name in UsedSecrets::of_task(&entry.task.opaque).names() {
                 let name = name.parse::<SecretName>().ok();
-                let meant = name.and_then(|name| self.secret_meant(&name, &entry.task.role));
+                let meant = name.and_then(|name| self.resolve(&name, &entry.task.role));
                 if let Some(record) = meant {
                     let users = users.entry(record.name.to_string()).or_default();
                     users.push(entry.task.task_id.clone());

@@ -27,7 +27,7 @@ pub(super) struct AgentView<'a> {
     offered_resources: Flat<'a>,
     #[serde(serialize_with = "by_role")]
     reserved_resources: BTreeMap<Role, Resources>,
-    #[serde(serialize_with = "flat")]
+    #[serde(serialize_with = "super::flat::serialize")]
     unreserved_resources: Resources,
     active: bool,
     deactivated: bool,
@@ -48,10 +48,6 @@ pub(super) struct AgentDetails<'a> {
     unreserved_resources_full: Vec<v1::Resource>,
     used_resources_full: Vec<v1::Resource>,
     offered_resources_full: Vec<v1::Resource>,
-}
-
-fn flat<S: serde::Serializer>(resources: &Resources, serializer: S) -> Result<S::Ok, S::Error> {
-    Flat(resources).serialize(serializer)
 }
 
 fn by_role<S: serde::Serializer>(

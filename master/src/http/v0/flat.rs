@@ -18,6 +18,10 @@ const ALWAYS: [ResourceName; 4] = [
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Flat<'a>(pub(super) &'a Resources);
 
+pub(super) fn serialize<S: Serializer>(all: &Resources, serializer: S) -> Result<S::Ok, S::Error> {
+    Flat(all).serialize(serializer)
+}
+
 impl Serialize for Flat<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut amounts: BTreeMap<&ResourceName, Scalar> = BTreeMap::new();

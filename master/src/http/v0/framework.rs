@@ -17,9 +17,9 @@ pub(super) struct FrameworkSummary<'a> {
     /// `None`: the scheduler uses HTTP.
     #[serde(skip_serializing_if = "Option::is_none")]
     pid: Option<String>,
-    #[serde(serialize_with = "flat")]
+    #[serde(serialize_with = "super::flat::serialize")]
     used_resources: Resources,
-    #[serde(serialize_with = "flat")]
+    #[serde(serialize_with = "super::flat::serialize")]
     offered_resources: Resources,
     capabilities: Vec<String>,
     hostname: &'a str,
@@ -44,7 +44,7 @@ pub(super) struct FrameworkView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     principal: Option<&'a str>,
     /// Used and offered resources.
-    #[serde(serialize_with = "flat")]
+    #[serde(serialize_with = "super::flat::serialize")]
     resources: Resources,
     /// The role of a framework that can have only one.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -82,10 +82,6 @@ struct ExecutorView<'a> {
     resources: Flat<'a>,
     role: &'a str,
     slave_id: &'a str,
-}
-
-fn flat<S: serde::Serializer>(resources: &Resources, serializer: S) -> Result<S::Ok, S::Error> {
-    Flat(resources).serialize(serializer)
 }
 
 impl<'a> FrameworkSummary<'a> {
