@@ -11,7 +11,7 @@ use api::services::{
     ServicePort, TARGET, has_proxy_header,
 };
 pub(crate) use forwarder::PortState as PortOfMachine;
-use forwarder::{Destination, Instance, Listening, Place, Program, Published};
+use forwarder::{Backend, Destination, Instance, Listening, Program, Published};
 use mesos_api::convert::{checked_status_code, checks_of};
 use networks::{Network, Protocol, PublishedPort, ServiceRange, SocketServer};
 use types::{Readiness, Task, TaskState, parse_duration};
@@ -201,11 +201,11 @@ pub(crate) fn opened(ports: &[Published], states: &[PortOfMachine]) -> Option<Re
 }
 
 /// Returns a task that serves a service, for the forwarder.
-pub(crate) fn place(place: &api::services::Place) -> Place {
-    Place {
-        service: place.service,
-        instance: instance_of(&place.task),
-        forwarder: place.forwarder,
+pub(crate) fn backend(backend: &api::services::Backend) -> Backend {
+    Backend {
+        service: backend.service,
+        instance: instance_of(&backend.task),
+        forwarder: backend.forwarder,
     }
 }
 

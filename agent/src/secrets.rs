@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::agent::TaskOf;
 use api::secrets::{SecretValue, SecretValues};
-use containers::{Place, SecretFile};
+use containers::{ProcessPlacement, SecretFile};
 use executor::OwnContainer;
 use mesos_api::convert::UsedSecrets;
 use types::{TaskId, TaskInfo};
@@ -52,11 +52,11 @@ pub(crate) fn add_to_launch(
     }
     match (used.files.is_empty(), &mut request.place) {
         (true, _) => Ok(()),
-        (false, Place::New(container)) => {
+        (false, ProcessPlacement::New(container)) => {
             container.secrets.extend(files(used, values));
             Ok(())
         }
-        (false, Place::Here | Place::Inside(_)) => Err(format!(
+        (false, ProcessPlacement::Here | ProcessPlacement::Inside(_)) => Err(format!(
             "files with secrets require Linux containers: {}",
             remedy()
         )),
@@ -143,19 +143,19 @@ mod tests {
             outlives_agent: false,
             grace: None,
             io: Io::Files,
-            place: Place::New(Box::default()),
+            place: ProcessPlacement::New(Box::default()),
             what: What::Builtin { start: Vec::new() },
         };
         add_to_launch(&mut request, &used, &values(b"hunter2")).unwrap();
         assert_eq!(request.environment["PASSWORD"], "hunter2");
-        let Place::New(container) = &request.place else {
+        let ProcessPlacement::New(container) = &request.place else {
             panic!("the place has changed");
         };
         assert_eq!(container.secrets[0].content, b"hunter2");
         assert!(!format!("{:?}", container.secrets).contains("hunter2"));
         let refused = add_to_launch(&mut request, &used, &values(&[0xff])).unwrap_err();
         assert!(refused.contains("use it as a file"), "{refused}");
-        request.place = Place::Here;
+        request.place = ProcessPlacement::Here;
         let refused = add_to_launch(&mut request, &used, &values(b"x")).unwrap_err();
         assert!(refused.contains("Linux containers"), "{refused}");
     }

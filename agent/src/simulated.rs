@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use executor::{Calls, Executor, ExecutorProcess, Identity, Start, Work};
+use executor::{BuiltinTasks, Calls, Executor, ExecutorProcess, Identity, Start};
 use libproc::{ExitReason, Node, Upid};
 use tokio::sync::mpsc;
 use types::{FrameworkId, KillPolicy, Reason, Resource, TaskId, TaskInfo, TaskState, TaskStatus};
@@ -139,7 +139,7 @@ impl SimulatedLauncher {
             work,
             ..
         } = start;
-        let Work::Command(task) = work else {
+        let BuiltinTasks::Command(task) = work else {
             let text = "simulations do not support groups of tasks".to_owned();
             return Err(LaunchError::Refused(text));
         };

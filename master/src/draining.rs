@@ -93,8 +93,8 @@ impl MasterProcess {
 
     /// Returns the drain of an agent, until the agent is empty.
     fn drain_of(&self, id: &AgentId) -> Option<Drain> {
-        let aside = self.cluster.aside(id)?;
-        aside.drain.filter(|drain| !drain.drained)
+        let deactivation = self.cluster.deactivation(id)?;
+        deactivation.drain.filter(|drain| !drain.drained)
     }
 
     /// Returns the frameworks that empty a draining agent themselves and have tasks on this one.

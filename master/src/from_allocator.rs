@@ -154,7 +154,7 @@ impl MasterProcess {
             .allocator_client
             .announce(id.clone(), &agent.info, used, planned);
         let blocked = agent.is_blocked();
-        if blocked || self.cluster.aside(id).is_some() {
+        if blocked || self.cluster.deactivation(id).is_some() {
             self.allocator_client
                 .send(Command::DeactivateAgent(id.clone()));
         }

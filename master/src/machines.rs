@@ -150,7 +150,7 @@ impl MasterProcess {
                 continue;
             };
             scheduled.insert(agent.id.clone());
-            if !agent.connected || self.cluster.aside(&agent.id).is_some() {
+            if !agent.connected || self.cluster.deactivation(&agent.id).is_some() {
                 continue;
             }
             for framework in self.concerned(agent) {

@@ -2,14 +2,14 @@
 
 use allocator::Command;
 use api::agent::Refused;
-use api::master::SetAside;
+use api::master::OperatorChange;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
 use types::{AgentId, DrainConfig, OperationState, Reason, TaskState};
 
 use crate::audit::Done;
 use crate::change_error::ChangeError;
-use crate::cluster::{Aside, Drain};
+use crate::cluster::{Deactivation, Drain};
 use crate::process::MasterProcess;
 use crate::registry::Operation;
 use crate::status::Word;
@@ -19,7 +19,7 @@ impl MasterProcess {
     pub(crate) fn deactivate_agent(
         &mut self,
         id: AgentId,
-        set: SetAside,
+        set: OperatorChange,
         done: Done,
         ctx: &mut Context<Self>,
     ) {
@@ -44,7 +44,7 @@ impl MasterProcess {
         &mut self,
         id: AgentId,
         config: DrainConfig,
-        set: SetAside,
+        set: OperatorChange,
         done: Done,
         ctx: &mut Context<Self>,
     ) {
@@ -71,7 +71,8 @@ impl MasterProcess {
                 since_ms,
                 drained: false,
             });
-            this.cluster.set_aside(&id, Aside { drain, set });
+            this.cluster
+                .set_deactivation(&id, Deactivation { drain, set });
             this.tell_to_drain(&id, ctx);
             this.look_after_drain(&id, ctx);
             Ok(())
@@ -82,10 +83,10 @@ impl MasterProcess {
     /// waits for frameworks to empty the agent.
     pub(crate) fn reactivate_agent(&mut self, id: AgentId, done: Done, ctx: &mut Context<Self>) {
         let awaited = self.recovered.get(&id);
-        let awaited = awaited.and_then(|record| record.aside.as_ref());
-        match self.cluster.aside(&id).or(awaited) {
+        let awaited = awaited.and_then(|record| record.deactivation.as_ref());
+        match self.cluster.deactivation(&id).or(awaited) {
             None => return done.finish(Err(ChangeError::NotDeactivated)),
-            Some(aside) if aside.is_draining() && self.vacating(&id).is_empty() => {
+            Some(deactivation) if deactivation.is_draining() && self.vacating(&id).is_empty() => {
                 return done.finish(Err(ChangeError::Draining));
             }
             Some(_) => {}

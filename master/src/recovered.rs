@@ -37,8 +37,8 @@ impl MasterProcess {
                 Presence::Admitted => drop(self.recovered.insert(id.clone(), record.clone())),
                 Presence::Unreachable { since_ms } => {
                     self.cluster.miss_agent(agent_of(id, record), since_ms);
-                    if let Some(aside) = &record.aside {
-                        self.cluster.set_aside(id, aside.clone());
+                    if let Some(deactivation) = &record.deactivation {
+                        self.cluster.set_deactivation(id, deactivation.clone());
                     }
                 }
                 Presence::Gone { .. } => self.cluster.remember_gone(id),
@@ -227,8 +227,8 @@ impl MasterProcess {
         self.metrics.agents_unreachable += 1;
         self.metrics.agents_missing += 1;
         self.cluster.miss_agent(agent_of(id, &record), since_ms);
-        if let Some(aside) = record.aside {
-            self.cluster.set_aside(id, aside);
+        if let Some(deactivation) = record.deactivation {
+            self.cluster.set_deactivation(id, deactivation);
         }
         self.awaited_agent_failed(id, ctx);
     }

@@ -212,8 +212,8 @@ impl MasterProcess {
         if recovered.is_none() {
             self.machine_event(MachineEvent::Returned, &id, ctx);
         }
-        if let Some(aside) = recovered.and_then(|record| record.aside) {
-            self.cluster.set_aside(&id, aside);
+        if let Some(deactivation) = recovered.and_then(|record| record.deactivation) {
+            self.cluster.set_deactivation(&id, deactivation);
         }
         self.agent_added(&id);
         self.take_back(reregistration, ctx);

@@ -15,9 +15,9 @@ use std::time::Duration;
 use api::agent::{ChangeRoutes, SetRoutes, TaskOf};
 use api::master::{GetServices, ReportRoutes, SetServices};
 use api::services::{
-    Changes, HeldRoutes, MachinePort, OtherMachines, Place, PortOfMachines, PortReport, PortState,
-    Protocol, PublishedSummary, Routes, Scopes, Service, ServicePort, ServiceSummary, Terms,
-    scopes_digest,
+    Backend, Changes, HeldRoutes, MachinePort, OtherMachines, PortOfMachines, PortReport,
+    PortState, Protocol, PublishedSummary, Routes, Scopes, Service, ServicePort, ServiceSummary,
+    Terms, scopes_digest,
 };
 use libproc::env::Instant;
 use libproc::prelude::*;
@@ -90,8 +90,8 @@ impl Report {
     }
 
     fn state(&self, port: PortOfMachines) -> Option<&PortState> {
-        let place = self.ports.binary_search_by_key(&port, |it| it.port);
-        Some(&self.ports[place.ok()?].state)
+        let index = self.ports.binary_search_by_key(&port, |it| it.port);
+        Some(&self.ports[index.ok()?].state)
     }
 }
 
@@ -268,11 +268,11 @@ impl MasterProcess {
         let services: Vec<Service> = changed.chain(removed).collect();
         let ended = services.iter().filter(|it| it.info.is_empty());
         let ended: BTreeSet<u16> = ended.map(|it| it.number).collect();
-        let places = sent.places().iter();
+        let backends = sent.backends().iter();
         let changes = Changes {
             services,
             added: Vec::new(),
-            removed: places
+            removed: backends
                 .filter(|it| ended.contains(&it.service))
                 .cloned()
                 .collect(),
@@ -304,7 +304,7 @@ impl MasterProcess {
         let sent = &self.routing.sent;
         let routes = SetRoutes {
             services: sent.services().values().cloned().collect(),
-            places: sent.places().iter().cloned().collect(),
+            places: sent.backends().iter().cloned().collect(),
             scopes: self.routing.scopes.0.clone(),
             terms: report.terms.clone(),
         };
@@ -373,10 +373,10 @@ impl MasterProcess {
         let mut changed = Vec::new();
         let turns = self.routing.reports.len() / REVIEWED_MAX + 1;
         let turn = self.routing.reviews as usize % turns;
-        for (place, (id, report)) in self.routing.reports.iter().enumerate() {
+        for (index, (id, report)) in self.routing.reports.iter().enumerate() {
             let is_special = report.terms != Terms::default();
             has_terms |= is_special;
-            if place % turns == turn && (is_special || self.routing.ports.has_conflict()) {
+            if index % turns == turn && (is_special || self.routing.ports.has_conflict()) {
                 let terms = self.terms_for(id, report);
                 changed.extend((terms != report.terms).then(|| (id.clone(), terms)));
             }
@@ -468,7 +468,7 @@ impl MasterProcess {
             let of_framework = numbers.entry(&service.framework_id).or_default();
             of_framework.insert(&service.info.id, service.number);
         }
-        let mut places = Vec::new();
+        let mut backends = Vec::new();
         for (framework_id, numbers) in numbers {
             let Some(framework) = self.cluster.framework(framework_id) else {
                 continue;
@@ -477,36 +477,36 @@ impl MasterProcess {
                 let number = numbers.get(&*member.service);
                 let report = self.routing.reports.get(&member.agent_id);
                 let forwarder = report.and_then(|report| report.forwarder);
-                places.extend(number.zip(forwarder).map(|(number, forwarder)| Place {
+                backends.extend(number.zip(forwarder).map(|(number, forwarder)| Backend {
                     service: *number,
                     task: TaskOf::new(framework_id, task_id),
                     forwarder,
                 }));
             }
         }
-        places.extend(self.last_places(&places));
+        backends.extend(self.last_backends(&backends));
         let services = self.routing.services.iter();
-        Routes::new(services.map(ServiceRecord::routed), places)
+        Routes::new(services.map(ServiceRecord::routed), backends)
     }
 
     /// Returns the previous routes to unreachable tasks, for services that have no other task. Clients may still reach these
     /// tasks, even if the master does not.
-    fn last_places(&self, places: &[Place]) -> Vec<Place> {
+    fn last_backends(&self, backends: &[Backend]) -> Vec<Backend> {
         let services = self.routing.services.iter();
         let mut unserved: BTreeSet<u16> = services.map(|it| it.service.number).collect();
-        for place in places {
-            unserved.remove(&place.service);
+        for backend in backends {
+            unserved.remove(&backend.service);
         }
-        let is_unreachable = |place: &&Place| {
+        let is_unreachable = |backend: &&Backend| {
             let TaskOf {
                 framework_id,
                 task_id,
-            } = &place.task;
+            } = &backend.task;
             let framework = self.cluster.framework(framework_id);
             framework.is_some_and(|it| it.unreachable_task(task_id).is_some())
         };
-        let sent = self.routing.sent.places().iter();
-        let unserved = sent.filter(|place| unserved.contains(&place.service));
+        let sent = self.routing.sent.backends().iter();
+        let unserved = sent.filter(|backend| unserved.contains(&backend.service));
         unserved.filter(is_unreachable).cloned().collect()
     }
 

@@ -113,7 +113,7 @@ impl Snapshot {
         let mut holders = self.cluster.holders(held);
         let here = self.cluster.agents().filter(|agent| is_selected(&agent.id));
         let here = here.map(|agent| {
-            let state = agent.state(self.cluster.aside(&agent.id));
+            let state = agent.state(self.cluster.deactivation(&agent.id));
             let missing_since_ms = agent.disconnected_ms;
             let summary = summary_of(agent, state);
             (summary, self.condition(agent, missing_since_ms))
@@ -128,11 +128,11 @@ impl Snapshot {
         let awaited = self.recovered.iter().filter(|(id, _)| is_selected(id));
         let awaited = awaited.map(|(id, record)| {
             let summary = summary_of(&agent_of(id, record), AgentState::Disconnected);
-            let aside = record.aside.as_ref();
+            let deactivation = record.deactivation.as_ref();
             let condition = AgentCondition {
                 awaited: true,
                 missing_since_ms: Some(self.started_ms),
-                set_aside: aside.map(|aside| aside.set.clone()),
+                set_aside: deactivation.map(|it| it.set.clone()),
                 ..AgentCondition::default()
             };
             (summary, condition)
@@ -151,13 +151,13 @@ impl Snapshot {
     }
 
     fn condition(&self, agent: &Agent, missing_since_ms: Option<u64>) -> AgentCondition {
-        let aside = self.cluster.aside(&agent.id);
+        let deactivation = self.cluster.deactivation(&agent.id);
         AgentCondition {
             awaited: false,
             missing_since_ms,
             problems: agent.problems.clone(),
             clock_ahead_ms: agent.clock_ahead_ms,
-            set_aside: aside.map(|aside| aside.set.clone()),
+            set_aside: deactivation.map(|it| it.set.clone()),
             shares_gpus: agent.info.shares_gpus,
             held_by: Vec::new(),
         }

@@ -11,7 +11,7 @@ use crate::{Cgroup, Image, Privileges, UserNamespace};
 
 /// The container in which a program is started.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub enum Place {
+pub enum ProcessPlacement {
     /// The container of the process that starts the program.
     #[default]
     Here,
@@ -21,21 +21,21 @@ pub enum Place {
     Inside(Box<Inside>),
 }
 
-impl Place {
+impl ProcessPlacement {
     /// Returns the image there. `None`: the files are those of the machine.
     pub fn image(&self) -> Option<&Image> {
         match self {
-            Place::Here => None,
-            Place::New(container) => container.image.as_ref(),
-            Place::Inside(inside) => inside.container.image.as_ref(),
+            ProcessPlacement::Here => None,
+            ProcessPlacement::New(container) => container.image.as_ref(),
+            ProcessPlacement::Inside(inside) => inside.container.image.as_ref(),
         }
     }
 
     /// Returns the container for a command. As in other container engines, the program of an image is the first process,
     /// and starts in `/` if the image names no directory. Programs of a task are started by an init process, in the
     /// sandbox, where the files of the task are.
-    pub fn for_command(&self, shell: bool, value: &str) -> Cow<'_, Place> {
-        if let Place::New(container) = self
+    pub fn for_command(&self, shell: bool, value: &str) -> Cow<'_, ProcessPlacement> {
+        if let ProcessPlacement::New(container) = self
             && let Some(image) = &container.image
             && image.applies_to(shell, value)
         {
@@ -45,20 +45,20 @@ impl Place {
             if let Some(image) = &mut container.image {
                 image.directory.get_or_insert("/".into());
             }
-            return Cow::Owned(Place::New(container));
+            return Cow::Owned(ProcessPlacement::New(container));
         }
         Cow::Borrowed(self)
     }
 
     /// Returns whether a program that is started there is the first process of the container.
     pub fn program_is_first(&self) -> bool {
-        matches!(self, Place::New(container) if container.program_is_first)
+        matches!(self, ProcessPlacement::New(container) if container.program_is_first)
     }
 
     /// Returns whether this is a new container that hides files of the machine. Some containers have a mount namespace only
     /// for the names of services.
     pub fn hides_files(&self) -> bool {
-        matches!(self, Place::New(container) if container.namespaces.mount && !container.hidden.is_empty())
+        matches!(self, ProcessPlacement::New(container) if container.namespaces.mount && !container.hidden.is_empty())
     }
 
     /// Returns whether the files there are those of an image.

@@ -1,7 +1,7 @@
 //! Linux containers: control groups, namespaces, mounts and privileges.
 //!
 //! An agent describes a container as a [`Container`], which is plain data. To start a program, open
-//! its [`Place`] as a [`Room`].
+//! its [`ProcessPlacement`] as a [`Room`].
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
@@ -33,7 +33,8 @@ pub use cgroup::{
     MEMORY_BYTES_MIN, Memory, MemoryDetails, MemoryPressure, StallTimes, Usage, Version,
 };
 pub use container::{
-    Container, HostsFile, ImageChanges, Inside, Namespaces, Place, SecretFile, Tmpfs, Volume,
+    Container, HostsFile, ImageChanges, Inside, Namespaces, ProcessPlacement, SecretFile, Tmpfs,
+    Volume,
 };
 pub use health_check::{
     CHECK_OF_IMAGE, HealthCheckTimes, IMAGE_CHECK_VARIABLE, ImageHealthCheck,
@@ -52,3 +53,7 @@ pub use text::read_text;
 pub use umask::{TaskUmask, keep_umask_for_tasks};
 pub use user::Ids;
 pub use user_namespace::{IdRange, UserNamespace, remove_files_of_containers};
+
+/// Former name of [`ProcessPlacement`].
+#[deprecated(note = "renamed to `ProcessPlacement`")]
+pub type Place = ProcessPlacement;

@@ -5,15 +5,15 @@ use std::{fs::File, io};
 use networks::SocketServer;
 use nix::sched::{CloneFlags, setns};
 
-use crate::Place;
+use crate::ProcessPlacement;
 
-impl Place {
-    /// Returns the server that creates sockets in the network of the container. `None`: [`Place::enter_network`] allows that.
+impl ProcessPlacement {
+    /// Returns the server that creates sockets in the network of the container. `None`: [`ProcessPlacement::enter_network`] allows that.
     pub fn socket_server(&self) -> Option<&SocketServer> {
         let container = match self {
-            Place::Here => return None,
-            Place::New(container) => container,
-            Place::Inside(inside) => &inside.container,
+            ProcessPlacement::Here => return None,
+            ProcessPlacement::New(container) => container,
+            ProcessPlacement::Inside(inside) => &inside.container,
         };
         container.user_namespace?;
         container.network.as_ref()?.socket_server()
@@ -27,14 +27,16 @@ impl Place {
     pub fn enter_network(&self) -> io::Result<()> {
         match self {
             // The network of an ordinary user can only be used through its socket server.
-            Place::Inside(inside) if inside.container.user_namespace.is_some() => Ok(()),
-            Place::Inside(inside) if inside.container.namespaces.net => {
+            ProcessPlacement::Inside(inside) if inside.container.user_namespace.is_some() => Ok(()),
+            ProcessPlacement::Inside(inside) if inside.container.namespaces.net => {
                 let network = File::open(format!("/proc/{}/ns/net", inside.pid))?;
                 setns(network, CloneFlags::CLONE_NEWNET)?;
                 Ok(())
             }
             // A new container has no network yet.
-            Place::Here | Place::New(_) | Place::Inside(_) => Ok(()),
+            ProcessPlacement::Here | ProcessPlacement::New(_) | ProcessPlacement::Inside(_) => {
+                Ok(())
+            }
         }
     }
 }

@@ -23,7 +23,7 @@ use nix::{
     unistd::mkfifo,
 };
 
-use crate::Place;
+use crate::ProcessPlacement;
 
 /// Maximum time to write the rest of the output after a program has ended. Long, because disks can be slow.
 const REST_MAX: Duration = Duration::from_secs(60);
@@ -53,7 +53,7 @@ impl OutputCopies {
     /// The system has no file descriptors or threads left.
     pub fn start(
         command: &mut Command,
-        place: &Place,
+        place: &ProcessPlacement,
         stdout: impl AsFd,
         stderr: impl AsFd,
     ) -> io::Result<OutputCopies> {
@@ -65,8 +65,10 @@ impl OutputCopies {
             command.stderr(pipe);
         }
         let rest_max = match place {
-            Place::New(container) if container.namespaces.pid => REST_MAX,
-            Place::New(_) | Place::Inside(_) | Place::Here => REST_MAX_SHARED,
+            ProcessPlacement::New(container) if container.namespaces.pid => REST_MAX,
+            ProcessPlacement::New(_) | ProcessPlacement::Inside(_) | ProcessPlacement::Here => {
+                REST_MAX_SHARED
+            }
         };
         Ok(OutputCopies { threads, rest_max })
     }
@@ -156,7 +158,7 @@ mod tests {
         command.args(["-c", "echo a; echo b > /dev/stdout; echo c"]);
         let mut container = Container::default();
         container.namespaces.pid = true;
-        let place = Place::New(Box::new(container));
+        let place = ProcessPlacement::New(Box::new(container));
         let copies = OutputCopies::start(&mut command, &place, &stdout, &null).unwrap();
         let mut program = command.spawn().unwrap();
         drop(command);

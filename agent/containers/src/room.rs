@@ -24,7 +24,7 @@ use nix::{
 };
 
 use crate::{
-    Cgroup, Container, Memory, Place, TaskUmask,
+    Cgroup, Container, Memory, ProcessPlacement, TaskUmask,
     first_program::{self, FirstProgram},
     init::{self, Init},
     joining::Joining,
@@ -60,11 +60,11 @@ impl Room {
     ///
     /// # Errors
     /// The container could not be created. The text contains the reason.
-    pub fn open(place: &Place) -> Result<Option<Room>, String> {
+    pub fn open(place: &ProcessPlacement) -> Result<Option<Room>, String> {
         match place {
-            Place::Here => Ok(None),
-            Place::New(container) => Room::make(container).map(Some),
-            Place::Inside(inside) => {
+            ProcessPlacement::Here => Ok(None),
+            ProcessPlacement::New(container) => Room::make(container).map(Some),
+            ProcessPlacement::Inside(inside) => {
                 let container = Container {
                     program_is_first: false, // another program is
                     ..inside.container.clone()

@@ -4,15 +4,15 @@ use std::{fs, io};
 
 use nix::{errno::Errno, libc};
 
-use crate::Place;
+use crate::ProcessPlacement;
 
-impl Place {
+impl ProcessPlacement {
     /// Returns the signal that asks a program there to end: that of the task or its image, or SIGTERM.
     pub fn stop_signal(&self) -> i32 {
         let container = match self {
-            Place::Here => return libc::SIGTERM,
-            Place::New(container) => container,
-            Place::Inside(inside) => &inside.container,
+            ProcessPlacement::Here => return libc::SIGTERM,
+            ProcessPlacement::New(container) => container,
+            ProcessPlacement::Inside(inside) => &inside.container,
         };
         let of_image = || container.image.as_ref()?.stop_signal;
         let signal = container.changes.stop_signal.or_else(of_image);

@@ -10,12 +10,12 @@ use libproc::env;
 use libproc::prelude::{ActorContext as _, Context};
 use types::{Source, TaskId, TaskInfo, TaskState, TaskStatus};
 
-use crate::process::{ExecutorProcess, Observed, Session};
+use crate::process::{AgentSession, ExecutorProcess, Observed};
 use crate::{Executor, Identity, Registration};
 
 /// Connects an [`Executor`] to its agent, its framework and the clock.
 pub struct Calls<'a, E: Executor> {
-    pub(crate) session: &'a mut Session,
+    pub(crate) session: &'a mut AgentSession,
     pub(crate) ctx: &'a mut Context<ExecutorProcess<E>>,
 }
 

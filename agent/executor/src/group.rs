@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use containers::{Cgroup, Container, Place, Room};
+use containers::{Cgroup, Container, ProcessPlacement, Room};
 use mesos_api::convert::terminal;
 use tokio::sync::mpsc;
 use types::{KillPolicy, Reason, TaskId, TaskInfo, TaskState};
@@ -20,7 +20,7 @@ use types::{KillPolicy, Reason, TaskId, TaskInfo, TaskState};
 use crate::checks::{self, Checked, Checker};
 use crate::command::{Killed, KillingState, tell_end};
 use crate::ends::Input;
-use crate::place;
+use crate::placement;
 use crate::running::watch;
 use crate::task_command::{TaskCommand, TaskOutput};
 use crate::task_process::{Ended, TaskProcess};
@@ -80,16 +80,16 @@ impl GroupExecutor {
         &mut self,
         task: &TaskInfo,
         own_container: &OwnContainer,
-    ) -> io::Result<(Place, Option<Cgroup>)> {
+    ) -> io::Result<(ProcessPlacement, Option<Cgroup>)> {
         self.tasks += 1;
-        let Place::New(container) = place::of_tasks() else {
-            return Ok((place::of_tasks().clone(), None));
+        let ProcessPlacement::New(container) = placement::of_tasks() else {
+            return Ok((placement::of_tasks().clone(), None));
         };
         if let (None, Some(common)) = (&self.common, container.common()) {
             self.common = Some(TaskProcess::open_common(&common)?);
         }
         let shared = container.cgroup.as_ref();
-        let own = shared.and_then(|cgroup| place::own_cgroup(cgroup, self.tasks, task));
+        let own = shared.and_then(|cgroup| placement::own_cgroup(cgroup, self.tasks, task));
         if let (Some(shared), Some(_)) = (shared, &own) {
             shared
                 .make()
@@ -111,10 +111,18 @@ impl GroupExecutor {
             beside: self.common.as_ref().and_then(Room::init),
             ..Container::clone(container)
         };
-        Ok((Place::New(Box::new(own_container.within(container))), own))
+        Ok((
+            ProcessPlacement::New(Box::new(own_container.within(container))),
+            own,
+        ))
     }
 
-    fn start(&self, task: &TaskInfo, place: &Place, own: &OwnContainer) -> io::Result<TaskProcess> {
+    fn start(
+        &self,
+        task: &TaskInfo,
+        place: &ProcessPlacement,
+        own: &OwnContainer,
+    ) -> io::Result<TaskProcess> {
         let mut command = TaskCommand::of(task, own.variables(self.environment.clone()))?;
         command.output = Some(output(&task.task_id)?);
         TaskProcess::start_on_in(&command, terminal(&task.opaque), place)

@@ -48,7 +48,7 @@ pub mod ends;
 pub mod environment;
 mod group;
 mod own_container;
-mod place;
+mod placement;
 mod process;
 mod programs;
 mod run;
@@ -69,9 +69,13 @@ pub use group::{GroupExecutor, TASKS};
 pub use own_container::{OwnContainer, OwnContainers, surround};
 pub use process::{ExecutorProcess, Identity, Observed};
 pub use run::{ExecutorError, run, run_async};
-pub use start::{Start, Work, run_builtin};
+pub use start::{BuiltinTasks, Start, run_builtin};
 pub use task_command::{TaskCommand, TaskOutput};
 pub use task_process::{Ended, TaskProcess};
+
+/// Former name of [`BuiltinTasks`].
+#[deprecated(note = "renamed to `BuiltinTasks`")]
+pub type Work = BuiltinTasks;
 
 /// Common imports for executors.
 pub mod prelude {

@@ -45,7 +45,7 @@ pub struct Identity {
 /// Runs an [`Executor`] as an actor.
 pub struct ExecutorProcess<E: Executor> {
     executor: E,
-    session: Session,
+    session: AgentSession,
     /// Task that is launched during the registration, without waiting for the agent.
     first: Option<TaskInfo>,
     /// Maximum duration of a shutdown, unless the kill policy of a task allows more.
@@ -57,7 +57,7 @@ pub struct ExecutorProcess<E: Executor> {
 type Asked = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The session between an executor and its agent.
-pub(crate) struct Session {
+pub(crate) struct AgentSession {
     pub(crate) agent: Pid<Agenting>,
     pub(crate) identity: Identity,
     pub(crate) registration: Option<Registration>,
@@ -98,7 +98,7 @@ impl<E: Executor> ExecutorProcess<E> {
         agent: Pid<Agenting>,
         grace: Duration,
     ) -> ExecutorProcess<E> {
-        let session = Session {
+        let session = AgentSession {
             agent,
             identity,
             registration: None,
@@ -172,7 +172,7 @@ impl<E: Executor> ExecutorProcess<E> {
     }
 }
 
-impl Session {
+impl AgentSession {
     fn take(&mut self, task: &TaskInfo) {
         self.tasks.insert(task);
         self.observe(Observed::Launched(task));

@@ -9,14 +9,14 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use api::agent::Agenting;
-use containers::Place;
+use containers::ProcessPlacement;
 use libproc::security::Delegation;
 use libproc::{Node, Pid, Security};
 use serde::{Deserialize, Serialize};
 use types::{ContainerId, ExecutorId, FrameworkId, TaskInfo};
 
 use crate::command::KillingState;
-use crate::{CommandExecutor, ExecutorProcess, GroupExecutor, Identity, place};
+use crate::{CommandExecutor, ExecutorProcess, GroupExecutor, Identity, placement};
 
 /// Name of the executor's actor on its node.
 pub(crate) const EXECUTOR: &str = "executor";
@@ -43,14 +43,14 @@ pub struct Start {
     /// Whether the framework receives `TASK_KILLING` updates.
     pub killing_state: KillingState,
     /// Tasks of the executor.
-    pub work: Work,
+    pub work: BuiltinTasks,
     /// Credentials for the agent.
     pub credentials: Delegation,
 }
 
 /// Tasks of a built-in executor.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum Work {
+pub enum BuiltinTasks {
     /// A single command.
     Command(Box<TaskInfo>),
     /// Groups of tasks, which the agent sends later.
@@ -74,8 +74,12 @@ impl Start {
 
 /// Runs a built-in executor until its tasks have ended and the agent has acknowledged that. Returns
 /// the exit status. `place` is the container for its tasks. The process must have a single thread.
-pub fn run_builtin(start: &[u8], environment: BTreeMap<String, String>, place: Place) -> i32 {
-    place::set(place);
+pub fn run_builtin(
+    start: &[u8],
+    environment: BTreeMap<String, String>,
+    place: ProcessPlacement,
+) -> i32 {
+    placement::set(place);
     let start = match Start::from_bytes(start) {
         Ok(start) => start,
         Err(error) => {
@@ -106,12 +110,12 @@ async fn run_start(start: Start, environment: BTreeMap<String, String>) -> io::R
     } = start;
     // The command starts before there is a node.
     let command = match &work {
-        Work::Command(task) => {
+        BuiltinTasks::Command(task) => {
             let mut executor = CommandExecutor::new(environment.clone(), killing_state);
             executor.start(task);
             Some(executor)
         }
-        Work::Groups => None,
+        BuiltinTasks::Groups => None,
     };
     let security = Security::delegated(credentials).map_err(io::Error::other)?;
     let node = bind_near(agent.upid().address(), security).await?;
@@ -121,7 +125,7 @@ async fn run_start(start: Start, environment: BTreeMap<String, String>) -> io::R
         container_id,
     };
     let exit = match (command, work) {
-        (Some(executor), Work::Command(task)) => {
+        (Some(executor), BuiltinTasks::Command(task)) => {
             let process = ExecutorProcess::new(executor, identity, agent, grace)
                 .recovering(recovery_timeout)
                 .ending_when(libproc::stop_signal())

@@ -9,7 +9,7 @@ use std::{
     process::Command,
 };
 
-use containers::Place;
+use containers::ProcessPlacement;
 use nix::unistd::{AccessFlags, access};
 use types::TaskInfo;
 
@@ -96,7 +96,7 @@ impl TaskCommand {
     ///
     /// # Errors
     /// The program does not exist, or neither the task nor its image names one.
-    pub fn prepare(&self, place: &Place) -> io::Result<Command> {
+    pub fn prepare(&self, place: &ProcessPlacement) -> io::Result<Command> {
         let TaskCommand {
             shell,
             value,
@@ -105,7 +105,7 @@ impl TaskCommand {
             ..
         } = self;
         // Programs that are started beside a task do not follow the entrypoint of its image.
-        let is_beside = matches!(place, Place::Inside(_));
+        let is_beside = matches!(place, ProcessPlacement::Inside(_));
         let image = place.image().filter(|_| !is_beside || value.is_empty());
         let image = image.filter(|image| image.applies_to(*shell, value));
         let own = image.map(|image| image.argv(*shell, value, arguments));
@@ -148,7 +148,7 @@ impl TaskCommand {
 fn find(
     program: &str,
     environment: &BTreeMap<String, String>,
-    place: &Place,
+    place: &ProcessPlacement,
 ) -> io::Result<PathBuf> {
     if program.contains('/') || place.has_image() {
         return Ok(program.into());

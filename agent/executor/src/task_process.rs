@@ -21,7 +21,9 @@ use std::{
 };
 
 use api::session::Window;
-use containers::{Container, Inside, Memory, OutputCopies, Place, Room, TaskUmask, signal_group};
+use containers::{
+    Container, Inside, Memory, OutputCopies, ProcessPlacement, Room, TaskUmask, signal_group,
+};
 use nix::{
     errno::Errno,
     libc,
@@ -36,7 +38,7 @@ use tokio::{
 };
 
 use crate::ends::{ChildEnds, Ends, Input};
-use crate::place;
+use crate::placement;
 use crate::task_command::{TaskCommand, TaskOutput};
 
 /// Interval at which orphaned processes of tasks are reaped. They only occupy a process id, so it
@@ -135,7 +137,7 @@ impl TaskProcess {
     /// # Errors
     /// The program or directory does not exist, or the system is out of processes.
     pub fn start(command: &TaskCommand) -> io::Result<TaskProcess> {
-        TaskProcess::begin(command, place::of_tasks(), None)
+        TaskProcess::begin(command, placement::of_tasks(), None)
     }
 
     /// Starts `command`, on a terminal of this size if there is one. All output of a terminal goes
@@ -144,7 +146,7 @@ impl TaskProcess {
     /// # Errors
     /// As for [`TaskProcess::start`].
     pub fn start_on(command: &TaskCommand, terminal: Option<Window>) -> io::Result<TaskProcess> {
-        TaskProcess::begin(command, place::of_tasks(), terminal)
+        TaskProcess::begin(command, placement::of_tasks(), terminal)
     }
 
     /// Starts `command` in `place`, on a terminal of this size if there is one.
@@ -154,7 +156,7 @@ impl TaskProcess {
     pub fn start_on_in(
         command: &TaskCommand,
         terminal: Option<Window>,
-        place: &Place,
+        place: &ProcessPlacement,
     ) -> io::Result<TaskProcess> {
         TaskProcess::begin(command, place, terminal)
     }
@@ -175,13 +177,13 @@ impl TaskProcess {
     ///
     /// # Errors
     /// As for [`TaskProcess::start`], or the container could not be created.
-    pub fn start_in(command: &TaskCommand, place: &Place) -> io::Result<TaskProcess> {
+    pub fn start_in(command: &TaskCommand, place: &ProcessPlacement) -> io::Result<TaskProcess> {
         TaskProcess::begin(command, place, None)
     }
 
     fn begin(
         command: &TaskCommand,
-        place: &Place,
+        place: &ProcessPlacement,
         terminal: Option<Window>,
     ) -> io::Result<TaskProcess> {
         let TaskCommand {
@@ -331,13 +333,13 @@ impl TaskProcess {
     }
 
     /// Returns the container of the task, to start other programs in it.
-    pub fn place(&self) -> Place {
+    pub fn place(&self) -> ProcessPlacement {
         let inside = |room: &Room| {
             let pid = room.init().unwrap_or(self.pid());
             let container = room.container().clone();
-            Place::Inside(Box::new(Inside { pid, container }))
+            ProcessPlacement::Inside(Box::new(Inside { pid, container }))
         };
-        self.room.as_ref().map_or(Place::Here, inside)
+        self.room.as_ref().map_or(ProcessPlacement::Here, inside)
     }
 
     /// Kills the remaining processes in the container.

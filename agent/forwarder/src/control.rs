@@ -59,7 +59,7 @@ pub enum Destination {
 
 /// An instance of a service, and the forwarder of its machine.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Place {
+pub struct Backend {
     /// Number of the service.
     pub service: u16,
     /// Id of the instance.
@@ -89,13 +89,15 @@ pub enum Command {
     /// Replaces the published ports.
     SetPorts(Vec<Published>),
     /// Replaces the instances of all services.
-    SetPlaces(Vec<Place>),
+    #[serde(rename = "SetPlaces")]
+    SetBackends(Vec<Backend>),
     /// Adds and removes instances of services.
-    ChangePlaces {
+    #[serde(rename = "ChangePlaces")]
+    ChangeBackends {
         /// Instances to add. Known ones are ignored.
-        added: Vec<Place>,
+        added: Vec<Backend>,
         /// Instances to remove.
-        removed: Vec<Place>,
+        removed: Vec<Backend>,
     },
     /// Sets the address at which other machines reach this forwarder. Instances with this address are on this machine.
     SetAddress(SocketAddr),

@@ -190,7 +190,7 @@ pub(crate) async fn forward_to_services(
             try_again(&returned, wanted, datagram);
             continue;
         };
-        let end = (target.place.instance.clone(), wanted.port);
+        let end = (target.backend.instance.clone(), wanted.port);
         let tunnel = match tunnels.get(&end).filter(|it| !it.is_closed()) {
             Some(tunnel) => tunnel.clone(),
             None => {
@@ -199,9 +199,9 @@ pub(crate) async fn forward_to_services(
                     continue;
                 }
                 let (tunnel, queue) = mpsc::channel(QUEUE);
-                let place = (target.clone(), Wanted { client, ..wanted });
+                let backend = (target.clone(), Wanted { client, ..wanted });
                 let (socket, returned) = (socket.clone(), returned.clone());
-                tokio::spawn(run_tunnel(shared.clone(), place, queue, socket, returned));
+                tokio::spawn(run_tunnel(shared.clone(), backend, queue, socket, returned));
                 tunnels.insert(end, tunnel.clone());
                 tunnel
             }

@@ -40,7 +40,9 @@ mod watchdog;
 mod workers;
 
 pub use bound::Protocol;
-pub use control::{Command, Destination, Event, Instance, Listening, Place, PortState, Published};
+pub use control::{
+    Backend, Command, Destination, Event, Instance, Listening, PortState, Published,
+};
 pub use networks::{FORWARDER as COMMAND, Holder, holder};
 pub use process::Forwarder;
 pub use programs::Program;

@@ -195,8 +195,10 @@ impl Process {
                 let states = self.listeners.states();
                 self.report_ports(Some(states)).await;
             }
-            Command::SetPlaces(places) => self.shared.targets.set(places),
-            Command::ChangePlaces { added, removed } => self.shared.targets.change(added, &removed),
+            Command::SetBackends(backends) => self.shared.targets.set(backends),
+            Command::ChangeBackends { added, removed } => {
+                self.shared.targets.change(added, &removed)
+            }
             Command::SetInstances(instances) => self.shared.instances.set(instances),
             Command::Ping => {
                 let (workers, inputs) = (self.workers.clone(), inputs.clone());

@@ -22,7 +22,7 @@ use crate::reachability::Reachability;
 use crate::relay::{Link, Stop, Tls, Watch, next_data, now_ms, relay};
 use crate::request::{self, Answer, Connect};
 use crate::targets::{Chosen, Target, Targets};
-use crate::{Place, Program, Protocol, proxy};
+use crate::{Backend, Program, Protocol, proxy};
 
 /// Maximum time that a client waits until an instance is ready.
 const WAIT: Duration = Duration::from_secs(5);
@@ -156,7 +156,7 @@ impl Shared {
     /// Connects to this instance. `None`: it refuses or is unreachable, and others are tried first for some time.
     pub(crate) async fn connect_to(&self, target: &Arc<Target>, wanted: Wanted) -> Option<Server> {
         let chosen = Some(target.choose());
-        match self.reach(&target.place, wanted).await {
+        match self.reach(&target.backend, wanted).await {
             Ok(server) => Some(Server { chosen, ..server }),
             Err(failure) => {
                 self.avoid(target, &failure);
@@ -166,16 +166,16 @@ impl Shared {
     }
 
     /// Connects to an instance on any machine.
-    async fn reach(&self, place: &Place, wanted: Wanted) -> Result<Server, Failure> {
+    async fn reach(&self, backend: &Backend, wanted: Wanted) -> Result<Server, Failure> {
         let connect = Connect {
             service: wanted.service,
-            instance: place.instance.to_string(),
+            instance: backend.instance.to_string(),
             protocol: wanted.protocol,
             port: wanted.port,
             client: wanted.client,
             server: wanted.server,
         };
-        let forwarder = place.forwarder;
+        let forwarder = backend.forwarder;
         let is_own = *self.own.lock() == Some(forwarder);
         if is_own {
             let server = self.connect_here(&connect).await;
@@ -193,11 +193,11 @@ impl Shared {
 
     /// Tries an instance last for some time, because it could not be reached.
     fn avoid(&self, target: &Target, failure: &Failure) {
-        let Place {
+        let Backend {
             instance,
             forwarder,
             ..
-        } = &target.place;
+        } = &target.backend;
         match failure {
             Failure::Refused(answer) => {
                 tracing::debug!(%instance, ?answer, "an instance refuses a connection");

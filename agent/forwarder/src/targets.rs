@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
-use crate::Place;
+use crate::Backend;
 
 /// Maximum number of instances that a connection tries in one pass.
 const ATTEMPTS: usize = 8;
@@ -20,7 +20,7 @@ const UNREACHABLE_MS: u64 = 10_000;
 /// An instance that connections can lead to.
 #[derive(Debug)]
 pub(crate) struct Target {
-    pub(crate) place: Place,
+    pub(crate) backend: Backend,
     /// Number of connections that this forwarder has to it.
     open: AtomicUsize,
     /// Time until which others are tried first.
@@ -32,9 +32,9 @@ pub(crate) struct Target {
 pub(crate) struct Chosen(Arc<Target>);
 
 impl Target {
-    fn new(place: Place) -> Arc<Target> {
+    fn new(backend: Backend) -> Arc<Target> {
         Arc::new(Target {
-            place,
+            backend,
             open: AtomicUsize::new(0),
             avoided_until_ms: AtomicU64::new(0),
         })
@@ -77,32 +77,32 @@ impl Default for Targets {
 
 impl Targets {
     /// Replaces all instances. Those that remain keep their number of connections.
-    pub(crate) fn set(&self, places: Vec<Place>) {
+    pub(crate) fn set(&self, backends: Vec<Backend>) {
         let mut services = self.services.write();
         let known = services.drain().flat_map(|(_, targets)| targets);
-        let mut known: HashMap<Place, Arc<Target>> =
-            known.map(|it| (it.place.clone(), it)).collect();
-        for place in places {
-            let target = known.remove(&place);
-            let of_service = services.entry(place.service).or_default();
-            of_service.push(target.unwrap_or_else(|| Target::new(place)));
+        let mut known: HashMap<Backend, Arc<Target>> =
+            known.map(|it| (it.backend.clone(), it)).collect();
+        for backend in backends {
+            let target = known.remove(&backend);
+            let of_service = services.entry(backend.service).or_default();
+            of_service.push(target.unwrap_or_else(|| Target::new(backend)));
         }
         drop(services);
         self.changed();
     }
 
     /// Adds and removes instances.
-    pub(crate) fn change(&self, added: Vec<Place>, removed: &[Place]) {
+    pub(crate) fn change(&self, added: Vec<Backend>, removed: &[Backend]) {
         let mut services = self.services.write();
-        for place in removed {
-            if let Some(targets) = services.get_mut(&place.service) {
-                targets.retain(|target| target.place != *place);
+        for backend in removed {
+            if let Some(targets) = services.get_mut(&backend.service) {
+                targets.retain(|target| target.backend != *backend);
             }
         }
-        for place in added {
-            let targets = services.entry(place.service).or_default();
-            if !targets.iter().any(|target| target.place == place) {
-                targets.push(Target::new(place));
+        for backend in added {
+            let targets = services.entry(backend.service).or_default();
+            if !targets.iter().any(|target| target.backend == backend) {
+                targets.push(Target::new(backend));
             }
         }
         services.retain(|_, targets| !targets.is_empty());
@@ -130,7 +130,7 @@ impl Targets {
     pub(crate) fn forwarders(&self) -> BTreeSet<SocketAddr> {
         let mut forwarders = BTreeSet::new();
         for target in self.services.read().values().flatten() {
-            forwarders.insert(target.place.forwarder);
+            forwarders.insert(target.backend.forwarder);
         }
         forwarders
     }
@@ -138,7 +138,7 @@ impl Targets {
     /// Tries the instances of a machine last for some time, because its forwarder does not answer.
     pub(crate) fn unreachable(&self, forwarder: SocketAddr, now_ms: u64) {
         for target in self.services.read().values().flatten() {
-            if target.place.forwarder == forwarder {
+            if target.backend.forwarder == forwarder {
                 let until_ms = now_ms + UNREACHABLE_MS;
                 target.avoided_until_ms.store(until_ms, Relaxed);
             }
@@ -171,8 +171,8 @@ fn order(targets: &[Arc<Target>], now_ms: u64, random: u64) -> Vec<Arc<Target>> 
 mod tests {
     use super::*;
 
-    fn place(service: u16, instance: &str, machine: u8) -> Place {
-        Place {
+    fn backend(service: u16, instance: &str, machine: u8) -> Backend {
+        Backend {
             service,
             instance: instance.into(),
             forwarder: SocketAddr::from(([10, 0, 0, machine], 5052)),
@@ -180,14 +180,18 @@ mod tests {
     }
 
     fn names(targets: &[Arc<Target>]) -> Vec<&str> {
-        let names = targets.iter().map(|target| &*target.place.instance);
+        let names = targets.iter().map(|target| &*target.backend.instance);
         names.collect()
     }
 
     #[test]
     fn instance_with_fewer_connections_of_two_is_tried_first() {
         let targets = Targets::default();
-        targets.set(vec![place(1, "a", 1), place(1, "b", 2), place(1, "c", 3)]);
+        targets.set(vec![
+            backend(1, "a", 1),
+            backend(1, "b", 2),
+            backend(1, "c", 3),
+        ]);
         // Both random numbers select an instance: here `a` and `b`.
         let random = 1 << 32;
         let first = targets.candidates(1, 0, random);
@@ -202,11 +206,15 @@ mod tests {
     #[test]
     fn failed_instances_are_tried_last_for_some_time() {
         let targets = Targets::default();
-        targets.set(vec![place(1, "a", 1), place(1, "b", 2), place(1, "c", 2)]);
+        targets.set(vec![
+            backend(1, "a", 1),
+            backend(1, "b", 2),
+            backend(1, "c", 2),
+        ]);
         let all = targets.candidates(1, 0, 0);
         all[0].avoid_after_refusal(0);
         assert_eq!(names(&targets.candidates(1, 0, 0)), ["b", "c", "a"]);
-        targets.unreachable(all[1].place.forwarder, 0);
+        targets.unreachable(all[1].backend.forwarder, 0);
         assert_eq!(names(&targets.candidates(1, REFUSED_MS, 0))[0], "a");
         let later = targets.candidates(1, UNREACHABLE_MS, 1);
         assert_eq!(names(&later)[0], "b");
@@ -215,18 +223,18 @@ mod tests {
     #[test]
     fn remaining_instances_keep_their_connections_when_others_change() {
         let targets = Targets::default();
-        targets.set(vec![place(1, "a", 1), place(1, "b", 2)]);
+        targets.set(vec![backend(1, "a", 1), backend(1, "b", 2)]);
         let open = targets.candidates(1, 0, 0)[0].choose();
-        targets.set(vec![place(1, "a", 1), place(1, "c", 2)]);
+        targets.set(vec![backend(1, "a", 1), backend(1, "c", 2)]);
         targets.change(
-            vec![place(1, "d", 3), place(1, "d", 3)],
-            &[place(1, "c", 2)],
+            vec![backend(1, "d", 3), backend(1, "d", 3)],
+            &[backend(1, "c", 2)],
         );
         let random = 1 << 32;
         assert_eq!(names(&targets.candidates(1, 0, random)), ["d", "a"]);
         drop(open);
         assert_eq!(names(&targets.candidates(1, 0, random)), ["a", "d"]);
-        targets.change(Vec::new(), &[place(1, "a", 1), place(1, "d", 3)]);
+        targets.change(Vec::new(), &[backend(1, "a", 1), backend(1, "d", 3)]);
         assert!(targets.candidates(1, 0, 0).is_empty());
     }
 }

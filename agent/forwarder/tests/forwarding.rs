@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use forwarder::{
-    Command, Destination, Event, Forwarder, Instance, Listening, Options, PeerFailure, Place,
+    Backend, Command, Destination, Event, Forwarder, Instance, Listening, Options, PeerFailure,
     Program, Protocol, Published, Unreachable, run,
 };
 use libproc::Security;
@@ -104,8 +104,8 @@ impl Machine {
         self.forwarder.send(Command::SetInstances(instances));
     }
 
-    fn place(&self, instance: &str) -> Place {
-        Place {
+    fn backend(&self, instance: &str) -> Backend {
+        Backend {
             service: 1,
             instance: instance.into(),
             forwarder: self.address,
@@ -192,17 +192,20 @@ async fn clients_reach_instances_that_are_ready() {
     near.publish().await;
     // The client waits until an instance is ready. The machine does not know the instance `c`.
     far.has(&[("a", false, a)]);
-    let places = ["c", "a"].map(|instance| far.place(instance));
-    near.forwarder.send(Command::SetPlaces(places.into()));
+    let backends = ["c", "a"].map(|instance| far.backend(instance));
+    near.forwarder.send(Command::SetBackends(backends.into()));
     let mut client = near.connect().await;
     let answer = tokio::spawn(async move { ask(&mut client).await });
     far.has(&[("a", true, a)]);
     assert_eq!(answer.await.unwrap(), 'a');
     // An instance on the same machine.
     near.has(&[("b", true, b)]);
-    let (added, removed) = (vec![near.place("b")], vec![far.place("a"), far.place("c")]);
+    let (added, removed) = (
+        vec![near.backend("b")],
+        vec![far.backend("a"), far.backend("c")],
+    );
     near.forwarder
-        .send(Command::ChangePlaces { added, removed });
+        .send(Command::ChangeBackends { added, removed });
     while ask(&mut near.connect().await).await != 'b' {}
     echo(near.connect().await, 5_000_000).await;
 }
@@ -217,9 +220,11 @@ async fn connections_leave_an_instance_before_it_ends() {
     far.has(&[("a", true, a)]);
     near.has(&[("b", true, b)]);
     near.forwarder
-        .send(Command::SetPlaces(vec![far.place("a")]));
-    far.forwarder
-        .send(Command::SetPlaces(vec![far.place("a"), near.place("b")]));
+        .send(Command::SetBackends(vec![far.backend("a")]));
+    far.forwarder.send(Command::SetBackends(vec![
+        far.backend("a"),
+        near.backend("b"),
+    ]));
     near.publish().await;
     let mut client = near.connect().await;
     assert_eq!(ask(&mut client).await, 'a');
@@ -250,7 +255,7 @@ async fn program_receives_the_address_of_the_client() {
         others: None,
     }]));
     near.forwarder
-        .send(Command::SetPlaces(vec![far.place("a")]));
+        .send(Command::SetBackends(vec![far.backend("a")]));
     near.publish().await;
     let mut client = near.connect().await;
     client.write_all(b"hello").await.unwrap();
@@ -288,8 +293,10 @@ async fn datagrams_reach_instances_on_all_machines() {
     let mut far = Machine::start([127, 78, 0, 2], directory.path(), secret()).await;
     near.has(&[("a", true, datagram_program("a").await)]);
     far.has(&[("b", true, datagram_program("b").await)]);
-    near.forwarder
-        .send(Command::SetPlaces(vec![near.place("a"), far.place("b")]));
+    near.forwarder.send(Command::SetBackends(vec![
+        near.backend("a"),
+        far.backend("b"),
+    ]));
     near.publish_with(Protocol::Udp).await;
     let address = near.address;
     let ask = async |client: &tokio::net::UdpSocket, data: &[u8]| {
@@ -389,8 +396,8 @@ async fn service_and_container_can_have_the_same_port() {
     drop(free);
     let (service, container) = (program("s").await, program("c").await);
     machine.has(&[("s", true, service)]);
-    let places = vec![machine.place("s")];
-    machine.forwarder.send(Command::SetPlaces(places));
+    let backends = vec![machine.backend("s")];
+    machine.forwarder.send(Command::SetBackends(backends));
     let published = |port, ip: [u8; 4], to| Published {
         port,
         protocol: Protocol::Tcp,
@@ -452,11 +459,11 @@ async fn service_and_container_can_have_the_same_port() {
         let Event::Ports(states) = event else {
             return false;
         };
-        let is_refused = |place: usize, text: &str| {
-            let Listening::Refused(why) = &states[place].listening else {
+        let is_refused = |backend: usize, text: &str| {
+            let Listening::Refused(why) = &states[backend].listening else {
                 return false;
             };
-            states[place].published == ports[place] && why.contains(text)
+            states[backend].published == ports[backend] && why.contains(text)
         };
         is_refused(0, "a container has published it") && is_refused(2, "--forwarder-port")
     };
@@ -472,7 +479,7 @@ async fn successor_takes_over_while_connections_continue() {
     first.has(&[("a", true, a)]);
     first
         .forwarder
-        .send(Command::SetPlaces(vec![first.place("a")]));
+        .send(Command::SetBackends(vec![first.backend("a")]));
     first.publish().await;
     let mut client = first.connect().await;
     assert_eq!(ask(&mut client).await, 'a');
@@ -482,7 +489,7 @@ async fn successor_takes_over_while_connections_continue() {
     second.has(&[("a", true, a)]);
     second
         .forwarder
-        .send(Command::SetPlaces(vec![second.place("a")]));
+        .send(Command::SetBackends(vec![second.backend("a")]));
     second.publish().await;
     for mut other in [waiting, second.connect().await] {
         assert_eq!(ask(&mut other).await, 'a');
@@ -522,9 +529,9 @@ async fn clients_share_tls_connections_between_machines() {
     // Counts the connections between the machines.
     let counted = Arc::new(AtomicUsize::new(0));
     let between = TcpListener::bind((IpAddr::from(other), 0)).await.unwrap();
-    let place = Place {
+    let backend = Backend {
         forwarder: between.local_addr().unwrap(),
-        ..far.place("a")
+        ..far.backend("a")
     };
     let (count, to) = (counted.clone(), far.address);
     tokio::spawn(async move {
@@ -535,7 +542,7 @@ async fn clients_share_tls_connections_between_machines() {
             tokio::spawn(async move { tokio::io::copy_bidirectional(&mut stream, &mut to).await });
         }
     });
-    near.forwarder.send(Command::SetPlaces(vec![place]));
+    near.forwarder.send(Command::SetBackends(vec![backend]));
     near.publish().await;
     for size in [10, 3_000_000, 0, 100] {
         echo(near.connect().await, size).await;
@@ -551,7 +558,7 @@ async fn reset_of_one_side_reaches_the_other() {
     let program = TcpListener::bind("127.0.0.1:0").await.unwrap();
     far.has(&[("a", true, program.local_addr().unwrap())]);
     near.forwarder
-        .send(Command::SetPlaces(vec![far.place("a")]));
+        .send(Command::SetBackends(vec![far.backend("a")]));
     near.publish().await;
     for server_aborts in [true, false] {
         let client = near.connect().await;
@@ -578,13 +585,13 @@ async fn machine_with_another_secret_is_reported_without_a_client() {
     near.forwarder.send(Command::Ping);
     near.wait(|event| *event == Event::Pong).await;
     near.forwarder
-        .send(Command::SetPlaces(vec![far.place("a")]));
+        .send(Command::SetBackends(vec![far.backend("a")]));
     let denied = Event::Unreachable(vec![Unreachable {
         forwarder: far.address,
         failure: PeerFailure::Denied,
     }]);
     near.wait(|event| *event == denied).await;
-    near.forwarder.send(Command::SetPlaces(Vec::new()));
+    near.forwarder.send(Command::SetBackends(Vec::new()));
     let solved = Event::Unreachable(Vec::new());
     near.wait(|event| *event == solved).await;
 }

@@ -33,13 +33,13 @@ pub(crate) enum Archive {
         path: PathBuf,
         /// The uncompressed archive. Its readers share a position, so only one can be used at a time.
         file: File,
-        files: BTreeMap<String, Place>,
+        files: BTreeMap<String, EntryLocation>,
     },
 }
 
 /// Location of a file in a tar archive.
 #[derive(Debug, Clone)]
-pub(crate) enum Place {
+pub(crate) enum EntryLocation {
     At {
         offset: u64,
         bytes: u64,
@@ -92,8 +92,8 @@ impl Archive {
                 _ => ImageError::Read(error),
             })?;
             let name = plain(&entry.path().map_err(ImageError::Read)?);
-            let place = match entry.header().entry_type() {
-                EntryType::Regular | EntryType::Continuous => Place::At {
+            let location = match entry.header().entry_type() {
+                EntryType::Regular | EntryType::Continuous => EntryLocation::At {
                     offset: entry.raw_file_position(),
                     bytes: entry.size(),
                 },
@@ -102,11 +102,11 @@ impl Archive {
                     let target = target.unwrap_or_default().into_owned();
                     let symbolic = entry.header().entry_type() == EntryType::Symlink;
                     let beside = Path::new(&name).parent().filter(|_| symbolic);
-                    Place::Link(plain(&beside.unwrap_or(Path::new("")).join(target)))
+                    EntryLocation::Link(plain(&beside.unwrap_or(Path::new("")).join(target)))
                 }
                 _ => continue,
             };
-            files.insert(name, place);
+            files.insert(name, location);
             if files.len() > FILES_MAX {
                 return Err(ImageError::NoArchive(path));
             }
@@ -134,13 +134,13 @@ impl Archive {
         let mut name = plain(Path::new(name));
         for _ in 0..LINKS_MAX {
             match files.get(&name) {
-                Some(Place::At { offset, bytes }) => {
+                Some(EntryLocation::At { offset, bytes }) => {
                     let mut file = file.try_clone().map_err(ImageError::Read)?;
                     file.seek(SeekFrom::Start(*offset))
                         .map_err(ImageError::Read)?;
                     return Ok(Box::new(file.take(*bytes)));
                 }
-                Some(Place::Link(target)) => name.clone_from(target),
+                Some(EntryLocation::Link(target)) => name.clone_from(target),
                 None => break,
             }
         }

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use api::agent::TaskOf;
-use containers::Place;
+use containers::ProcessPlacement;
 use libproc::Context;
 use types::{ContainerId, ExecutorKind, Reason, TaskId, TaskInfo, TaskState, Uri};
 
@@ -107,7 +107,7 @@ impl Agent {
                 limits: Vec::new(),
                 outlives_agent: false,
                 grace: None,
-                place: Place::Here,
+                place: ProcessPlacement::Here,
                 io: Io::Files,
                 what: What::Builtin { start: Vec::new() },
             });
@@ -168,7 +168,7 @@ impl Agent {
         let launching = self.launch.launch(LaunchRequest {
             container_id: Helper::Fetcher(id.clone()).to_string(),
             outlives_agent: false,
-            place: Place::Here,
+            place: ProcessPlacement::Here,
             io: Io::Files,
             what: What::Builtin { start },
             ..job.place.clone()

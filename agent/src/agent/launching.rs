@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::executor::Shutdown;
 use api::secrets::SecretValues;
-use containers::Place;
+use containers::ProcessPlacement;
 use libproc::{Context, Timer};
 use types::{
     ContainerId, ExecutorId, ExecutorKind, FrameworkId, FrameworkInfo, Reason, TaskInfo, TaskState,
@@ -87,8 +87,8 @@ impl Agent {
         let volumes = executor.volumes();
         let mounts = self.options.containerizer.abilities().mounts;
         let contains = match &prepared.request.place {
-            Place::New(container) => container.namespaces.mount == mounts,
-            Place::Here | Place::Inside(_) => false,
+            ProcessPlacement::New(container) => container.namespaces.mount == mounts,
+            ProcessPlacement::Here | ProcessPlacement::Inside(_) => false,
         };
         if let Some(executor) = self.state.executor_mut(framework_id, executor_id) {
             executor.life = Life::new(Needs {

@@ -3,7 +3,7 @@
 
 use api::agent::TaskOf;
 use api::executor::{Executing, LaunchGroup};
-use containers::{Image, Place};
+use containers::{Image, ProcessPlacement};
 use executor::{OwnContainer, OwnContainers};
 use libproc::{Context, Pid};
 use sha2::{Digest as _, Sha256};
@@ -52,7 +52,7 @@ impl Agent {
             outlives_agent: false,
             grace: None,
             io: Io::Files,
-            place: Place::Here,
+            place: ProcessPlacement::Here,
             what: What::Builtin { start: Vec::new() },
         };
         let mut queued = executor.queued.iter();

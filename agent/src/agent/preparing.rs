@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use containers::Place;
+use containers::ProcessPlacement;
 use executor::environment::CREDENTIALS_FILE;
-use executor::{KILL_GRACE, KillingState, Start, Work};
+use executor::{BuiltinTasks, KILL_GRACE, KillingState, Start};
 use libproc::Context;
 use libproc::text::Chain;
 use nix::unistd::{User, geteuid};
@@ -220,7 +220,7 @@ impl Agent {
 
     /// Returns the container of an executor, to start other programs in it. `None`: nothing runs
     /// there.
-    pub(crate) fn inside(&self, executor: &Executor) -> Option<Place> {
+    pub(crate) fn inside(&self, executor: &Executor) -> Option<ProcessPlacement> {
         let first = executor.tasks.values().next();
         let user = first.and_then(|task| task.user.as_deref());
         // As in the launch, `None` leaves the user to the image.
@@ -240,7 +240,7 @@ impl Agent {
             volumes: Vec::new(), // mounted already
             hosts: self.names.hosts_file(&executor.container_id),
         });
-        if let Some(Place::Inside(inside)) = &mut place {
+        if let Some(ProcessPlacement::Inside(inside)) = &mut place {
             let store = &self.images;
             let found = store.image_of(executor.container_id.as_str());
             inside.container.image = found.map(|found| found.image);
@@ -327,12 +327,14 @@ fn start(new: &NewExecutor<'_>, ctx: &Context<Agent>) -> Result<Start, String> {
             KillingState::Untold
         },
         work: match new.executor.info.kind {
-            ExecutorKind::Default => Work::Groups,
+            ExecutorKind::Default => BuiltinTasks::Groups,
             // Only executors of frameworks use `data`.
-            ExecutorKind::Command | ExecutorKind::Custom => Work::Command(Box::new(TaskInfo {
-                data: Vec::new(),
-                ..new.task.clone()
-            })),
+            ExecutorKind::Command | ExecutorKind::Custom => {
+                BuiltinTasks::Command(Box::new(TaskInfo {
+                    data: Vec::new(),
+                    ..new.task.clone()
+                }))
+            }
         },
         credentials: credentials.map_err(explain)?,
     })

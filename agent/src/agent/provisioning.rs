@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use containers::{Image, Place};
+use containers::{Image, ProcessPlacement};
 use executor::surround;
 use images::{Credentials, Meter, Pruned, Request, provision, prune};
 use libproc::Context;
@@ -80,8 +80,8 @@ pub(crate) fn image_for(
     let image = settings.and_then(|settings| settings.image.clone());
     match (image, &request.place) {
         (None, _) => Ok(None),
-        (asked @ Some(_), Place::New(_)) => Ok(asked),
-        (Some(asked), Place::Here | Place::Inside(_)) => Err(format!(
+        (asked @ Some(_), ProcessPlacement::New(_)) => Ok(asked),
+        (Some(asked), ProcessPlacement::Here | ProcessPlacement::Inside(_)) => Err(format!(
             "the image '{}' requires Linux containers: {}",
             asked.name,
             remedy()
@@ -152,7 +152,7 @@ impl Agent {
             user: None,
             limits: Vec::new(),
             outlives_agent: false,
-            place: Place::Here,
+            place: ProcessPlacement::Here,
             io: Io::Files,
             what: What::Builtin { start },
             ..place
@@ -226,7 +226,8 @@ impl Agent {
             return Err(why_not(&request.sandbox, status));
         }
         let found = self.images.image_of(container_id.as_str());
-        let (Some(found), Some(asked), Place::New(container)) = (found, image, &mut request.place)
+        let (Some(found), Some(asked), ProcessPlacement::New(container)) =
+            (found, image, &mut request.place)
         else {
             return Err("The image was deleted right after it was pulled".to_owned());
         };

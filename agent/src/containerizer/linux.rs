@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use containers::{
-    Alarms, Capabilities, Cgroup, Container, Inside, Limits, MemoryPressure, Namespaces, Place,
-    Privileges, Usage, UserNamespace,
+    Alarms, Capabilities, Cgroup, Container, Inside, Limits, MemoryPressure, Namespaces,
+    Privileges, ProcessPlacement, Usage, UserNamespace,
 };
 use devices::{Access, Edits, Node, Number, Policy, Rule};
 use networks::{Names, Subnet};
@@ -480,12 +480,12 @@ impl Containerizer for Linux {
         self.container(asked).map(Some)
     }
 
-    fn place(&self, asked: &ContainerSpec<'_>) -> Result<Place, String> {
+    fn place(&self, asked: &ContainerSpec<'_>) -> Result<ProcessPlacement, String> {
         let requirement = self.requirement(asked);
         let mut container = match requirement {
-            Requirement::Nothing if asked.hosts.is_none() => return Ok(Place::Here),
+            Requirement::Nothing if asked.hosts.is_none() => return Ok(ProcessPlacement::Here),
             Requirement::Limits if self.group.is_none() && asked.hosts.is_none() => {
-                return Ok(Place::Here);
+                return Ok(ProcessPlacement::Here);
             }
             Requirement::Nothing | Requirement::Limits => self.limited(asked, requirement),
             Requirement::Isolation => self.container(asked)?,
@@ -501,7 +501,7 @@ impl Containerizer for Linux {
         }
         let cgroup = container.cgroup.as_ref();
         self.guarantee(asked.container_id, cgroup.map(|it| it.limits.memory_low()));
-        Ok(Place::New(Box::new(container)))
+        Ok(ProcessPlacement::New(Box::new(container)))
     }
 
     fn adjust(&self, container_id: &str, demand: &dyn Fn() -> Demand) -> Result<(), String> {
@@ -559,17 +559,17 @@ impl Containerizer for Linux {
         })
     }
 
-    fn inside(&self, asked: &ContainerSpec<'_>) -> Option<Place> {
+    fn inside(&self, asked: &ContainerSpec<'_>) -> Option<ProcessPlacement> {
         let requirement = self.requirement(asked);
         let container = match requirement {
-            Requirement::Nothing if asked.hosts.is_none() => return Some(Place::Here),
+            Requirement::Nothing if asked.hosts.is_none() => return Some(ProcessPlacement::Here),
             Requirement::Nothing | Requirement::Limits => self.limited(asked, requirement),
             Requirement::Isolation => self.container(asked).ok()?,
         };
         // The container of an earlier agent may have no control groups to enforce its limits.
         let unlimited = self.options.on_request && !self.isolates(asked.container_id);
         if unlimited && container.namespaces == Namespaces::default() {
-            return Some(Place::Here);
+            return Some(ProcessPlacement::Here);
         }
         let group = container.cgroup.as_ref();
         let group = group.filter(|_| self.user_namespace.is_none());
@@ -583,7 +583,10 @@ impl Containerizer for Linux {
                 process_inside(family.chain(members), container.namespaces)?
             }
         };
-        Some(Place::Inside(Box::new(Inside { pid, container })))
+        Some(ProcessPlacement::Inside(Box::new(Inside {
+            pid,
+            container,
+        })))
     }
 
     fn clean(&self, container_id: &str) -> io::Result<()> {

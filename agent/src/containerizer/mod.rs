@@ -22,7 +22,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use containers::{Container, HostsFile, Place, Usage, UserNamespace, Volume};
+use containers::{Container, HostsFile, ProcessPlacement, Usage, UserNamespace, Volume};
 use devices::{Edits, Rule};
 use networks::{Names, Network};
 
@@ -153,7 +153,7 @@ pub trait Containerizer: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// The settings of the framework cannot be met.
-    fn place(&self, asked: &ContainerSpec<'_>) -> Result<Place, String>;
+    fn place(&self, asked: &ContainerSpec<'_>) -> Result<ProcessPlacement, String>;
 
     /// Adjusts the limits of a container to its current tasks. `demand` is only called if
     /// necessary.
@@ -190,7 +190,7 @@ pub trait Containerizer: fmt::Debug + Send + Sync {
     fn usage(&self, container_id: &str) -> Option<Usage>;
 
     /// Returns a running container, to start other programs in it.
-    fn inside(&self, asked: &ContainerSpec<'_>) -> Option<Place>;
+    fn inside(&self, asked: &ContainerSpec<'_>) -> Option<ProcessPlacement>;
 
     /// Removes the remains of a container that has exited.
     ///
@@ -208,8 +208,8 @@ impl Containerizer for Posix {
         Ok(())
     }
 
-    fn place(&self, _: &ContainerSpec<'_>) -> Result<Place, String> {
-        Ok(Place::Here)
+    fn place(&self, _: &ContainerSpec<'_>) -> Result<ProcessPlacement, String> {
+        Ok(ProcessPlacement::Here)
     }
 
     fn adjust(&self, _: &str, _: &dyn Fn() -> Demand) -> Result<(), String> {
@@ -220,8 +220,8 @@ impl Containerizer for Posix {
         None
     }
 
-    fn inside(&self, _: &ContainerSpec<'_>) -> Option<Place> {
-        Some(Place::Here)
+    fn inside(&self, _: &ContainerSpec<'_>) -> Option<ProcessPlacement> {
+        Some(ProcessPlacement::Here)
     }
 
     fn clean(&self, _: &str) -> io::Result<()> {

@@ -5,7 +5,7 @@
 
 use std::{io, os::fd::OwnedFd, thread, time::Duration};
 
-use containers::{OutputCopies, Place, Room, TaskUmask};
+use containers::{OutputCopies, ProcessPlacement, Room, TaskUmask};
 use executor::TaskCommand;
 use nix::sys::signal::{SigSet, SigmaskHow, Signal, sigprocmask};
 use nix::unistd::getpgrp;
@@ -24,7 +24,11 @@ const SIGNALED: i32 = 128;
 
 /// Runs a program in `place`. Returns only on failure, with the reason. On success, closes `answer`
 /// and exits when the program has ended.
-pub(super) fn run(place: &Place, command: &TaskCommand, answer: &mut Option<OwnedFd>) -> String {
+pub(super) fn run(
+    place: &ProcessPlacement,
+    command: &TaskCommand,
+    answer: &mut Option<OwnedFd>,
+) -> String {
     let place = &*place.for_command(command.shell, &command.value);
     let mut room = match Room::open(place) {
         Ok(room) => room,

@@ -24,7 +24,7 @@ use nix::{
     },
 };
 
-use containers::{Place, TaskUmask};
+use containers::{ProcessPlacement, TaskUmask};
 use executor::TaskCommand;
 
 use super::{
@@ -83,7 +83,7 @@ impl Prepared {
     pub(super) fn is_attended(&self) -> bool {
         match &self.request.what {
             What::Task(_) => true,
-            What::Command(_) => !matches!(self.request.place, Place::Here),
+            What::Command(_) => !matches!(self.request.place, ProcessPlacement::Here),
             What::Builtin { .. } => false,
         }
     }
@@ -120,7 +120,7 @@ impl Prepared {
                     deleted_output::restore();
                     raw::exit(ended.unwrap_or(EXIT_PANIC))
                 }
-                What::Command(program) if matches!(self.request.place, Place::Here) => {
+                What::Command(program) if matches!(self.request.place, ProcessPlacement::Here) => {
                     TaskUmask::set().keep();
                     execute(program)
                 }
@@ -182,7 +182,7 @@ impl Prepared {
                 None => Ok(()),
             })
             .map_err(|errno| step("change the owner of the sandbox", errno))?;
-        if !matches!(self.request.place, Place::Here) {
+        if !matches!(self.request.place, ProcessPlacement::Here) {
             return Ok(()); // the program switches to the user in the container
         }
         let name = CString::new(user.name.as_str()).expect("it was found by a C string");

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use containers::{Cgroup, Place, signal_group, was_sent_to_all};
+use containers::{Cgroup, ProcessPlacement, signal_group, was_sent_to_all};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::{ForkResult, Pid},
@@ -239,8 +239,8 @@ impl Executors {
         let grace = request.grace;
         let hides_files = request.place.hides_files();
         let cgroup = match &request.place {
-            Place::New(container) => container.cgroup.clone(),
-            Place::Here | Place::Inside(_) => None,
+            ProcessPlacement::New(container) => container.cgroup.clone(),
+            ProcessPlacement::Here | ProcessPlacement::Inside(_) => None,
         };
         let stop_signal = match &request.what {
             What::Builtin { .. } => Signal::SIGTERM as i32, // it ends its task by itself

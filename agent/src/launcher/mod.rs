@@ -35,7 +35,7 @@ pub use handle::{Launcher, Survival, Survivors};
 
 use std::{collections::BTreeMap, fmt, future::Future, path::PathBuf, pin::Pin, time::Duration};
 
-use containers::{Memory, Place};
+use containers::{Memory, ProcessPlacement};
 use serde::{Deserialize, Serialize};
 
 /// Request to start an executor.
@@ -64,7 +64,7 @@ pub struct LaunchRequest {
     pub io: Io,
     /// Container of the executor. A built-in executor stays outside, and runs its tasks there.
     #[serde(default)]
-    pub place: Place,
+    pub place: ProcessPlacement,
     /// Program to run.
     pub what: What,
 }
@@ -175,7 +175,7 @@ pub struct ExecutorStart {
     /// Requested environment variables, which are also those of the process.
     pub environment: BTreeMap<String, String>,
     /// Container for its tasks.
-    pub place: Place,
+    pub place: ProcessPlacement,
     /// Parameters from [`What::Builtin`].
     pub start: Vec<u8>,
 }

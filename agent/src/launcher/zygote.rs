@@ -16,7 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use containers::{HiddenFiles, Place};
+use containers::{HiddenFiles, ProcessPlacement};
 use libproc::text::Chain;
 use nix::{
     errno::Errno,
@@ -312,8 +312,10 @@ impl Zygote {
     }
 
     /// Watches the files that are hidden from a new container.
-    fn watch_hidden_files(&mut self, place: &Place) {
-        let Place::New(container) = place else { return };
+    fn watch_hidden_files(&mut self, place: &ProcessPlacement) {
+        let ProcessPlacement::New(container) = place else {
+            return;
+        };
         if !place.hides_files() {
             return;
         }

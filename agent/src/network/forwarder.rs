@@ -15,7 +15,7 @@ use std::{fs, io};
 
 use api::agent::{ChangeRoutes, KillTask, SetRoutes, TaskOf};
 use api::master::{AgentProblem, ReportRoutes, UnreachablePeer};
-use api::services::{Changes, HeldRoutes, Place, Routes, Scopes, Service};
+use api::services::{Backend, Changes, HeldRoutes, Routes, Scopes, Service};
 use forwarder::{Command, Event, Forwarder, Instance, Published};
 use forwarder::{PeerFailure, Unreachable, Verdict, Watchdog};
 use networks::ServiceRange;
@@ -28,8 +28,8 @@ use super::names::ServiceNames;
 use crate::ForwarderOptions;
 use crate::agent_state::{AgentState, Executor};
 use crate::published_ports::{
-    PortOfMachine, ReadyTasks, at_entry, at_names, drain_limit, instance_of, needs_udp_port,
-    opened, place, published, published_by, report, serves,
+    PortOfMachine, ReadyTasks, at_entry, at_names, backend, drain_limit, instance_of,
+    needs_udp_port, opened, published, published_by, report, serves,
 };
 use crate::service_names::{Viewer, lines};
 
@@ -95,7 +95,8 @@ struct Opening {
 #[derive(Serialize, Deserialize)]
 struct Saved {
     services: Vec<Service>,
-    places: Vec<Place>,
+    #[serde(rename = "places")]
+    backends: Vec<Backend>,
     #[serde(default)]
     scopes: Scopes,
     #[serde(default)]
@@ -110,7 +111,7 @@ impl Forwarding {
         };
         match serde_json::from_slice::<Saved>(&text) {
             Ok(saved) => {
-                self.routes = Routes::new(saved.services, saved.places);
+                self.routes = Routes::new(saved.services, saved.backends);
                 self.scopes = saved.scopes;
                 self.withheld = saved.withheld;
             }
@@ -125,7 +126,7 @@ impl Forwarding {
         self.is_saving = false;
         let saved = Saved {
             services: self.services().cloned().collect(),
-            places: self.routes.places().iter().cloned().collect(),
+            backends: self.routes.backends().iter().cloned().collect(),
             scopes: self.scopes.clone(),
             withheld: self.withheld.clone(),
         };
@@ -176,8 +177,8 @@ impl Forwarding {
         self.send(Command::SetAddress(address));
         self.instances.clear();
         self.update_instances(state, address.ip());
-        let places = self.routes.places().iter().map(place);
-        self.send(Command::SetPlaces(places.collect()));
+        let backends = self.routes.backends().iter().map(backend);
+        self.send(Command::SetBackends(backends.collect()));
         self.ports.clone_from(&ports);
         self.send(Command::SetPorts(ports));
     }
@@ -271,8 +272,8 @@ impl Forwarding {
     /// Returns the forwarders that this machine cannot reach, for the master.
     pub(crate) fn unreachable_peers(&self) -> Vec<UnreachablePeer> {
         let peers = self.unreachable.iter().filter_map(|peer| {
-            let mut places = self.routes.places().iter();
-            let task = &places.find(|it| it.forwarder == peer.forwarder)?.task;
+            let mut backends = self.routes.backends().iter();
+            let task = &backends.find(|it| it.forwarder == peer.forwarder)?.task;
             let denied = peer.failure == PeerFailure::Denied;
             Some(UnreachablePeer::new(peer.forwarder, task.clone(), denied))
         });
@@ -437,8 +438,8 @@ impl Forwarding {
 
     /// Applies changes of the routes. `scopes` replace the previous ones.
     fn apply(&mut self, changes: Changes, mut scopes: Scopes) -> Vec<Action> {
-        let added = changes.added.iter().map(place).collect();
-        let removed = changes.removed.iter().map(place).collect();
+        let added = changes.added.iter().map(backend).collect();
+        let removed = changes.removed.iter().map(backend).collect();
         let has_services = !changes.services.is_empty();
         self.routes.apply(changes);
         scopes.retain(|number, _| self.routes.services().contains_key(number));
@@ -446,7 +447,7 @@ impl Forwarding {
         actions.extend((has_services || scopes != self.scopes).then_some(Action::UpdateNames));
         actions.extend((!std::mem::replace(&mut self.is_saving, true)).then_some(Action::Save));
         self.scopes = scopes;
-        self.send(Command::ChangePlaces { added, removed });
+        self.send(Command::ChangeBackends { added, removed });
         actions
     }
 

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use api::services::{APP, SERVICE};
-use containers::{HostsFile, Place};
+use containers::{HostsFile, ProcessPlacement};
 use forwarder::Published;
 use networks::{Names, Network, ServiceRange, ServiceRanges, SocketServer};
 use networks::{update_machine, update_services};
@@ -159,10 +159,12 @@ impl ServiceNames {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub(crate) fn create_hosts_file(&self, place: &Place) -> Result<(), String> {
+    pub(crate) fn create_hosts_file(&self, place: &ProcessPlacement) -> Result<(), String> {
         let container = match place {
-            Place::New(container) if container.hosts.is_some() => container,
-            Place::New(_) | Place::Here | Place::Inside(_) => return Ok(()),
+            ProcessPlacement::New(container) if container.hosts.is_some() => container,
+            ProcessPlacement::New(_) | ProcessPlacement::Here | ProcessPlacement::Inside(_) => {
+                return Ok(());
+            }
         };
         self.make_directory(); // if this fails, writing reports the reason
         // A running update may have lines from before the container had a network.

@@ -21,7 +21,7 @@ use archives::{
     Access, MissingDirectories, OutputFile, Packer, PieceReader, Settings, Shown, Tree, name_of,
     receive, untar,
 };
-use containers::{Place, Room, SANDBOX, TaskUmask};
+use containers::{ProcessPlacement, Room, SANDBOX, TaskUmask};
 use executor::ends::Ends;
 use nix::unistd::{Gid, Uid, geteuid, setgid, setgroups, setuid};
 use serde::{Deserialize, Serialize};
@@ -93,7 +93,7 @@ impl Copying {
 
 impl SandboxCopy {
     /// Returns the program that copies in the container of a task.
-    pub(super) fn program(self, place: &Place, sandbox: &Path) -> What {
+    pub(super) fn program(self, place: &ProcessPlacement, sandbox: &Path) -> What {
         let sandbox = match place.has_image() {
             true => Path::new(SANDBOX),
             false => sandbox,
@@ -163,7 +163,7 @@ impl Agent {
             outlives_agent: false,
             grace: None,
             io: io_of(&ends.far),
-            place: Place::Here,
+            place: ProcessPlacement::Here,
             what: request.program(),
         };
         Ok((request, Some(ends), access))
@@ -196,7 +196,7 @@ impl Request {
     }
 
     /// Enters the container, or confines the process to the sandbox.
-    fn enter(self, place: &Place) -> Result<Request, String> {
+    fn enter(self, place: &ProcessPlacement) -> Result<Request, String> {
         if let Some(room) = Room::open(place)? {
             room.enter()?;
         }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use containers::Place;
+use containers::ProcessPlacement;
 use libproc::prelude::*;
 use types::ContainerId;
 
@@ -16,7 +16,7 @@ use crate::nested::{Name, Nested, Record};
 pub(super) struct Outer {
     pub(super) leader: u32,
     /// Used to start processes in it.
-    pub(super) place: Place,
+    pub(super) place: ProcessPlacement,
     pub(super) sandbox: PathBuf,
 }
 
@@ -36,7 +36,7 @@ impl Agent {
             let around = name.parent().and_then(|parent| self.outer(&parent));
             return Some(Outer {
                 leader,
-                place: around.map_or(Place::Here, |around| around.place),
+                place: around.map_or(ProcessPlacement::Here, |around| around.place),
                 sandbox: record.sandbox.clone(),
             });
         }

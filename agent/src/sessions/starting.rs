@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use api::access::Permission;
 use api::audit::Action;
-use containers::Place;
+use containers::ProcessPlacement;
 use executor::ends::{ChildEnds, Ends, Readers, pump};
 use executor::{KILL_GRACE, surround};
 use libproc::prelude::*;
@@ -159,7 +159,7 @@ impl Agent {
         };
         let place = outer.as_ref().map(|outer| outer.place.clone());
         let mut place = place.unwrap_or_default();
-        if let (Place::Inside(inside), Some(pid), Some(task_id)) =
+        if let (ProcessPlacement::Inside(inside), Some(pid), Some(task_id)) =
             (&mut place, task_context.task, &task_id)
         {
             inside.pid = pid;
@@ -168,8 +168,8 @@ impl Agent {
         }
         let around = match &place {
             // The first process of the container belongs to the agent, so its user does not count.
-            Place::Inside(inside) => inside.container.user.clone(),
-            Place::Here | Place::New(_) => task_context.user.clone(),
+            ProcessPlacement::Inside(inside) => inside.container.user.clone(),
+            ProcessPlacement::Here | ProcessPlacement::New(_) => task_context.user.clone(),
         };
         let of_image = command.user.take_if(|user| is_of_image(user, &place));
         command.user = command.user.map(name_of_user);
@@ -193,10 +193,10 @@ impl Agent {
         let inside = inside.map(|inside| (inside, around.as_deref()));
         let needed = inside.into_iter().chain([(own, user.as_deref())]);
         let access = self.check_session(requester, needed)?;
-        if let (Place::Inside(inside), Some(user)) = (&mut place, &command.user) {
+        if let (ProcessPlacement::Inside(inside), Some(user)) = (&mut place, &command.user) {
             inside.container.user = Some(user.clone());
         }
-        if let (Place::Inside(inside), Some(_)) = (&mut place, &of_image) {
+        if let (ProcessPlacement::Inside(inside), Some(_)) = (&mut place, &of_image) {
             inside.container.user = None;
             inside.container.changes.user = of_image;
         }
@@ -209,8 +209,8 @@ impl Agent {
             Kind::Session(terminal) | Kind::Container(terminal) => terminal,
         };
         let container = match &place {
-            Place::Inside(inside) => Some(inside.pid),
-            Place::Here | Place::New(_) => None,
+            ProcessPlacement::Inside(inside) => Some(inside.pid),
+            ProcessPlacement::Here | ProcessPlacement::New(_) => None,
         };
         let what = match copy {
             Some(Copying::InContainer(copy)) => copy.program(&place, &sandbox),
@@ -266,7 +266,7 @@ impl Agent {
 
 /// Returns whether a user is one of the image of a container: an id, or a name that the machine does not have. Such a
 /// program starts as the agent's own user, so the client has to be allowed to act as that one.
-fn is_of_image(user: &str, place: &Place) -> bool {
+fn is_of_image(user: &str, place: &ProcessPlacement) -> bool {
     let is_known = || User::from_name(user).is_ok_and(|found| found.is_some());
     place.image().is_some() && !is_known()
 }

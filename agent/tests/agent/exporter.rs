@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use agent::containerizer::{ContainerSpec, Containerizer, Posix};
 use agent::launcher::ExitStatus;
-use containers::{Place, Usage};
+use containers::{ProcessPlacement, Usage};
 use serde_json::json;
 
 use crate::executor_api::real;
@@ -106,7 +106,7 @@ impl Containerizer for Stuck {
         Posix.begin(living)
     }
 
-    fn place(&self, asked: &ContainerSpec<'_>) -> Result<Place, String> {
+    fn place(&self, asked: &ContainerSpec<'_>) -> Result<ProcessPlacement, String> {
         Posix.place(asked)
     }
 
@@ -122,7 +122,7 @@ impl Containerizer for Stuck {
         Posix.usage(container_id)
     }
 
-    fn inside(&self, asked: &ContainerSpec<'_>) -> Option<Place> {
+    fn inside(&self, asked: &ContainerSpec<'_>) -> Option<ProcessPlacement> {
         Posix.inside(asked)
     }
 

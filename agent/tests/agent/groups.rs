@@ -4,7 +4,7 @@ use agent::launcher::{ExitStatus, What};
 use api::agent::RunGroup;
 use api::executor::{Exit, Launch, LaunchGroup};
 use api::master::ExecutorExited;
-use executor::{Start, Work};
+use executor::{BuiltinTasks, Start};
 use serde_json::json;
 use types::{ExecutorId, ExecutorInfo, Reason, Resources, Role, TaskInfo, TaskState};
 
@@ -48,7 +48,7 @@ fn group_is_delivered_as_a_whole() {
         let What::Builtin { start } = &launched.request.what else {
             panic!("a group is run by our own executor");
         };
-        assert_eq!(Start::from_bytes(start).unwrap().work, Work::Groups);
+        assert_eq!(Start::from_bytes(start).unwrap().work, BuiltinTasks::Groups);
         launched.succeed(7);
         rig.register(&executor);
         executor.probe.expect::<api::executor::Registered>().await;

@@ -6,7 +6,7 @@ use agent::launcher::{ExitStatus, What};
 use api::agent::{RunTask, ShutdownFramework};
 use api::executor::{Kill, Launch, Shutdown};
 use api::master::UpdateStatus;
-use executor::{Start, Work};
+use executor::{BuiltinTasks, Start};
 use mesos_api::{self as v1, Message as _};
 use serde_json::json;
 use types::{
@@ -40,7 +40,7 @@ fn command_gets_its_own_executor_and_sandbox() {
         assert_eq!(start.agent, rig.agent);
         assert_eq!(
             (start.executor_id.as_str(), start.work),
-            ("t", Work::Command(Box::new(command("t"))))
+            ("t", BuiltinTasks::Command(Box::new(command("t"))))
         );
     });
 }

@@ -10,7 +10,7 @@ use agent::containerizer::{
 use agent::launcher::{
     Destroy, Io, Launch, LaunchRequest, Launcher, LauncherEvent, Program, Survival, What,
 };
-use containers::{HostsFile, Place};
+use containers::{HostsFile, ProcessPlacement};
 use types::{ResourceLimits, Resources};
 
 use crate::rig::{ISOLATION, options};
@@ -44,7 +44,7 @@ fn request_with(
         volumes: Vec::new(),
         hosts,
     });
-    if let Ok(Place::New(container)) = &place {
+    if let Ok(ProcessPlacement::New(container)) = &place {
         container.create_hosts_file().unwrap();
     }
     LaunchRequest {
@@ -67,7 +67,7 @@ fn request_with(
 
 /// Returns the existing control groups of a container.
 fn groups(request: &LaunchRequest) -> Vec<PathBuf> {
-    let Place::New(container) = &request.place else {
+    let ProcessPlacement::New(container) = &request.place else {
         panic!("a container of its own")
     };
     let seats = container.cgroup.as_ref().unwrap().seats.values();

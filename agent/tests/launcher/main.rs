@@ -160,7 +160,7 @@ impl Cluster {
             outlives_agent: false,
             grace: None,
             io: Io::Files,
-            place: containers::Place::Here,
+            place: containers::ProcessPlacement::Here,
             what,
         }
     }

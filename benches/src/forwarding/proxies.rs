@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use forwarder::{
-    COMMAND, Command as Order, Destination, Event, Forwarder, Instance, Place, Program, Protocol,
+    Backend, COMMAND, Command as Order, Destination, Event, Forwarder, Instance, Program, Protocol,
     Published,
 };
 use libproc::security::{Authority, Names, from_now};
@@ -148,7 +148,7 @@ async fn publish(machines: &[Machine], server: SocketAddr) -> anyhow::Result<Soc
         },
         within: None,
     }]));
-    near.forwarder.send(Order::SetPlaces(vec![Place {
+    near.forwarder.send(Order::SetBackends(vec![Backend {
         service: 1,
         instance: "web".into(),
         forwarder: far.address,

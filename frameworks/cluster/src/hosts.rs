@@ -13,7 +13,7 @@ use agent::launcher::Survivors;
 use agent::simulated::{Happening, OwnExecutors, SimulatedLauncher};
 use api::agent::Agenting;
 use api::master::Mastering;
-use election::{Detector, Ensemble, Place};
+use election::{Detector, Ensemble, HostPort};
 use executor::Executor;
 use libproc::sim::turmoil;
 use libproc::{Node, Pid};
@@ -136,7 +136,7 @@ impl Shape {
 #[derive(Clone)]
 pub(crate) enum Way {
     To(Pid<Mastering>),
-    Among(Vec<Place>),
+    Among(Vec<HostPort>),
 }
 
 impl Way {
@@ -150,8 +150,8 @@ impl Way {
 }
 
 /// Returns the address of a master, as in the list of masters.
-pub(crate) fn place_of(host: &str) -> Place {
-    Place {
+pub(crate) fn place_of(host: &str) -> HostPort {
+    HostPort {
         host: turmoil::lookup(host).to_string(),
         port: api::MASTER_PORT,
     }

@@ -81,7 +81,7 @@ pub use frameworks::FrameworkEntry;
 pub use holds::{Hold, keep_for_waiting};
 pub use metrics::Counters;
 pub use options::Options;
-pub use preemption::{Place, PlaceRules, Preemption, Scope, Stoppable, preempt, top_of};
+pub use preemption::{Candidate, PlacementRules, Preemption, Scope, Stoppable, preempt, top_of};
 pub use requests::RequestEntry;
 pub use round::Allocation;
 pub use schedule::{Ending, Maintenance};

@@ -95,10 +95,10 @@ pub struct Stoppable<T> {
 
 /// An agent without room for a waiting task, unless some of its tasks are stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place<T> {
+pub struct Candidate<T> {
     /// Id of the agent.
     pub agent: AgentId,
-    /// Amounts that the waiting tasks can use without that.
+    /// Amounts that the waiting tasks can use without stopping any task.
     pub free: ResourceQuantities,
     /// Tasks that may be stopped, the youngest first.
     pub stoppable: Vec<Stoppable<T>>,
@@ -117,7 +117,7 @@ pub struct Preemption<T> {
     pub stopped: Vec<T>,
 }
 
-impl<T> Place<T> {
+impl<T> Candidate<T> {
     /// Returns the positions of the youngest tasks whose end makes room for one more task. `None`: there is no room even if
     /// all are stopped.
     fn smallest(&self, need: &ResourceQuantities) -> Option<Vec<usize>> {
@@ -172,8 +172,8 @@ impl<T> Place<T> {
     }
 }
 
-/// Constraints that compare the places of the waiting tasks. `()`: there are none.
-pub trait PlaceRules {
+/// Constraints that compare the agents of the waiting tasks. `()`: there are none.
+pub trait PlacementRules {
     /// Returns how many more tasks may run on an agent.
     fn room_on(&self, agent: &AgentId) -> u32;
     /// Counts tasks that will run on an agent.
@@ -182,7 +182,7 @@ pub trait PlaceRules {
     fn remove(&mut self, agent: &AgentId, tasks: u32);
 }
 
-impl PlaceRules for () {
+impl PlacementRules for () {
     fn room_on(&self, _: &AgentId) -> u32 {
         u32::MAX
     }
@@ -195,14 +195,14 @@ impl PlaceRules for () {
 pub fn preempt<T>(
     need: &ResourceQuantities,
     waiting: u32,
-    places: Vec<Place<T>>,
+    candidates: Vec<Candidate<T>>,
     is_even: bool,
-    rules: &mut impl PlaceRules,
+    rules: &mut impl PlacementRules,
 ) -> Vec<Preemption<T>> {
-    let mut places = places;
-    let cost = |place: &Place<T>| place.smallest(need).map(|chosen| chosen.len());
-    let ranks = places.iter().enumerate();
-    let ranks = ranks.filter_map(|(index, place)| Some((cost(place)?, index)));
+    let mut candidates = candidates;
+    let cost = |candidate: &Candidate<T>| candidate.smallest(need).map(|chosen| chosen.len());
+    let ranks = candidates.iter().enumerate();
+    let ranks = ranks.filter_map(|(index, candidate)| Some((cost(candidate)?, index)));
     let mut ranks: BTreeSet<(usize, usize)> = ranks.collect();
     let mut chosen: BTreeMap<usize, Chosen<T>> = BTreeMap::new();
     let (mut refused, mut has_more) = (Vec::new(), false);
@@ -216,26 +216,26 @@ pub fn preempt<T>(
             break;
         };
         let (_, index) = rank;
-        let Some(place) = places.get_mut(index) else {
+        let Some(candidate) = candidates.get_mut(index) else {
             break;
         };
-        let Some(in_the_way) = place.smallest(need) else {
+        let Some(in_the_way) = candidate.smallest(need) else {
             continue;
         };
-        let allowed = rules.room_on(&place.agent).min(left);
+        let allowed = rules.room_on(&candidate.agent).min(left);
         if allowed == 0 {
             refused.push(rank);
             continue;
         }
         has_more = is_even;
-        let stopped = place.stop(&in_the_way);
-        let tasks = place.take(need, allowed);
-        rules.add(&place.agent, tasks);
+        let stopped = candidate.stop(&in_the_way);
+        let tasks = candidate.take(need, allowed);
+        rules.add(&candidate.agent, tasks);
         left -= tasks;
-        ranks.extend(cost(place).map(|cost| (cost, index)));
+        ranks.extend(cost(candidate).map(|cost| (cost, index)));
         turn += 1;
         let same = chosen.entry(index).or_insert_with(|| Chosen {
-            agent: place.agent.clone(),
+            agent: candidate.agent.clone(),
             turn,
             free: ResourceQuantities::new(),
             most: 0,
@@ -243,14 +243,14 @@ pub fn preempt<T>(
             stopped: Vec::new(),
         });
         same.tasks += tasks;
-        (same.turn, same.most) = (turn, place.most);
-        same.free.clone_from(&place.free);
+        (same.turn, same.most) = (turn, candidate.most);
+        same.free.clone_from(&candidate.free);
         same.stopped.extend(stopped);
     }
     let mut chosen: Vec<Chosen<T>> = chosen.into_values().collect();
     chosen.sort_by_key(|it| it.turn);
     chosen.iter_mut().for_each(Chosen::spare);
-    // Places with room for more tasks are used first, so only the last one can have some left. Others stop less if that is
+    // Candidates with room for more tasks are used first, so only the last one can have some left. Others stop less if that is
     // enough for some of their tasks.
     if !is_even && let Some((last, others)) = chosen.split_last_mut() {
         for other in others {
@@ -266,7 +266,7 @@ pub fn preempt<T>(
     chosen.collect()
 }
 
-/// A place that was chosen for waiting tasks.
+/// A candidate that was chosen for waiting tasks.
 struct Chosen<T> {
     agent: AgentId,
     /// When it was chosen last, compared with the others.
@@ -307,12 +307,12 @@ impl<T> Chosen<T> {
         u32::try_from(fewest).ok().filter(|it| *it <= self.tasks)
     }
 
-    /// Gives waiting tasks to another place, if fewer have to be stopped here then. Returns false if that is impossible.
+    /// Gives waiting tasks to another candidate, if fewer have to be stopped here then. Returns false if that is impossible.
     fn gives_to(
         &mut self,
         other: &mut Self,
         need: &ResourceQuantities,
-        rules: &mut impl PlaceRules,
+        rules: &mut impl PlacementRules,
     ) -> bool {
         let Some(tasks) = self.too_many(need).filter(|it| *it <= other.most) else {
             return false;
@@ -348,12 +348,12 @@ mod tests {
         format!("cpus:{cpus};mem:1").parse().unwrap()
     }
 
-    fn place(name: &str, free: u64, tasks: &[u64]) -> Place<String> {
+    fn candidate(name: &str, free: u64, tasks: &[u64]) -> Candidate<String> {
         let task = |(number, cpus): (usize, &u64)| Stoppable {
             task: format!("{name}-{number}"),
             amounts: amounts(*cpus),
         };
-        Place {
+        Candidate {
             agent: name.parse().unwrap(),
             free: amounts(free),
             stoppable: tasks.iter().enumerate().map(task).collect(),
@@ -368,8 +368,8 @@ mod tests {
         chosen.into_iter().map(line).collect()
     }
 
-    fn run(need: u64, waiting: u32, places: Vec<Place<String>>) -> Vec<String> {
-        lines(preempt(&amounts(need), waiting, places, false, &mut ()))
+    fn run(need: u64, waiting: u32, candidates: Vec<Candidate<String>>) -> Vec<String> {
+        lines(preempt(&amounts(need), waiting, candidates, false, &mut ()))
     }
 
     /// Number of tasks on each agent, and a rule for how many more it can get.
@@ -389,7 +389,7 @@ mod tests {
         }
     }
 
-    impl<F: Fn(&dyn Fn(&str) -> u32, &str) -> u32> PlaceRules for Counted<F> {
+    impl<F: Fn(&dyn Fn(&str) -> u32, &str) -> u32> PlacementRules for Counted<F> {
         fn room_on(&self, agent: &AgentId) -> u32 {
             self.checks.set(self.checks.get() + 1);
             let on = |name: &str| {
@@ -409,50 +409,53 @@ mod tests {
 
     #[test]
     fn fewest_and_youngest_tasks_are_stopped() {
-        let places = vec![place("a", 0, &[1, 1, 1, 1]), place("b", 1, &[1, 2, 4])];
-        assert_eq!(run(3, 1, places.clone()), ["1 on b: b-1"]);
-        assert_eq!(run(4, 1, places.clone()), ["1 on b: b-0 b-1"]);
+        let candidates = vec![
+            candidate("a", 0, &[1, 1, 1, 1]),
+            candidate("b", 1, &[1, 2, 4]),
+        ];
+        assert_eq!(run(3, 1, candidates.clone()), ["1 on b: b-1"]);
+        assert_eq!(run(4, 1, candidates.clone()), ["1 on b: b-0 b-1"]);
         let both = ["1 on b: b-0 b-1", "1 on a: a-0 a-1 a-2 a-3"];
         assert_eq!(
             run(
                 4,
                 9,
-                places[..1]
+                candidates[..1]
                     .iter()
                     .cloned()
-                    .chain([place("b", 1, &[1, 2])])
+                    .chain([candidate("b", 1, &[1, 2])])
                     .collect()
             ),
             both
         );
-        assert_eq!(run(9, 9, places), Vec::<String>::new());
+        assert_eq!(run(9, 9, candidates), Vec::<String>::new());
     }
 
     #[test]
     fn room_that_is_left_on_one_agent_spares_tasks_on_others() {
-        let mut places = vec![place("a", 0, &[1, 1]), place("b", 0, &[3])];
-        places[1].free += &"mem:9".parse::<ResourceQuantities>().unwrap();
-        assert_eq!(run(1, 3, places), ["3 on b: b-0"]);
+        let mut candidates = vec![candidate("a", 0, &[1, 1]), candidate("b", 0, &[3])];
+        candidates[1].free += &"mem:9".parse::<ResourceQuantities>().unwrap();
+        assert_eq!(run(1, 3, candidates), ["3 on b: b-0"]);
     }
 
     #[test]
     fn constraints_decide_how_many_tasks_an_agent_gets() {
-        let places = vec![place("a", 0, &[1, 1]), place("b", 0, &[1, 1])];
+        let candidates = vec![candidate("a", 0, &[1, 1]), candidate("b", 0, &[1, 1])];
         let mut one_on_a = Counted::new(|on, agent| match agent {
             "a" => 1 - on("a"),
             _ => u32::MAX,
         });
-        let chosen = preempt(&amounts(1), 4, places, false, &mut one_on_a);
+        let chosen = preempt(&amounts(1), 4, candidates, false, &mut one_on_a);
         let tasks: Vec<u32> = chosen.iter().map(|it| it.tasks).collect();
         assert_eq!(tasks, [1, 2]);
     }
 
     #[test]
     fn only_tasks_that_change_their_place_count_there() {
-        let places = vec![
-            place("a", 0, &[3]),
-            place("b", 0, &[1]),
-            place("c", 0, &[4]),
+        let candidates = vec![
+            candidate("a", 0, &[3]),
+            candidate("b", 0, &[1]),
+            candidate("c", 0, &[4]),
         ];
         let mut four_on_c = Counted::new(|on, agent| match agent {
             "c" => 4 - on("c"),
@@ -460,33 +463,35 @@ mod tests {
         });
         // There is room for two more on c: too few for those on a, but enough for the one on b.
         let one = "cpus:1".parse().unwrap();
-        let chosen = preempt(&one, 6, places, false, &mut four_on_c);
+        let chosen = preempt(&one, 6, candidates, false, &mut four_on_c);
         assert_eq!(lines(chosen), ["3 on a: a-0", "3 on c: c-0"]);
     }
 
     #[test]
     fn tasks_are_spread_evenly() {
-        let places = vec![place("a", 0, &[1, 1, 1]), place("b", 0, &[1, 1, 3])];
+        let candidates = vec![candidate("a", 0, &[1, 1, 1]), candidate("b", 0, &[1, 1, 3])];
         let mut even = Counted::new(|on, agent| {
             let other = if agent == "a" { "b" } else { "a" };
             u32::from(on(agent) <= on(other))
         });
-        let chosen = preempt(&amounts(1), 6, places, true, &mut even);
+        let chosen = preempt(&amounts(1), 6, candidates, true, &mut even);
         let tasks: Vec<u32> = chosen.iter().map(|it| it.tasks).collect();
         assert_eq!(tasks, [3, 3]);
     }
 
     #[test]
     fn many_tiny_tasks_are_placed_together() {
-        let mut places = vec![
-            place("a", 0, &[400; 9]),
-            place("b", 900, &[]),
-            place("c", 0, &[1]),
+        let mut candidates = vec![
+            candidate("a", 0, &[400; 9]),
+            candidate("b", 900, &[]),
+            candidate("c", 0, &[1]),
         ];
-        places.iter_mut().for_each(|place| place.most = u32::MAX);
+        candidates
+            .iter_mut()
+            .for_each(|candidate| candidate.most = u32::MAX);
         let tiny: ResourceQuantities = "cpus:0.001".parse().unwrap();
         let mut rules = Counted::new(|_, _| u32::MAX);
-        let chosen = preempt(&tiny, 2_000_000, places, false, &mut rules);
+        let chosen = preempt(&tiny, 2_000_000, candidates, false, &mut rules);
         assert_eq!(chosen.iter().map(|it| it.tasks).sum::<u32>(), 2_000_000);
         assert!(rules.checks.get() < 20, "{}", rules.checks.get());
     }
@@ -532,19 +537,19 @@ mod tests {
         fn only_as_much_is_stopped_as_waiting_tasks_need(
             need in 1u64..6,
             waiting in 0u32..6,
-            places in vec((0u64..4, vec(1u64..5, 0..5)), 0..5),
+            candidates in vec((0u64..4, vec(1u64..5, 0..5)), 0..5),
         ) {
-            let places = places.iter().enumerate();
-            let places = places.map(|(number, (free, tasks))| place(&format!("a{number}"), *free, tasks));
-            let places: Vec<Place<String>> = places.collect();
-            let chosen = preempt(&amounts(need), waiting, places.clone(), false, &mut ());
+            let candidates = candidates.iter().enumerate();
+            let candidates = candidates.map(|(number, (free, tasks))| candidate(&format!("a{number}"), *free, tasks));
+            let candidates: Vec<Candidate<String>> = candidates.collect();
+            let chosen = preempt(&amounts(need), waiting, candidates.clone(), false, &mut ());
             prop_assert!(chosen.iter().map(|it| it.tasks).sum::<u32>() <= waiting);
             for it in &chosen {
-                let place = places.iter().find(|place| place.agent == it.agent).unwrap();
-                let stopped = place.stoppable.iter().filter(|task| it.stopped.contains(&task.task));
+                let candidate = candidates.iter().find(|candidate| candidate.agent == it.agent).unwrap();
+                let stopped = candidate.stoppable.iter().filter(|task| it.stopped.contains(&task.task));
                 let stopped: Vec<&Stoppable<String>> = stopped.collect();
                 prop_assert_eq!(stopped.len(), it.stopped.len());
-                let mut room = place.free.clone();
+                let mut room = candidate.free.clone();
                 stopped.iter().for_each(|task| room += &task.amounts);
                 let mut used = ResourceQuantities::new();
                 (0..it.tasks).for_each(|_| used += &amounts(need));
@@ -554,7 +559,7 @@ mod tests {
                     without -= &task.amounts;
                     !without.contains(&used)
                 };
-                prop_assert!(stopped.iter().all(is_needed), "{:?} of {:?}", it, place);
+                prop_assert!(stopped.iter().all(is_needed), "{:?} of {:?}", it, candidate);
             }
         }
     }

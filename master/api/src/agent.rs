@@ -15,7 +15,7 @@ use types::{
 
 use crate::access::Rules;
 use crate::executor::Executing;
-use crate::services::{Place, Scopes, Service, Terms};
+use crate::services::{Backend, Scopes, Service, Terms};
 use crate::session::{Attached, Attending, FileCopy, SessionError, Sessioning, Window};
 
 protocol! {
@@ -93,7 +93,7 @@ protocol! {
         /// Replaces the services whose ports the agent publishes, and the tasks that serve them, except as `terms` say.
         message SetRoutes {
             services: Vec<Service>,
-            places: Vec<Place>,
+            places: Vec<Backend>,
             #[serde(default)]
             scopes: Scopes,
             #[serde(default)]
@@ -103,8 +103,8 @@ protocol! {
         /// removed. `scopes`: those of `services`.
         message ChangeRoutes {
             services: Vec<Service>,
-            added: Vec<Place>,
-            removed: Vec<Place>,
+            added: Vec<Backend>,
+            removed: Vec<Backend>,
             #[serde(default)]
             scopes: Scopes,
         };

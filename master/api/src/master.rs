@@ -503,7 +503,7 @@ pub struct AgentCondition {
     pub clock_ahead_ms: Option<i64>,
     /// Set if an operator has deactivated or drained the agent.
     #[serde(default)]
-    pub set_aside: Option<SetAside>,
+    pub set_aside: Option<OperatorChange>,
     /// True if tasks without GPUs can use the agent although it has GPUs.
     #[serde(default)]
     pub shares_gpus: bool,
@@ -512,9 +512,9 @@ pub struct AgentCondition {
     pub held_by: Vec<String>,
 }
 
-/// A change of an agent by an operator.
+/// Who has deactivated or drained an agent, and when.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SetAside {
+pub struct OperatorChange {
     /// Name of the operator. `None`: unknown.
     #[serde(default)]
     pub by: Option<String>,
@@ -522,6 +522,10 @@ pub struct SetAside {
     #[serde(default)]
     pub since_ms: Option<u64>,
 }
+
+/// Former name of [`OperatorChange`].
+#[deprecated(note = "renamed to `OperatorChange`")]
+pub type SetAside = OperatorChange;
 
 /// A problem of an agent's machine, such as a full disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

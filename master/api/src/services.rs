@@ -194,7 +194,7 @@ pub struct Service {
 
 /// A task that serves a service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Place {
+pub struct Backend {
     /// Number of the service.
     pub service: u16,
     /// The task.
@@ -202,6 +202,10 @@ pub struct Place {
     /// Address of the forwarder on its machine.
     pub forwarder: SocketAddr,
 }
+
+/// Former name of [`Backend`].
+#[deprecated(note = "renamed to `Backend`")]
+pub type Place = Backend;
 
 /// Whether a machine listens on a published port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -275,7 +279,7 @@ pub struct MachinePort {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Routes {
     services: BTreeMap<u16, Service>,
-    places: BTreeSet<Place>,
+    backends: BTreeSet<Backend>,
     /// Sum of the digests of all entries, which does not depend on their order.
     digest: u64,
 }
@@ -286,21 +290,21 @@ pub struct Changes {
     /// Services that are new or have changed. Without names and ports: removed ones.
     pub services: Vec<Service>,
     /// New tasks.
-    pub added: Vec<Place>,
+    pub added: Vec<Backend>,
     /// Tasks that have ended.
-    pub removed: Vec<Place>,
+    pub removed: Vec<Backend>,
 }
 
 impl Routes {
     /// Creates routes with these entries.
     pub fn new(
         services: impl IntoIterator<Item = Service>,
-        places: impl IntoIterator<Item = Place>,
+        backends: impl IntoIterator<Item = Backend>,
     ) -> Routes {
         let mut routes = Routes::default();
         routes.apply(Changes {
             services: services.into_iter().collect(),
-            added: places.into_iter().collect(),
+            added: backends.into_iter().collect(),
             removed: Vec::new(),
         });
         routes
@@ -312,8 +316,14 @@ impl Routes {
     }
 
     /// Returns the tasks of all services.
-    pub fn places(&self) -> &BTreeSet<Place> {
-        &self.places
+    pub fn backends(&self) -> &BTreeSet<Backend> {
+        &self.backends
+    }
+
+    /// Former name of [`backends`](Self::backends).
+    #[deprecated(note = "renamed to `backends`")]
+    pub fn places(&self) -> &BTreeSet<Backend> {
+        &self.backends
     }
 
     /// Returns a number that differs if the routes differ.
@@ -323,14 +333,14 @@ impl Routes {
 
     /// Applies changes. Entries that are already known, or already removed, have no effect.
     pub fn apply(&mut self, changes: Changes) {
-        for place in changes.removed {
-            if self.places.remove(&place) {
-                self.digest = self.digest.wrapping_sub(digest(&place));
+        for backend in changes.removed {
+            if self.backends.remove(&backend) {
+                self.digest = self.digest.wrapping_sub(digest(&backend));
             }
         }
-        for place in changes.added {
-            let added = digest(&place);
-            if self.places.insert(place) {
+        for backend in changes.added {
+            let added = digest(&backend);
+            if self.backends.insert(backend) {
                 self.digest = self.digest.wrapping_add(added);
             }
         }
@@ -358,8 +368,8 @@ impl Routes {
         });
         Changes {
             services: changed.chain(removed).collect(),
-            added: next.places.difference(&self.places).cloned().collect(),
-            removed: self.places.difference(&next.places).cloned().collect(),
+            added: next.backends.difference(&self.backends).cloned().collect(),
+            removed: self.backends.difference(&next.backends).cloned().collect(),
         }
     }
 }
@@ -402,9 +412,9 @@ mod tests {
         }
     }
 
-    pub(super) fn place(service: u16, task: u8) -> Place {
+    pub(super) fn backend(service: u16, task: u8) -> Backend {
         let framework_id = FrameworkId::new("f").unwrap();
-        Place {
+        Backend {
             service,
             task: TaskOf::new(&framework_id, &TaskId::new(format!("t{task}")).unwrap()),
             forwarder: ([10, 0, 0, task], 5052).into(),
@@ -415,11 +425,11 @@ mod tests {
     fn changes_lead_to_the_same_routes() {
         let one = Routes::new(
             [service(1, 8000), service(2, 8001)],
-            [place(1, 1), place(2, 2)],
+            [backend(1, 1), backend(2, 2)],
         );
         let other = Routes::new(
             [service(3, 8000), service(2, 9000)],
-            [place(2, 2), place(2, 3)],
+            [backend(2, 2), backend(2, 3)],
         );
         for (from, to) in [(&one, &other), (&other, &one), (&Routes::default(), &one)] {
             let changes = from.changes_to(to);
@@ -433,7 +443,7 @@ mod tests {
         }
         let reversed = Routes::new(
             [service(2, 8001), service(1, 8000)],
-            [place(2, 2), place(1, 1)],
+            [backend(2, 2), backend(1, 1)],
         );
         assert_eq!(reversed.digest(), one.digest());
     }

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use crate::copied_log::{CopiedLog, CopiedLogError};
 use crate::imported_registry::{self, ImportCandidates, ImportedRegistry};
 use crate::log::LogContest;
-use crate::masters::Place;
+use crate::masters::HostPort;
 
 /// Name of the masters' log and of the processes of its replicas.
 pub const REGISTRY_LOG: &str = "registry";
@@ -37,10 +37,10 @@ pub struct Ensemble {
 pub enum BadEnsemble {
     /// A master is listed twice.
     #[error("{0} and {1} are the same master: list each master once")]
-    Same(Place, Place),
+    Same(HostPort, HostPort),
     /// This master is missing in the list.
     #[error("this master ({0}) is not in the list of masters: add it")]
-    NotListed(Place),
+    NotListed(HostPort),
 }
 
 /// The reason why the log of a master cannot be opened.
@@ -62,17 +62,20 @@ impl Ensemble {
     ///
     /// # Errors
     /// When a master is listed twice, or this one is missing.
-    pub fn new(masters: &[(Place, SocketAddr)], here: &Place) -> Result<Ensemble, BadEnsemble> {
+    pub fn new(
+        masters: &[(HostPort, SocketAddr)],
+        here: &HostPort,
+    ) -> Result<Ensemble, BadEnsemble> {
         let mut replicas = BTreeMap::new();
-        for (index, (place, address)) in masters.iter().enumerate() {
+        for (index, (master, address)) in masters.iter().enumerate() {
             let before = &masters[..index];
-            let same = |(other, there): &&(Place, SocketAddr)| {
-                there == address || number(other) == number(place)
+            let same = |(other, there): &&(HostPort, SocketAddr)| {
+                there == address || number(other) == number(master)
             };
             if let Some((other, _)) = before.iter().find(same) {
-                return Err(BadEnsemble::Same(other.clone(), place.clone()));
+                return Err(BadEnsemble::Same(other.clone(), master.clone()));
             }
-            replicas.insert(number(place), *address);
+            replicas.insert(number(master), *address);
         }
         let here = Some(number(here))
             .filter(|here| replicas.contains_key(here))
@@ -144,7 +147,7 @@ impl Ensemble {
     }
 }
 
-impl Place {
+impl HostPort {
     /// Returns the id of this master's replica in the log of the masters.
     #[must_use]
     pub fn replica(&self) -> NodeId {
@@ -155,8 +158,8 @@ impl Place {
 /// Returns the id of a master's replica. It depends only on the address of the master, so it is the
 /// same on all nodes. It is short, because operators type it to change the members. Collisions are
 /// unlikely, and are detected when the list is parsed.
-fn number(place: &Place) -> NodeId {
-    let hash = replog::cluster_of(&place.to_string()).0;
+fn number(master: &HostPort) -> NodeId {
+    let hash = replog::cluster_of(&master.to_string()).0;
     NodeId((hash >> 32) ^ (hash & u64::from(u32::MAX)))
 }
 
@@ -164,18 +167,18 @@ fn number(place: &Place) -> NodeId {
 mod tests {
     use super::*;
 
-    fn place(host: &str) -> (Place, SocketAddr) {
-        let place = Place {
+    fn master(host: &str) -> (HostPort, SocketAddr) {
+        let master = HostPort {
             host: host.to_owned(),
             port: 5050,
         };
         let last = host.bytes().next_back().unwrap();
-        (place, SocketAddr::from(([10, 0, 0, last], 5050)))
+        (master, SocketAddr::from(([10, 0, 0, last], 5050)))
     }
 
     #[test]
     fn id_of_master_is_independent_of_the_others() {
-        let (a, b, c, d) = (place("a"), place("b"), place("c"), place("d"));
+        let (a, b, c, d) = (master("a"), master("b"), master("c"), master("d"));
         let one = Ensemble::new(&[a.clone(), b.clone(), c.clone()], &b.0).unwrap();
         let other = Ensemble::new(&[d, c, b.clone()], &b.0).unwrap();
         assert_eq!(one.here(), other.here());
@@ -186,7 +189,7 @@ mod tests {
 
     #[test]
     fn invalid_list_of_masters_is_rejected() {
-        let (a, b) = (place("a"), place("b"));
+        let (a, b) = (master("a"), master("b"));
         let twice = (b.0.clone(), a.1);
         let refused = Ensemble::new(&[a.clone(), twice], &a.0).unwrap_err();
         assert!(matches!(refused, BadEnsemble::Same(..)), "{refused}");

@@ -40,7 +40,7 @@ pub use imported_registry::ImportedRegistry;
 pub use kept::{VARIABLES, kept_by_masters};
 pub use lease::LeaseContest;
 pub use log::{FIRST, LOST, LogContest};
-pub use masters::{BadMasters, Masters, Place};
+pub use masters::{BadMasters, HostPort, Masters};
 pub use protocol::{ELECTION, Electing, Leadership, RIGHTS, WhoLeads};
 pub use redirection::{NO_LEADER, redirection};
 pub use survey::{MasterRole, MasterState, replica_status, survey, who_leads};
@@ -49,3 +49,7 @@ pub use zookeeper::{SESSION_TIMEOUT, ZooKeeperContest};
 /// Previous name of [`ImportedRegistry`].
 #[deprecated = "it is called ImportedRegistry"]
 pub type Bequest = ImportedRegistry;
+
+/// Former name of [`HostPort`].
+#[deprecated(note = "renamed to `HostPort`")]
+pub type Place = HostPort;

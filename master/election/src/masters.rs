@@ -12,14 +12,14 @@ const MASTERS_MAX: usize = 32;
 
 /// Address of a master. The hostname may not have been resolved yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct HostPort {
     /// Hostname or IP address.
     pub host: String,
     /// Port number.
     pub port: u16,
 }
 
-impl Place {
+impl HostPort {
     /// Resolves the address. IPv4 addresses are preferred, because most masters use them.
     ///
     /// # Errors
@@ -51,16 +51,16 @@ impl Place {
     }
 }
 
-impl From<SocketAddr> for Place {
-    fn from(address: SocketAddr) -> Place {
-        Place {
+impl From<SocketAddr> for HostPort {
+    fn from(address: SocketAddr) -> HostPort {
+        HostPort {
             host: address.ip().to_string(),
             port: address.port(),
         }
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for HostPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.host.contains(':') {
             write!(f, "[{}]:{}", self.host, self.port)
@@ -70,12 +70,12 @@ impl fmt::Display for Place {
     }
 }
 
-impl FromStr for Place {
+impl FromStr for HostPort {
     type Err = BadMasters;
 
     /// Parses `host:port` or `host`. The default port is 5050.
-    fn from_str(text: &str) -> Result<Place, BadMasters> {
-        place(text)
+    fn from_str(text: &str) -> Result<HostPort, BadMasters> {
+        host_port(text)
     }
 }
 
@@ -83,9 +83,9 @@ impl FromStr for Place {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Masters {
     /// A single master.
-    One(Place),
+    One(HostPort),
     /// A list of masters, which are asked for their leader.
-    List(Vec<Place>),
+    List(Vec<HostPort>),
     /// Masters that use ZooKeeper for their election.
     ZooKeeper(ZkUrl),
 }
@@ -117,38 +117,38 @@ impl FromStr for Masters {
         if ZkUrl::is_one(text) {
             return Ok(Masters::ZooKeeper(text.parse()?));
         }
-        let mut places = Vec::new();
+        let mut masters = Vec::new();
         for text in text.split(',') {
-            let place = place(text.trim())?;
-            if !places.contains(&place) {
-                places.push(place);
+            let master = host_port(text.trim())?;
+            if !masters.contains(&master) {
+                masters.push(master);
             }
         }
-        match places.len() {
-            1 => Ok(Masters::One(places.remove(0))),
-            2..=MASTERS_MAX => Ok(Masters::List(places)),
+        match masters.len() {
+            1 => Ok(Masters::One(masters.remove(0))),
+            2..=MASTERS_MAX => Ok(Masters::List(masters)),
             _ => Err(BadMasters::TooMany),
         }
     }
 }
 
-fn place(text: &str) -> Result<Place, BadMasters> {
+fn host_port(text: &str) -> Result<HostPort, BadMasters> {
     let wrong = || BadMasters::Address(text.chars().take(100).collect());
-    let place = text.strip_prefix("master@").unwrap_or(text);
-    let bare: Option<IpAddr> = place.trim_matches(['[', ']']).parse().ok();
-    let (host, port) = match (bare, place.rsplit_once(':')) {
+    let master = text.strip_prefix("master@").unwrap_or(text);
+    let bare: Option<IpAddr> = master.trim_matches(['[', ']']).parse().ok();
+    let (host, port) = match (bare, master.rsplit_once(':')) {
         (Some(ip), _) => (ip.to_string(), MASTER_PORT),
         (None, Some((host, port))) => {
             let host = host.trim_matches(['[', ']']).to_owned();
             (host, port.parse().map_err(|_| wrong())?)
         }
-        (None, None) => (place.to_owned(), MASTER_PORT),
+        (None, None) => (master.to_owned(), MASTER_PORT),
     };
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | ':');
     if host.is_empty() || port == 0 || !host.chars().all(good) {
         return Err(wrong());
     }
-    Ok(Place { host, port })
+    Ok(HostPort { host, port })
 }
 
 impl Masters {
@@ -158,19 +158,19 @@ impl Masters {
     /// # Errors
     /// When no hostname can be resolved. Returns the last error.
     pub async fn look_up_one(&self) -> std::io::Result<SocketAddr> {
-        let places = match self {
-            Masters::One(place) => vec![place.clone()],
-            Masters::List(places) => places.clone(),
+        let masters = match self {
+            Masters::One(master) => vec![master.clone()],
+            Masters::List(masters) => masters.clone(),
             Masters::ZooKeeper(url) => {
                 let servers = url.servers();
-                let servers = servers.split(',').map(place);
+                let servers = servers.split(',').map(host_port);
                 let servers: Result<_, _> = servers.collect();
                 servers.map_err(std::io::Error::other)?
             }
         };
         let mut found = Err(std::io::Error::other("there is no address"));
-        for place in places {
-            found = place.look_up().await;
+        for master in masters {
+            found = master.look_up().await;
             if found.is_ok() {
                 break;
             }
@@ -183,17 +183,17 @@ impl Masters {
     /// Returns true if this is a single master whose address cannot change.
     #[must_use]
     pub fn is_fixed(&self) -> bool {
-        matches!(self, Masters::One(place) if place.is_fixed())
+        matches!(self, Masters::One(master) if master.is_fixed())
     }
 }
 
 impl fmt::Display for Masters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Masters::One(place) => place.fmt(f),
-            Masters::List(places) => {
-                let places: Vec<String> = places.iter().map(Place::to_string).collect();
-                f.write_str(&places.join(","))
+            Masters::One(master) => master.fmt(f),
+            Masters::List(masters) => {
+                let masters: Vec<String> = masters.iter().map(HostPort::to_string).collect();
+                f.write_str(&masters.join(","))
             }
             Masters::ZooKeeper(url) => url.fmt(f),
         }
@@ -220,7 +220,7 @@ mod tests {
             assert_eq!(masters.to_string(), read, "{text}");
         }
         let list: Masters = "a,b".parse().unwrap();
-        assert!(matches!(list, Masters::List(places) if places.len() == 2));
+        assert!(matches!(list, Masters::List(masters) if masters.len() == 2));
     }
 
     #[tokio::test]

@@ -10,7 +10,7 @@ use replog::{Log, Position, ReplicaStatus, Replication, Status};
 use serde::{Deserialize, Serialize};
 
 use crate::ensemble::REGISTRY_LOG;
-use crate::masters::Place;
+use crate::masters::HostPort;
 use crate::protocol::{ELECTION, Electing, Leadership, WhoLeads};
 
 /// Time after which a master that seems to be cut off from the leader is asked again. Elections and changes
@@ -106,11 +106,11 @@ async fn ask_all(node: &Node, leader: SocketAddr) -> Vec<MasterState> {
     };
     let leadership = who_leads(node, leader).await.unwrap_or_default();
     let places = leadership.masters.iter();
-    let places: Vec<Place> = places.filter_map(|name| name.parse().ok()).collect();
+    let places: Vec<HostPort> = places.filter_map(|name| name.parse().ok()).collect();
     let asked = seen.members.iter().filter_map(|member| {
         let address = seen.book.get(&member.node).copied()?;
         let place = places.iter().find(|place| place.replica() == member.node);
-        let place = place.map(Place::to_string);
+        let place = place.map(HostPort::to_string);
         let (node, leader_ms) = (node.clone(), leadership.clock_ms);
         let chosen = seen.commit;
         Some(async move {

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use election::{Contest as _, Ensemble, ImportedRegistry, Place, Standing};
+use election::{Contest as _, Ensemble, HostPort, ImportedRegistry, Standing};
 use futures_util::future::{FutureExt as _, select_all};
 use libproc::Node;
 use replog::store::MemoryDisk;
@@ -13,8 +13,8 @@ use types::MasterInfo;
 
 const WHAT: &str = "weights";
 
-fn place_of(node: &Node) -> Place {
-    Place {
+fn place_of(node: &Node) -> HostPort {
+    HostPort {
         host: node.address().ip().to_string(),
         port: node.address().port(),
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use api::audit::{self, Entry, Identity, Purpose, Rejected};
 use api::authority::{NotAllowed, Requester};
-use api::master::SetAside;
+use api::master::OperatorChange;
 use libproc::env::unix_ms;
 use libproc::prelude::Context;
 use state::remote::Audited;
@@ -147,8 +147,8 @@ impl Change {
     }
 
     /// Returns the record of this change for an agent that is deactivated or drained.
-    pub(crate) fn set_aside(&self) -> SetAside {
-        SetAside {
+    pub(crate) fn by_operator(&self) -> OperatorChange {
+        OperatorChange {
             by: Some(self.operator()),
             since_ms: Some(unix_ms()),
         }

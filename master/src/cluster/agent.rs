@@ -10,7 +10,7 @@ use libproc::Pid;
 use types::{AgentId, AgentInfo, ExecutorId, FrameworkId, Holding, OfferId};
 use types::{ResourceQuantities, Resources, Role};
 
-use super::{Aside, Derived, Form, Record, Rendered};
+use super::{Deactivation, Derived, Form, Record, Rendered};
 
 /// Resources in use on an agent, by framework and role.
 pub(crate) type UsedBy = BTreeMap<FrameworkId, BTreeMap<Role, Resources>>;
@@ -172,8 +172,8 @@ impl Agent {
     }
 
     /// Returns its state for operators.
-    pub(crate) fn state(&self, aside: Option<&Aside>) -> AgentState {
-        match aside.map(|aside| aside.drain) {
+    pub(crate) fn state(&self, deactivation: Option<&Deactivation>) -> AgentState {
+        match deactivation.map(|it| it.drain) {
             _ if !self.connected => AgentState::Disconnected,
             None => AgentState::Active,
             Some(None) => AgentState::Deactivated,

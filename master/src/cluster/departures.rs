@@ -70,7 +70,7 @@ impl ClusterState {
             told.extend(status.map(|status| (of.framework_id, status)));
         }
         self.take_agent(id);
-        self.aside.remove(id);
+        self.deactivations.remove(id);
         self.unreachable.remove(id);
         self.removed.insert(id, self.limits.removed_agents);
         told

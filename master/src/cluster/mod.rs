@@ -5,9 +5,9 @@
 //! both sides of each relation consistent.
 
 mod agent;
-mod aside;
 mod by_end;
 mod check;
+mod deactivation;
 mod departures;
 mod ended_tasks;
 mod former_agents;
@@ -35,7 +35,7 @@ use former_agents::FormerAgents;
 use tasks::Charge;
 
 pub(crate) use agent::{Agent, AmountsByRole, Ending, UsedBy};
-pub(crate) use aside::{Aside, Drain};
+pub(crate) use deactivation::{Deactivation, Drain};
 pub(crate) use framework::{Executor, Framework, OfferTerms, TaskEntry};
 pub(crate) use offers::NoRoom;
 pub(crate) use readmission::{Readmission, Report};
@@ -115,7 +115,7 @@ pub(crate) struct ClusterState {
     /// returned.
     unreachable_order: Vector<AgentId>,
     /// Agents that operators have deactivated or drained, reachable or not.
-    aside: OrdMap<AgentId, Aside>,
+    deactivations: OrdMap<AgentId, Deactivation>,
     /// Agents that were marked gone. They may not register again.
     gone: FormerAgents,
     /// Agents that have unregistered, or were replaced by another agent at their address.
@@ -136,7 +136,7 @@ impl ClusterState {
             unreachable: SnapshotMap::new(),
             with_unreachable: OrdSet::new(),
             unreachable_order: Vector::new(),
-            aside: OrdMap::new(),
+            deactivations: OrdMap::new(),
             gone: FormerAgents::default(),
             removed: FormerAgents::default(),
             agent_at: OrdMap::new(),
@@ -207,7 +207,7 @@ impl ClusterState {
             if let Some(oldest) = self.unreachable_order.pop_front() {
                 let forgotten = self.unreachable.remove(&oldest).is_some();
                 if forgotten && !self.agents.contains_key(&oldest) {
-                    self.aside.remove(&oldest);
+                    self.deactivations.remove(&oldest);
                 }
             }
         }

@@ -37,9 +37,9 @@ impl ClusterState {
             .filter(|framework| framework.is_active())
             .ok_or(NoRoom::Framework)?;
         let agent = self.agents.get_mut(&offer.agent_id);
-        let aside = self.aside.contains_key(&offer.agent_id);
+        let is_active = !self.deactivations.contains_key(&offer.agent_id);
         let agent = agent
-            .filter(|agent| agent.connected && !agent.leaving && !agent.is_blocked() && !aside)
+            .filter(|agent| agent.connected && !agent.leaving && !agent.is_blocked() && is_active)
             .ok_or(NoRoom::Agent)?;
         if !agent.free().contains(&offer.resources.non_shared()) {
             return Err(NoRoom::Resources);

@@ -21,8 +21,8 @@ impl ClusterState {
         if let Some(agent) = self.agents.get(id) {
             only.agents.insert(id.clone(), agent.clone());
         }
-        if let Some(aside) = self.aside.get(id) {
-            only.aside.insert(id.clone(), aside.clone());
+        if let Some(deactivation) = self.deactivations.get(id) {
+            only.deactivations.insert(id.clone(), deactivation.clone());
         }
         only
     }

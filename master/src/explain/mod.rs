@@ -238,7 +238,7 @@ impl Snapshot {
         framework: Option<&Framework>,
         role: &Role,
     ) -> AgentFacts {
-        let closed = match agent.state(self.cluster.aside(&agent.id)) {
+        let closed = match agent.state(self.cluster.deactivation(&agent.id)) {
             AgentState::Active => {
                 let mut problems = agent.problems.iter();
                 let blocking = problems.find(|problem| problem.blocks_tasks);

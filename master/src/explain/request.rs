@@ -276,7 +276,7 @@ pub(crate) fn explain(facts: &Facts) -> Explanation {
     } else {
         1
     };
-    // Agents that are set aside or away may return.
+    // Agents that are deactivated or disconnected may return.
     let is_too_large = all.iter().map(may_ever).sum::<u64>() < wanted;
     let is_excluded = !is_too_large && !facts.quotas.most.allow(&at_once(request));
     let impossible = open().next().is_some() && (is_too_large || is_excluded);

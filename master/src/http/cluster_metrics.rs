@@ -186,7 +186,7 @@ impl ClusterMetrics {
     }
 
     fn state_of(&self, agent: &Agent) -> &'static str {
-        match agent.state(self.snapshot.cluster.aside(&agent.id)) {
+        match agent.state(self.snapshot.cluster.deactivation(&agent.id)) {
             AgentState::Active if agent.is_blocked() => "blocked",
             AgentState::Active => "active",
             AgentState::Deactivated => "deactivated",

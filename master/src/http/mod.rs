@@ -43,7 +43,7 @@ mod machines;
 mod messages;
 mod operator;
 mod page;
-mod passing;
+mod proxy;
 mod quota;
 mod reads;
 mod rights;
@@ -92,7 +92,7 @@ pub(crate) fn routes(routes: &mut Routes<MasterProcess>) {
     v0::routes(routes);
     files::routes(routes);
     console::routes(routes);
-    passing::routes(routes);
+    proxy::routes(routes);
     routes.any("", |master, request, ctx| {
         if let Some(page) = console::page(master, &request, ctx.node().security()) {
             return page;

@@ -161,9 +161,9 @@ impl MasterProcess {
             CallBody::DeactivateAgent(call) => {
                 let id = agent_id(call.agent_id, "deactivate_agent")?;
                 let change = self.change(request, Action::DeactivateAgent(id.clone()))?;
-                let set_aside = change.set_aside();
+                let by = change.by_operator();
                 return Ok(later(change, |done| {
-                    self.deactivate_agent(id, set_aside, done, ctx);
+                    self.deactivate_agent(id, by, done, ctx);
                 }));
             }
             CallBody::ReactivateAgent(call) => {
@@ -187,9 +187,9 @@ impl MasterProcess {
                     cancel_at_deadline: call.cancel_at_deadline.unwrap_or_default(),
                 };
                 let change = self.change(request, Action::DrainAgent(id.clone()))?;
-                let set_aside = change.set_aside();
+                let by = change.by_operator();
                 return Ok(later(change, |done| {
-                    self.drain_agent(id, config, set_aside, done, ctx);
+                    self.drain_agent(id, config, by, done, ctx);
                 }));
             }
             CallBody::Teardown(teardown) => {

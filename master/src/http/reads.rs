@@ -244,7 +244,7 @@ async fn walk_frameworks<'s>(snapshot: &'s Snapshot, lists: &mut Lists<'_, 's>) 
 async fn walk_agents<'s>(snapshot: &'s Snapshot, lists: &mut Lists<'_, 's>) {
     lists.list("agents");
     for agent in snapshot.cluster.agents() {
-        if snapshot.cluster.aside(&agent.id).is_some() {
+        if snapshot.cluster.deactivation(&agent.id).is_some() {
             lists.message(1, &snapshot.agent_message(agent)).await;
             continue;
         }

@@ -108,12 +108,12 @@ impl Snapshot {
     /// Converts an agent with its resources.
     pub(super) fn agent_message(&self, agent: &cluster::Agent) -> Agent {
         let format = ResourceFormat::Endpoint;
-        let aside = self.cluster.aside(&agent.id);
-        let drain = aside.and_then(|aside| aside.drain);
+        let deactivation = self.cluster.deactivation(&agent.id);
+        let drain = deactivation.and_then(|it| it.drain);
         Agent {
             agent_info: (&agent.info).into(),
             active: self.cluster.is_active(agent),
-            deactivated: Some(aside.is_some()),
+            deactivated: Some(deactivation.is_some()),
             drain_info: drain.map(drain_info),
             estimated_drain_start_time: drain.map(|drain| time(drain.since_ms)),
             version: mesos_api::VERSION.to_owned(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use allocator::{AgentCheck, PlaceRules as _, Preemption, QuotaCheck, RequestEntry, preempt};
+use allocator::{AgentCheck, PlacementRules as _, Preemption, QuotaCheck, RequestEntry, preempt};
 use api::agent::TaskOf;
 use api::master::PlanTasks;
 use api::plan::{PlannedRoom, PlannedStop, TaskPlan};
@@ -10,7 +10,7 @@ use libproc::prelude::*;
 use types::{AgentId, FrameworkId, TaskRequest};
 
 use super::Preemptions;
-use super::places::Placed;
+use super::candidates::Placements;
 use crate::explain::request;
 use crate::process::MasterProcess;
 use crate::snapshot::Snapshot;
@@ -68,8 +68,8 @@ impl Snapshot {
         checks: &[AgentCheck],
         shows: impl Fn(&TaskOf) -> bool,
     ) -> TaskPlan {
-        let mut placed = Placed::new(self, request, &BTreeMap::new());
-        let free = free_places(request, checks, &mut placed);
+        let mut placed = Placements::new(self, request, &BTreeMap::new());
+        let free = free_rooms(request, checks, &mut placed);
         let now = free.iter().map(|(agent, tasks)| PlannedRoom {
             hostname: self.host(agent),
             tasks: *tasks,
@@ -81,10 +81,10 @@ impl Snapshot {
         let claim = self.claim_of(nobody, request, &self.shares(), &taken.amounts());
         let preemptions = match claim.filter(|_| waiting > 0) {
             Some(claim) => {
-                let places = self.places_for(&claim, checks.to_vec(), &taken);
+                let candidates = self.candidates_for(&claim, checks.to_vec(), &taken);
                 let wanted = waiting.min(claim.most);
                 let is_even = placed.is_even();
-                preempt(&request.amounts(), wanted, places, is_even, &mut placed)
+                preempt(&request.amounts(), wanted, candidates, is_even, &mut placed)
             }
             None => Vec::new(),
         };
@@ -149,9 +149,9 @@ impl Snapshot {
         request: &TaskRequest,
         checks: Vec<AgentCheck>,
     ) -> Vec<AgentCheck> {
-        let alone = Placed::new(self, request, &BTreeMap::new());
-        let mut placed = Placed::new(self, request, &BTreeMap::new());
-        let rooms = free_places(request, &checks, &mut placed).into_iter();
+        let alone = Placements::new(self, request, &BTreeMap::new());
+        let mut placed = Placements::new(self, request, &BTreeMap::new());
+        let rooms = free_rooms(request, &checks, &mut placed).into_iter();
         let rooms: BTreeMap<AgentId, u32> = rooms.collect();
         let limited = checks.into_iter().map(|check| {
             let most = alone.capacity_of(&check.agent);
@@ -167,17 +167,17 @@ impl Snapshot {
 }
 
 /// Returns the agents with room now, and the number of tasks that each would get.
-fn free_places(
+fn free_rooms(
     request: &TaskRequest,
     checks: &[AgentCheck],
-    placed: &mut Placed<'_>,
+    placed: &mut Placements<'_>,
 ) -> Vec<(AgentId, u32)> {
     let mut with_room: Vec<&AgentCheck> = checks.iter().filter(|it| it.room > 0).collect();
     with_room.sort_by_key(|check| std::cmp::Reverse(check.room));
-    let mut places: Vec<(&AgentCheck, u32)> = with_room.into_iter().map(|it| (it, 0)).collect();
+    let mut rooms: Vec<(&AgentCheck, u32)> = with_room.into_iter().map(|it| (it, 0)).collect();
     let (mut left, mut has_more) = (request.count, true);
     while std::mem::take(&mut has_more) {
-        for (check, here) in &mut places {
+        for (check, here) in &mut rooms {
             if left == 0 {
                 break;
             }
@@ -189,8 +189,8 @@ fn free_places(
             has_more |= tasks > 0 && placed.is_even();
         }
     }
-    let places = places.into_iter().filter(|(_, tasks)| *tasks > 0);
-    places
+    let rooms = rooms.into_iter().filter(|(_, tasks)| *tasks > 0);
+    rooms
         .map(|(check, tasks)| (check.agent.clone(), tasks))
         .collect()
 }

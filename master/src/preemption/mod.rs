@@ -4,8 +4,8 @@
 //! The allocator keeps the room for the waiting tasks. The framework of a stopped task receives TASK_KILLED with the reason
 //! `CONTAINER_PREEMPTED`, and can start the task again elsewhere.
 
+mod candidates;
 mod forecast;
-mod places;
 mod rooms;
 
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ use libproc::env::Instant;
 use libproc::prelude::*;
 use types::OfferId;
 
-use self::places::Claim;
+use self::candidates::Claim;
 use crate::cluster::Agent;
 use crate::from_scheduler::KilledBy;
 use crate::process::MasterProcess;

@@ -12,7 +12,7 @@ use types::{
     TaskState, TaskStatus,
 };
 
-use super::places::{Claim, Placed, Shares};
+use super::candidates::{Claim, Placements, Shares};
 use crate::cluster::ClusterState;
 use crate::quota::Quotas;
 use crate::snapshot::Snapshot;
@@ -392,11 +392,11 @@ impl Preemptions {
         for (agent, count) in rooms.chain(framework.request_entry(now).running) {
             *tasks.entry(agent).or_default() += count;
         }
-        let places = snapshot.places_for(&claim, checks, self);
-        let mut placed = Placed::new(snapshot, now, &tasks);
+        let candidates = snapshot.candidates_for(&claim, checks, self);
+        let mut placed = Placements::new(snapshot, now, &tasks);
         let wanted = missing.min(claim.most);
         let is_even = placed.is_even();
-        let preemptions = preempt(&now.amounts(), wanted, places, is_even, &mut placed);
+        let preemptions = preempt(&now.amounts(), wanted, candidates, is_even, &mut placed);
         let stops = preemptions.iter().any(|it| !it.stopped.is_empty());
         let all: u32 = preemptions.iter().map(|it| it.tasks).sum();
         let key = (framework_id.clone(), request.name.clone());

@@ -75,11 +75,11 @@ pub(crate) struct Writer {
     bytes: Arc<AtomicUsize>,
     /// Time that reading the registry has taken.
     fetch_took: Duration,
-    work: Option<Work>,
+    write_loop: Option<WriteLoop>,
 }
 
 #[derive(Debug)]
-struct Work {
+struct WriteLoop {
     state: State,
     fence: Fence,
     handles: Handles,
@@ -100,7 +100,7 @@ impl Writer {
         let (sender, requests) = mpsc::unbounded_channel();
         let bytes = handles.values().map(|stored| stored.bytes).sum::<usize>();
         let bytes = Arc::new(AtomicUsize::new(bytes));
-        let work = Work {
+        let write_loop = WriteLoop {
             state,
             fence,
             handles,
@@ -113,17 +113,17 @@ impl Writer {
             under_way: Arc::default(),
             bytes,
             fetch_took,
-            work: Some(work),
+            write_loop: Some(write_loop),
         }
     }
 
     /// Starts the task that stores changes. It ends with the master.
     pub(super) fn begin(&mut self, took: Timer, failed: impl FnOnce() + Send + 'static) {
-        let Some(work) = self.work.take() else {
+        let Some(write_loop) = self.write_loop.take() else {
             return;
         };
         drop(tokio::spawn(async move {
-            if !work.run(&took).await {
+            if !write_loop.run(&took).await {
                 failed();
             }
         }));
@@ -162,7 +162,7 @@ impl std::fmt::Debug for WriteRequest {
     }
 }
 
-impl Work {
+impl WriteLoop {
     /// Stores changes until the master ends. Returns false if a write fails.
     async fn run(mut self, took: &Timer) -> bool {
         let mut batch = Vec::new();

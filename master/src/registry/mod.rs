@@ -12,13 +12,13 @@ mod uploads;
 use std::collections::{BTreeMap, VecDeque};
 
 use api::audit::Entry;
-use api::master::SetAside;
+use api::master::OperatorChange;
 use api::secrets::SecretName;
 use libproc::Upid;
 use serde::Serialize;
 use types::{AgentId, AgentInfo, DrainConfig, FrameworkId, Quota, Role};
 
-use crate::cluster::{Aside, Drain, ServiceChanges, ServiceRecord};
+use crate::cluster::{Deactivation, Drain, ServiceChanges, ServiceRecord};
 
 pub(crate) use changes::Changes;
 pub(crate) use machines::{MachineFault, Machines, Maintenance, Window};
@@ -64,7 +64,7 @@ pub(crate) enum Operation {
     Deactivate {
         agent_id: AgentId,
         /// Who does it.
-        set: SetAside,
+        set: OperatorChange,
     },
     /// Drains an agent.
     Drain {
@@ -72,7 +72,7 @@ pub(crate) enum Operation {
         /// How to drain it.
         config: DrainConfig,
         /// Who does it.
-        set: SetAside,
+        set: OperatorChange,
         /// Since when, in milliseconds since 1970.
         since_ms: u64,
     },
@@ -137,7 +137,7 @@ pub(crate) enum RegistryError {
     Gone(AgentId),
     /// The agent is not deactivated.
     #[error("the agent {0} is not deactivated")]
-    NotAside(AgentId),
+    NotDeactivated(AgentId),
     /// The framework has no id.
     #[error("the framework has no id")]
     NoFrameworkId,
@@ -356,9 +356,16 @@ impl Registry {
                 if before.is_some_and(AgentRecord::is_gone) {
                     return Err(RegistryError::Gone(id));
                 }
-                let aside = before.and_then(|agent| agent.aside.clone());
+                let deactivation = before.and_then(|agent| agent.deactivation.clone());
                 let admitted = AgentRecord::admitted(info, upid);
-                self.admit(id, AgentRecord { aside, ..admitted }, &mut edits)?;
+                self.admit(
+                    id,
+                    AgentRecord {
+                        deactivation,
+                        ..admitted
+                    },
+                    &mut edits,
+                )?;
             }
             Operation::MarkUnreachable { agent_id, since_ms } => {
                 let agent = self.agents.get_mut(&agent_id);
@@ -384,7 +391,9 @@ impl Registry {
             }
             Operation::Deactivate { agent_id, set } => {
                 let agent = self.known(&agent_id)?;
-                agent.aside.get_or_insert(Aside { drain: None, set });
+                agent
+                    .deactivation
+                    .get_or_insert(Deactivation { drain: None, set });
                 edits.push(record::agent(&agent_id, Some(agent)));
             }
             Operation::Drain {
@@ -399,27 +408,27 @@ impl Registry {
                     since_ms,
                     drained: false,
                 });
-                agent.aside = Some(Aside { drain, set });
+                agent.deactivation = Some(Deactivation { drain, set });
                 edits.push(record::agent(&agent_id, Some(agent)));
             }
             Operation::MarkDrained(agent_id) => {
                 let agent = self.known(&agent_id)?;
-                let drain = agent.aside.as_mut().and_then(|aside| aside.drain.as_mut());
-                let drain = drain.ok_or_else(|| RegistryError::NotAside(agent_id.clone()))?;
+                let drain = agent.deactivation.as_mut().and_then(|it| it.drain.as_mut());
+                let drain = drain.ok_or_else(|| RegistryError::NotDeactivated(agent_id.clone()))?;
                 drain.drained = true;
                 edits.push(record::agent(&agent_id, Some(agent)));
             }
             Operation::CancelDrain(agent_id) => {
                 let agent = self.known(&agent_id)?;
-                if let Some(aside) = &mut agent.aside {
-                    aside.drain = None;
+                if let Some(deactivation) = &mut agent.deactivation {
+                    deactivation.drain = None;
                 }
                 edits.push(record::agent(&agent_id, Some(agent)));
             }
             Operation::Reactivate(agent_id) => {
                 let agent = self.known(&agent_id)?;
-                let aside = agent.aside.take();
-                aside.ok_or_else(|| RegistryError::NotAside(agent_id.clone()))?;
+                let deactivation = agent.deactivation.take();
+                deactivation.ok_or_else(|| RegistryError::NotDeactivated(agent_id.clone()))?;
                 edits.push(record::agent(&agent_id, Some(agent)));
             }
             Operation::Forget { before_ms } => self.forget(
@@ -536,7 +545,7 @@ impl Registry {
         let agent = self.known(&id)?;
         let was_admitted = agent.presence == Presence::Admitted;
         agent.presence = Presence::Gone { since_ms };
-        agent.aside = None;
+        agent.deactivation = None;
         edits.push(record::agent(&id, Some(agent)));
         self.admitted -= usize::from(was_admitted);
         self.gone.push_back(id);

@@ -14,7 +14,7 @@ use super::changes::ChangeRecord;
 use super::programs::{PROGRAMS, ProgramRecord};
 use super::uploads::{CatalogRecord, UPLOADS};
 use super::{Edit, Machines};
-use crate::cluster::{self, Aside, ServiceRecord};
+use crate::cluster::{self, Deactivation, ServiceRecord};
 
 /// Names of the records that exist once.
 const WEIGHTS: &str = "weights";
@@ -156,8 +156,8 @@ pub(crate) struct AgentRecord {
     pub(crate) upid: Upid,
     pub(crate) presence: Presence,
     /// Set if an operator has deactivated or drained the agent.
-    #[serde(default)]
-    pub(crate) aside: Option<Aside>,
+    #[serde(default, rename = "aside")]
+    pub(crate) deactivation: Option<Deactivation>,
 }
 
 impl cluster::Record for AgentRecord {}
@@ -174,7 +174,7 @@ impl AgentRecord {
             info,
             upid,
             presence,
-            aside: None,
+            deactivation: None,
         }
     }
 }

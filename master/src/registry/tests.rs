@@ -130,7 +130,7 @@ fn drain(id: &str) -> Operation {
     Operation::Drain {
         agent_id: id.parse().unwrap(),
         config: DrainConfig::default(),
-        set: SetAside::default(),
+        set: OperatorChange::default(),
         since_ms: 5,
     }
 }
@@ -159,7 +159,7 @@ fn agent_is_deactivated_drained_and_reactivated() {
     registry.apply(admit("a")).unwrap();
     let deactivate = Operation::Deactivate {
         agent_id: id.clone(),
-        set: SetAside::default(),
+        set: OperatorChange::default(),
     };
     registry.apply(deactivate).unwrap();
     let emptied = || Operation::MarkDrained("a".parse().unwrap());
@@ -169,7 +169,7 @@ fn agent_is_deactivated_drained_and_reactivated() {
     registry.apply(emptied()).unwrap();
     registry.apply(back("a")).unwrap();
     assert!(
-        registry.agents[&id].aside.is_some(),
+        registry.agents[&id].deactivation.is_some(),
         "also after it has reregistered"
     );
     registry.apply(Operation::Reactivate(id.clone())).unwrap();

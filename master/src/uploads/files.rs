@@ -62,8 +62,9 @@ impl Worker {
     }
 }
 
+/// Where the files are kept.
 #[derive(Debug)]
-enum Place {
+enum Storage {
     Memory(Mutex<BTreeMap<UploadDigest, Bytes>>),
     Directory(Directory),
 }
@@ -87,7 +88,7 @@ type Stamp = (u64, SystemTime);
 /// The files. Clones share them.
 #[derive(Debug, Clone)]
 pub(crate) struct Files {
-    place: Arc<Place>,
+    storage: Arc<Storage>,
     writer: Worker,
     reader: Worker,
     checker: Worker,
@@ -98,14 +99,14 @@ impl Files {
     pub(crate) fn open(directory: Option<&Path>) -> Files {
         let Some(path) = directory else {
             return Files {
-                place: Arc::new(Place::Memory(Mutex::default())),
+                storage: Arc::new(Storage::Memory(Mutex::default())),
                 writer: Worker::default(),
                 reader: Worker::default(),
                 checker: Worker::default(),
             };
         };
         let files = Files {
-            place: Arc::new(Place::Directory(Directory {
+            storage: Arc::new(Storage::Directory(Directory {
                 path: path.to_owned(),
                 partial: AtomicU64::new(0),
                 checked: Mutex::default(),
@@ -129,9 +130,9 @@ impl Files {
 
     /// Returns the default for the size of all uploads in bytes: a fifth of the disk.
     pub(super) fn default_room(&self) -> u64 {
-        match &*self.place {
-            Place::Memory(_) => MEMORY_BYTES,
-            Place::Directory(directory) => {
+        match &*self.storage {
+            Storage::Memory(_) => MEMORY_BYTES,
+            Storage::Directory(directory) => {
                 space(&directory.path).map_or(MEMORY_BYTES, |(total, _)| total / 5)
             }
         }
@@ -139,27 +140,27 @@ impl Files {
 
     /// Returns the complete files, after all earlier writes and removals.
     pub(super) async fn list(&self) -> io::Result<Vec<UploadDigest>> {
-        let place = self.place.clone();
-        let listed = self.writer.run(move || match &*place {
-            Place::Memory(files) => Ok(lock(files).keys().copied().collect()),
-            Place::Directory(directory) => directory.list(),
+        let storage = self.storage.clone();
+        let listed = self.writer.run(move || match &*storage {
+            Storage::Memory(files) => Ok(lock(files).keys().copied().collect()),
+            Storage::Directory(directory) => directory.list(),
         });
         listed.await
     }
 
     /// Returns the piece at an offset. It is empty at the end of the file.
     pub(super) async fn read(&self, digest: UploadDigest, offset: u64) -> io::Result<Vec<u8>> {
-        let place = self.place.clone();
+        let storage = self.storage.clone();
         let read = self.reader.run(move || {
             let mut piece = Vec::new();
-            match &*place {
-                Place::Memory(files) => {
+            match &*storage {
+                Storage::Memory(files) => {
                     let file = lock(files).get(&digest).cloned();
                     let mut file = io::Cursor::new(file.ok_or(io::ErrorKind::NotFound)?);
                     file.set_position(offset);
                     file.take(PIECE_BYTES as u64).read_to_end(&mut piece)?
                 }
-                Place::Directory(directory) => {
+                Storage::Directory(directory) => {
                     let mut file = File::open(directory.file(digest))?;
                     file.seek(SeekFrom::Start(offset))?;
                     piece.reserve(PIECE_BYTES);
@@ -173,11 +174,11 @@ impl Files {
 
     /// Deletes a file, before all later writes.
     pub(super) fn remove(&self, digest: UploadDigest) {
-        let place = self.place.clone();
+        let storage = self.storage.clone();
         drop(self.writer.run(move || {
-            match &*place {
-                Place::Memory(files) => drop(lock(files).remove(&digest)),
-                Place::Directory(directory) => directory.remove(digest),
+            match &*storage {
+                Storage::Memory(files) => drop(lock(files).remove(&digest)),
+                Storage::Directory(directory) => directory.remove(digest),
             }
             Ok(())
         }));
@@ -186,7 +187,7 @@ impl Files {
     /// Checks the files that are new, have changed, or were not checked for a day, and deletes damaged ones. `suspect`: a file to
     /// check in any case.
     pub(super) fn check(&self, suspect: Option<UploadDigest>) {
-        let Place::Directory(directory) = &*self.place else {
+        let Storage::Directory(directory) = &*self.storage else {
             return;
         };
         if let Some(suspect) = suspect {
@@ -195,9 +196,9 @@ impl Files {
         if directory.is_checking.swap(true, Ordering::AcqRel) {
             return; // the keeper calls this regularly
         }
-        let place = self.place.clone();
+        let storage = self.storage.clone();
         drop(self.checker.run(move || {
-            if let Place::Directory(directory) = &*place {
+            if let Storage::Directory(directory) = &*storage {
                 let files = directory.list().unwrap_or_default();
                 files.into_iter().for_each(|file| directory.check(file));
                 directory.is_checking.store(false, Ordering::Release);
@@ -209,7 +210,7 @@ impl Files {
     /// Begins a file with this digest and size.
     pub(super) fn create(&self, digest: UploadDigest, size: u64) -> Incoming {
         let partial = Partial {
-            place: self.place.clone(),
+            storage: self.storage.clone(),
             digest,
             size,
             written: 0,
@@ -310,7 +311,7 @@ pub(super) struct Incoming {
 
 #[derive(Debug)]
 struct Partial {
-    place: Arc<Place>,
+    storage: Arc<Storage>,
     digest: UploadDigest,
     size: u64,
     written: u64,
@@ -356,9 +357,9 @@ impl Drop for Incoming {
 impl Partial {
     fn append(&mut self, piece: &[u8]) -> io::Result<()> {
         let written = self.written + piece.len() as u64;
-        match &*self.place {
-            Place::Memory(_) => self.bytes.extend_from_slice(piece),
-            Place::Directory(directory) => {
+        match &*self.storage {
+            Storage::Memory(_) => self.bytes.extend_from_slice(piece),
+            Storage::Directory(directory) => {
                 directory.check_space(self.size.saturating_sub(self.written))?;
                 let (_, file) = match &mut self.file {
                     Some(file) => file,
@@ -381,12 +382,12 @@ impl Partial {
         if self.hasher.digest() != self.digest {
             return Ok(false);
         }
-        match (&*self.place, &self.file) {
-            (Place::Memory(files), _) => {
+        match (&*self.storage, &self.file) {
+            (Storage::Memory(files), _) => {
                 let bytes = std::mem::take(&mut self.bytes);
                 lock(files).insert(self.digest, bytes.into());
             }
-            (Place::Directory(directory), Some((path, file))) => {
+            (Storage::Directory(directory), Some((path, file))) => {
                 file.sync_all()?;
                 let checked = (stamp(path)?, Instant::now());
                 lock(&directory.checked).insert(self.digest, checked);
@@ -395,7 +396,7 @@ impl Partial {
                 lock(&directory.stuck).remove(&self.digest);
                 File::open(&directory.path)?.sync_all()?;
             }
-            (Place::Directory(_), None) => return Ok(false),
+            (Storage::Directory(_), None) => return Ok(false),
         }
         Ok(true)
     }

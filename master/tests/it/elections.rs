@@ -5,7 +5,7 @@ use std::time::Duration;
 use ::master::Options;
 use api::agent::{Registered, Reregistered};
 use api::master::Register;
-use election::{Detector, Leadership, Masters, Place, WhoLeads, ZooKeeperContest};
+use election::{Detector, HostPort, Leadership, Masters, WhoLeads, ZooKeeperContest};
 use libproc::{Node, Pid, Upid};
 use state::zookeeper::{SimulatedEnsemble, ZooKeeperStorage};
 use state::{MemoryStorage, State};
@@ -46,9 +46,9 @@ impl Candidate {
         self.leadership().await.is_me
     }
 
-    fn place(&self) -> Place {
+    fn place(&self) -> HostPort {
         let address = self.node.address();
-        Place {
+        HostPort {
             host: address.ip().to_string(),
             port: address.port(),
         }
@@ -128,7 +128,7 @@ impl Three {
             .collect()
     }
 
-    fn places(&self) -> Vec<Place> {
+    fn places(&self) -> Vec<HostPort> {
         self.masters.iter().map(Candidate::place).collect()
     }
 }
@@ -307,7 +307,7 @@ fn standby_redirects_to_leader_or_returns_503() {
 #[test]
 fn master_list_is_parsed_and_printed() {
     three_nodes(|three| async move {
-        let list: Vec<String> = three.places().iter().map(Place::to_string).collect();
+        let list: Vec<String> = three.places().iter().map(HostPort::to_string).collect();
         let masters: Masters = list.join(",").parse().unwrap();
         let node = Node::bind("127.0.0.1:0").await.unwrap();
         let mut detector = Detector::of(&masters, &node).await.unwrap();

@@ -34,7 +34,7 @@ const READ_ALL: &[&str] = &[
     "http/console/usage_history.rs",
     "http/holdings.rs",
     "http/operator.rs",
-    "http/passing/mod.rs",
+    "http/proxy/mod.rs",
     "http/scheduler.rs",
     "http/targets.rs",
     "http/terminal/mod.rs",

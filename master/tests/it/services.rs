@@ -302,7 +302,7 @@ async fn running_service(world: &World) -> (Running, Routes) {
     let services = agent.expect::<ChangeRoutes>().await.services;
     let task = agent.expect::<RunTask>().await.task;
     let routes = Routes::new(services, agent.expect::<ChangeRoutes>().await.added);
-    assert_eq!((routes.services().len(), routes.places().len()), (1, 1));
+    assert_eq!((routes.services().len(), routes.backends().len()), (1, 1));
     let running = Running {
         agent,
         agent_id,
@@ -351,12 +351,12 @@ fn returning_agent_gets_current_services_at_once_and_all_tasks_when_the_others_a
         let (running, routes) = running_service(&world).await;
         let (late, late_id) = world.agent("late").await;
         let mut service = routes.services()[&1].clone();
-        let mut ended = routes.places().first().unwrap().clone();
+        let mut ended = routes.backends().first().unwrap().clone();
         ended.task.task_id = "ended".parse().unwrap();
-        let places = routes.places().iter().cloned().chain([ended]);
-        let with_ended = Routes::new([service.clone()], places.clone());
+        let backends = routes.backends().iter().cloned().chain([ended]);
+        let with_ended = Routes::new([service.clone()], backends.clone());
         service.number = 7; // an earlier service with the same port
-        let stale = Routes::new([routes.services()[&1].clone(), service], places);
+        let stale = Routes::new([routes.services()[&1].clone(), service], backends);
         let known = running.report(framework_info("framework"), TaskState::Running);
         // The master ends first, so that it does not store the loss of the others.
         world.master_from(&state, options()).await;

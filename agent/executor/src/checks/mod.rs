@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::services::{TARGET, has_proxy_header};
-use containers::Place;
+use containers::ProcessPlacement;
 use mesos_api::convert::{Checks, add_check_status, checks};
 use mesos_api::{CheckInfo, CheckStatusInfo, CheckType, CommandCheckStatus, HealthCheck};
 use mesos_api::{HealthCheckType, HttpCheckStatus, NetworkProtocol, TcpCheckStatus};
@@ -68,7 +68,7 @@ impl Checker {
     pub(crate) fn new(
         task: &TaskInfo,
         environment: &BTreeMap<String, String>,
-        place: &Place,
+        place: &ProcessPlacement,
     ) -> Checker {
         let mut environment = environment.clone();
         if let Some(command) = &task.command {

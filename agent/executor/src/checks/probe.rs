@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use containers::{Place, SocketServer};
+use containers::{ProcessPlacement, SocketServer};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use types::CommandInfo;
@@ -36,13 +36,13 @@ pub(super) enum Probe {
     Http {
         url: String,
         ports_with_header: Vec<u32>,
-        place: Box<Place>,
+        place: Box<ProcessPlacement>,
     },
     /// Connects to a TCP port in the network of the task.
     Tcp {
         ip: IpAddr,
         port: u16,
-        place: Box<Place>,
+        place: Box<ProcessPlacement>,
     },
 }
 
@@ -52,7 +52,7 @@ pub(super) struct CheckEnvironment {
     /// Variables of the task.
     pub(super) environment: BTreeMap<String, String>,
     /// Container of the task.
-    pub(super) place: Place,
+    pub(super) place: ProcessPlacement,
     /// Ports of the task whose connections begin with a header of the PROXY protocol.
     pub(super) ports_with_header: Vec<u32>,
 }
@@ -157,7 +157,7 @@ async fn run(command: CommandInfo, beside: CheckEnvironment) -> Result<CheckResu
 /// Runs `look` in the network of the task, on a thread of its own: only a separate thread can use
 /// another network namespace.
 async fn from_within<T: Send + 'static>(
-    place: Place,
+    place: ProcessPlacement,
     look: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, String> {
     let (answer, seen) = oneshot::channel();

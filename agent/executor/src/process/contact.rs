@@ -6,7 +6,7 @@ use api::agent::RegisterExecutor;
 use api::executor::Reconnect;
 use libproc::prelude::*;
 
-use super::{ExecutorProcess, Identity, Life, Session};
+use super::{AgentSession, ExecutorProcess, Identity, Life};
 use crate::Executor;
 
 /// Interval at which an unanswered registration is repeated.
@@ -40,7 +40,7 @@ impl<E: Executor> ExecutorProcess<E> {
         if let Some(timer) = self.session.again.take() {
             ctx.cancel(timer);
         }
-        let Session {
+        let AgentSession {
             agent,
             identity,
             contact,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rand::Rng as _;
 use types::{TaskInfo, TaskStatus};
 
-use super::{ExecutorProcess, Session};
+use super::{AgentSession, ExecutorProcess};
 use crate::Executor;
 
 /// Maximum duration of the work for a task in a simulation, in milliseconds of virtual time.
@@ -33,7 +33,7 @@ impl<E: Executor> ExecutorProcess<E> {
     }
 }
 
-impl Session {
+impl AgentSession {
     pub(crate) fn observe(&mut self, observed: Observed<'_>) {
         if let Some(observer) = &mut self.observer {
             observer(observed);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::master::LocateUpload;
 use api::uploads::{Download, PIECE_BYTES};
 use cluster_sim::{Cluster, Shape, seeds, simulate};
-use election::{Detector, Place};
+use election::{Detector, HostPort};
 use libproc::sim::turmoil;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const ATTEMPTS: usize = 120;
 
 fn client(cluster: &Cluster) -> MasterClient {
-    let place = |host: &String| Place {
+    let place = |host: &String| HostPort {
         host: turmoil::lookup(host.as_str()).to_string(),
         port: api::MASTER_PORT,
     };

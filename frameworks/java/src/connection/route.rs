@@ -1,17 +1,17 @@
 //! Finds the master or agent: at a fixed address, by redirects from several masters, or through
 //! ZooKeeper.
 
-use election::{Detector, Leader, Masters, Place};
+use election::{Detector, HostPort, Leader, Masters};
 use sdk::Security;
 use sdk::http::Endpoint;
 
 /// Creates the endpoint of an address, with the credentials for it.
-type ToEndpoint = Box<dyn Fn(&Place) -> Endpoint + Send>;
+type ToEndpoint = Box<dyn Fn(&HostPort) -> Endpoint + Send>;
 
 enum Target {
     /// Masters that are not the leader redirect clients, so every reachable one works.
     Places {
-        places: Vec<Place>,
+        places: Vec<HostPort>,
         next: usize,
     },
     Elected(Detector, Option<Leader>),
@@ -38,7 +38,7 @@ impl Route {
             Masters::List(places) => Target::Places { places, next: 0 },
             Masters::ZooKeeper(url) => Target::Elected(Detector::of_zookeeper(&url), None),
         };
-        let to_endpoint = Box::new(move |place: &Place| {
+        let to_endpoint = Box::new(move |place: &HostPort| {
             let endpoint = Endpoint::scheduler(place, &security);
             match &authorization {
                 Some(authorization) => endpoint.authorization(authorization.clone()),
@@ -52,8 +52,8 @@ impl Route {
     }
 
     /// Creates a route to an executor's agent.
-    pub(crate) fn to_agent(agent: Place, security: Security, token: Option<String>) -> Route {
-        let to_endpoint = Box::new(move |place: &Place| {
+    pub(crate) fn to_agent(agent: HostPort, security: Security, token: Option<String>) -> Route {
+        let to_endpoint = Box::new(move |place: &HostPort| {
             let endpoint = Endpoint::executor(place, &security);
             match &token {
                 Some(token) => endpoint.authorization(format!("Bearer {token}")),
@@ -77,7 +77,7 @@ impl Route {
                 let leader = detector.found().await;
                 let address = leader.pid.upid().address();
                 *followed = Some(leader);
-                Place {
+                HostPort {
                     host: address.ip().to_string(),
                     port: address.port(),
                 }

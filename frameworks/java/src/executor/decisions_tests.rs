@@ -7,7 +7,7 @@ use crate::wire::noun::id_of;
 
 fn core(recovery_timeout: Option<Duration>, now: Instant) -> ExecutorCore {
     let environment = ExecutorEnvironment {
-        agent: election::Place {
+        agent: election::HostPort {
             host: "10.0.0.2".to_owned(),
             port: 5051,
         },

@@ -4,7 +4,7 @@ use std::env;
 use std::time::Duration;
 
 use bytes::Bytes;
-use election::{Masters, Place};
+use election::{HostPort, Masters};
 
 use crate::wire::noun::id_of;
 
@@ -16,7 +16,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Settings of an executor from its environment.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct ExecutorEnvironment {
-    pub(super) agent: Place,
+    pub(super) agent: HostPort,
     pub(super) framework_id: Bytes,
     pub(super) executor_id: Bytes,
     /// Token with which the executor authenticates to its agent.

@@ -66,7 +66,7 @@ impl Caller {
 
 #[cfg(test)]
 mod tests {
-    use election::Place;
+    use election::HostPort;
     use libproc::Security;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
@@ -77,7 +77,7 @@ mod tests {
     async fn call_uses_a_new_connection_if_the_server_has_closed_the_last_one() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let place = Place {
+        let place = HostPort {
             host: address.ip().to_string(),
             port: address.port(),
         };

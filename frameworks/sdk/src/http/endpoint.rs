@@ -1,6 +1,6 @@
 //! Endpoints of the v1 API, with credentials.
 
-use election::Place;
+use election::HostPort;
 use libproc::Security;
 
 use super::exchange::{Connection, Credentials, Trouble};
@@ -21,16 +21,16 @@ pub struct Endpoint {
 
 impl Endpoint {
     /// Returns the endpoint of a master for schedulers.
-    pub fn scheduler(master: &Place, security: &Security) -> Endpoint {
+    pub fn scheduler(master: &HostPort, security: &Security) -> Endpoint {
         Endpoint::new(master, SCHEDULER, security)
     }
 
     /// Returns the endpoint of an agent for executors.
-    pub fn executor(agent: &Place, security: &Security) -> Endpoint {
+    pub fn executor(agent: &HostPort, security: &Security) -> Endpoint {
         Endpoint::new(agent, EXECUTOR, security)
     }
 
-    fn new(place: &Place, path: &'static str, security: &Security) -> Endpoint {
+    fn new(place: &HostPort, path: &'static str, security: &Security) -> Endpoint {
         let at = MasterAddress {
             id: api::MASTER.to_owned(),
             host: place.host.clone(),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use types::{FrameworkId, Role};
 
-use super::{Place, Routes, Service, ServicePort, digest};
+use super::{Backend, Routes, Service, ServicePort, digest};
 
 /// Tasks that find a service by its usual names.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,10 +98,10 @@ impl Routes {
             }
             _ => false,
         };
-        let stays = |place: &&Place| {
-            kept.contains(&place.service) || terms.keeps_places && is_same(&place.service)
+        let stays = |backend: &&Backend| {
+            kept.contains(&backend.service) || terms.keeps_places && is_same(&backend.service)
         };
-        let added = held.places.iter().filter(stays).cloned().collect();
+        let added = held.backends.iter().filter(stays).cloned().collect();
         self.apply(super::Changes {
             services,
             added,
@@ -113,7 +113,7 @@ impl Routes {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{place, service};
+    use super::super::tests::{backend, service};
     use super::*;
 
     #[test]
@@ -122,15 +122,15 @@ mod tests {
         renamed.info.id = "/other".to_owned();
         let held = Routes::new(
             [service(1, 8000), service(2, 8002), service(3, 8003)],
-            [place(1, 1), place(2, 2), place(3, 3)],
+            [backend(1, 1), backend(2, 2), backend(3, 3)],
         );
         let services = [service(2, 8002), renamed, service(4, 8000)];
-        let of_master = Routes::new(services.clone(), [place(4, 4)]);
+        let of_master = Routes::new(services.clone(), [backend(4, 4)]);
         let terms = Terms {
             keeps_places: true,
             ..Terms::default()
         };
-        let expected = Routes::new(services, [place(2, 2), place(4, 4)]);
+        let expected = Routes::new(services, [backend(2, 2), backend(4, 4)]);
         assert_eq!(of_master.clone().keeping(&held, &terms), expected);
         let complete = of_master.clone().keeping(&held, &Terms::default());
         assert_eq!(complete, of_master);
@@ -140,7 +140,7 @@ mod tests {
     fn services_that_the_master_has_lost_stay_unless_they_conflict() {
         let held = Routes::new(
             [service(1, 8001), service(2, 8002), service(3, 8003)],
-            [place(1, 1), place(2, 2), place(3, 3)],
+            [backend(1, 1), backend(2, 2), backend(3, 3)],
         );
         let terms = Terms {
             kept_frameworks: [FrameworkId::new("f").unwrap()].into(),
@@ -152,6 +152,9 @@ mod tests {
             ..service(1, 8002)
         };
         let merged = Routes::new([new.clone()], []).keeping(&held, &terms);
-        assert_eq!(merged, Routes::new([new, service(3, 8003)], [place(3, 3)]));
+        assert_eq!(
+            merged,
+            Routes::new([new, service(3, 8003)], [backend(3, 3)])
+        );
     }
 }

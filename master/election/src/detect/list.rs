@@ -9,7 +9,7 @@ use libproc::{Node, Pid, Upid};
 use tokio::sync::{Notify, watch};
 
 use super::Leader;
-use crate::masters::Place;
+use crate::masters::HostPort;
 use crate::protocol::{ELECTION, Electing, WhoLeads};
 
 /// Timeout for the reply of a master.
@@ -20,7 +20,7 @@ const SEARCH: Duration = Duration::from_millis(250);
 const LOOK: Duration = Duration::from_secs(5);
 
 pub(super) struct Search {
-    places: Vec<Place>,
+    masters: Vec<HostPort>,
     node: Node,
     missed: Arc<Notify>,
     found: watch::Sender<Option<Leader>>,
@@ -28,13 +28,13 @@ pub(super) struct Search {
 
 impl Search {
     pub(super) fn new(
-        places: Vec<Place>,
+        masters: Vec<HostPort>,
         node: Node,
         missed: Arc<Notify>,
         found: watch::Sender<Option<Leader>>,
     ) -> Search {
         Search {
-            places,
+            masters,
             node,
             missed,
             found,
@@ -64,12 +64,12 @@ impl Search {
 
     /// Asks all masters at the same time.
     async fn find_leader(&self) -> Option<Leader> {
-        first(self.places.iter().map(|place| self.leader_at(place))).await
+        first(self.masters.iter().map(|master| self.leader_at(master))).await
     }
 
     /// Asks all addresses of a name. It can have several, of one master or of different ones.
-    async fn leader_at(&self, place: &Place) -> Option<Leader> {
-        let addresses = tokio::time::timeout(ANSWER, place.look_up_all()).await;
+    async fn leader_at(&self, master: &HostPort) -> Option<Leader> {
+        let addresses = tokio::time::timeout(ANSWER, master.look_up_all()).await;
         let addresses = addresses.ok()?.ok()?.into_iter();
         first(addresses.map(|address| self.ask(address))).await
     }

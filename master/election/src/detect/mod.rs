@@ -13,7 +13,7 @@ use types::MasterInfo;
 
 use api::master::Mastering;
 
-use crate::masters::{Masters, Place};
+use crate::masters::{HostPort, Masters};
 use crate::zookeeper::{self, SESSION_TIMEOUT};
 
 /// The leading master.
@@ -82,16 +82,16 @@ impl Detector {
     /// When a single master is given, and its hostname cannot be resolved.
     pub async fn of(masters: &Masters, node: &Node) -> std::io::Result<Detector> {
         Ok(match masters {
-            Masters::One(place) => {
-                let (found, leader) = watch::channel(Leader::at(place.look_up().await?));
+            Masters::One(master) => {
+                let (found, leader) = watch::channel(Leader::at(master.look_up().await?));
                 let detector = Detector::told(leader);
-                if !place.is_fixed() {
+                if !master.is_fixed() {
                     let missed = detector.missed.clone();
-                    drop(tokio::spawn(name::follow(place.clone(), missed, found)));
+                    drop(tokio::spawn(name::follow(master.clone(), missed, found)));
                 }
                 detector
             }
-            Masters::List(places) => Detector::of_list(places.clone(), node),
+            Masters::List(masters) => Detector::of_list(masters.clone(), node),
             Masters::ZooKeeper(url) => Detector::of_zookeeper(url),
         })
     }
@@ -105,10 +105,10 @@ impl Detector {
 
     /// Returns a detector that asks the listed masters for their leader. Must be called where local
     /// tasks can be spawned, such as in the owner of a node.
-    pub fn of_list(places: Vec<Place>, node: &Node) -> Detector {
+    pub fn of_list(masters: Vec<HostPort>, node: &Node) -> Detector {
         let (found, leader) = watch::channel(None);
         let detector = Detector::told(leader);
-        let search = list::Search::new(places, node.clone(), detector.missed.clone(), found);
+        let search = list::Search::new(masters, node.clone(), detector.missed.clone(), found);
         // Sending requests must happen on this thread.
         drop(tokio::task::spawn_local(search.run()));
         detector

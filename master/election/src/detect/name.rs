@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 use super::Leader;
-use crate::masters::Place;
+use crate::masters::HostPort;
 
 /// Interval at which the name is looked up.
 const LOOK: Duration = Duration::from_secs(10);
@@ -16,7 +16,7 @@ const MISSED: Duration = Duration::from_secs(1);
 
 /// Looks up the name until all receivers are dropped. At first, `found` contains the first address.
 pub(super) async fn follow(
-    place: Place,
+    master: HostPort,
     missed: Arc<Notify>,
     found: watch::Sender<Option<Leader>>,
 ) {
@@ -30,14 +30,14 @@ pub(super) async fn follow(
             () = tokio::time::sleep(LOOK) => false,
         };
         // While the name cannot be resolved, the last address remains.
-        let addresses = place.look_up_all().await.unwrap_or_default();
+        let addresses = master.look_up_all().await.unwrap_or_default();
         let known = found
             .borrow()
             .as_ref()
             .map(|leader| leader.pid.upid().address());
         let next = next(&addresses, known, is_missed);
         if let Some(leader) = next.and_then(Leader::at) {
-            tracing::info!(master = %place, leader = %leader.pid, "the master has a new address");
+            tracing::info!(master = %master, leader = %leader.pid, "the master has a new address");
             found.send_replace(Some(leader));
         }
     }
@@ -49,10 +49,10 @@ fn next(
     known: Option<SocketAddr>,
     is_missed: bool,
 ) -> Option<SocketAddr> {
-    let place = addresses.iter().position(|address| Some(*address) == known);
-    let next = match place {
+    let index = addresses.iter().position(|address| Some(*address) == known);
+    let next = match index {
         None => 0,
-        Some(place) if is_missed => (place + 1) % addresses.len(),
+        Some(index) if is_missed => (index + 1) % addresses.len(),
         Some(_) => return None,
     };
     let next = addresses.get(next).copied();

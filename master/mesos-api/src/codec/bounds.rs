@@ -71,12 +71,16 @@ impl Bounds {
 
 /// Position of a decoder in a message. The path is only formatted if there is an error.
 #[derive(Debug, Clone, Copy)]
-pub struct Place<'a> {
-    above: Option<&'a Place<'a>>,
+pub struct Position<'a> {
+    above: Option<&'a Position<'a>>,
     step: Step<'a>,
     depth: u32,
     bounds: &'a Bounds,
 }
+
+/// Former name of [`Position`].
+#[deprecated(note = "renamed to `Position`")]
+pub type Place<'a> = Position<'a>;
 
 #[derive(Debug, Clone, Copy)]
 enum Step<'a> {
@@ -86,7 +90,7 @@ enum Step<'a> {
     Key(&'a str),
 }
 
-impl<'a> Place<'a> {
+impl<'a> Position<'a> {
     pub(crate) fn root(bounds: &'a Bounds) -> Self {
         Self {
             above: None,
@@ -96,7 +100,7 @@ impl<'a> Place<'a> {
         }
     }
 
-    pub(crate) fn field(&'a self, name: &'static str) -> Place<'a> {
+    pub(crate) fn field(&'a self, name: &'static str) -> Position<'a> {
         Self {
             above: Some(self),
             step: Step::Field(name),
@@ -105,7 +109,7 @@ impl<'a> Place<'a> {
         }
     }
 
-    pub(crate) fn item(&'a self, index: usize) -> Place<'a> {
+    pub(crate) fn item(&'a self, index: usize) -> Position<'a> {
         Self {
             above: Some(self),
             step: Step::Item(index),
@@ -113,7 +117,7 @@ impl<'a> Place<'a> {
         }
     }
 
-    pub(crate) fn key(&'a self, key: &'a str) -> Place<'a> {
+    pub(crate) fn key(&'a self, key: &'a str) -> Position<'a> {
         Self {
             above: Some(self),
             step: Step::Key(key),
@@ -163,11 +167,8 @@ impl<'a> Place<'a> {
 
     /// Creates the error for a missing required field of the message at this position.
     pub(crate) fn missing(&self, name: &'static str) -> Fault {
-        let place = self.field(name);
-        place.fault(
-            FaultKind::Missing,
-            format!("Missing required fields: {place}"),
-        )
+        let at = self.field(name);
+        at.fault(FaultKind::Missing, format!("Missing required fields: {at}"))
     }
 
     /// Creates the error for invalid protobuf data.
@@ -194,7 +195,7 @@ impl<'a> Place<'a> {
     }
 }
 
-impl fmt::Display for Place<'_> {
+impl fmt::Display for Position<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         /// Maximum number of characters of a map key in an error message.
         const MAX_KEY_CHARACTERS: usize = 40;

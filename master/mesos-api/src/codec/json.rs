@@ -17,7 +17,7 @@ mod writing;
 
 use std::borrow::Cow;
 
-use super::bounds::{Bounds, Fault, FaultKind, Place, Stopped};
+use super::bounds::{Bounds, Fault, FaultKind, Position, Stopped};
 use super::field::{Holder, List, Map, One, Values};
 use super::value::Part;
 use super::{Fields, first_missing, position};
@@ -60,7 +60,7 @@ trait Slot {
 /// Parses a message.
 pub(super) fn read(message: &mut dyn Fields, text: &[u8]) -> Result<(), Fault> {
     let bounds = Bounds::new();
-    let at = Place::root(&bounds);
+    let at = Position::root(&bounds);
     let mut whole = Whole::new(message, &at);
     match (source::read(text, &mut whole), whole.is_there) {
         (Ok(()), true) => Ok(()),
@@ -77,7 +77,7 @@ pub(super) fn read(message: &mut dyn Fields, text: &[u8]) -> Result<(), Fault> {
 fn read_fields(
     message: &mut dyn Fields,
     entries: &mut dyn Entries<'_>,
-    at: &Place<'_>,
+    at: &Position<'_>,
 ) -> Result<(), Stopped> {
     at.check_depth().map_err(|fault| at.stop(fault))?;
     let table = message.table();
@@ -111,7 +111,7 @@ fn read_fields(
 fn read_field(
     holder: Holder<'_>,
     entries: &mut dyn Entries<'_>,
-    at: &Place<'_>,
+    at: &Position<'_>,
 ) -> Result<bool, Stopped> {
     let bytes = holder.bytes;
     match holder.values {
@@ -169,7 +169,7 @@ impl Token<'_> {
         }
     }
 
-    pub(crate) fn integer(&self, at: &Place<'_>) -> Result<i128, Fault> {
+    pub(crate) fn integer(&self, at: &Position<'_>) -> Result<i128, Fault> {
         /// Higher than any supported integer. All integers up to this limit are exact in an `i128`.
         const MAX: f64 = 18_446_744_073_709_551_616.0;
         let whole = |number: f64| match number {
@@ -194,13 +194,13 @@ impl Token<'_> {
 /// Receives the top-level value, which must be a message.
 struct Whole<'m, 'p> {
     message: &'m mut dyn Fields,
-    at: &'p Place<'p>,
+    at: &'p Position<'p>,
     /// False if there was no value, or only `null`.
     is_there: bool,
 }
 
 impl<'m, 'p> Whole<'m, 'p> {
-    fn new(message: &'m mut dyn Fields, at: &'p Place<'p>) -> Self {
+    fn new(message: &'m mut dyn Fields, at: &'p Position<'p>) -> Self {
         Whole {
             message,
             at,
@@ -239,12 +239,12 @@ enum Opening<'a> {
 /// Receives a single value. `null` creates none.
 struct Single<'a> {
     opening: Opening<'a>,
-    at: &'a Place<'a>,
+    at: &'a Position<'a>,
     is_there: bool,
 }
 
 impl<'a> Single<'a> {
-    fn new(opening: Opening<'a>, at: &'a Place<'a>) -> Self {
+    fn new(opening: Opening<'a>, at: &'a Position<'a>) -> Self {
         Single {
             opening,
             at,
@@ -312,12 +312,12 @@ impl Slot for Single<'_> {
 
 /// Stores a value that is neither an object nor an array. Returns `false` for an unknown enum
 /// value.
-fn take(part: Part<'_>, token: Token<'_>, at: &Place<'_>) -> Result<bool, Fault> {
+fn take(part: Part<'_>, token: Token<'_>, at: &Position<'_>) -> Result<bool, Fault> {
     match (part, token) {
         (Part::Plain(plain), token) => plain.take(token, at).map(|()| true),
         // Agents were called slaves before, as in `SOURCE_SLAVE`.
-        (Part::Name(place), Token::Text(name)) => {
-            Ok(place.set_name(&name) || place.set_name(&name.replace("SLAVE", "AGENT")))
+        (Part::Name(slot), Token::Text(name)) => {
+            Ok(slot.set_name(&name) || slot.set_name(&name.replace("SLAVE", "AGENT")))
         }
         (Part::Name(_) | Part::Message(_), token) => Err(at.unexpected(token.name())),
     }
@@ -327,7 +327,7 @@ fn take(part: Part<'_>, token: Token<'_>, at: &Place<'_>) -> Result<bool, Fault>
 struct Many<'a> {
     list: &'a mut dyn List,
     bytes: usize,
-    at: &'a Place<'a>,
+    at: &'a Position<'a>,
 }
 
 impl Many<'_> {
@@ -347,13 +347,13 @@ impl Slot for Many<'_> {
 
     fn items(&mut self, items: &mut dyn Items) -> Result<(), Stopped> {
         loop {
-            let place = self.at.item(self.list.count());
-            let mut item = Single::new(Opening::Item(self.list), &place);
+            let at = self.at.item(self.list.count());
+            let mut item = Single::new(Opening::Item(self.list), &at);
             if !items.item(&mut item)? {
                 return Ok(());
             }
-            let charged = place.charge(self.bytes);
-            charged.map_err(|fault| place.stop(fault))?;
+            let charged = at.charge(self.bytes);
+            charged.map_err(|fault| at.stop(fault))?;
         }
     }
 }
@@ -362,7 +362,7 @@ impl Slot for Many<'_> {
 struct Named<'a> {
     map: &'a mut dyn Map,
     bytes: usize,
-    at: &'a Place<'a>,
+    at: &'a Position<'a>,
     is_there: bool,
 }
 
@@ -378,10 +378,10 @@ impl Slot for Named<'_> {
         self.map.clear(); // the last occurrence is used
         self.is_there = true;
         while let Some(name) = entries.name()? {
-            let place = self.at.key(&name);
-            entries.value(&mut Single::new(Opening::Entry(self.map, &name), &place))?;
-            let charged = place.charge(self.bytes);
-            charged.map_err(|fault| place.stop(fault))?;
+            let at = self.at.key(&name);
+            entries.value(&mut Single::new(Opening::Entry(self.map, &name), &at))?;
+            let charged = at.charge(self.bytes);
+            charged.map_err(|fault| at.stop(fault))?;
         }
         Ok(())
     }

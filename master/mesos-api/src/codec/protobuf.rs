@@ -6,7 +6,7 @@ use prost::encoding::{
     DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint,
 };
 
-use super::bounds::{Bounds, Fault, Place};
+use super::bounds::{Bounds, Fault, Position};
 use super::field::{Holder, List, Map, Values};
 use super::value::{Part, Shown};
 use super::{Fields, first_missing, position};
@@ -99,7 +99,7 @@ fn with_length(tag: u32, out: &mut Vec<u8>, write: &dyn Fn(&mut Vec<u8>)) {
 /// Decodes a message.
 pub(super) fn read(message: &mut dyn Fields, mut input: &[u8]) -> Result<(), Fault> {
     let bounds = Bounds::new();
-    merge(message, 0, &mut input, &Place::root(&bounds))
+    merge(message, 0, &mut input, &Position::root(&bounds))
 }
 
 /// Decodes `input` into `message`. `seen`: fields that already have a value.
@@ -107,7 +107,7 @@ fn merge(
     message: &mut dyn Fields,
     mut seen: u64,
     input: &mut &[u8],
-    at: &Place<'_>,
+    at: &Position<'_>,
 ) -> Result<(), Fault> {
     let table = message.table();
     let mut next = 0;
@@ -134,7 +134,7 @@ fn read_field(
     holder: Holder<'_>,
     key: Key,
     input: &mut &[u8],
-    at: &Place<'_>,
+    at: &Position<'_>,
 ) -> Result<bool, Fault> {
     let Holder { wire, bytes, .. } = holder;
     match holder.values {
@@ -173,7 +173,7 @@ fn read_item(
     list: &mut dyn List,
     bytes: usize,
     input: &mut &[u8],
-    at: &Place<'_>,
+    at: &Position<'_>,
 ) -> Result<(), Fault> {
     at.charge(bytes)?;
     let count = list.count();
@@ -188,7 +188,7 @@ fn read_pair(
     map: &mut dyn Map,
     wire: WireType,
     mut body: &[u8],
-    at: &Place<'_>,
+    at: &Position<'_>,
 ) -> Result<(), Fault> {
     let (mut name, mut value) = ("", None);
     while !body.is_empty() {
@@ -225,7 +225,7 @@ fn read_value(
     part: Part<'_>,
     there: bool,
     input: &mut &[u8],
-    at: &Place<'_>,
+    at: &Position<'_>,
 ) -> Result<bool, Fault> {
     match part {
         Part::Plain(plain) => plain.read(input, at).map(|()| true),
@@ -239,7 +239,7 @@ fn read_value(
     }
 }
 
-fn check_wire(key: Key, expected: WireType, at: &Place<'_>) -> Result<(), Fault> {
+fn check_wire(key: Key, expected: WireType, at: &Position<'_>) -> Result<(), Fault> {
     if key.wire != expected {
         let (found, expected) = (key.wire, expected);
         return Err(at.convert(format_args!(
@@ -249,23 +249,23 @@ fn check_wire(key: Key, expected: WireType, at: &Place<'_>) -> Result<(), Fault>
     Ok(())
 }
 
-fn key(input: &mut &[u8], at: &Place<'_>) -> Result<Key, Fault> {
+fn key(input: &mut &[u8], at: &Position<'_>) -> Result<Key, Fault> {
     let (tag, wire) = decode_key(input).map_err(|error| at.garbled(&error))?;
     Ok(Key { tag, wire })
 }
 
 /// Skips an unknown field.
-fn skip(key: Key, input: &mut &[u8], at: &Place<'_>) -> Result<(), Fault> {
+fn skip(key: Key, input: &mut &[u8], at: &Position<'_>) -> Result<(), Fault> {
     prost::encoding::skip_field(key.wire, key.tag, input, DecodeContext::default())
         .map_err(|error| at.garbled(&error))
 }
 
-pub(super) fn varint(input: &mut &[u8], at: &Place<'_>) -> Result<u64, Fault> {
+pub(super) fn varint(input: &mut &[u8], at: &Position<'_>) -> Result<u64, Fault> {
     decode_varint(input).map_err(|error| at.garbled(&error))
 }
 
 /// Reads a value that is preceded by its length.
-pub(super) fn take<'a>(input: &mut &'a [u8], at: &Place<'_>) -> Result<&'a [u8], Fault> {
+pub(super) fn take<'a>(input: &mut &'a [u8], at: &Position<'_>) -> Result<&'a [u8], Fault> {
     let length = usize::try_from(varint(input, at)?).unwrap_or(usize::MAX);
     let Some((value, rest)) = input.split_at_checked(length) else {
         return Err(at.convert("is longer than its message"));

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::encoding::WireType;
 
 use super::Fields;
-use super::bounds::{Fault, Place};
+use super::bounds::{Fault, Position};
 use super::field::{List, Map};
 use super::json::Token;
 use super::protobuf::{take, varint};
@@ -69,10 +69,10 @@ pub enum Part<'a> {
 #[doc(hidden)]
 pub trait Plain {
     /// Decodes the value from protobuf.
-    fn read(&mut self, input: &mut &[u8], at: &Place<'_>) -> Result<(), Fault>;
+    fn read(&mut self, input: &mut &[u8], at: &Position<'_>) -> Result<(), Fault>;
 
     /// Decodes the value from a JSON value other than an object, array or `null`.
-    fn take(&mut self, token: Token<'_>, at: &Place<'_>) -> Result<(), Fault>;
+    fn take(&mut self, token: Token<'_>, at: &Position<'_>) -> Result<(), Fault>;
 }
 
 /// An enum value. Unknown names and numbers do not change it.
@@ -129,12 +129,12 @@ plain! {
 macro_rules! integers {
     ($($ty:ident)*) => { $(
         impl Plain for $ty {
-            fn read(&mut self, input: &mut &[u8], at: &Place<'_>) -> Result<(), Fault> {
+            fn read(&mut self, input: &mut &[u8], at: &Position<'_>) -> Result<(), Fault> {
                 *self = varint(input, at)? as $ty;
                 Ok(())
             }
 
-            fn take(&mut self, token: Token<'_>, at: &Place<'_>) -> Result<(), Fault> {
+            fn take(&mut self, token: Token<'_>, at: &Position<'_>) -> Result<(), Fault> {
                 let out_of_range = concat!("is out of the range of ", stringify!($ty));
                 let number = $ty::try_from(token.integer(at)?);
                 *self = number.map_err(|_| at.convert(out_of_range))?;
@@ -147,12 +147,12 @@ macro_rules! integers {
 integers! { i32 i64 u32 u64 }
 
 impl Plain for bool {
-    fn read(&mut self, input: &mut &[u8], at: &Place<'_>) -> Result<(), Fault> {
+    fn read(&mut self, input: &mut &[u8], at: &Position<'_>) -> Result<(), Fault> {
         *self = varint(input, at)? != 0;
         Ok(())
     }
 
-    fn take(&mut self, token: Token<'_>, at: &Place<'_>) -> Result<(), Fault> {
+    fn take(&mut self, token: Token<'_>, at: &Position<'_>) -> Result<(), Fault> {
         *self = match token {
             Token::Bool(value) => value,
             Token::Text(text) if text == "true" => true,
@@ -164,7 +164,7 @@ impl Plain for bool {
 }
 
 impl Plain for f64 {
-    fn read(&mut self, input: &mut &[u8], at: &Place<'_>) -> Result<(), Fault> {
+    fn read(&mut self, input: &mut &[u8], at: &Position<'_>) -> Result<(), Fault> {
         let Some((value, rest)) = input.split_first_chunk() else {
             return Err(at.convert("is longer than its message"));
         };
@@ -173,7 +173,7 @@ impl Plain for f64 {
         Ok(())
     }
 
-    fn take(&mut self, token: Token<'_>, at: &Place<'_>) -> Result<(), Fault> {
+    fn take(&mut self, token: Token<'_>, at: &Position<'_>) -> Result<(), Fault> {
         *self = match token {
             Token::Unsigned(number) => number as f64,
             Token::Signed(number) => number as f64,
@@ -189,13 +189,13 @@ impl Plain for f64 {
 }
 
 impl Plain for String {
-    fn read(&mut self, input: &mut &[u8], at: &Place<'_>) -> Result<(), Fault> {
+    fn read(&mut self, input: &mut &[u8], at: &Position<'_>) -> Result<(), Fault> {
         let text = std::str::from_utf8(take(input, at)?);
         *self = text.map_err(|_| at.convert("is not UTF-8"))?.to_owned();
         Ok(())
     }
 
-    fn take(&mut self, token: Token<'_>, at: &Place<'_>) -> Result<(), Fault> {
+    fn take(&mut self, token: Token<'_>, at: &Position<'_>) -> Result<(), Fault> {
         let Token::Text(text) = token else {
             return Err(at.unexpected(token.name()));
         };
@@ -205,12 +205,12 @@ impl Plain for String {
 }
 
 impl Plain for Bytes {
-    fn read(&mut self, input: &mut &[u8], at: &Place<'_>) -> Result<(), Fault> {
+    fn read(&mut self, input: &mut &[u8], at: &Position<'_>) -> Result<(), Fault> {
         *self = Bytes::copy_from_slice(take(input, at)?);
         Ok(())
     }
 
-    fn take(&mut self, token: Token<'_>, at: &Place<'_>) -> Result<(), Fault> {
+    fn take(&mut self, token: Token<'_>, at: &Position<'_>) -> Result<(), Fault> {
         let Token::Text(text) = token else {
             return Err(at.unexpected(token.name()));
         };

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use api::authentication::Realm;
 use api::authority::Requester;
-use api::master::SetAside;
+use api::master::OperatorChange;
 use libproc::env::Instant;
 use libproc::http::{Answer, Request, Response, accepts_gzip};
 use libproc::prelude::{Context, Later, Pid};
@@ -224,12 +224,11 @@ impl Snapshot {
         let awaited = awaited
             .map(|(id, record)| missing(&agent_of(id, record), "awaited", Some(self.started_ms)));
         let missing_agents: Vec<Value> = away.chain(awaited).chain(lost).take(LISTED).collect();
-        let awaited_aside = self.recovered.iter();
-        let awaited_aside =
-            awaited_aside.filter_map(|(id, record)| Some((id, record.aside.as_ref()?)));
-        let aside = cluster.all_aside().chain(awaited_aside);
-        let aside = aside.map(|(id, aside)| {
-            let drain = aside.drain.map(|drain| {
+        let stored = self.recovered.iter();
+        let stored = stored.filter_map(|(id, record)| Some((id, record.deactivation.as_ref()?)));
+        let deactivated = cluster.deactivations().chain(stored);
+        let deactivated = deactivated.map(|(id, deactivation)| {
+            let drain = deactivation.drain.map(|drain| {
                 json!({
                     "since_ms": drain.since_ms,
                     "drained": drain.drained,
@@ -237,7 +236,7 @@ impl Snapshot {
                     "deadline_ms": drain.deadline_ms(),
                 })
             });
-            let SetAside { by, since_ms } = &aside.set;
+            let OperatorChange { by, since_ms } = &deactivation.set;
             json!({"id": id, "drain": drain, "by": by, "since_ms": since_ms})
         });
         let with_problems = cluster.agents().filter(|agent| !agent.problems.is_empty());
@@ -271,7 +270,7 @@ impl Snapshot {
             "master": self.info,
             "started_ms": self.started_ms,
             "missing_agents": missing_agents,
-            "agents_aside": aside.collect::<Vec<Value>>(),
+            "agents_aside": deactivated.collect::<Vec<Value>>(),
             "agent_problems": with_problems.take(LISTED).collect::<Vec<Value>>(),
             "offers": offers.collect::<Vec<Value>>(),
             "waiting": waiting.take(LISTED).collect::<Vec<Value>>(),

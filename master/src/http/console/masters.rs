@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use api::authentication::Realm;
-use election::{Place, replica_status};
+use election::{HostPort, replica_status};
 use libproc::http::{Answer, Request, Response};
 use libproc::prelude::*;
 use replog::ReplicaStatus;
@@ -107,14 +107,14 @@ async fn all(node: Node, names: BTreeMap<SocketAddr, String>) -> Vec<One> {
     }) else {
         return Vec::new();
     };
-    let places: Vec<Place> = names
+    let places: Vec<HostPort> = names
         .values()
         .filter_map(|name| name.parse().ok())
         .collect();
     // Addresses of masters can change, but not their names.
     let others = seen.members.iter().filter_map(|member| {
         let place = places.iter().find(|place| place.replica() == member.node);
-        let name = place.map(Place::to_string).unwrap_or_default();
+        let name = place.map(HostPort::to_string).unwrap_or_default();
         Some((seen.book.get(&member.node).copied()?, name))
     });
     let asked = others.map(|(address, name)| {

@@ -18,7 +18,7 @@ use types::{AgentId, FrameworkId, Task, TaskState};
 
 use super::ended::chosen;
 use super::usage_history::Amounts;
-use crate::cluster::{Agent, Aside, ClusterState, Form, Framework, TaskEntry};
+use crate::cluster::{Agent, ClusterState, Deactivation, Form, Framework, TaskEntry};
 use crate::http::page::{LOOK, Page};
 use crate::http::reads::all_frameworks;
 use crate::http::v0;
@@ -123,7 +123,7 @@ pub(super) async fn write_tasks(tasks: &[&TaskEntry], page: &mut Page) {
 pub(super) async fn write_agents(agents: &[&Agent], snapshot: &Snapshot, page: &mut Page) {
     for agent in agents {
         let json = || snapshot.agent_message(agent).to_json().into();
-        if snapshot.cluster.aside(&agent.id).is_some() {
+        if snapshot.cluster.deactivation(&agent.id).is_some() {
             let json: Vec<u8> = json();
             page.raw_object(&json);
         } else {
@@ -255,8 +255,8 @@ fn name_of(task: &Task) -> (&FrameworkId, &str) {
 /// Returns the agents whose tasks need attention: they are being drained, or have lost their connection.
 fn unsettled_agents(cluster: &ClusterState) -> BTreeSet<&AgentId> {
     let unsettled = cluster.agents().filter(|agent| {
-        let aside = cluster.aside(&agent.id);
-        !agent.connected || aside.is_some_and(Aside::is_draining)
+        let deactivation = cluster.deactivation(&agent.id);
+        !agent.connected || deactivation.is_some_and(Deactivation::is_draining)
     });
     unsettled.map(|agent| &agent.id).collect()
 }
@@ -265,8 +265,8 @@ fn unsettled_agents(cluster: &ClusterState) -> BTreeSet<&AgentId> {
 fn shown_agents<'s>(cluster: &'s ClusterState, tasks: &[&TaskEntry]) -> Vec<&'s Agent> {
     let used: BTreeSet<&AgentId> = tasks.iter().map(|entry| &entry.task.agent_id).collect();
     let shown = cluster.agents().filter(|agent| {
-        let is_aside = cluster.aside(&agent.id).is_some();
-        used.contains(&agent.id) || is_aside || !agent.problems.is_empty()
+        let is_deactivated = cluster.deactivation(&agent.id).is_some();
+        used.contains(&agent.id) || is_deactivated || !agent.problems.is_empty()
     });
     shown.collect()
 }

@@ -23,12 +23,12 @@ const MAX_PAGES: usize = 256;
 #[cfg(target_os = "linux")]
 const LAST: i32 = 19;
 
-type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
+type PageJob = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Writes pages: short ones at once, long ones on a thread that starts with the first of them.
 #[derive(Debug, Default)]
 pub(crate) struct PageWriter {
-    desk: OnceLock<Option<mpsc::UnboundedSender<Work>>>,
+    jobs: OnceLock<Option<mpsc::UnboundedSender<PageJob>>>,
     under_way: Arc<AtomicUsize>,
 }
 
@@ -94,7 +94,7 @@ impl PageWriter {
     where
         F: Future<Output = Page> + Send + 'static,
     {
-        let desk = self.desk.get_or_init(desk).as_ref()?;
+        let jobs = self.jobs.get_or_init(start_thread).as_ref()?;
         let writing = write(Page::new(None, Arc::default()));
         let (chunks, all) = mpsc::channel(PARTS_WAITING);
         let pass_on = async move {
@@ -106,20 +106,20 @@ impl PageWriter {
                 sent = chunks.send(event).await;
             }
         };
-        desk.send(Box::pin(pass_on)).ok()?;
+        jobs.send(Box::pin(pass_on)).ok()?;
         Some(all)
     }
 
     /// Compresses the events of a stream. Each can be read when it arrives.
     pub(crate) fn compress_events(&self, response: &mut Response) {
-        let Some(desk) = self.desk.get_or_init(desk) else {
+        let Some(jobs) = self.jobs.get_or_init(start_thread) else {
             return;
         };
         let (short, shortened) = mpsc::channel(PARTS_WAITING);
         match std::mem::replace(response.body_mut(), Body::Stream(shortened)) {
             Body::Stream(events) => {
                 // The thread lives as long as the channel.
-                let _ = desk.send(Box::pin(compress(events, short, true)));
+                let _ = jobs.send(Box::pin(compress(events, short, true)));
                 let gzip = header::HeaderValue::from_static("gzip");
                 response
                     .headers_mut()
@@ -141,7 +141,7 @@ impl PageWriter {
         if under_way.0.fetch_add(1, Ordering::Relaxed) >= MAX_PAGES {
             return busy("Too many pages are being read; try again");
         }
-        let Some(desk) = self.desk.get_or_init(desk) else {
+        let Some(jobs) = self.jobs.get_or_init(start_thread) else {
             return busy("The page cannot be written at the moment; try again");
         };
         let page = async move {
@@ -153,12 +153,12 @@ impl PageWriter {
             }
         };
         // The thread lives as long as the channel.
-        let _ = desk.send(Box::pin(page));
+        let _ = jobs.send(Box::pin(page));
         if !compressed {
             return Ok(Response::new(Body::Stream(body)));
         }
         let (short, shortened) = mpsc::channel(PARTS_WAITING);
-        let _ = desk.send(Box::pin(compress(body, short, false)));
+        let _ = jobs.send(Box::pin(compress(body, short, false)));
         let mut response = Response::new(Body::Stream(shortened));
         let gzip = header::HeaderValue::from_static("gzip");
         response
@@ -169,11 +169,11 @@ impl PageWriter {
 }
 
 /// Starts the thread. `None`: the system has no resources for it.
-fn desk() -> Option<mpsc::UnboundedSender<Work>> {
+fn start_thread() -> Option<mpsc::UnboundedSender<PageJob>> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build();
-    let (desk, mut pages) = mpsc::unbounded_channel::<Work>();
+    let (jobs, mut pages) = mpsc::unbounded_channel::<PageJob>();
     let mut work = move |runtime: tokio::runtime::Runtime| {
         runtime.block_on(async {
             while let Some(page) = pages.recv().await {
@@ -189,7 +189,7 @@ fn desk() -> Option<mpsc::UnboundedSender<Work>> {
         })
     });
     match started {
-        Ok(_) => Some(desk),
+        Ok(_) => Some(jobs),
         Err(error) => {
             tracing::error!(%error, "could not start the thread for pages");
             None

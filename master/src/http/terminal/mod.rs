@@ -17,7 +17,7 @@ use super::api_error::ApiError;
 use super::web_socket::Handshake;
 use crate::audit::Action;
 use crate::process::MasterProcess;
-use session::Session;
+use session::ShellSession;
 
 /// Subprotocol of the messages. Pages send it together with their token.
 const PROTOCOL: &str = "tepui.terminal";
@@ -41,7 +41,7 @@ impl MasterProcess {
 
     /// Finds the task, and checks that the client may run programs as its user. The master checks this
     /// itself, because agents of earlier versions trust all its requests.
-    fn session(&self, request: &Request, ctx: &Context<Self>) -> Result<Session, ApiError> {
+    fn session(&self, request: &Request, ctx: &Context<Self>) -> Result<ShellSession, ApiError> {
         let query = request.uri().query().unwrap_or_default();
         let said = |name: &str| parameter(query, name).unwrap_or_default().into_owned();
         let missing = || ApiError::new(StatusCode::NOT_FOUND, "No running task has this id.\n");
@@ -63,7 +63,7 @@ impl MasterProcess {
         let container = container.ok_or_else(missing)?.to_string();
         let upstream = self.upstream(request, agent.pid.upid().address(), ctx)?;
         access.done();
-        Ok(Session {
+        Ok(ShellSession {
             upstream,
             container,
             window: Window {

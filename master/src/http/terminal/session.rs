@@ -29,7 +29,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
-use crate::http::passing::{Failure, Upstream};
+use crate::http::proxy::{Failure, Upstream};
 
 /// Starts bash if the image has it, with a prompt that shortens long paths.
 const SHELL: &str = "export PROMPT_DIRTRIM=1; exec $(command -v bash || echo sh)";
@@ -47,15 +47,15 @@ const PATIENCE: Duration = Duration::from_secs(30);
 type Socket = WebSocketStream<TokioIo<Upgraded>>;
 type Screen = SplitSink<Socket, Message>;
 
-/// A shell to start.
-pub(super) struct Session {
+/// A shell in the container of a task, which is started when the browser has connected.
+pub(super) struct ShellSession {
     pub(super) upstream: Upstream,
     /// Container of the task's executor.
     pub(super) container: String,
     pub(super) window: Window,
 }
 
-impl Session {
+impl ShellSession {
     /// Serves a browser until the shell ends or the browser disconnects.
     pub(super) async fn serve(self, connection: Upgraded) {
         let mut config = WebSocketConfig::default();

@@ -93,8 +93,8 @@ fn allocated(by_role: &BTreeMap<Role, Resources>) -> Vec<v1::Resource> {
 impl<'a> AgentView<'a> {
     pub(super) fn new(agent: &'a Agent, cluster: &ClusterState) -> Self {
         let info = &agent.info;
-        let aside = cluster.aside(&agent.id);
-        let drain = aside.and_then(|aside| aside.drain);
+        let deactivation = cluster.deactivation(&agent.id);
+        let drain = deactivation.and_then(|it| it.drain);
         Self {
             id: agent.id.as_str(),
             hostname: &info.hostname,
@@ -109,7 +109,7 @@ impl<'a> AgentView<'a> {
             reserved_resources: info.resources.reservations(),
             unreserved_resources: info.resources.unreserved(),
             active: cluster.is_active(agent),
-            deactivated: aside.is_some(),
+            deactivated: deactivation.is_some(),
             drain_info: drain.map(drain_info),
             estimated_drain_start_time_seconds: drain.map(|drain| seconds(drain.since_ms)),
             version: mesos_api::VERSION,

@@ -106,7 +106,7 @@ async fn write_state(
     });
     page.list("slaves");
     for agent in cluster.agents() {
-        if cluster.aside(&agent.id).is_some() {
+        if cluster.deactivation(&agent.id).is_some() {
             page.item(&AgentView::new(agent, cluster));
         } else {
             page.raw_item(agent.rendered(Form::Page, || {

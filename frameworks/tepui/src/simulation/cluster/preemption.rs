@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use allocator::{
-    AgentCheck, Command, Hold, Obstacle, Place, RequestEntry, Scope, Stoppable, preempt,
+    AgentCheck, Candidate, Command, Hold, Obstacle, RequestEntry, Scope, Stoppable, preempt,
 };
 use types::{AgentId, Constraint, FrameworkId, ResourceQuantities, Resources, Role, TaskRequest};
 
@@ -94,17 +94,17 @@ impl Simulation {
         let nothing = Vec::new();
         let mut constraints = request.constraints.iter();
         let compares = constraints.any(Constraint::is_of_siblings);
-        let places = checks.iter().filter_map(|check| {
+        let candidates = checks.iter().filter_map(|check| {
             let here = running.get(&check.agent).unwrap_or(&nothing);
-            let mut place = self.place(check, here, scope)?;
-            place.most = if compares {
-                place.most.min(1)
+            let mut candidate = self.candidate(check, here, scope)?;
+            candidate.most = if compares {
+                candidate.most.min(1)
             } else {
-                place.most
+                candidate.most
             };
-            Some(place)
+            Some(candidate)
         });
-        let places: Vec<Place<u64>> = places.collect();
+        let candidates: Vec<Candidate<u64>> = candidates.collect();
         // One after the other, if constraints compare the tasks. Those of a gang start together.
         let is_single = compares && !request.gang;
         let wanted = if is_single {
@@ -112,7 +112,7 @@ impl Simulation {
         } else {
             request.count.min(*most)
         };
-        let rooms = preempt(&request.amounts(), wanted, places, false, &mut ());
+        let rooms = preempt(&request.amounts(), wanted, candidates, false, &mut ());
         let all: u32 = rooms.iter().map(|room| room.tasks).sum();
         let stops = rooms.iter().any(|room| !room.stopped.is_empty());
         if !stops || (request.gang && all < request.count) {
@@ -142,12 +142,12 @@ impl Simulation {
     }
 
     /// Returns the tasks that may be stopped on an agent.
-    fn place(
+    fn candidate(
         &self,
         check: &AgentCheck,
         here: &[(u64, &Running)],
         scope: &Scope,
-    ) -> Option<Place<u64>> {
+    ) -> Option<Candidate<u64>> {
         let removable = [Obstacle::Full, Obstacle::Limit, Obstacle::Guaranteed];
         let mut obstacles = check.obstacles.iter();
         if !obstacles.all(|obstacle| removable.contains(obstacle)) {
@@ -163,7 +163,7 @@ impl Simulation {
             task: *number,
             amounts: ResourceQuantities::from(&task.resources),
         });
-        Some(Place {
+        Some(Candidate {
             agent: check.agent.clone(),
             free: free.unwrap_or_default(),
             stoppable: stoppable.collect(),

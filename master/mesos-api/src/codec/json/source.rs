@@ -7,7 +7,7 @@ use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqA
 
 use super::{Entries, Items, Slot, Token, Whole};
 use crate::codec::Fields;
-use crate::codec::bounds::{Bounds, Place, Stopped};
+use crate::codec::bounds::{Bounds, Position, Stopped};
 
 /// Parses a JSON text into `slot`.
 pub(super) fn read(text: &[u8], slot: &mut dyn Slot) -> Result<(), serde_json::Error> {
@@ -22,7 +22,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<(), D::Error> {
     let bounds = Bounds::new();
-    let at = Place::root(&bounds);
+    let at = Position::root(&bounds);
     let mut whole = Whole::new(message, &at);
     let read = Any(&mut whole).deserialize(deserializer);
     match (read, whole.is_there) {

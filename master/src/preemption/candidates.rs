@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use allocator::{AgentCheck, Obstacle, Place, PlaceRules, Scope, Stoppable, top_of};
+use allocator::{AgentCheck, Candidate, Obstacle, PlacementRules, Scope, Stoppable, top_of};
 use api::agent::TaskOf;
 use api::master::AgentState;
 use types::constraint::Operator;
@@ -70,13 +70,13 @@ impl Shares {
     }
 }
 
-/// Places of the tasks of a request, for the constraints that compare them.
-pub(super) struct Placed<'a> {
+/// Agents of the tasks of a request, for the constraints that compare them.
+pub(super) struct Placements<'a> {
     snapshot: &'a Snapshot,
     others: Vec<(&'a Constraint, Siblings)>,
 }
 
-impl<'a> Placed<'a> {
+impl<'a> Placements<'a> {
     /// Starts with the agents on which tasks of the request run, or will run.
     pub(super) fn new(
         snapshot: &'a Snapshot,
@@ -147,7 +147,7 @@ impl<'a> Placed<'a> {
     }
 }
 
-impl PlaceRules for Placed<'_> {
+impl PlacementRules for Placements<'_> {
     fn room_on(&self, agent: &AgentId) -> u32 {
         self.allowed_on(agent, |_, room| room)
     }
@@ -256,12 +256,12 @@ impl Snapshot {
     }
 
     /// Returns the agents on which a request would have room if tasks were stopped.
-    pub(super) fn places_for(
+    pub(super) fn candidates_for(
         &self,
         claim: &Claim,
         checks: Vec<AgentCheck>,
         preemptions: &Preemptions,
-    ) -> Vec<Place<TaskOf>> {
+    ) -> Vec<Candidate<TaskOf>> {
         let removable = [
             Obstacle::Full,
             Obstacle::Held,
@@ -274,7 +274,7 @@ impl Snapshot {
         };
         let framework = self.cluster.framework(&claim.framework_id);
         let made = preemptions.amounts_by_agent();
-        let places = checks.into_iter().filter(is_removable).filter_map(|check| {
+        let candidates = checks.into_iter().filter(is_removable).filter_map(|check| {
             let agent = self.cluster.agent(&check.agent)?;
             let only_user = agent.info.only_user.as_deref();
             let may_run = framework
@@ -297,18 +297,19 @@ impl Snapshot {
             if let Some(made) = made.get(&agent.id) {
                 free -= made;
             }
-            Some(Place {
+            Some(Candidate {
                 agent: agent.id.clone(),
                 free,
                 stoppable: self.stoppable_on(agent, claim, preemptions),
                 most: check.capacity,
             })
         });
-        places.collect()
+        candidates.collect()
     }
 
     fn is_open(&self, agent: &Agent) -> bool {
-        agent.state(self.cluster.aside(&agent.id)) == AgentState::Active && !agent.is_blocked()
+        agent.state(self.cluster.deactivation(&agent.id)) == AgentState::Active
+            && !agent.is_blocked()
     }
 
     /// Returns the amounts of an agent without its tasks, except those that are being stopped, and without offers that cannot

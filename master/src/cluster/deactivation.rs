@@ -2,7 +2,7 @@
 //!
 //! This survives disconnections. It ends when the agent is reactivated or marked gone.
 
-use api::master::SetAside;
+use api::master::OperatorChange;
 use serde::{Deserialize, Serialize};
 use types::{AgentId, DrainConfig, FrameworkId, Reason, TaskState, TaskStatus};
 
@@ -11,12 +11,12 @@ use crate::status::Word;
 
 /// State of a deactivated agent.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Aside {
+pub(crate) struct Deactivation {
     /// Set if the agent is draining or drained.
     pub(crate) drain: Option<Drain>,
-    /// Who did it. Empty in records of earlier versions.
+    /// The operator and the time. Empty in records of earlier versions.
     #[serde(default)]
-    pub(crate) set: SetAside,
+    pub(crate) set: OperatorChange,
 }
 
 /// Progress of draining an agent.
@@ -29,7 +29,7 @@ pub(crate) struct Drain {
     pub(crate) drained: bool,
 }
 
-impl Aside {
+impl Deactivation {
     /// Returns whether tasks are still ending.
     pub(crate) fn is_draining(&self) -> bool {
         self.drain.is_some_and(|drain| !drain.drained)
@@ -38,13 +38,13 @@ impl Aside {
 
 impl ClusterState {
     /// Returns why an agent is deactivated. `None`: it is active.
-    pub(crate) fn aside(&self, id: &AgentId) -> Option<&Aside> {
-        self.aside.get(id)
+    pub(crate) fn deactivation(&self, id: &AgentId) -> Option<&Deactivation> {
+        self.deactivations.get(id)
     }
 
     /// Returns all deactivated agents, reachable or not.
-    pub(crate) fn all_aside(&self) -> impl Iterator<Item = (&AgentId, &Aside)> {
-        self.aside.iter()
+    pub(crate) fn deactivations(&self) -> impl Iterator<Item = (&AgentId, &Deactivation)> {
+        self.deactivations.iter()
     }
 
     /// Returns the agents that can be offered.
@@ -54,7 +54,7 @@ impl ClusterState {
 
     /// Returns whether an agent is connected, able to run tasks, and not deactivated.
     pub(crate) fn is_active(&self, agent: &Agent) -> bool {
-        agent.connected && !agent.is_blocked() && self.aside(&agent.id).is_none()
+        agent.connected && !agent.is_blocked() && self.deactivation(&agent.id).is_none()
     }
 
     /// Returns whether an agent exists, reachable or not.
@@ -64,31 +64,33 @@ impl ClusterState {
 
     /// Deactivates or drains a known agent, in place of an earlier setting. Remove its offers
     /// first.
-    pub(crate) fn set_aside(&mut self, id: &AgentId, aside: Aside) {
+    pub(crate) fn set_deactivation(&mut self, id: &AgentId, deactivation: Deactivation) {
         if self.has_agent(id) {
-            self.aside.insert(id.clone(), aside);
+            self.deactivations.insert(id.clone(), deactivation);
         }
     }
 
     /// Deactivates an agent. Does nothing if it is already deactivated or draining.
-    pub(crate) fn deactivate(&mut self, id: &AgentId, set: SetAside) {
+    pub(crate) fn deactivate(&mut self, id: &AgentId, set: OperatorChange) {
         if self.has_agent(id) {
-            let aside = || Aside { drain: None, set };
-            self.aside.entry(id.clone()).or_insert_with(aside);
+            let deactivation = || Deactivation { drain: None, set };
+            self.deactivations
+                .entry(id.clone())
+                .or_insert_with(deactivation);
         }
     }
 
     /// Activates an agent again.
     pub(crate) fn reactivate(&mut self, id: &AgentId) {
-        self.aside.remove(id);
+        self.deactivations.remove(id);
     }
 
     /// Records that a draining agent is empty.
     pub(crate) fn drained(&mut self, id: &AgentId) {
         let drain = self
-            .aside
+            .deactivations
             .get_mut(id)
-            .and_then(|aside| aside.drain.as_mut());
+            .and_then(|it| it.drain.as_mut());
         if let Some(drain) = drain {
             drain.drained = true;
         }
@@ -96,14 +98,18 @@ impl ClusterState {
 
     /// Cancels a drain. The agent stays deactivated.
     pub(crate) fn cancel_drain(&mut self, id: &AgentId) {
-        if let Some(aside) = self.aside.get_mut(id) {
-            aside.drain = None;
+        if let Some(deactivation) = self.deactivations.get_mut(id) {
+            deactivation.drain = None;
         }
     }
 
     /// Returns how an agent was to be drained, if it is draining and has nothing left.
     pub(crate) fn is_emptied(&self, id: &AgentId) -> Option<DrainConfig> {
-        let drain = self.aside.get(id)?.drain.filter(|drain| !drain.drained)?;
+        let drain = self
+            .deactivations
+            .get(id)?
+            .drain
+            .filter(|drain| !drain.drained)?;
         let agent = self.agents.get(id)?;
         agent.tasks.is_empty().then_some(drain.config)
     }
@@ -120,7 +126,7 @@ impl ClusterState {
 
     /// Records that an agent was marked gone. Drops the oldest one if there are too many.
     pub(crate) fn remember_gone(&mut self, id: &AgentId) {
-        self.aside.remove(id);
+        self.deactivations.remove(id);
         self.gone.insert(id, self.limits.removed_agents);
     }
 

@@ -4,20 +4,20 @@
 
 use std::sync::OnceLock;
 
-use containers::{Cgroup, Limits, Place};
+use containers::{Cgroup, Limits, ProcessPlacement};
 use mesos_api::convert::container_of_task;
 use types::{ResourceName, Scalar, TaskInfo};
 
-static TASKS: OnceLock<Place> = OnceLock::new();
+static TASKS: OnceLock<ProcessPlacement> = OnceLock::new();
 
 /// Sets the container for tasks. Later calls have no effect.
-pub(crate) fn set(place: Place) {
+pub(crate) fn set(place: ProcessPlacement) {
     let _ = TASKS.set(place);
 }
 
 /// Returns the container for tasks; by default, that of the executor.
-pub(crate) fn of_tasks() -> &'static Place {
-    TASKS.get().unwrap_or(&Place::Here)
+pub(crate) fn of_tasks() -> &'static ProcessPlacement {
+    TASKS.get().unwrap_or(&ProcessPlacement::Here)
 }
 
 /// Bytes in a MiB.

@@ -67,16 +67,16 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Maximum number of parts that wait for a slow browser.
 const PIECES_MAX: usize = 4;
 
-/// A request to another node.
+/// A request that the master passes on to an agent or a scheduler.
 #[derive(Debug)]
-struct Errand {
+struct ProxyRequest {
     upstream: Upstream,
     /// Kind of the receiver, for error messages.
     whom: &'static str,
     request: hyper::Request<Body>,
 }
 
-type ErrandResult = Result<Errand, ApiError>;
+type ProxyResult = Result<ProxyRequest, ApiError>;
 
 pub(super) fn routes(routes: &mut Routes<MasterProcess>) {
     routes.any("agents", |master, request, ctx| {
@@ -84,22 +84,22 @@ pub(super) fn routes(routes: &mut Routes<MasterProcess>) {
             let opened = master.open_session(&request, &agent, ctx);
             return opened.unwrap_or_else(Response::from).into();
         }
-        let errand = master.errand_to_agent(&request, ctx);
-        serve(errand, ctx)
+        let proxied = master.proxy_to_agent(&request, ctx);
+        serve(proxied, ctx)
     });
     routes.any("schedulers", |master, request, ctx| {
-        let errand = master.errand_to_scheduler(&request, ctx);
-        serve(errand, ctx)
+        let proxied = master.proxy_to_scheduler(&request, ctx);
+        serve(proxied, ctx)
     });
 }
 
-fn serve(errand: ErrandResult, ctx: &mut Context<MasterProcess>) -> Answer {
-    let errand = match errand {
-        Ok(errand) => errand,
+fn serve(proxied: ProxyResult, ctx: &mut Context<MasterProcess>) -> Answer {
+    let proxied = match proxied {
+        Ok(proxied) => proxied,
         Err(error) => return Response::from(error).into(),
     };
     let (answer, later) = Later::new();
-    ctx.defer(errand.run(), |_, done, _| {
+    ctx.defer(proxied.run(), |_, done, _| {
         answer.send(done.unwrap_or_else(Response::from));
     });
     later.into()
@@ -127,7 +127,7 @@ impl MasterProcess {
     }
 
     /// Checks a request to an agent, which checks the permissions of the client.
-    fn errand_to_agent(&self, request: &Request, ctx: &Context<Self>) -> ErrandResult {
+    fn proxy_to_agent(&self, request: &Request, ctx: &Context<Self>) -> ProxyResult {
         let (id, page) = below(request, "/agents/")?;
         let message = page
             .strip_prefix(MESSAGES)
@@ -172,16 +172,16 @@ impl MasterProcess {
         } else {
             format!("/{}/{page}?{query}", api::AGENT)
         };
-        Ok(Errand {
+        Ok(ProxyRequest {
             upstream: self.upstream(request, agent.pid.upid().address(), ctx)?,
             whom: "agent",
-            request: errand(request, &target)?,
+            request: upstream_request(request, &target)?,
         })
     }
 
     /// Checks a request to a scheduler. One of an earlier version takes the client for the user of the
     /// master. So a client that changes something must be allowed to act as the user of the scheduler.
-    fn errand_to_scheduler(&self, request: &Request, ctx: &Context<Self>) -> ErrandResult {
+    fn proxy_to_scheduler(&self, request: &Request, ctx: &Context<Self>) -> ProxyResult {
         let reads = matches!(*request.method(), Method::GET | Method::HEAD);
         self.admit_client(
             request,
@@ -227,10 +227,10 @@ impl MasterProcess {
         }
         let query = request.uri().query();
         let query = query.map_or_else(String::new, |query| format!("?{query}"));
-        Ok(Errand {
+        Ok(ProxyRequest {
             upstream: self.upstream(request, node, ctx)?,
             whom: "scheduler",
-            request: errand(request, &format!("/{page}{query}"))?,
+            request: upstream_request(request, &format!("/{page}{query}"))?,
         })
     }
 
@@ -272,21 +272,21 @@ fn shows_files(page: &str) -> bool {
 }
 
 /// Creates the request for the other node.
-fn errand(request: &Request, target: &str) -> Result<hyper::Request<Body>, ApiError> {
-    let mut errand = hyper::Request::new(Body::Full(request.body().clone()));
-    errand.method_mut().clone_from(request.method());
-    *errand.uri_mut() = target
+fn upstream_request(request: &Request, target: &str) -> Result<hyper::Request<Body>, ApiError> {
+    let mut proxied = hyper::Request::new(Body::Full(request.body().clone()));
+    proxied.method_mut().clone_from(request.method());
+    *proxied.uri_mut() = target
         .parse()
         .map_err(|_| ApiError::bad("The path is invalid.\n"))?;
     for name in [header::CONTENT_TYPE, header::ACCEPT] {
         if let Some(value) = request.headers().get(&name) {
-            errand.headers_mut().insert(name, value.clone());
+            proxied.headers_mut().insert(name, value.clone());
         }
     }
-    Ok(errand)
+    Ok(proxied)
 }
 
-impl Errand {
+impl ProxyRequest {
     async fn run(self) -> ApiResult {
         let Ok(turn) = TURNS.try_acquire() else {
             let text = "The master forwards too many requests; try again.\n";
