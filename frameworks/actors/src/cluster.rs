@@ -13,7 +13,7 @@ use crate::directory::Directory;
 use crate::error::SpawnError;
 use crate::kinds::Kinds;
 use crate::losses::{self, Losses};
-use crate::overseer::{Args, Overseer, Places, Spawn};
+use crate::overseer::{Addresses, Args, Overseer, Spawn};
 use crate::protocol::id_of;
 use crate::team::Team;
 
@@ -137,7 +137,7 @@ impl Cluster {
         let (spawned, places) = oneshot::channel();
         self.overseer
             .run(move |overseer, ctx| overseer.spawn(spawn, spawned, ctx));
-        let Places { first, addresses } = places.await.map_err(|_| SpawnError::Ending)??;
+        let Addresses { first, addresses } = places.await.map_err(|_| SpawnError::Ending)??;
         let places = (first..).zip(addresses);
         Ok(places
             .map(|(number, at)| pid(A::KIND, number, at))

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::error::SpawnError;
 use crate::host::Host;
 use crate::overseer::Overseer;
-use crate::protocol::{HOST, OVERSEER, Place};
+use crate::protocol::{HOST, Location, OVERSEER};
 
 /// Delay before an actor that did not answer is asked again. It doubles up to [`AGAIN_MAX`].
 const AGAIN: Duration = Duration::from_millis(10);
@@ -78,8 +78,8 @@ impl Directory {
     /// # Errors
     /// Returns a [`SpawnError`] if the actor has ended.
     pub async fn find<P>(&self, pid: &Pid<P>) -> Result<Pid<P>, SpawnError> {
-        let place = self.locate(pid.upid()).await?;
-        Ok(Pid::assume(place.upid))
+        let location = self.locate(pid.upid()).await?;
+        Ok(Pid::assume(location.upid))
     }
 
     /// Sends a message to an actor, and returns when it was handled: see [`Cluster::tell`](crate::Cluster::tell).
@@ -224,14 +224,14 @@ impl Directory {
     }
 
     /// Returns where an actor runs, once it does. The lookup begins with the call.
-    fn locate(&self, upid: &Upid) -> Boxed<Result<Place, SpawnError>> {
-        let (upid, (found, place)) = (upid.clone(), oneshot::channel());
+    fn locate(&self, upid: &Upid) -> Boxed<Result<Location, SpawnError>> {
+        let (upid, (found, location)) = (upid.clone(), oneshot::channel());
         match &self.source {
             Source::Program(overseer) => overseer.run(move |it, _| it.find_at(&upid, found)),
             Source::Host(host) => host.run(move |host, ctx| host.find(upid, found, ctx)),
             Source::Missing => drop(found.send(Err(SpawnError::NoProgram))),
         }
-        Box::pin(async { place.await.map_err(|_| SpawnError::Ending)? })
+        Box::pin(async { location.await.map_err(|_| SpawnError::Ending)? })
     }
 
     /// Returns the address for a first attempt. Addresses of processes outside the program are not changed.
@@ -240,10 +240,10 @@ impl Directory {
             let successor = self.node.daemon().successor_of(upid);
             return Box::pin(ready(Ok(successor.unwrap_or_else(|| upid.clone()))));
         }
-        let (place, upid) = (self.locate(upid), upid.clone());
+        let (location, upid) = (self.locate(upid), upid.clone());
         Box::pin(async {
-            match place.await {
-                Ok(place) => Ok(place.upid),
+            match location.await {
+                Ok(location) => Ok(location.upid),
                 Err(SpawnError::NoSuchActor(_) | SpawnError::NoProgram) => Ok(upid),
                 Err(error) => Err(error),
             }
@@ -263,11 +263,11 @@ impl Directory {
         Box::pin(async move {
             loop {
                 let (since_sent, since_broken) = (sent.elapsed(), broken.elapsed());
-                let place = this.locate(&used).await?;
-                if place.upid != used || place.age < since_sent {
-                    return Ok(place.upid);
+                let location = this.locate(&used).await?;
+                if location.upid != used || location.age < since_sent {
+                    return Ok(location.upid);
                 }
-                if since_broken > place.certainty {
+                if since_broken > location.certainty {
                     return Err(SpawnError::Answer(AskError::Unreachable));
                 }
                 pause(&mut wait).await;

@@ -101,12 +101,12 @@ impl Host {
         let id = upid.id().to_owned();
         let asked = ctx.ask(&self.overseer, Find { upid });
         ctx.defer(asked, move |_, answer, _| {
-            let place = match answer {
-                Ok(Ok(place)) => Ok(place),
+            let location = match answer {
+                Ok(Ok(location)) => Ok(location),
                 Ok(Err(end)) => Err(end.map_or(SpawnError::NoSuchActor(id), SpawnError::Gone)),
                 Err(error) => Err(SpawnError::Answer(error)),
             };
-            let _ = found.send(place); // the requester may have stopped waiting
+            let _ = found.send(location); // the requester may have stopped waiting
         });
     }
 

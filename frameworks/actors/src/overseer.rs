@@ -24,11 +24,11 @@ use crate::error::SpawnError;
 use crate::fleet::{End, Fleet, HostNumber, Output, Shortage};
 use crate::losses::LossNotifier;
 use crate::program::Launcher;
-use crate::protocol::{Excuse, Find, Hosting, Join, Leave, Overseeing, Place, Report};
+use crate::protocol::{Excuse, Find, Hosting, Join, Leave, Location, Overseeing, Report};
 use crate::scheduler::Scheduler;
 use waiting::Waiting;
 
-pub(crate) use waiting::{Found, Places, Spawn, tell};
+pub(crate) use waiting::{Addresses, Found, Spawn, tell};
 
 /// Interval at which the fleet checks for due actions.
 const TICK: Duration = Duration::from_millis(100);
@@ -239,18 +239,18 @@ impl Handler<Report> for Overseer {
 }
 
 impl Handler<Find> for Overseer {
-    type Result = Later<Result<Place, Option<End>>>;
+    type Result = Later<Result<Location, Option<End>>>;
     fn handle(&mut self, Find { upid }: Find, ctx: &mut Context<Self>) -> Self::Result {
-        let ((answer, later), (found, place)) = (Later::new(), oneshot::channel());
+        let ((answer, later), (found, location)) = (Later::new(), oneshot::channel());
         self.find_at(&upid, found);
         let reason = |error| match error {
             SpawnError::Gone(end) => Some(end),
             SpawnError::Impossible(why) => Some(End::Impossible(why.to_string())),
             _ => None,
         };
-        ctx.defer(place, move |_, place, _| {
-            if let Ok(place) = place {
-                answer.send(place.map_err(reason));
+        ctx.defer(location, move |_, location, _| {
+            if let Ok(location) = location {
+                answer.send(location.map_err(reason));
             }
         });
         later

@@ -46,7 +46,7 @@ protocol! {
             ended: Vec<(ActorNumber, ExitReason)>,
         } -> ();
         /// Returns where an actor runs, once it does. Otherwise, the reason why it does not; `None` if it is unknown.
-        message Find { upid: Upid } -> Result<Place, Option<End>>;
+        message Find { upid: Upid } -> Result<Location, Option<End>>;
         /// Reports that a request has made an actor panic, which does not count as its failure.
         message Excuse { upid: Upid };
     }
@@ -76,7 +76,7 @@ protocol! {
 
 /// The location of a running actor.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct Location {
     pub(crate) upid: Upid,
     /// Time since its last start.
     pub(crate) age: Duration,

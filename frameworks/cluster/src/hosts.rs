@@ -33,9 +33,9 @@ pub(crate) const MASTER_HOST: &str = "master";
 /// Code that runs while a simulated task is running. It receives the task, and a channel that
 /// closes when the task ends. It also ends when the host crashes.
 #[derive(Clone)]
-pub struct Software(Arc<Work>);
+pub struct Software(Arc<TaskFn>);
 
-type Work =
+type TaskFn =
     dyn Fn(TaskInfo, oneshot::Receiver<()>) -> Pin<Box<dyn Future<Output = ()>>> + Send + Sync;
 
 impl Software {
@@ -144,13 +144,13 @@ impl Way {
     pub(crate) fn from(&self, node: &Node) -> Detector {
         match self {
             Way::To(master) => Detector::fixed(master.clone()),
-            Way::Among(places) => Detector::of_list(places.clone(), node),
+            Way::Among(masters) => Detector::of_list(masters.clone(), node),
         }
     }
 }
 
 /// Returns the address of a master, as in the list of masters.
-pub(crate) fn place_of(host: &str) -> HostPort {
+pub(crate) fn host_port(host: &str) -> HostPort {
     HostPort {
         host: turmoil::lookup(host).to_string(),
         port: api::MASTER_PORT,
@@ -161,12 +161,12 @@ pub(crate) fn place_of(host: &str) -> HostPort {
 /// simulation reaches their limits.
 pub(crate) fn replica(shape: &Shape, host: &str, disk: &MemoryDisk) -> LogOptions {
     let masters = shape.master_hosts().into_iter().map(|host| {
-        let place = place_of(&host);
-        let address = format!("{}:{}", place.host, place.port);
-        (place, address.parse().expect("a valid address"))
+        let master = host_port(&host);
+        let address = format!("{}:{}", master.host, master.port);
+        (master, address.parse().expect("a valid address"))
     });
     let masters: Vec<_> = masters.collect();
-    let ensemble = Ensemble::new(&masters, &place_of(host)).expect("the host is in the list");
+    let ensemble = Ensemble::new(&masters, &host_port(host)).expect("the host is in the list");
     let mut options = ensemble.options(replog::Place::Disk(Arc::new(disk.clone())));
     options.protocol.append_bytes = 64 << 10;
     options.store.segment_bytes = 256 << 10;

@@ -9,7 +9,7 @@ use libproc::sim::{History, Simulation, World, history, turmoil};
 use libproc::{ExitReason, Node, Pid, Upid};
 
 use crate::cluster::Cluster;
-use crate::hosts::{Shape, Way, place_of, replica, start_agent};
+use crate::hosts::{Shape, Way, host_port, replica, start_agent};
 use crate::trace;
 
 /// Interval at which the state of the master is checked.
@@ -69,7 +69,7 @@ async fn start(world: World, shape: Shape) -> Cluster {
             let upid = Upid::new(api::MASTER, address).expect("a valid address");
             Way::To(Pid::assume(upid))
         }
-        several => Way::Among(several.iter().map(|host| place_of(host)).collect()),
+        several => Way::Among(several.iter().map(|host| host_port(host)).collect()),
     };
     let cluster = Cluster::new(world.clone(), node, shape, way);
     for host in cluster.fixed_hosts() {

@@ -23,9 +23,9 @@ const KILL: u64 = 1 << 32;
 
 /// The state of the framework. Cloning returns another handle to the same state.
 #[derive(Clone)]
-pub struct Workload(Arc<Mutex<Work>>);
+pub struct Workload(Arc<Mutex<WorkloadState>>);
 
-struct Work {
+struct WorkloadState {
     rng: StdRng,
     items: Vec<Item>,
     /// The item that each task belongs to.
@@ -62,7 +62,7 @@ impl Workload {
     /// Creates a workload with `items` items, determined by `seed`. Commands vary and take up to 20
     /// s, some are killed, and some offers are declined.
     pub fn new(items: usize, seed: u64) -> Workload {
-        Workload(Arc::new(Mutex::new(Work {
+        Workload(Arc::new(Mutex::new(WorkloadState {
             rng: StdRng::seed_from_u64(seed),
             items: std::iter::repeat_with(Item::default).take(items).collect(),
             tasks: BTreeMap::new(),
@@ -136,12 +136,12 @@ impl Workload {
             .sum()
     }
 
-    fn work(&self) -> MutexGuard<'_, Work> {
+    fn work(&self) -> MutexGuard<'_, WorkloadState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Work {
+impl WorkloadState {
     fn is_done(&self) -> bool {
         self.items.iter().all(|item| item.state == State::Done)
     }

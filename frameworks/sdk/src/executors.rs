@@ -7,15 +7,15 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use types::{AgentId, ExecutorId, ExecutorInfo, Offer, Source, TaskId, TaskInfo, TaskState};
 use types::{FrameworkCapability, FrameworkInfo, TaskStatus};
 
-type Place = (AgentId, ExecutorId);
+type ExecutorKey = (AgentId, ExecutorId);
 
 /// What the framework knows about its running executors.
 #[derive(Debug, Default)]
 pub(crate) struct Executors {
     /// Executors that this scheduler has started. `None`: started by an earlier scheduler, and different.
-    started: BTreeMap<Place, Option<ExecutorInfo>>,
+    started: BTreeMap<ExecutorKey, Option<ExecutorInfo>>,
     /// Tasks for executors of an earlier scheduler, until it is known whether these are the same.
-    uncertain: BTreeMap<TaskId, (Place, ExecutorInfo)>,
+    uncertain: BTreeMap<TaskId, (ExecutorKey, ExecutorInfo)>,
 }
 
 impl Executors {
@@ -45,11 +45,11 @@ impl Executors {
             return;
         };
         let id = &executor.executor_id;
-        let place = (offer.agent_id.clone(), id.clone());
+        let key = (offer.agent_id.clone(), id.clone());
         if !offer.executor_ids.contains(id) {
-            self.started.insert(place, Some(executor.clone()));
-        } else if !self.started.contains_key(&place) {
-            let uncertain = (place, executor.clone());
+            self.started.insert(key, Some(executor.clone()));
+        } else if !self.started.contains_key(&key) {
+            let uncertain = (key, executor.clone());
             self.uncertain.insert(task.task_id.clone(), uncertain);
         }
     }
@@ -57,15 +57,15 @@ impl Executors {
     /// Learns from the first update of a task. If the master has refused the task, perhaps because of its executor, the
     /// update becomes that of a task that never ran, and the next attempt uses an executor of its own.
     pub(crate) fn updated(&mut self, status: &mut TaskStatus, framework: &FrameworkInfo) {
-        let Some((place, executor)) = self.uncertain.remove(&status.task_id) else {
+        let Some((key, executor)) = self.uncertain.remove(&status.task_id) else {
             return;
         };
         if status.state == TaskState::Error && status.source == Source::Master {
-            self.started.insert(place, None);
+            self.started.insert(key, None);
             let aware = framework.has(FrameworkCapability::PartitionAware);
             status.state = TaskState::Dropped.for_framework(aware);
         } else if status.source != Source::Master {
-            self.started.insert(place, Some(executor));
+            self.started.insert(key, Some(executor));
         }
     }
 }

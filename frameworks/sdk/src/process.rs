@@ -24,7 +24,7 @@ use crate::master_connection::{Master, MasterConnection};
 use crate::post_mortem::Agents;
 use crate::publishing::Publishing;
 use crate::requests::Requests;
-use crate::session::{Ending, Input, Output, Session, Wake};
+use crate::session::{Ending, Input, MasterSession, Output, Wake};
 use crate::uploads::needing::Needing;
 
 /// Time limit for the master to confirm that the framework was removed.
@@ -45,7 +45,7 @@ pub struct SchedulerProcess<F: ?Sized> {
     pub(crate) calls: Calls,
     /// Measures pauses. Setting the system's clock does not affect it.
     clock: SteadyClock,
-    pub(crate) session: Session,
+    pub(crate) session: MasterSession,
     pub(crate) line: MasterConnection,
     pub(crate) publishing: Publishing,
     /// Uploads that the master keeps for the framework.
@@ -103,7 +103,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
             framework,
             calls,
             clock: SteadyClock::start(),
-            session: Session::new(info, patience, env::rng()),
+            session: MasterSession::new(info, patience, env::rng()),
             publishing: Publishing::default(),
             needing: Needing::default(),
             demand: Demand::default(),

@@ -6,7 +6,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::*;
 use crate::fleet::End;
-use crate::protocol::Place;
+use crate::protocol::Location;
 
 const SILENCE: Duration = Duration::from_secs(1);
 /// Time for which user code blocks its thread.
@@ -63,7 +63,7 @@ impl Handler<Excuse> for Accepting {
 }
 
 impl Handler<Find> for Accepting {
-    type Result = Result<Place, Option<End>>;
+    type Result = Result<Location, Option<End>>;
     fn handle(&mut self, _: Find, _: &mut Context<Self>) -> Self::Result {
         Err(None)
     }

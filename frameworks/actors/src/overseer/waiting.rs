@@ -14,12 +14,12 @@ use super::{Args, LOOK, Overseer};
 use crate::error::SpawnError;
 use crate::fleet::{ActorNumber, End, Fleet, Shortage};
 use crate::losses::Listener;
-use crate::protocol::{Place, id_of, number_of};
+use crate::protocol::{Location, id_of, number_of};
 
 /// Receives the addresses of spawned actors, in the order of their arguments.
-pub(crate) type Spawned = oneshot::Sender<Result<Places, SpawnError>>;
+pub(crate) type Spawned = oneshot::Sender<Result<Addresses, SpawnError>>;
 /// Receives the address of one actor.
-pub(crate) type Found = oneshot::Sender<Result<Place, SpawnError>>;
+pub(crate) type Found = oneshot::Sender<Result<Location, SpawnError>>;
 
 /// Actors of one kind that a program starts.
 pub(crate) struct Spawn {
@@ -32,7 +32,7 @@ pub(crate) struct Spawn {
 }
 
 /// Addresses of actors with consecutive numbers.
-pub(crate) struct Places {
+pub(crate) struct Addresses {
     pub(crate) first: ActorNumber,
     pub(crate) addresses: Vec<SocketAddr>,
 }
@@ -83,7 +83,7 @@ impl Waiting {
             && let Some(batch) = self.spawns.remove(&first)
         {
             let addresses = batch.addresses.into_iter().flatten().collect();
-            let _ = batch.spawned.send(Ok(Places { first, addresses }));
+            let _ = batch.spawned.send(Ok(Addresses { first, addresses }));
         }
     }
 
@@ -150,7 +150,7 @@ impl Overseer {
         };
         if count == 0 {
             let addresses = Vec::new();
-            return drop(spawned.send(Ok(Places { first, addresses })));
+            return drop(spawned.send(Ok(Addresses { first, addresses })));
         }
         let batch = Batch {
             addresses: vec![None; count],
@@ -178,12 +178,12 @@ impl Overseer {
             let finders = self.waiting.finders.entry(number).or_default();
             return finders.push((id, found));
         };
-        let place = Upid::new(&id, host.upid().address()).map(|upid| Place {
+        let location = Upid::new(&id, host.upid().address()).map(|upid| Location {
             upid,
             age,
             certainty: self.fleet.certainty(),
         });
-        drop(found.send(place.map_err(|_| SpawnError::NoSuchActor(id))));
+        drop(found.send(location.map_err(|_| SpawnError::NoSuchActor(id))));
     }
 
     /// Reports new reasons why actors are waiting. Fails requests for actors that no active agent

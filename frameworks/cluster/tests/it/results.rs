@@ -16,7 +16,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// A command, and how far it is.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Errand {
+struct Job {
     command: String,
     attempt: u32,
     progress: Progress,
@@ -32,86 +32,85 @@ enum Progress {
 
 /// Runs commands, and stores their results. Commands run again if their task is lost, or if its agent is unreachable: the
 /// agent may never return.
-struct Errands {
-    errands: BTreeMap<String, Errand>,
+struct Jobs {
+    jobs: BTreeMap<String, Job>,
     count: usize,
 }
 
-impl Errands {
-    fn new(count: usize) -> Errands {
-        let errands = BTreeMap::new();
-        Errands { errands, count }
+impl Jobs {
+    fn new(count: usize) -> Jobs {
+        let jobs = BTreeMap::new();
+        Jobs { jobs, count }
     }
 
     fn set(&mut self, name: &str, progress: Progress, calls: &mut Calls) {
-        if let Some(errand) = self.errands.get_mut(name) {
-            errand.attempt += u32::from(progress == Progress::Waits);
-            errand.progress = progress;
-            calls.store(format!("errand/{name}"), errand);
+        if let Some(job) = self.jobs.get_mut(name) {
+            job.attempt += u32::from(progress == Progress::Waits);
+            job.progress = progress;
+            calls.store(format!("job/{name}"), job);
         }
     }
 
     fn is_done(&self) -> bool {
-        let mut errands = self.errands.values();
-        errands.all(|errand| matches!(errand.progress, Progress::Ended(..)))
+        let mut jobs = self.jobs.values();
+        jobs.all(|job| matches!(job.progress, Progress::Ended(..)))
     }
 }
 
-fn task_id(name: &str, errand: &Errand) -> TaskId {
-    TaskId::new(format!("{name}.{}", errand.attempt)).unwrap()
+fn task_id(name: &str, job: &Job) -> TaskId {
+    TaskId::new(format!("{name}.{}", job.attempt)).unwrap()
 }
 
-impl Framework for Errands {
+impl Framework for Jobs {
     fn on_restored(&mut self, mut kept: Kept, calls: &mut Calls) -> Result<(), StateError> {
-        for (name, errand) in kept.take_all("errand/")? {
-            self.errands
-                .insert(name["errand/".len()..].to_owned(), errand);
+        for (name, job) in kept.take_all("job/")? {
+            self.jobs.insert(name["job/".len()..].to_owned(), job);
         }
-        for number in self.errands.len()..self.count {
+        for number in self.jobs.len()..self.count {
             let name = number.to_string();
             let (seconds, code) = (number % 9 * 4, number % 3);
             let command = format!("answer {name}; sleep {seconds}; exit {code}");
             let (attempt, progress) = (0, Progress::Waits);
-            let errand = Errand {
+            let job = Job {
                 command,
                 attempt,
                 progress,
             };
-            calls.store(format!("errand/{name}"), &errand);
-            self.errands.insert(name, errand);
+            calls.store(format!("job/{name}"), &job);
+            self.jobs.insert(name, job);
         }
         Ok(())
     }
 
     fn on_subscribed(&mut self, _: Subscribed, calls: &mut Calls) {
         let running = self
-            .errands
+            .jobs
             .iter()
-            .filter_map(|(name, errand)| match &errand.progress {
-                Progress::Runs(agent_id) => Some((task_id(name, errand), agent_id.clone())),
+            .filter_map(|(name, job)| match &job.progress {
+                Progress::Runs(agent_id) => Some((task_id(name, job), agent_id.clone())),
                 Progress::Waits | Progress::Ended(..) => None,
             });
         calls.reconcile_on(running.collect::<Vec<_>>());
     }
 
     fn demand(&self) -> Option<u64> {
-        let waits = |errand: &&Errand| errand.progress == Progress::Waits;
-        Some(self.errands.values().filter(waits).count() as u64)
+        let waits = |job: &&Job| job.progress == Progress::Waits;
+        Some(self.jobs.values().filter(waits).count() as u64)
     }
 
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
         let need = Resources::new().cpus(0.5).mem_mib(64);
         for offer in offers {
             let room = offer.resources.count(&need).min(4) as usize;
-            let waiting = self.errands.iter();
-            let waiting = waiting.filter(|(_, errand)| errand.progress == Progress::Waits);
+            let waiting = self.jobs.iter();
+            let waiting = waiting.filter(|(_, job)| job.progress == Progress::Waits);
             let waiting: Vec<_> = waiting.take(room).map(|(name, _)| name.clone()).collect();
             let mut tasks = Vec::new();
             for name in waiting {
                 self.set(&name, Progress::Runs(offer.agent_id.clone()), calls);
-                let errand = &self.errands[&name];
-                let task = Task::command(&errand.command, &need);
-                tasks.push(task.id(task_id(&name, errand)).data(name));
+                let job = &self.jobs[&name];
+                let task = Task::command(&job.command, &need);
+                tasks.push(task.id(task_id(&name, job)).data(name));
             }
             calls.accept(&offer, tasks);
         }
@@ -119,9 +118,9 @@ impl Framework for Errands {
 
     fn on_update(&mut self, update: TaskUpdate, calls: &mut Calls) {
         let (name, _) = update.task_id.as_str().split_once('.').unwrap();
-        let errand = &self.errands[name];
-        let is_current = task_id(name, errand) == update.task_id;
-        if !is_current || !matches!(errand.progress, Progress::Runs(_)) {
+        let job = &self.jobs[name];
+        let is_current = task_id(name, job) == update.task_id;
+        if !is_current || !matches!(job.progress, Progress::Runs(_)) {
             return;
         }
         match update.state {
@@ -136,24 +135,24 @@ impl Framework for Errands {
     }
 }
 
-fn start(cluster: &Cluster, count: usize) -> Scheduler<Errands> {
-    let info = FrameworkInfo::new("errands");
-    cluster.start_stored("errands", info, move || Errands::new(count))
+fn start(cluster: &Cluster, count: usize) -> Scheduler<Jobs> {
+    let info = FrameworkInfo::new("jobs");
+    cluster.start_stored("jobs", info, move || Jobs::new(count))
 }
 
 /// Waits until all commands have ended, and checks their results.
-async fn finish(cluster: &Cluster, scheduler: &Scheduler<Errands>) {
+async fn finish(cluster: &Cluster, scheduler: &Scheduler<Jobs>) {
     for _ in 0..1_800 {
-        if scheduler.ask(|errands, _| errands.is_done()).await == Some(true) {
+        if scheduler.ask(|jobs, _| jobs.is_done()).await == Some(true) {
             break;
         }
         cluster.sleep(SECOND).await;
     }
-    let errands = scheduler.ask(|errands, _| errands.errands.clone()).await;
-    for (number, errand) in errands.expect("the scheduler answers") {
+    let jobs = scheduler.ask(|jobs, _| jobs.jobs.clone()).await;
+    for (number, job) in jobs.expect("the scheduler answers") {
         let code = number.parse::<i32>().unwrap() % 3;
         let result = Progress::Ended(Some(code), number.into_bytes());
-        assert_eq!(errand.progress, result);
+        assert_eq!(job.progress, result);
     }
 }
 
@@ -165,7 +164,7 @@ async fn check_results(cluster: &Cluster) {
         .into_iter()
         .filter(|agent| agent.state == AgentState::Active);
     let agents: BTreeSet<_> = active.map(|agent| agent.agent_id).collect();
-    let (id, tasks) = cluster.tape("errands", |tape| (tape.id().cloned(), tape.tasks().clone()));
+    let (id, tasks) = cluster.tape("jobs", |tape| (tape.id().cloned(), tape.tasks().clone()));
     let id = id.expect("the framework is subscribed");
     for (task_id, told) in tasks {
         let is_present = told.agent_id.as_ref().is_some_and(|id| agents.contains(id));
@@ -185,7 +184,7 @@ fn killed_scheduler_gets_the_results_of_tasks_that_ended_meanwhile() {
             let scheduler = start(&cluster, 24);
             for round in 0..4 {
                 cluster.sleep(2 * SECOND).await;
-                cluster.crash("errands").await;
+                cluster.crash("jobs").await;
                 cluster.sleep(4 * SECOND).await;
                 // The scheduler asks the master before the agents repeat their updates.
                 let slow = |agent| {
@@ -199,12 +198,12 @@ fn killed_scheduler_gets_the_results_of_tasks_that_ended_meanwhile() {
                     cluster.crash("master").await;
                     cluster.restart("master").await;
                 }
-                cluster.restart("errands").await;
+                cluster.restart("jobs").await;
             }
             finish(&cluster, &scheduler).await;
             cluster.settle().await;
             // No agent was lost, so nothing ran twice.
-            cluster.tape("errands", |tape| assert_eq!(tape.tasks().len(), 24));
+            cluster.tape("jobs", |tape| assert_eq!(tape.tasks().len(), 24));
         });
     }
 }
@@ -221,7 +220,7 @@ fn results_survive_random_faults_of_all_parts() {
             let scheduler = start(&cluster, 60);
             let masters = cluster.shape().master_hosts();
             let mut others = cluster.shape().agent_hosts();
-            others.extend(["errands", "errands"].map(str::to_owned));
+            others.extend(["jobs", "jobs"].map(str::to_owned));
             let episodes = faults::episodes(seed, &masters, &others, 12, 60 * SECOND);
             faults::play(&cluster, &episodes).await;
             cluster.heal().await;

@@ -18,12 +18,12 @@ const PAUSE: Duration = Duration::from_millis(500);
 const ATTEMPTS: usize = 120;
 
 fn client(cluster: &Cluster) -> MasterClient {
-    let place = |host: &String| HostPort {
+    let master = |host: &String| HostPort {
         host: turmoil::lookup(host.as_str()).to_string(),
         port: api::MASTER_PORT,
     };
-    let places = cluster.shape().master_hosts().iter().map(place).collect();
-    MasterClient::new(cluster.node(), Detector::of_list(places, cluster.node()))
+    let masters = cluster.shape().master_hosts().iter().map(master).collect();
+    MasterClient::new(cluster.node(), Detector::of_list(masters, cluster.node()))
 }
 
 /// Downloads an upload as an agent does. `None`: this attempt has failed.

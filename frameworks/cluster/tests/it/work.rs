@@ -12,18 +12,18 @@ const SECOND: Duration = Duration::from_secs(1);
 const ITEMS: usize = 60;
 
 /// Runs commands, or keeps servers running if there is a rollout.
-struct Works {
+struct QueueRunner {
     queue: WorkQueue<String>,
     rollout: Option<Rollout<String>>,
 }
 
-impl Works {
-    fn new() -> Works {
+impl QueueRunner {
+    fn new() -> QueueRunner {
         let policy = Policy {
             unreachable_timeout: 30 * SECOND,
             ..Policy::default()
         };
-        Works {
+        QueueRunner {
             queue: WorkQueue::new("works").policy(policy),
             rollout: None,
         }
@@ -53,7 +53,7 @@ impl Works {
     }
 }
 
-impl Framework for Works {
+impl Framework for QueueRunner {
     fn on_restored(&mut self, mut kept: Kept, calls: &mut Calls) -> Result<(), StateError> {
         self.rollout = kept.take("rollout")?;
         self.queue.on_restored(&mut kept, calls)
@@ -89,17 +89,17 @@ impl Framework for Works {
     }
 }
 
-fn start(cluster: &Cluster) -> Scheduler<Works> {
+fn start(cluster: &Cluster) -> Scheduler<QueueRunner> {
     let state = State::new(MemoryStorage::default());
     let info = FrameworkInfo::new("works");
-    cluster.start_kept("works", info, Some(state), Works::new)
+    cluster.start_kept("works", info, Some(state), QueueRunner::new)
 }
 
 /// Makes a change, and retries until it is stored.
 async fn change(
     cluster: &Cluster,
-    works: &Scheduler<Works>,
-    change: impl Fn(&mut Works, &mut Calls) + Clone + Send + 'static,
+    works: &Scheduler<QueueRunner>,
+    change: impl Fn(&mut QueueRunner, &mut Calls) + Clone + Send + 'static,
 ) {
     while works.ask(change.clone()).await.is_none() {
         cluster.sleep(Duration::from_millis(100)).await;
@@ -107,7 +107,7 @@ async fn change(
 }
 
 /// Waits until a condition holds for the framework.
-async fn until(cluster: &Cluster, works: &Scheduler<Works>, is_so: fn(&Works) -> bool) {
+async fn until(cluster: &Cluster, works: &Scheduler<QueueRunner>, is_so: fn(&QueueRunner) -> bool) {
     for _ in 0..3_600 {
         if works.ask(move |works, _| is_so(works)).await == Some(true) {
             return;
@@ -123,7 +123,7 @@ fn crashes_of_the_framework_repeat_no_item() {
     for seed in seeds(3) {
         simulate(seed, Shape::default(), async |cluster| {
             let works = start(&cluster);
-            change(&cluster, &works, Works::add_all).await;
+            change(&cluster, &works, QueueRunner::add_all).await;
             for round in 0..6 {
                 cluster
                     .sleep(Duration::from_millis(700 + 300 * round))
@@ -147,7 +147,7 @@ fn all_items_succeed_despite_random_faults() {
     for seed in seeds(3) {
         simulate(seed, Shape::default(), async move |cluster| {
             let works = start(&cluster);
-            change(&cluster, &works, Works::add_all).await;
+            change(&cluster, &works, QueueRunner::add_all).await;
             let masters = cluster.shape().master_hosts();
             let others = ["agent-1", "agent-2", "agent-3", "works"].map(str::to_owned);
             let episodes = faults::episodes(seed, &masters, &others, 8, 60 * SECOND);
@@ -173,7 +173,7 @@ fn rolling_update_completes_despite_crashes() {
                 ("sleep 70000", "sleep 80000"),
             ] {
                 let rollout = Rollout::new(old.to_owned(), new.to_owned(), 6).limits(limits);
-                let set = move |works: &mut Works, calls: &mut Calls| {
+                let set = move |works: &mut QueueRunner, calls: &mut Calls| {
                     works.set_rollout(rollout.clone(), calls);
                 };
                 change(&cluster, &works, set).await;
@@ -181,7 +181,7 @@ fn rolling_update_completes_despite_crashes() {
                 cluster.crash("works").await;
                 cluster.sleep(SECOND).await;
                 cluster.restart("works").await;
-                until(&cluster, &works, Works::is_updated).await;
+                until(&cluster, &works, QueueRunner::is_updated).await;
             }
             let versions = works.ask(|works, _| {
                 let instances = works.queue.instances();

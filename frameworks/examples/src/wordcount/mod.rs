@@ -96,33 +96,33 @@ pub fn main(args: Args) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let began = Instant::now();
-    let place = Place::new(&args)?;
-    let inputs = inputs(&args, &place.work)?;
-    let steps = plan(&args, &inputs, &place.work)?;
-    let code = count_on_cluster(&args, &steps, &place.work)?;
+    let guard = WorkDirGuard::new(&args)?;
+    let inputs = inputs(&args, &guard.work)?;
+    let steps = plan(&args, &inputs, &guard.work)?;
+    let code = count_on_cluster(&args, &steps, &guard.work)?;
     if code != sdk::ExitCode::SUCCESS {
         return Ok(ExitCode::from(code.0));
     }
     let files: Vec<_> = inputs.into_iter().map(|input| input.file).collect();
     let elapsed = began.elapsed();
-    let report = Report::new(&place.work, &steps, &files, args.top, elapsed)?;
+    let report = Report::new(&guard.work, &steps, &files, args.top, elapsed)?;
     if args.json {
         println!("{}", serde_json::to_string_pretty(&report)?)
     } else {
         print!("{report}")
     }
-    place.leave(&args)?;
+    guard.leave(&args)?;
     Ok(ExitCode::from(u8::from(!report.equal)))
 }
 
 /// The work directory. `temporary` deletes it when dropped.
-struct Place {
+struct WorkDirGuard {
     work: WorkDir,
     temporary: Option<TempDir>,
 }
 
-impl Place {
-    fn new(args: &Args) -> anyhow::Result<Place> {
+impl WorkDirGuard {
+    fn new(args: &Args) -> anyhow::Result<WorkDirGuard> {
         let (path, temporary) = match &args.out {
             Some(out) => {
                 fs::create_dir_all(out)
@@ -143,7 +143,7 @@ impl Place {
         );
         work.prepare()
             .context("could not prepare the work directory")?;
-        Ok(Place { work, temporary })
+        Ok(WorkDirGuard { work, temporary })
     }
 
     fn leave(self, args: &Args) -> anyhow::Result<()> {
@@ -248,19 +248,19 @@ mod tests {
     #[test]
     fn steps_give_the_same_result_as_a_single_count() {
         let args = Args::parse_from(["wordcount", "--maps", "5", "--reduces", "2"]);
-        let place = Place::new(&args).unwrap();
-        let inputs = inputs(&args, &place.work).unwrap();
-        let steps = plan(&args, &inputs, &place.work).unwrap();
+        let guard = WorkDirGuard::new(&args).unwrap();
+        let inputs = inputs(&args, &guard.work).unwrap();
+        let steps = plan(&args, &inputs, &guard.work).unwrap();
         assert_eq!(steps.len(), 7);
-        steps.iter().for_each(|step| step.run(&place.work).unwrap());
+        steps.iter().for_each(|step| step.run(&guard.work).unwrap());
         let files: Vec<_> = inputs.into_iter().map(|input| input.file).collect();
         let elapsed = std::time::Duration::ZERO;
-        let report = Report::new(&place.work, &steps, &files, 3, elapsed).unwrap();
+        let report = Report::new(&guard.work, &steps, &files, 3, elapsed).unwrap();
         assert!(report.equal && report.words > 100_000);
         assert_eq!(report.top[0].word, "the");
         let wrong = &files[1..];
         assert!(
-            !Report::new(&place.work, &steps, wrong, 3, elapsed)
+            !Report::new(&guard.work, &steps, wrong, 3, elapsed)
                 .unwrap()
                 .equal
         );
@@ -271,7 +271,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join("mine"), "precious").unwrap();
         let out = directory.path().to_str().unwrap();
-        assert!(Place::new(&Args::parse_from(["wordcount", "--out", out])).is_err());
+        assert!(WorkDirGuard::new(&Args::parse_from(["wordcount", "--out", out])).is_err());
     }
 
     #[test]
@@ -279,9 +279,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let out = directory.path().join("out");
         let args = Args::parse_from(["wordcount", "--out", out.to_str().unwrap()]);
-        let place = Place::new(&args).unwrap();
-        fs::write(place.work.part(0), "the\t1\n").unwrap();
-        place.leave(&args).unwrap();
+        let guard = WorkDirGuard::new(&args).unwrap();
+        fs::write(guard.work.part(0), "the\t1\n").unwrap();
+        guard.leave(&args).unwrap();
         let left: Vec<_> = fs::read_dir(&out)
             .unwrap()
             .map(|entry| entry.unwrap().file_name())

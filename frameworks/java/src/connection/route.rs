@@ -10,8 +10,8 @@ type ToEndpoint = Box<dyn Fn(&HostPort) -> Endpoint + Send>;
 
 enum Target {
     /// Masters that are not the leader redirect clients, so every reachable one works.
-    Places {
-        places: Vec<HostPort>,
+    Addresses {
+        addresses: Vec<HostPort>,
         next: usize,
     },
     Elected(Detector, Option<Leader>),
@@ -31,15 +31,15 @@ impl Route {
         authorization: Option<String>,
     ) -> Route {
         let target = match masters {
-            Masters::One(place) => Target::Places {
-                places: vec![place],
+            Masters::One(address) => Target::Addresses {
+                addresses: vec![address],
                 next: 0,
             },
-            Masters::List(places) => Target::Places { places, next: 0 },
+            Masters::List(addresses) => Target::Addresses { addresses, next: 0 },
             Masters::ZooKeeper(url) => Target::Elected(Detector::of_zookeeper(&url), None),
         };
-        let to_endpoint = Box::new(move |place: &HostPort| {
-            let endpoint = Endpoint::scheduler(place, &security);
+        let to_endpoint = Box::new(move |address: &HostPort| {
+            let endpoint = Endpoint::scheduler(address, &security);
             match &authorization {
                 Some(authorization) => endpoint.authorization(authorization.clone()),
                 None => endpoint,
@@ -53,16 +53,16 @@ impl Route {
 
     /// Creates a route to an executor's agent.
     pub(crate) fn to_agent(agent: HostPort, security: Security, token: Option<String>) -> Route {
-        let to_endpoint = Box::new(move |place: &HostPort| {
-            let endpoint = Endpoint::executor(place, &security);
+        let to_endpoint = Box::new(move |address: &HostPort| {
+            let endpoint = Endpoint::executor(address, &security);
             match &token {
                 Some(token) => endpoint.authorization(format!("Bearer {token}")),
                 None => endpoint,
             }
         });
         Route {
-            target: Target::Places {
-                places: vec![agent],
+            target: Target::Addresses {
+                addresses: vec![agent],
                 next: 0,
             },
             to_endpoint,
@@ -71,8 +71,8 @@ impl Route {
 
     /// Returns the endpoint for the next attempt. Waits until there is a leader.
     pub(super) async fn find(&mut self) -> Endpoint {
-        let place = match &mut self.target {
-            Target::Places { places, next } => places[*next % places.len()].clone(),
+        let address = match &mut self.target {
+            Target::Addresses { addresses, next } => addresses[*next % addresses.len()].clone(),
             Target::Elected(detector, followed) => {
                 let leader = detector.found().await;
                 let address = leader.pid.upid().address();
@@ -83,13 +83,13 @@ impl Route {
                 }
             }
         };
-        (self.to_endpoint)(&place)
+        (self.to_endpoint)(&address)
     }
 
     /// Reports that the last attempt has failed, or that its connection has ended.
     pub(super) fn miss(&mut self) {
         match &mut self.target {
-            Target::Places { next, .. } => *next = next.wrapping_add(1),
+            Target::Addresses { next, .. } => *next = next.wrapping_add(1),
             Target::Elected(detector, _) => detector.miss(),
         }
     }

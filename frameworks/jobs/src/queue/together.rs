@@ -21,7 +21,7 @@ const NODE: &str = "TEPUI_JOB_NODE";
 const OTHERS_FAILED: &str = "another run of the job has not succeeded";
 
 /// The runs for one machine, each with its resources.
-struct Place {
+struct MachineRuns {
     /// Position of the offer.
     offer: usize,
     runs: Vec<(RunId, Resources)>,
@@ -63,33 +63,33 @@ impl<O: Origin> Queue<O> {
         let mut jobs: Vec<_> = jobs.collect();
         jobs.sort_unstable();
         for (.., id) in jobs {
-            let Some(places) = self.places_together(id, offers, &started) else {
+            let Some(machines) = self.machines_together(id, offers, &started) else {
                 continue;
             };
-            let hosts = places.iter().filter_map(|place| offers.get(place.offer));
+            let hosts = machines.iter().filter_map(|it| offers.get(it.offer));
             let hosts: Vec<&str> = hosts.map(|offer| offer.hostname.as_str()).collect();
             let hosts = hosts.join(",");
-            for (node, place) in places.into_iter().enumerate() {
-                let Some(offer) = offers.get(place.offer) else {
+            for (node, machine) in machines.into_iter().enumerate() {
+                let Some(offer) = offers.get(machine.offer) else {
                     continue;
                 };
-                let tasks = place.runs.into_iter().filter_map(|(run, used)| {
+                let tasks = machine.runs.into_iter().filter_map(|(run, used)| {
                     let task = self.launch(run, used, offer, calls)?;
                     Some(task.env(HOSTS, &hosts).env(NODE, node.to_string()))
                 });
-                started.insert(place.offer, tasks.collect());
+                started.insert(machine.offer, tasks.collect());
             }
         }
         started
     }
 
     /// Returns where all runs of a job have room, each group of them on another machine.
-    fn places_together(
+    fn machines_together(
         &self,
         id: JobId,
         offers: &[Offer],
         taken: &BTreeMap<usize, Vec<Task>>,
-    ) -> Option<Vec<Place>> {
+    ) -> Option<Vec<MachineRuns>> {
         let job = self.jobs.get(&id)?;
         let runs = (0..).zip(&job.runs);
         let runs = runs.filter(|(_, run)| matches!(run.state, RunState::Queued));
@@ -107,7 +107,7 @@ impl<O: Origin> Queue<O> {
         // If false, an offer without room for the runs of one machine has none for those of the next.
         let may_fit_later = job.spec.task.has_siblings() || !runs.len().is_multiple_of(each);
         let (mut fleet, mut agents) = (Fleet::default(), BTreeSet::new());
-        let mut places: Vec<Place> = Vec::new();
+        let mut machines: Vec<MachineRuns> = Vec::new();
         for runs in runs.chunks(each) {
             let free = open.iter().enumerate();
             let mut free = free.filter(|(_, (_, offer))| !agents.contains(&offer.agent_id));
@@ -125,9 +125,9 @@ impl<O: Origin> Queue<O> {
             open.drain(first..=position);
             fleet.add(index.to_string(), offer);
             agents.insert(&offer.agent_id);
-            places.push(Place { offer: index, runs });
+            machines.push(MachineRuns { offer: index, runs });
         }
-        Some(places)
+        Some(machines)
     }
 
     /// Returns what follows from the end of a run, if it was killed because of another one of its job.

@@ -77,11 +77,11 @@ mod tests {
     async fn call_uses_a_new_connection_if_the_server_has_closed_the_last_one() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let place = HostPort {
+        let master = HostPort {
             host: address.ip().to_string(),
             port: address.port(),
         };
-        let endpoint = Endpoint::scheduler(&place, &Security::none());
+        let endpoint = Endpoint::scheduler(&master, &Security::none());
         let mut caller = Caller::new(endpoint, None);
         caller.connection = Some(Connection::about_to_close().await);
         let server = async {

@@ -30,11 +30,11 @@ impl Endpoint {
         Endpoint::new(agent, EXECUTOR, security)
     }
 
-    fn new(place: &HostPort, path: &'static str, security: &Security) -> Endpoint {
+    fn new(address: &HostPort, path: &'static str, security: &Security) -> Endpoint {
         let at = MasterAddress {
             id: api::MASTER.to_owned(),
-            host: place.host.clone(),
-            port: place.port,
+            host: address.host.clone(),
+            port: address.port,
         };
         let credentials = Credentials {
             security: security.clone(),

@@ -9,10 +9,10 @@ use types::{AgentId, Filters, FrameworkCapability, FrameworkId, OfferId, Operati
 use types::{OperationState, OperationStatus, Reason, Resources, Source, TaskId, TaskState};
 
 use super::duplicates::take_duplicates;
-use super::{Contact, Ending, Input, Output, Phase, QUESTIONS_MAX, Session, ToMaster};
+use super::{Contact, Ending, Input, MasterSession, Output, Phase, QUESTIONS_MAX, ToMaster};
 use crate::calls::{Call, Stop, launched};
 
-impl Session {
+impl MasterSession {
     pub(super) fn call(&mut self, now_ms: u64, call: Call) -> Vec<Output> {
         match (self.subscription(), call) {
             (_, Call::After { delay, token }) => vec![Output::Timer(delay, token)],

@@ -155,7 +155,8 @@ enum Contact {
     Admitted,
 }
 
-pub(crate) struct Session {
+/// State of the subscription of a framework.
+pub(crate) struct MasterSession {
     info: FrameworkInfo,
     /// Time limit for the first answer. `None`: no limit.
     patience: Option<Duration>,
@@ -181,9 +182,13 @@ pub(crate) struct Session {
     ticking: bool,
 }
 
-impl Session {
-    pub(crate) fn new(info: FrameworkInfo, patience: Option<Duration>, rng: StdRng) -> Session {
-        Session {
+impl MasterSession {
+    pub(crate) fn new(
+        info: FrameworkInfo,
+        patience: Option<Duration>,
+        rng: StdRng,
+    ) -> MasterSession {
+        MasterSession {
             // A framework with an id may have left tasks running.
             ask_all: info.id.is_some(),
             outlives_id: false,
@@ -332,7 +337,7 @@ fn return_missed(offers: Vec<Offer>) -> Vec<Output> {
 }
 
 /// Subscription.
-impl Session {
+impl MasterSession {
     fn start(&mut self) -> Vec<Output> {
         let mut outputs = self.subscribe();
         if let Some(patience) = self.patience {
@@ -490,7 +495,7 @@ impl Session {
 }
 
 /// Messages of the master.
-impl Session {
+impl MasterSession {
     fn offered(&mut self, mut offers: Vec<Offer>) -> Vec<Output> {
         let (ours, open) = (&self.info.id, &mut self.offers);
         offers.retain(|offer| {

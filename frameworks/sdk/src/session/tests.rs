@@ -12,7 +12,7 @@ use crate::testing;
 
 /// A session with its last outputs.
 struct Scene {
-    session: Session,
+    session: MasterSession,
 }
 
 fn framework_id() -> FrameworkId {
@@ -59,7 +59,7 @@ fn accept(offer: &Offer, id: &str) -> Call {
 
 #[test]
 fn second_task_with_the_same_id_is_refused_and_the_first_is_reported() {
-    let mut session = Session::new(FrameworkInfo::new("f"), None, StdRng::seed_from_u64(1));
+    let mut session = MasterSession::new(FrameworkInfo::new("f"), None, StdRng::seed_from_u64(1));
     session.step(0, Input::Start);
     session.step(0, subscribed());
     let offer = Offer {
@@ -128,7 +128,7 @@ impl Scene {
     fn new(info: FrameworkInfo) -> Scene {
         let patience = Some(Duration::from_secs(5));
         Scene {
-            session: Session::new(info, patience, StdRng::seed_from_u64(7)),
+            session: MasterSession::new(info, patience, StdRng::seed_from_u64(7)),
         }
     }
 

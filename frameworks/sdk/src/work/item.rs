@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use types::{AgentId, Attributes};
 
-use super::Place;
+use super::Rank;
 use crate::attempt::{Attempts, Launched, Rules, Verdict};
 use crate::retry::Retries;
 
@@ -193,7 +193,7 @@ impl Launch {
 }
 
 impl<T> WorkItem<T> {
-    pub(super) fn place(&self, number: u64) -> Place {
+    pub(super) fn rank(&self, number: u64) -> Rank {
         (Reverse(self.priority), number)
     }
 

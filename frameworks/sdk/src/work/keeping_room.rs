@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use types::{AgentId, Offer, Resources};
 
-use super::{Place, WorkItem, WorkQueue};
+use super::{Rank, WorkItem, WorkQueue};
 
 /// Maximum number of agents that are kept at a time. More than one, because some become free late.
 pub(super) const KEPT_MAX: usize = 3;
@@ -23,7 +23,7 @@ pub(super) struct Occupants(BTreeMap<AgentId, BTreeMap<u64, Occupant>>);
 
 #[derive(Debug)]
 pub(super) struct Occupant {
-    pub(super) place: Place,
+    pub(super) rank: Rank,
     /// Time of the launch, by the steady clock.
     pub(super) launched_ms: u64,
     pub(super) resources: Resources,
@@ -32,12 +32,12 @@ pub(super) struct Occupant {
 impl Occupants {
     pub(super) fn add(&mut self, agent: &AgentId, occupant: Occupant) {
         let here = self.0.entry(agent.clone()).or_default();
-        here.insert(occupant.place.1, occupant);
+        here.insert(occupant.rank.1, occupant);
     }
 
-    /// Returns the last place in the queue among the tasks on an agent. No item behind it was overtaken there.
-    pub(super) fn last_on(&self, agent: &AgentId) -> Option<Place> {
-        self.0.get(agent)?.values().map(|it| it.place).max()
+    /// Returns the last rank in the queue among the tasks on an agent. No item behind it was overtaken there.
+    pub(super) fn last_on(&self, agent: &AgentId) -> Option<Rank> {
+        self.0.get(agent)?.values().map(|it| it.rank).max()
     }
 }
 
@@ -58,14 +58,14 @@ impl<T> WorkQueue<T> {
     /// Returns the resources of the tasks on an agent that have overtaken a waiting item, and whose end is still awaited.
     fn overtaking(&self, number: u64, agent: &AgentId, now_ms: u64) -> Resources {
         let item = self.items.get(&number);
-        let Some(item) = item.filter(|item| self.waiting.contains(&item.place(number))) else {
+        let Some(item) = item.filter(|item| self.waiting.contains(&item.rank(number))) else {
             return Resources::new();
         };
         let counts = |task: &&Occupant| {
             // The longer the item has waited, the longer tasks are awaited: eventually, long enough for all that end.
             let waited_ms = task.launched_ms.checked_sub(item.since_ms);
             let age_ms = now_ms.saturating_sub(task.launched_ms);
-            task.place > item.place(number)
+            task.rank > item.rank(number)
                 && waited_ms.is_some_and(|waited_ms| age_ms < waited_ms.max(AWAITED_MS))
         };
         let here = self.occupants.0.get(agent).into_iter();

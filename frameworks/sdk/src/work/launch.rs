@@ -6,7 +6,7 @@ use types::{DEFAULT_REFUSE, Filters, Offer, Resources};
 
 use super::keeping_room::{KEPT_MAX, KeptAgents, Occupant};
 use super::waits::Unplaced;
-use super::{FIRST, Launch, Place, WorkItem, WorkQueue, WorkState};
+use super::{FIRST, Launch, Rank, WorkItem, WorkQueue, WorkState};
 use crate::calls::Calls;
 use crate::placement::Fleet;
 use crate::task::Task;
@@ -25,7 +25,7 @@ pub(super) struct Plan {
     launches: Vec<(u64, usize, Task)>,
     unplaced: Unplaced,
     /// First item to try on the next offer. `None`: the first one.
-    from: Option<Place>,
+    from: Option<Rank>,
     /// True if the offers may have room for further items.
     is_full: bool,
     /// Time after which an item accepts offers of agents that it does not [prefer](Task::near).
@@ -170,11 +170,11 @@ impl<T> WorkQueue<T> {
     ) -> Plan {
         // Another queue may have launched tasks on these offers in the same turn.
         let mut left: Vec<Offer> = offers.iter().map(|offer| calls.left_of(offer)).collect();
-        let mut candidates: Vec<Place> = self.waiting.iter().take(FRONT).copied().collect();
+        let mut candidates: Vec<Rank> = self.waiting.iter().take(FRONT).copied().collect();
         let front = candidates.last().copied();
         let after = self.waiting.range(self.from..);
         let others = after.chain(self.waiting.range(..self.from)).copied();
-        let others = others.filter(|place| Some(*place) > front);
+        let others = others.filter(|rank| Some(*rank) > front);
         candidates.extend(others.take(TRIED_MAX - FRONT));
         let last = candidates.last().copied();
         candidates.sort_unstable(); // the most urgent first
@@ -188,9 +188,9 @@ impl<T> WorkQueue<T> {
             let last = self.occupants.last_on(&offer.agent_id);
             last.filter(|_| offer.request.is_none())
         };
-        let last_places: Vec<Option<Place>> = offers.iter().map(last_on).collect();
+        let last_ranks: Vec<Option<Rank>> = offers.iter().map(last_on).collect();
         let mut bytes = 0;
-        for place @ (_, number) in &candidates {
+        for rank @ (_, number) in &candidates {
             let Some(item) = self.items.get(number) else {
                 continue;
             };
@@ -208,8 +208,8 @@ impl<T> WorkQueue<T> {
                 }
                 Err(Miss::Needs(need)) => {
                     plan.unplaced.add(&item.id, need.as_ref());
-                    for (rest, last) in left.iter_mut().zip(&last_places) {
-                        if Some(*place) < *last
+                    for (rest, last) in left.iter_mut().zip(&last_ranks) {
+                        if Some(*rank) < *last
                             && plan.kept.len() < KEPT_MAX
                             && !plan.kept.contains_key(&rest.agent_id)
                             && let Some(later) = self.without_overtaking(*number, rest, now_ms)
@@ -284,7 +284,7 @@ impl<T> WorkQueue<T> {
         }
         let item = self.items.get_mut(&number)?;
         let occupant = Occupant {
-            place: item.place(number),
+            rank: item.rank(number),
             launched_ms: calls.steady_ms(),
             resources: task.used().clone(),
         };

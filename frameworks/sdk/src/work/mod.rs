@@ -64,11 +64,11 @@ pub use order::DependencyError;
 pub use timers::Timers;
 pub use worker::Worker;
 
-/// Place of an item in the queue: the most urgent first, then the oldest.
-type Place = (Reverse<i32>, u64);
+/// Rank of an item in the queue: the most urgent first, then the oldest.
+type Rank = (Reverse<i32>, u64);
 
-/// The first possible place.
-const FIRST: Place = (Reverse(i32::MAX), 0);
+/// The first possible rank.
+const FIRST: Rank = (Reverse(i32::MAX), 0);
 
 /// A set of work items with their tasks. `T` says what an item does, and is stored.
 #[derive(Debug)]
@@ -81,7 +81,7 @@ pub struct WorkQueue<T> {
     /// Last number that was assigned. Numbers are not used again, so that task ids are unique.
     last: u64,
     /// Items that wait for an offer.
-    waiting: BTreeSet<Place>,
+    waiting: BTreeSet<Rank>,
     /// Items that come after others, by the number of the other one.
     followers: HashMap<u64, Vec<u64>>,
     priority: fn(&T) -> i32,
@@ -90,7 +90,7 @@ pub struct WorkQueue<T> {
     /// Number of items that have not ended.
     open: u64,
     /// First item to try on the next offer, if the last one had too many.
-    from: Place,
+    from: Rank,
     unplaced: Unplaced,
     occupants: Occupants,
     kept: KeptAgents,

@@ -104,8 +104,8 @@ impl<T> WorkQueue<T> {
         // The last one, because items usually end in the order in which they were added.
         let mut others = item.after.iter().rev();
         let held_by = others.find(|other| !self.has_succeeded(**other)).copied();
-        let place = item.place(number);
-        let is_new = held_by.is_none() && self.waiting.insert(place);
+        let rank = item.rank(number);
+        let is_new = held_by.is_none() && self.waiting.insert(rank);
         if let Some(item) = self.items.get_mut(&number) {
             item.held_by = held_by;
             if is_new {
@@ -116,8 +116,8 @@ impl<T> WorkQueue<T> {
 
     /// Returns whether the item waited for an offer. It no longer does.
     pub(super) fn dequeue(&mut self, number: u64) -> bool {
-        let place = self.items.get(&number).map(|item| item.place(number));
-        place.is_some_and(|place| self.waiting.remove(&place))
+        let rank = self.items.get(&number).map(|item| item.rank(number));
+        rank.is_some_and(|rank| self.waiting.remove(&rank))
     }
 
     /// Forgets the order of a removed item.

@@ -115,7 +115,7 @@ impl<T: Serialize> WorkQueue<T> {
             change(&mut item.work);
             item.priority = (self.priority)(&item.work);
             if waited {
-                self.waiting.insert(item.place(number));
+                self.waiting.insert(item.rank(number));
             }
         }
         self.store_record(number, calls);

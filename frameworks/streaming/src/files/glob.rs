@@ -2,17 +2,17 @@
 
 use regex::Regex;
 
-use super::{FileError, Place};
+use super::{FileError, Location};
 
 /// Returns the files and directories that match a path or a pattern, sorted by name. A plain path
 /// is returned without checking that it exists; a pattern without matches returns an empty list.
-pub(crate) fn expand(place: Place) -> Result<Vec<Place>, FileError> {
-    if !is_pattern(&place.uri.path) {
-        return Ok(vec![place]);
+pub(crate) fn expand(location: Location) -> Result<Vec<Location>, FileError> {
+    if !is_pattern(&location.uri.path) {
+        return Ok(vec![location]);
     }
-    let path = place.uri.path.clone();
+    let path = location.uri.path.clone();
     let root = if path.starts_with('/') { "/" } else { "" };
-    let mut found = vec![place.at(place.uri.with_path(root))];
+    let mut found = vec![location.at(location.uri.with_path(root))];
     for part in parts(&path) {
         let mut next = Vec::new();
         for directory in found {
@@ -33,7 +33,7 @@ pub(crate) fn expand(place: Place) -> Result<Vec<Place>, FileError> {
             let matching = list
                 .into_iter()
                 .filter(|(_, status)| pattern.is_match(&status.name));
-            next.extend(matching.map(|(place, _)| place));
+            next.extend(matching.map(|(location, _)| location));
         }
         found = next;
     }
@@ -124,10 +124,10 @@ mod tests {
         let sites = Sites::new(Conf::default());
         let find = |pattern: &str| {
             let root = directory.path().display().to_string();
-            let found = expand(sites.place(&format!("{root}/{pattern}")).unwrap()).unwrap();
+            let found = expand(sites.locate(&format!("{root}/{pattern}")).unwrap()).unwrap();
             let names = found
                 .iter()
-                .map(|place| place.uri.path[root.len()..].to_owned());
+                .map(|location| location.uri.path[root.len()..].to_owned());
             names.collect::<Vec<_>>()
         };
         assert_eq!(find("*/*.txt"), ["/a/1.txt", "/b/2.txt"]);

@@ -74,7 +74,7 @@ pub(crate) trait FileSystem: Send + Sync {
 
 /// A path on its file system.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub(crate) struct Location {
     /// The path as the user wrote it.
     pub(crate) uri: Uri,
     system: Arc<dyn FileSystem>,
@@ -82,13 +82,13 @@ pub(crate) struct Place {
     base: String,
 }
 
-impl std::fmt::Debug for Place {
+impl std::fmt::Debug for Location {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:?}", self.path())
     }
 }
 
-impl Place {
+impl Location {
     fn path(&self) -> String {
         match self.uri.path.starts_with('/') {
             true => self.uri.path.clone(),
@@ -97,19 +97,19 @@ impl Place {
     }
 
     /// Returns another path on the same file system.
-    pub(crate) fn at(&self, uri: Uri) -> Place {
-        Place {
+    pub(crate) fn at(&self, uri: Uri) -> Location {
+        Location {
             uri,
             ..self.clone()
         }
     }
 
-    pub(crate) fn child(&self, name: &str) -> Place {
+    pub(crate) fn child(&self, name: &str) -> Location {
         self.at(self.uri.child(name))
     }
 
     /// True if both paths are on the same file system, so that a rename is enough to move a file.
-    pub(crate) fn shares_system(&self, other: &Place) -> bool {
+    pub(crate) fn shares_system(&self, other: &Location) -> bool {
         Arc::ptr_eq(&self.system, &other.system)
     }
 
@@ -127,7 +127,7 @@ impl Place {
     }
 
     /// Returns the entries of the directory, sorted by name.
-    pub(crate) fn list(&self) -> Result<Vec<(Place, Status)>, FileError> {
+    pub(crate) fn list(&self) -> Result<Vec<(Location, Status)>, FileError> {
         let list = self.system.list(&self.path())?;
         let child = |status: Status| (self.child(&status.name), status);
         Ok(list.into_iter().map(child).collect())
@@ -145,7 +145,7 @@ impl Place {
         self.system.make_directory(&self.path())
     }
 
-    pub(crate) fn rename(&self, to: &Place) -> Result<(), FileError> {
+    pub(crate) fn rename(&self, to: &Location) -> Result<(), FileError> {
         self.system.rename(&self.path(), &to.path())
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::hadoop_conf::{HDFS, USER};
 use super::local::Local;
 use super::webhdfs::WebHdfs;
-use super::{Conf, FileError, FileSystem, Place, Uri};
+use super::{Conf, FileError, FileSystem, Location, Uri};
 
 /// Default port of the web interface of a name node, which serves WebHDFS.
 const NAME_NODE_PORT: u16 = 9870;
@@ -39,12 +39,12 @@ impl Sites {
     ///
     /// # Errors
     /// Fails if the settings do not name the file system.
-    pub(crate) fn place(&self, path: &str) -> Result<Place, FileError> {
+    pub(crate) fn locate(&self, path: &str) -> Result<Location, FileError> {
         let uri: Uri = path.parse().unwrap_or_else(|never| match never {});
         self.find(uri)
     }
 
-    fn find(&self, uri: Uri) -> Result<Place, FileError> {
+    fn find(&self, uri: Uri) -> Result<Location, FileError> {
         let site = site(&self.conf, &uri)?;
         let user = self.conf.get(USER).unwrap_or("nobody");
         let base = match (&site, uri.path.starts_with('/')) {
@@ -57,7 +57,7 @@ impl Sites {
             Site::Directory(root) => Arc::new(Local { root: root.into() }),
             Site::Hdfs(nodes) => Arc::new(WebHdfs::new(nodes.clone(), user.to_owned())),
         });
-        Ok(Place {
+        Ok(Location {
             uri,
             system: system.clone(),
             base,
@@ -65,19 +65,19 @@ impl Sites {
     }
 
     /// Returns the path in a form that is valid on all machines: absolute and with a scheme.
-    pub(crate) fn qualified(&self, path: &str) -> Result<Place, FileError> {
-        let place = self.place(path)?;
-        if place.uri.scheme.is_some() {
-            return Ok(place);
+    pub(crate) fn qualified(&self, path: &str) -> Result<Location, FileError> {
+        let location = self.locate(path)?;
+        if location.uri.scheme.is_some() {
+            return Ok(location);
         }
-        let site = site(&self.conf, &place.uri)?;
+        let site = site(&self.conf, &location.uri)?;
         let scheme = match site {
             Site::Directory(_) => "file",
             Site::Hdfs(_) => "hdfs",
         };
-        let absolute = place.path();
-        let uri = place.uri.with_path(&absolute);
-        Ok(place.at(Uri {
+        let absolute = location.path();
+        let uri = location.uri.with_path(&absolute);
+        Ok(location.at(Uri {
             scheme: Some(scheme.to_owned()),
             ..uri
         }))

@@ -132,9 +132,9 @@ mod tests {
 
     #[test]
     fn parents_and_children_are_on_the_same_file_system() {
-        let place = uri("hdfs://node:9000/a");
-        assert_eq!(place.child("b").to_string(), "hdfs://node:9000/a/b");
-        assert_eq!(place.parent().to_string(), "hdfs://node:9000/");
+        let base = uri("hdfs://node:9000/a");
+        assert_eq!(base.child("b").to_string(), "hdfs://node:9000/a/b");
+        assert_eq!(base.parent().to_string(), "hdfs://node:9000/");
         assert_eq!(uri("x").parent().child("y").to_string(), "y");
         assert_eq!(uri("/").child("y").to_string(), "/y");
     }

@@ -4,7 +4,7 @@ use anyhow::Context as _;
 
 use super::Plan;
 use super::scheduling::Outcome;
-use crate::files::{FileError, Place};
+use crate::files::{FileError, Location};
 
 /// Directory for running jobs in their output directory. Hadoop ignores names that begin with `_`.
 pub(super) const TEMPORARY: &str = "_temporary";
@@ -12,7 +12,11 @@ pub(super) const TEMPORARY: &str = "_temporary";
 const SUCCESS: &str = "_SUCCESS";
 
 /// Moves the files of the successful attempts into the output directory, and marks it as complete.
-pub(super) fn commit(output: &Place, staging: &Place, outcome: &Outcome) -> anyhow::Result<()> {
+pub(super) fn commit(
+    output: &Location,
+    staging: &Location,
+    outcome: &Outcome,
+) -> anyhow::Result<()> {
     let attempts = staging.child(Plan::ATTEMPTS);
     for attempt in &outcome.attempts {
         let left = match attempts.child(attempt).list() {

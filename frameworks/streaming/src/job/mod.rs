@@ -1,7 +1,7 @@
 //! `hadoop jar`: runs a job of Hadoop Streaming as a framework. Maps and reduces are its tasks.
 
-mod clerk;
 mod committing;
+mod file_thread;
 mod ids;
 mod options;
 mod scheduling;

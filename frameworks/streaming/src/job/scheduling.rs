@@ -7,12 +7,12 @@ use std::time::Duration;
 use sdk::prelude::*;
 use sdk::retry::Ending;
 
-use super::clerk::Errand;
+use super::file_thread::FileRequest;
 use super::ids::{JobId, Kind};
 use super::steps::{Next, Steps};
 use crate::counters::{Counters, JOB};
 use crate::log;
-use crate::task::{Assignment, Report, Work};
+use crate::task::{Assignment, Report, TaskKind};
 
 /// Time without a running task after which the log says what the job is waiting for.
 const IMPATIENCE: Duration = Duration::from_secs(30);
@@ -44,7 +44,7 @@ pub(super) struct Scheduler {
     /// Index of the task of each current attempt. Updates for other attempts are outdated.
     running: BTreeMap<TaskId, usize>,
     /// Thread that reads and writes files, so that the scheduler does not block.
-    clerk: Sender<Errand>,
+    files: Sender<FileRequest>,
     outcome: Sender<Outcome>,
     /// The progress in percent that was last logged.
     told: [usize; 2],
@@ -55,7 +55,7 @@ impl Scheduler {
     pub(super) fn new(
         steps: Steps,
         launch: Launch,
-        clerk: Sender<Errand>,
+        files: Sender<FileRequest>,
         outcome: Sender<Outcome>,
     ) -> Scheduler {
         let (running, told) = (BTreeMap::new(), [usize::MAX; 2]);
@@ -63,7 +63,7 @@ impl Scheduler {
             steps,
             launch,
             running,
-            clerk,
+            files,
             outcome,
             told,
             failed: [0; 2],
@@ -76,11 +76,11 @@ impl Scheduler {
         let step = &self.steps.list[index];
         let (kind, number) = (step.kind, step.number);
         let work = match &step.split {
-            Some(split) => Work::Map {
+            Some(split) => TaskKind::Map {
                 number,
                 split: split.clone(),
             },
-            None => Work::Reduce {
+            None => TaskKind::Reduce {
                 number,
                 maps: self.steps.published()?.to_owned(),
             },
@@ -160,7 +160,7 @@ impl Scheduler {
             }
             // The file thread outlives this framework.
             Next::Publish { name, outputs } => {
-                drop(self.clerk.send(Errand::Publish { name, outputs }))
+                drop(self.files.send(FileRequest::Publish { name, outputs }))
             }
             Next::Fail(_) => {
                 self.tell_outcome();
@@ -282,7 +282,7 @@ impl Framework for Scheduler {
         };
         let attempt = update.task_id.to_string();
         // The file thread outlives this framework.
-        let _ = self.clerk.send(Errand::Report {
+        let _ = self.files.send(FileRequest::Report {
             index,
             attempt,
             failure,
@@ -336,7 +336,7 @@ mod tests {
     struct Played {
         scheduler: Scheduler,
         calls: Calls,
-        errands: Receiver<Errand>,
+        requests: Receiver<FileRequest>,
         outcome: Receiver<Outcome>,
     }
 
@@ -353,14 +353,14 @@ mod tests {
             staging: "file:///s".to_owned(),
             needs: [1.0, 2.0].map(|cpus| Resources::new().cpus(cpus)),
         };
-        let (clerk, errands) = mpsc::channel();
+        let (files, requests) = mpsc::channel();
         let (tell, outcome) = mpsc::channel();
         let steps = Steps::new(vec![split; maps], reduces, [2, 2]);
-        let scheduler = Scheduler::new(steps, launch, clerk, tell);
+        let scheduler = Scheduler::new(steps, launch, files, tell);
         Played {
             scheduler,
             calls: Calls::default(),
-            errands,
+            requests,
             outcome,
         }
     }
@@ -385,9 +385,9 @@ mod tests {
             self.scheduler
                 .on_update(update(task_id, state), &mut self.calls);
             let mut report = Some(report);
-            while let Ok(errand) = self.errands.try_recv() {
-                match errand {
-                    Errand::Report {
+            while let Ok(request) = self.requests.try_recv() {
+                match request {
+                    FileRequest::Report {
                         index,
                         attempt,
                         failure,
@@ -396,7 +396,7 @@ mod tests {
                         self.scheduler
                             .reported(index, &attempt, failure, report, &mut self.calls);
                     }
-                    Errand::Publish { name, .. } => self.scheduler.published(name),
+                    FileRequest::Publish { name, .. } => self.scheduler.published(name),
                 }
             }
         }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::options::Options;
 use super::spec::{InputFormat, number};
 use crate::codec::Codec;
-use crate::files::{Place, Sites, Status, expand};
+use crate::files::{Location, Sites, Status, expand};
 
 /// The last split may exceed the split size by this factor, in tenths. The value is Hadoop's.
 const SLOP_TENTHS: u64 = 11;
@@ -28,7 +28,7 @@ pub(crate) struct Split {
 ///
 /// # Errors
 /// Fails if an input does not exist.
-pub(super) fn find(options: &Options, sites: &Sites) -> anyhow::Result<Vec<(Place, Status)>> {
+pub(super) fn find(options: &Options, sites: &Sites) -> anyhow::Result<Vec<(Location, Status)>> {
     if options.inputs.is_empty() {
         bail!("-input is missing: set the files to read");
     }
@@ -38,39 +38,43 @@ pub(super) fn find(options: &Options, sites: &Sites) -> anyhow::Result<Vec<(Plac
         == Some("true");
     let mut files = Vec::new();
     for input in &options.inputs {
-        let places =
+        let locations =
             expand(sites.qualified(input)?).with_context(|| format!("could not read {input}"))?;
-        if places.is_empty() {
+        if locations.is_empty() {
             bail!("Input Pattern {input} matches 0 files");
         }
-        for place in places {
-            let status = place
+        for location in locations {
+            let status = location
                 .find()
-                .with_context(|| format!("could not read {}", place.uri))?;
+                .with_context(|| format!("could not read {}", location.uri))?;
             let status =
-                status.with_context(|| format!("Input path does not exist: {}", place.uri))?;
+                status.with_context(|| format!("Input path does not exist: {}", location.uri))?;
             match status.is_directory {
-                true => add_all(&place, deep, &mut files)?,
-                false => files.push((place, status)),
+                true => add_all(&location, deep, &mut files)?,
+                false => files.push((location, status)),
             }
         }
     }
     Ok(files)
 }
 
-fn add_all(directory: &Place, deep: bool, files: &mut Vec<(Place, Status)>) -> anyhow::Result<()> {
+fn add_all(
+    directory: &Location,
+    deep: bool,
+    files: &mut Vec<(Location, Status)>,
+) -> anyhow::Result<()> {
     let list = directory
         .list()
         .with_context(|| format!("could not read {}", directory.uri))?;
-    for (place, status) in list {
+    for (location, status) in list {
         match (status.name.starts_with(['_', '.']), status.is_directory) {
             (true, _) => {}
-            (false, false) => files.push((place, status)),
-            (false, true) if deep => add_all(&place, deep, files)?,
+            (false, false) => files.push((location, status)),
+            (false, true) if deep => add_all(&location, deep, files)?,
             (false, true) => bail!(
                 "Not a file: {}; -D mapreduce.input.fileinputformat.input.dir.recursive=true reads \
                  directories in directories",
-                place.uri
+                location.uri
             ),
         }
     }
@@ -84,7 +88,7 @@ fn add_all(directory: &Place, deep: bool, files: &mut Vec<(Place, Status)>) -> a
 pub(super) fn cut(
     options: &Options,
     format: InputFormat,
-    files: &[(Place, Status)],
+    files: &[(Location, Status)],
 ) -> anyhow::Result<Vec<Split>> {
     let conf = &options.conf;
     let total: u64 = files.iter().map(|(_, status)| status.length).sum();
@@ -96,12 +100,12 @@ pub(super) fn cut(
         u64::MAX,
     )?;
     let mut splits = Vec::new();
-    for (place, status) in files {
-        let file = place.uri.to_string();
+    for (location, status) in files {
+        let file = location.uri.to_string();
         let codec = Codec::of_name(&status.name).map_err(anyhow::Error::msg);
         let codec = codec.with_context(|| format!("could not read {file}"))?;
         let ranges = match (format, codec) {
-            (InputFormat::Lines(count), Codec::Plain) => lines(place, count)?,
+            (InputFormat::Lines(count), Codec::Plain) => lines(location, count)?,
             (_, Codec::Plain) => {
                 let size = goal
                     .min(status.block_size.max(1))
@@ -145,7 +149,7 @@ fn ranges(length: u64, size: u64) -> Vec<(u64, u64)> {
 }
 
 /// Returns offset and length of each group of `count` lines in a file.
-fn lines(file: &Place, count: u64) -> anyhow::Result<Vec<(u64, u64)>> {
+fn lines(file: &Location, count: u64) -> anyhow::Result<Vec<(u64, u64)>> {
     let mut reader = BufReader::with_capacity(1 << 18, file.read(0)?);
     let (mut ranges, mut start, mut at, mut waiting) = (Vec::new(), 0, 0, 0);
     loop {

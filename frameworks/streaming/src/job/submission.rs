@@ -14,8 +14,8 @@ use super::options::Options;
 use super::scheduling::{Launch, Outcome, Scheduler};
 use super::spec::number;
 use super::steps::Steps;
-use super::{JobId, Plan, Shipment, Shuffle, Spec, Split, clerk, settings, splits};
-use crate::files::{Conf, FileError, Place, Sites};
+use super::{JobId, Plan, Shipment, Shuffle, Spec, Split, file_thread, settings, splits};
+use crate::files::{Conf, FileError, Location, Sites};
 use crate::{log, print};
 
 /// Default memory of a task.
@@ -124,17 +124,17 @@ fn submit(words: &[String], program: Vec<String>) -> anyhow::Result<ExitCode> {
 }
 
 /// Copies local files to the staging directory, from which tasks fetch them.
-fn ship(options: &Options, sites: &Sites, staging: &Place) -> anyhow::Result<Vec<Shipment>> {
+fn ship(options: &Options, sites: &Sites, staging: &Location) -> anyhow::Result<Vec<Shipment>> {
     let mut shipments = Vec::new();
     for (number, file) in options.shipped.iter().enumerate() {
         let local = file.path.strip_prefix("file://");
         let local = local.or((!file.path.contains("://")).then_some(&file.path));
         let Some(local) = local else {
-            let place = sites.qualified(&file.path)?;
-            place
+            let location = sites.qualified(&file.path)?;
+            location
                 .status()
                 .with_context(|| format!("could not ship {}", file.path))?;
-            shipments.push(Shipment::new(file, place.uri.to_string()));
+            shipments.push(Shipment::new(file, location.uri.to_string()));
             continue;
         };
         let opened =
@@ -161,7 +161,7 @@ fn schedule(
     options: &Options,
     plan: &Plan,
     splits: Vec<Split>,
-    staging: &Place,
+    staging: &Location,
     program: Vec<String>,
 ) -> anyhow::Result<(sdk::Result, Outcome)> {
     let conf = &options.conf;
@@ -182,9 +182,9 @@ fn schedule(
         staging: staging.uri.to_string(),
         needs: [needs(conf, "map")?, needs(conf, "reduce")?],
     };
-    let (clerk, errands) = mpsc::channel();
+    let (files, requests) = mpsc::channel();
     let (tell, told) = mpsc::channel();
-    let scheduler = Scheduler::new(steps, launch, clerk, tell);
+    let scheduler = Scheduler::new(steps, launch, files, tell);
     let name = conf.get("mapreduce.job.name").unwrap_or("streamjob");
     let info = FrameworkInfo {
         checkpoint: false, // tasks are short: after the loss of an agent, they run again at once
@@ -195,7 +195,7 @@ fn schedule(
     let staging = staging.clone();
     let ran = libproc::run_alone(async move {
         let beside = |_: &libproc::Node, remote: sdk::Remote<Scheduler>| {
-            thread::spawn(move || clerk::work(&staging, &errands, &remote));
+            thread::spawn(move || file_thread::run(&staging, &requests, &remote));
         };
         Ok(sdk::run_beside(scheduler, info, sdk_options, beside).await)
     });
@@ -214,7 +214,7 @@ fn needs(conf: &Conf, kind: &str) -> anyhow::Result<Resources> {
 
 /// Removes the output directory of a failed job, so that the job can be repeated. This job created
 /// it.
-fn clear(output: &Place) {
+fn clear(output: &Location) {
     match output.remove() {
         Ok(()) | Err(FileError::Missing) => {}
         Err(error) => log::warn(format_args!("could not remove {}: {error}", output.uri)),

@@ -4,20 +4,20 @@ use std::io::{self, Read, Write};
 
 use super::{At as _, Command, Done, Failure};
 use crate::codec::Codec;
-use crate::files::{FileError, Place, expand};
+use crate::files::{FileError, Location, expand};
 
 impl Command<'_> {
     pub(super) fn print(&self, output: &mut dyn Write) -> Done<bool> {
         self.knows(&["ignoreCrc"])?;
-        self.each(|place| {
-            let file = place.read(0).at(&place.uri)?;
+        self.each(|location| {
+            let file = location.read(0).at(&location.uri)?;
             let codec = match self.name {
-                "text" => Codec::of_name(place.uri.name())
+                "text" => Codec::of_name(location.uri.name())
                     .map_err(FileError::Refused)
-                    .at(&place.uri)?,
+                    .at(&location.uri)?,
                 _ => Codec::Plain,
             };
-            copy_to(codec.reader(file), output, &place)
+            copy_to(codec.reader(file), output, &location)
         })
     }
 
@@ -25,12 +25,12 @@ impl Command<'_> {
         self.knows(&["d", "f", "p"])?;
         self.needs(2)?;
         let (to, from) = self.paths.split_last().expect("there are two at least");
-        let to = self.place(to)?;
+        let to = self.locate(to)?;
         if from == ["-"] {
             self.check_free(&to)?;
             return to.write(io::stdin().lock()).at(&to.uri);
         }
-        let from: Done<Vec<Place>> = from.iter().map(|path| self.local(path)).collect();
+        let from: Done<Vec<Location>> = from.iter().map(|path| self.local(path)).collect();
         self.copy_all(&from?, &to)
     }
 
@@ -59,14 +59,14 @@ impl Command<'_> {
         self.knows(&["d", "f", "p"])?;
         self.needs(2)?;
         let (to, from) = self.paths.split_last().expect("there are two at least");
-        self.copy_all(&self.found(from)?, &self.place(to)?)
+        self.copy_all(&self.found(from)?, &self.locate(to)?)
     }
 
     pub(super) fn rename(&self) -> Done {
         self.knows(&[])?;
         self.needs(2)?;
         let (to, from) = self.paths.split_last().expect("there are two at least");
-        let to = self.place(to)?;
+        let to = self.locate(to)?;
         let from = self.found(from)?;
         for (from, to) in self.targets(&from, &to)? {
             if !from.shares_system(&to) {
@@ -85,17 +85,20 @@ impl Command<'_> {
         self.needs(2)?;
         let (to, from) = self.paths.split_last().expect("there are two at least");
         let mut files = Vec::new();
-        for place in self.found(from)? {
-            match place.status().at(&place.uri)?.is_directory {
-                true => files.extend(place.list().at(&place.uri)?),
-                false => files.push((place.clone(), place.status().at(&place.uri)?)),
+        for location in self.found(from)? {
+            match location.status().at(&location.uri)?.is_directory {
+                true => files.extend(location.list().at(&location.uri)?),
+                false => files.push((location.clone(), location.status().at(&location.uri)?)),
             }
         }
         files.retain(|(_, status)| !status.is_directory);
         let mut all: Box<dyn Read> = Box::new(io::empty());
-        for (place, _) in files {
+        for (location, _) in files {
             let newline: &[u8] = if self.has("nl") { b"\n" } else { b"" };
-            let file = Later { place, open: None };
+            let file = Later {
+                location,
+                open: None,
+            };
             all = Box::new(all.chain(file).chain(newline));
         }
         let to = self.local(to)?;
@@ -103,10 +106,10 @@ impl Command<'_> {
     }
 
     /// Returns the files that match the patterns. Fails if a pattern has no match.
-    fn found(&self, paths: &[&str]) -> Done<Vec<Place>> {
+    fn found(&self, paths: &[&str]) -> Done<Vec<Location>> {
         let mut all = Vec::new();
         for path in paths {
-            let found = expand(self.place(path)?).at(path)?;
+            let found = expand(self.locate(path)?).at(path)?;
             if found.is_empty() {
                 return Err(FileError::Missing).at(path);
             }
@@ -115,7 +118,7 @@ impl Command<'_> {
         Ok(all)
     }
 
-    fn copy_all(&self, from: &[Place], to: &Place) -> Done {
+    fn copy_all(&self, from: &[Location], to: &Location) -> Done {
         for (from, to) in self.targets(from, to)? {
             self.copy_one(from, &to)?;
         }
@@ -123,7 +126,11 @@ impl Command<'_> {
     }
 
     /// Returns the target of each file: within an existing directory, or the given name.
-    fn targets<'a>(&self, from: &'a [Place], to: &Place) -> Done<Vec<(&'a Place, Place)>> {
+    fn targets<'a>(
+        &self,
+        from: &'a [Location],
+        to: &Location,
+    ) -> Done<Vec<(&'a Location, Location)>> {
         let into = match to.find().at(&to.uri)? {
             Some(status) => status.is_directory,
             None => {
@@ -135,14 +142,14 @@ impl Command<'_> {
         if from.len() > 1 && !into {
             return Err(FileError::NotDirectory).at(&to.uri);
         }
-        let target = |from: &'a Place| match into {
+        let target = |from: &'a Location| match into {
             true => (from, to.child(from.uri.name())),
             false => (from, to.clone()),
         };
         Ok(from.iter().map(target).collect())
     }
 
-    fn copy_one(&self, from: &Place, to: &Place) -> Done {
+    fn copy_one(&self, from: &Location, to: &Location) -> Done {
         if !from.status().at(&from.uri)?.is_directory {
             self.check_free(to)?;
             let file = from.read(0).at(&from.uri)?;
@@ -155,7 +162,7 @@ impl Command<'_> {
         Ok(())
     }
 
-    fn check_free(&self, to: &Place) -> Done {
+    fn check_free(&self, to: &Location) -> Done {
         match to.find().at(&to.uri)? {
             Some(_) if !self.has("f") => Err(FileError::Exists).at(&to.uri),
             Some(_) | None => Ok(()),
@@ -165,7 +172,7 @@ impl Command<'_> {
 
 /// A file that is opened on the first read.
 struct Later {
-    place: Place,
+    location: Location,
     open: Option<Box<dyn Read + Send>>,
 }
 
@@ -173,14 +180,14 @@ impl Read for Later {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let file = match &mut self.open {
             Some(file) => file,
-            closed => closed.insert(self.place.read(0).map_err(io::Error::other)?),
+            closed => closed.insert(self.location.read(0).map_err(io::Error::other)?),
         };
         file.read(buffer)
     }
 }
 
 /// Copies a file to the output. The error says which of the two failed.
-fn copy_to(mut file: impl Read, output: &mut dyn Write, place: &Place) -> Done {
+fn copy_to(mut file: impl Read, output: &mut dyn Write, location: &Location) -> Done {
     let mut buffer = vec![0; 1 << 16];
     loop {
         match file.read(&mut buffer) {
@@ -189,7 +196,7 @@ fn copy_to(mut file: impl Read, output: &mut dyn Write, place: &Place) -> Done {
                 .write_all(&buffer[..count])
                 .map_err(Failure::Output)?,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(FileError::Io(error)).at(&place.uri),
+            Err(error) => return Err(FileError::Io(error)).at(&location.uri),
         }
     }
 }

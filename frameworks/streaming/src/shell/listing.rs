@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use super::{At as _, Command, Done, Failure};
-use crate::files::{Place, Status, expand};
+use crate::files::{Location, Status, expand};
 
 impl Command<'_> {
     pub(super) fn list(&self, output: &mut dyn Write) -> Done<bool> {
@@ -19,17 +19,17 @@ impl Command<'_> {
             sites: self.sites,
         };
         let command = if self.paths.is_empty() { &home } else { self };
-        command.each(|place| {
-            let status = place.status().at(&place.uri)?;
+        command.each(|location| {
+            let status = location.status().at(&location.uri)?;
             if !status.is_directory || self.has("d") {
-                return self.lines(&[(place, status)], output);
+                return self.lines(&[(location, status)], output);
             }
-            self.directory(&place, output)
+            self.directory(&location, output)
         })
     }
 
-    fn directory(&self, place: &Place, output: &mut dyn Write) -> Done {
-        let mut list = place.list().at(&place.uri)?;
+    fn directory(&self, location: &Location, output: &mut dyn Write) -> Done {
+        let mut list = location.list().at(&location.uri)?;
         if self.has("t") {
             list.sort_by_key(|(_, status)| Reverse(status.modified_ms));
         } else if self.has("S") {
@@ -55,14 +55,14 @@ impl Command<'_> {
     }
 
     /// Prints one line for each file, in aligned columns.
-    fn lines(&self, list: &[(Place, Status)], output: &mut dyn Write) -> Done {
+    fn lines(&self, list: &[(Location, Status)], output: &mut dyn Write) -> Done {
         let width =
             |of: fn(&Status) -> usize| list.iter().map(|(_, status)| of(status)).max().unwrap_or(0);
         let owner = width(|status| status.owner.chars().count());
         let group = width(|status| status.group.chars().count());
-        for (place, status) in list {
+        for (location, status) in list {
             if self.has("C") {
-                writeln!(output, "{}", place.uri)?;
+                writeln!(output, "{}", location.uri)?;
                 continue;
             }
             let copies = match status.is_directory {
@@ -77,7 +77,7 @@ impl Command<'_> {
                 status.group,
                 self.size(status.length),
                 time(status.modified_ms, "%Y-%m-%d %H:%M"),
-                place.uri,
+                location.uri,
             )?;
         }
         Ok(())
@@ -98,16 +98,16 @@ impl Command<'_> {
 
     pub(super) fn usage(&self, output: &mut dyn Write) -> Done<bool> {
         self.knows(&["h", "s"])?;
-        self.each(|place| {
-            let status = place.status().at(&place.uri)?;
+        self.each(|location| {
+            let status = location.status().at(&location.uri)?;
             let entries = match status.is_directory && !self.has("s") {
-                true => place.list().at(&place.uri)?,
-                false => vec![(place, status)],
+                true => location.list().at(&location.uri)?,
+                false => vec![(location, status)],
             };
-            for (place, status) in entries {
-                let (bytes, stored) = total(&place, &status)?;
+            for (location, status) in entries {
+                let (bytes, stored) = total(&location, &status)?;
                 let (bytes, stored) = (self.size(bytes), self.size(stored));
-                writeln!(output, "{bytes}  {stored}  {}", place.uri)?;
+                writeln!(output, "{bytes}  {stored}  {}", location.uri)?;
             }
             Ok(())
         })
@@ -126,8 +126,8 @@ impl Command<'_> {
             paths: paths.to_vec(),
             sites: self.sites,
         };
-        command.each(|place| {
-            let status = place.status().at(&place.uri)?;
+        command.each(|location| {
+            let status = location.status().at(&location.uri)?;
             writeln!(output, "{}", formatted(format, &status))?;
             Ok(())
         })
@@ -140,11 +140,11 @@ impl Command<'_> {
                 "use one of -d, -e, -f, -s and -z, and one path".to_owned(),
             ));
         };
-        let places = expand(self.place(path)?).at(path)?;
-        let Some(place) = places.first() else {
+        let locations = expand(self.locate(path)?).at(path)?;
+        let Some(location) = locations.first() else {
             return Ok(false);
         };
-        let Some(status) = place.find().at(path)? else {
+        let Some(status) = location.find().at(path)? else {
             return Ok(false);
         };
         Ok(match *flag {
@@ -158,13 +158,13 @@ impl Command<'_> {
 }
 
 /// Returns the size of a file or directory, and its size including replicas. Both in bytes.
-fn total(place: &Place, status: &Status) -> Done<(u64, u64)> {
+fn total(location: &Location, status: &Status) -> Done<(u64, u64)> {
     if !status.is_directory {
         return Ok((status.length, status.length * u64::from(status.replication)));
     }
     let mut sum = (0, 0);
-    for (place, status) in place.list().at(&place.uri)? {
-        let (bytes, stored) = total(&place, &status)?;
+    for (location, status) in location.list().at(&location.uri)? {
+        let (bytes, stored) = total(&location, &status)?;
         sum = (sum.0 + bytes, sum.1 + stored);
     }
     Ok(sum)

@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 pub(crate) use self::listing::time;
-use crate::files::{FileError, Place, Sites, expand};
+use crate::files::{FileError, Location, Sites, expand};
 use crate::print;
 
 /// Commands and their arguments.
@@ -172,33 +172,35 @@ impl Command<'_> {
         }
     }
 
-    fn place(&self, path: &str) -> Done<Place> {
-        self.sites.place(path).at(&path)
+    fn locate(&self, path: &str) -> Done<Location> {
+        self.sites.locate(path).at(&path)
     }
 
     /// Returns a local path, whatever the default file system is.
-    fn local(&self, path: &str) -> Done<Place> {
+    fn local(&self, path: &str) -> Done<Location> {
         if path.contains("://") {
-            return self.place(path);
+            return self.locate(path);
         }
         let absolute = std::path::absolute(path)
             .map_err(FileError::from)
             .at(&path)?;
-        self.place(&format!("file://{}", absolute.display()))
+        self.locate(&format!("file://{}", absolute.display()))
     }
 
     /// Runs `work` for each file that the paths match. Prints errors and continues.
-    fn each(&self, mut work: impl FnMut(Place) -> Done) -> Done<bool> {
+    fn each(&self, mut work: impl FnMut(Location) -> Done) -> Done<bool> {
         self.needs(1)?;
         let mut all = true;
         for path in &self.paths {
-            let places = self.place(path).and_then(|place| expand(place).at(path));
-            let places = places.and_then(|places| match places.is_empty() {
+            let locations = self
+                .locate(path)
+                .and_then(|location| expand(location).at(path));
+            let locations = locations.and_then(|locations| match locations.is_empty() {
                 true => Err(Failure::Path((*path).to_owned(), FileError::Missing)),
-                false => Ok(places),
+                false => Ok(locations),
             });
-            let results = match places {
-                Ok(places) => places.into_iter().map(&mut work).collect(),
+            let results = match locations {
+                Ok(locations) => locations.into_iter().map(&mut work).collect(),
                 Err(failure) => vec![Err(failure)],
             };
             for result in results {

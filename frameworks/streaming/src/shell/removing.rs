@@ -8,26 +8,26 @@ use crate::files::{FileError, expand};
 impl Command<'_> {
     pub(super) fn make_directories(&self) -> Done<bool> {
         self.knows(&["p"])?;
-        self.each(|place| {
+        self.each(|location| {
             if !self.has("p") {
-                if place.find().at(&place.uri)?.is_some() {
-                    return Err(FileError::Exists).at(&place.uri);
+                if location.find().at(&location.uri)?.is_some() {
+                    return Err(FileError::Exists).at(&location.uri);
                 }
-                let parent = place.at(place.uri.parent());
-                parent.status().at(&place.uri)?;
+                let parent = location.at(location.uri.parent());
+                parent.status().at(&location.uri)?;
             }
-            place.make_directory().at(&place.uri)
+            location.make_directory().at(&location.uri)
         })
     }
 
     pub(super) fn touch(&self) -> Done<bool> {
         self.knows(&[])?;
-        self.each(|place| match place.find().at(&place.uri)? {
-            Some(status) if status.is_directory => Err(FileError::IsDirectory).at(&place.uri),
+        self.each(|location| match location.find().at(&location.uri)? {
+            Some(status) if status.is_directory => Err(FileError::IsDirectory).at(&location.uri),
             Some(status) if status.length > 0 => {
-                Err(FileError::Refused("Not a zero-length file".to_owned())).at(&place.uri)
+                Err(FileError::Refused("Not a zero-length file".to_owned())).at(&location.uri)
             }
-            Some(_) | None => place.write(io::empty()).at(&place.uri),
+            Some(_) | None => location.write(io::empty()).at(&location.uri),
         })
     }
 
@@ -39,7 +39,7 @@ impl Command<'_> {
             // With `-f`, a pattern without a match is not an error.
             let mut paths = Vec::new();
             for path in &self.paths {
-                if !expand(self.place(path)?).at(path)?.is_empty() {
+                if !expand(self.locate(path)?).at(path)?.is_empty() {
                     paths.push(*path);
                 }
             }
@@ -47,23 +47,23 @@ impl Command<'_> {
                 return Ok(true);
             }
         }
-        self.each(|place| {
-            let Some(status) = place.find().at(&place.uri)? else {
+        self.each(|location| {
+            let Some(status) = location.find().at(&location.uri)? else {
                 return if forced {
                     Ok(())
                 } else {
-                    Err(FileError::Missing).at(&place.uri)
+                    Err(FileError::Missing).at(&location.uri)
                 };
             };
             if status.is_directory && !whole {
-                return Err(FileError::IsDirectory).at(&place.uri);
+                return Err(FileError::IsDirectory).at(&location.uri);
             }
-            if place.uri.path == "/" {
+            if location.uri.path == "/" {
                 let why = "the root of a file system cannot be removed".to_owned();
-                return Err(FileError::Refused(why)).at(&place.uri);
+                return Err(FileError::Refused(why)).at(&location.uri);
             }
-            place.remove().at(&place.uri)?;
-            Ok(writeln!(output, "Deleted {}", place.uri)?)
+            location.remove().at(&location.uri)?;
+            Ok(writeln!(output, "Deleted {}", location.uri)?)
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Environment variables of a job's programs: the settings of the job, and those that Hadoop sets
 //! for each task.
 
-use super::{Assignment, Work};
+use super::{Assignment, TaskKind};
 use crate::job::{FORMER, Plan};
 
 /// Returns the variables of an attempt. If a name occurs twice, the later one applies.
@@ -11,8 +11,8 @@ pub(super) fn variables(plan: &Plan, assignment: &Assignment) -> Vec<(String, St
     let attempt = assignment.attempt.as_str();
     let task = attempt.rsplit_once('_').map_or(attempt, |(task, _)| task);
     let (is_map, number) = match &assignment.work {
-        Work::Map { number, .. } => (true, *number),
-        Work::Reduce { number, .. } => (false, *number),
+        TaskKind::Map { number, .. } => (true, *number),
+        TaskKind::Reduce { number, .. } => (false, *number),
     };
     let mut own = vec![
         ("mapreduce.job.id", plan.id.to_string()),
@@ -35,7 +35,7 @@ pub(super) fn variables(plan: &Plan, assignment: &Assignment) -> Vec<(String, St
             plan.inputs.join(","),
         ),
     ];
-    if let Work::Map { split, .. } = &assignment.work {
+    if let TaskKind::Map { split, .. } = &assignment.work {
         own.extend([
             ("mapreduce.map.input.file", split.file.clone()),
             ("mapreduce.map.input.start", split.start.to_string()),

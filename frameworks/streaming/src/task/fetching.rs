@@ -12,7 +12,7 @@ use ureq::Agent;
 
 use super::{Attempt, Lost};
 use crate::counters::FRAMEWORK;
-use crate::files::Place;
+use crate::files::Location;
 
 /// Maximum number of simultaneous downloads.
 const AT_ONCE: usize = 5;
@@ -26,7 +26,7 @@ const ANSWER: Duration = Duration::from_secs(60);
 /// Location of the output of a map.
 enum Source {
     Agent(String),
-    Shared(Place),
+    Shared(Location),
 }
 
 /// Fetches the part of a reduce from the output of all maps. Returns the files in the order of the
@@ -44,7 +44,7 @@ pub(super) fn fetch_all(
         true => Ok(Source::Agent(format!("{output}/{reduce}"))),
         false => attempt
             .sites
-            .place(&format!("{output}/{reduce}"))
+            .locate(&format!("{output}/{reduce}"))
             .map(Source::Shared),
     };
     let sources = maps
@@ -97,7 +97,7 @@ fn fetch(client: &Agent, source: &Source, into: &Path) -> io::Result<u64> {
                 let answer = client.get(url).call().map_err(io::Error::other)?;
                 Box::new(answer.into_body().into_reader())
             }
-            Source::Shared(place) => place.read(0).map_err(io::Error::other)?,
+            Source::Shared(location) => location.read(0).map_err(io::Error::other)?,
         };
         io::copy(&mut from, &mut File::create(into)?)
     };

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Write};
 use super::program::Reporter;
 use crate::codec::Codec;
 use crate::counters::{FRAMEWORK, INPUT};
-use crate::files::Place;
+use crate::files::Location;
 use crate::job::{InputFormat, MapInput, Split};
 
 const BUFFER_BYTES: usize = 1 << 18;
@@ -13,7 +13,7 @@ const BUFFER_BYTES: usize = 1 << 18;
 /// Writes the lines of a split to a mapper.
 pub(super) fn feed(
     split: &Split,
-    file: &Place,
+    file: &Location,
     (format, input): (InputFormat, &MapInput),
     reporter: &Reporter,
     to: &mut dyn Write,
@@ -89,7 +89,7 @@ struct Lines {
 }
 
 impl Lines {
-    fn open(split: &Split, file: &Place, format: InputFormat) -> io::Result<Lines> {
+    fn open(split: &Split, file: &Location, format: InputFormat) -> io::Result<Lines> {
         let from = file.read(split.start).map_err(io::Error::other)?;
         let from = Box::new(BufReader::with_capacity(BUFFER_BYTES, from));
         let end = split.start + split.length;
@@ -147,7 +147,7 @@ mod tests {
             let directory = tempfile::tempdir().unwrap();
             let path = directory.path().join("text");
             std::fs::write(&path, &text).unwrap();
-            let file = Sites::new(Conf::default()).place(path.to_str().unwrap()).unwrap();
+            let file = Sites::new(Conf::default()).locate(path.to_str().unwrap()).unwrap();
             let length = text.len() as u64;
             let inside = cuts.into_iter().filter(|cut| *cut > 0 && *cut < length);
             let cuts: Vec<u64> = [0].into_iter().chain(inside).chain([length]).collect();
@@ -169,7 +169,7 @@ mod tests {
         let path = directory.path().join("text");
         std::fs::write(&path, "one\r\ntwo\t2\nsix\n").unwrap();
         let file = Sites::new(Conf::default())
-            .place(path.to_str().unwrap())
+            .locate(path.to_str().unwrap())
             .unwrap();
         let read = |format, has_key, start, length| {
             let input = MapInput {

@@ -17,7 +17,7 @@ const SORTED: &str = "sorted";
 /// Runs the map. Returns the location of its output for reduces, if the job has any.
 pub(super) fn run(attempt: &Attempt, split: &Split) -> anyhow::Result<Option<String>> {
     let spec = &attempt.plan.spec;
-    let file = attempt.sites.place(&split.file)?;
+    let file = attempt.sites.locate(&split.file)?;
     let reporter = &attempt.reporter;
     let format = (spec.input, &spec.map_input);
     let feed = |to: &mut dyn io::Write| input::feed(split, &file, format, reporter, to);

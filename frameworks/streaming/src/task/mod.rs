@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use self::program::{Program, Reporter};
 use crate::counters::Counters;
-use crate::files::{Conf, FileError, Place, Sites};
+use crate::files::{Conf, FileError, Location, Sites};
 use crate::job::{Plan, Split};
 use crate::print;
 
@@ -37,11 +37,12 @@ pub(crate) struct Assignment {
     /// Staging directory of the job.
     pub(crate) staging: String,
     pub(crate) attempt: String,
-    pub(crate) work: Work,
+    pub(crate) work: TaskKind,
 }
 
+/// The part of a job that a task computes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Work {
+pub(crate) enum TaskKind {
     Map {
         number: u32,
         split: Split,
@@ -79,7 +80,7 @@ struct Attempt {
     assignment: Assignment,
     plan: Plan,
     sites: Sites,
-    staging: Place,
+    staging: Location,
     /// Directory for temporary files.
     work: PathBuf,
     reporter: Reporter,
@@ -102,7 +103,7 @@ fn run(assignment: &str) -> anyhow::Result<ExitCode> {
     let assignment: Assignment =
         serde_json::from_str(assignment).context("the assignment of the task is invalid")?;
     let sites = Sites::new(Conf::of_machine()?);
-    let staging = sites.place(&assignment.staging)?;
+    let staging = sites.locate(&assignment.staging)?;
     let plan: Plan = read_json(&staging.child(Plan::FILE))?;
     let work = std::env::current_dir()?.join(WORK);
     fs::create_dir_all(&work)?;
@@ -118,8 +119,8 @@ fn run(assignment: &str) -> anyhow::Result<ExitCode> {
         variables,
     };
     let result = shipping::unpack_all(&attempt).and_then(|()| match &attempt.assignment.work {
-        Work::Map { split, .. } => map::run(&attempt, split),
-        Work::Reduce { number, maps } => reduce::run(&attempt, *number, maps).map(|()| None),
+        TaskKind::Map { split, .. } => map::run(&attempt, split),
+        TaskKind::Reduce { number, maps } => reduce::run(&attempt, *number, maps).map(|()| None),
     });
     let counters = attempt.reporter.counters();
     let report = match &result {
@@ -182,7 +183,7 @@ impl Attempt {
 
     /// Returns the directory for the output of this attempt. If the attempt succeeds, its files are
     /// moved to the output of the job.
-    fn output(&self) -> Place {
+    fn output(&self) -> Location {
         self.staging
             .child(Plan::ATTEMPTS)
             .child(&self.assignment.attempt)
@@ -190,20 +191,20 @@ impl Attempt {
 }
 
 /// Reads a JSON file of the job.
-pub(crate) fn read_json<T: DeserializeOwned>(place: &Place) -> anyhow::Result<T> {
-    let file = place.read(0).map_err(|error| match error {
+pub(crate) fn read_json<T: DeserializeOwned>(location: &Location) -> anyhow::Result<T> {
+    let file = location.read(0).map_err(|error| match error {
         FileError::Missing => anyhow::anyhow!(
             "{} does not exist on this agent: the output directory must be on a file system that all agents share",
-            place.uri
+            location.uri
         ),
-        error => anyhow::Error::new(error).context(format!("could not read {}", place.uri)),
+        error => anyhow::Error::new(error).context(format!("could not read {}", location.uri)),
     })?;
     let value = serde_json::from_reader(io::BufReader::new(file));
-    value.with_context(|| format!("{} is damaged", place.uri))
+    value.with_context(|| format!("{} is damaged", location.uri))
 }
 
 /// Uploads a local file. Returns its size in bytes.
-fn upload(from: &Path, to: &Place) -> anyhow::Result<u64> {
+fn upload(from: &Path, to: &Location) -> anyhow::Result<u64> {
     let file = fs::File::open(from)?;
     let length = file.metadata()?.len();
     to.write(file)

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::path::PathBuf;
 
-use super::{Attempt, Work, upload};
+use super::{Attempt, TaskKind, upload};
 use crate::codec::{Codec, Packer};
 use crate::counters::OUTPUT;
 use crate::records::KeyEnd;
@@ -55,7 +55,8 @@ impl<'a> Output<'a> {
         if self.lines == 0 && spec.is_lazy {
             return Ok(());
         }
-        let (Work::Map { number, .. } | Work::Reduce { number, .. }) = &attempt.assignment.work;
+        let (TaskKind::Map { number, .. } | TaskKind::Reduce { number, .. }) =
+            &attempt.assignment.work;
         let bytes = upload(&self.path, &attempt.output().child(&spec.part(*number)))?;
         attempt.reporter.count(OUTPUT, "Bytes Written", bytes);
         Ok(())

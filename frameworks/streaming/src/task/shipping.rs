@@ -13,17 +13,17 @@ use crate::codec::Codec;
 /// Fetches all files of the job to the working directory.
 pub(super) fn unpack_all(attempt: &Attempt) -> anyhow::Result<()> {
     for file in &attempt.plan.shipments {
-        let place = attempt.sites.place(&file.uri)?;
+        let location = attempt.sites.locate(&file.uri)?;
         let into = Path::new(&file.name);
         let fetched = match file.is_archive {
             true => {
                 let packed = attempt.work.join("archive");
-                copy(place.read(0)?, &packed)
+                copy(location.read(0)?, &packed)
                     .map_err(anyhow::Error::from)
-                    .and_then(|()| unpack(&packed, place.uri.name(), into))
+                    .and_then(|()| unpack(&packed, location.uri.name(), into))
                     .and_then(|()| Ok(fs::remove_file(&packed)?))
             }
-            false => place
+            false => location
                 .read(0)
                 .map_err(anyhow::Error::from)
                 .and_then(|from| Ok(copy(from, into)?)),

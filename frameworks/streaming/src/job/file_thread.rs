@@ -8,7 +8,7 @@ use std::time::Duration;
 use sdk::{Calls, Remote};
 
 use super::scheduling::Scheduler;
-use crate::files::Place;
+use crate::files::Location;
 use crate::log;
 use crate::task::{Report, read_json};
 
@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// A file operation that the scheduler requests.
 #[derive(Debug)]
-pub(super) enum Errand {
+pub(super) enum FileRequest {
     /// Reads the report of an attempt. `failure` is the reason if the attempt failed.
     Report {
         index: usize,
@@ -31,26 +31,30 @@ pub(super) enum Errand {
 }
 
 /// Executes requests until the scheduler has ended.
-pub(super) fn work(staging: &Place, errands: &Receiver<Errand>, remote: &Remote<Scheduler>) {
+pub(super) fn run(
+    staging: &Location,
+    requests: &Receiver<FileRequest>,
+    remote: &Remote<Scheduler>,
+) {
     let reports = staging.child(Report::DIRECTORY);
-    for errand in errands {
-        match errand {
-            Errand::Report {
+    for request in requests {
+        match request {
+            FileRequest::Report {
                 index,
                 attempt,
                 failure,
             } => {
-                let place = reports.child(&attempt);
+                let location = reports.child(&attempt);
                 let report = match failure.is_some() {
                     // A failed attempt may not have written a report.
-                    true => read_json(&place).map_err(|error| format!("{error:#}")),
-                    false => insist(|| read_json(&place)),
+                    true => read_json(&location).map_err(|error| format!("{error:#}")),
+                    false => insist(|| read_json(&location)),
                 };
                 come_back(remote, move |scheduler, calls| {
                     scheduler.reported(index, &attempt, failure, report, calls);
                 });
             }
-            Errand::Publish { name, outputs } => {
+            FileRequest::Publish { name, outputs } => {
                 let text = serde_json::to_vec(&outputs).expect("strings can be serialized");
                 let written = insist(|| Ok(staging.child(&name).write(&text[..])?));
                 come_back(remote, move |scheduler, calls| match written {
