@@ -161,8 +161,19 @@ impl ClusterClient {
     where
         Mastering: Accepts<M>,
     {
+        self.ask_within(message, ANSWER).await
+    }
+
+    /// [`ask`](ClusterClient::ask) with another time limit.
+    ///
+    /// # Errors
+    /// Fails if the master does not answer in time, or does not accept the request.
+    pub async fn ask_within<M: Wire>(&self, message: M, within: Duration) -> Result<M::Result>
+    where
+        Mastering: Accepts<M>,
+    {
         let (master, who) = (self.elected(), self.who());
-        let asked = self.route.ask((To::Master, &master), &who, message, ANSWER);
+        let asked = self.route.ask((To::Master, &master), &who, message, within);
         Box::pin(asked).await.map_err(|error| {
             self.shared.detector.iter().for_each(Detector::miss);
             self.advised(error)
