@@ -116,10 +116,10 @@ enum Reply {
     /// The name has no address.
     UnknownHost,
     Nothing,
-    /// It rejects our credentials.
+    /// The master rejects our credentials.
     Denied(Denied),
     Running {
-        /// Its log is lost, and it cannot restore it from the others.
+        /// True if the master has lost its log, and cannot restore it from the others.
         log_lost: bool,
         disk_full: bool,
         /// True if the master has not taken part in an election yet.

@@ -22,13 +22,13 @@ const ANSWER: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Sandbox {
-    /// The client of its cluster.
+    /// The client of the cluster.
     pub client: ClusterClient,
-    /// Its agent.
+    /// The agent that has the sandbox.
     pub agent: Pid<Agenting>,
-    /// The framework of its task.
+    /// The framework of the task.
     pub framework_id: FrameworkId,
-    /// Its task.
+    /// The task that uses the sandbox.
     pub task_id: TaskId,
 }
 

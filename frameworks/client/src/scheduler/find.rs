@@ -59,7 +59,7 @@ pub(super) struct Found {
     pub(super) name: String,
     /// The election to look for its successor in. `None`: the master knows it.
     pub(super) election: Option<KeptIn>,
-    /// Its framework. `None`: unknown.
+    /// The framework of the scheduler. `None`: unknown.
     pub(super) framework: Option<FrameworkId>,
 }
 

@@ -36,7 +36,7 @@ const RETRY: Duration = Duration::from_millis(500);
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct SchedulerOptions {
-    /// Its cluster.
+    /// The cluster of the scheduler.
     pub cluster: Options,
     /// `host:port`, or the state by which several schedulers elect a leader. `None`: the one that belongs to the master.
     pub address: Option<String>,

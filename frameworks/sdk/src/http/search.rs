@@ -23,11 +23,11 @@ const GRACE: Duration = Duration::from_secs(2);
 /// The reply of a master to the question whether it leads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Reply {
-    /// It leads, at this resolved address.
+    /// The master leads, at this resolved address.
     Leads(SocketAddr),
-    /// It has answered with an error. A master with an empty disk knows no tokens, so another one may still accept the client.
+    /// The master has answered with an error. One with an empty disk knows no tokens, so another one may still accept the client.
     Refuses(SocketAddr),
-    /// It names this leader, which may have been lost a moment ago.
+    /// The master names this leader, which may have been lost a moment ago.
     Redirects(MasterAddress),
     NoLeader,
     Unreachable,

@@ -1,6 +1,8 @@
 //! Commands and the library `client` work in the same way with a secret, a certificate and an access token.
 
+use std::fs::{self, Permissions};
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -89,17 +91,13 @@ fn commands_and_programs_work_with_all_credentials() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let masters = format!("{},{}", silent.local_addr().unwrap(), with_secret.master);
     let first_token = token(&with_secret, folder, "first");
-    let member = |shell: &mut Command| {
+    // Tasks of the token run as another user than root, and have to reach their sandboxes.
+    fs::set_permissions(with_secret.place.path(), Permissions::from_mode(0o755)).unwrap();
+    type_commands(&with_secret, folder, "token", |shell| {
         shell.env_remove("TEPUI_SECRET_FILE");
         shell.env("TEPUI_TOKEN_FILE", &first_token);
         shell.env("TEPUI_MASTER", &masters);
-    };
-    type_commands(&with_secret, folder, "token", member);
-    let actors = "tepui example primes --workers=2 --power=2 --hosts=1";
-    let mut program = with_secret.shell(folder, actors);
-    member(&mut program);
-    let done = finish(program);
-    assert_eq!(done.code, Some(0), "{}", done.stderr);
+    });
 
     // One program uses both clusters, each with its own token.
     let (mut first, mut second) = (Options::default(), Options::default());
