@@ -338,7 +338,7 @@ impl TaskFlags {
 /// Fails if the scheduler does not answer, or has an earlier version.
 pub(crate) async fn check_format(
     format: u32,
-    ask: impl Future<Output = Result<u32>>,
+    ask: impl Future<Output = Result<u32, client::Error>>,
 ) -> Result<()> {
     let why = "could not use the options for the container and for stopping";
     if format > 1 && ask.await.context(why)? < format {
