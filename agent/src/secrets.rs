@@ -123,7 +123,6 @@ fn files(used: &UsedSecrets, values: &SecretValues) -> Vec<SecretFile> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::launcher::{Io, What};
 
     #[test]
     fn values_become_variables_and_files() {
@@ -134,18 +133,8 @@ mod tests {
         };
         let values =
             |value: &[u8]| SecretValues::from([("db".to_owned(), SecretValue::new(value))]);
-        let mut request = LaunchRequest {
-            container_id: "c".to_owned(),
-            sandbox: "/".into(),
-            user: None,
-            environment: BTreeMap::new(),
-            limits: Vec::new(),
-            outlives_agent: false,
-            grace: None,
-            io: Io::Files,
-            place: ProcessPlacement::New(Box::default()),
-            what: What::Builtin { start: Vec::new() },
-        };
+        let mut request = LaunchRequest::helper("/".as_ref(), &BTreeMap::new());
+        request.place = ProcessPlacement::New(Box::default());
         add_to_launch(&mut request, &used, &values(b"hunter2")).unwrap();
         assert_eq!(request.environment["PASSWORD"], "hunter2");
         let ProcessPlacement::New(container) = &request.place else {

@@ -80,7 +80,7 @@ impl MasterProcess {
         spared: BTreeSet<FrameworkId>,
         ctx: &Context<Self>,
     ) {
-        let Some(agent) = self.cluster.agent(id).filter(|agent| agent.connected) else {
+        let Some(agent) = self.cluster.connected_agent(id) else {
             return;
         };
         let is_spared = |framework_id: &FrameworkId| spared.contains(framework_id);

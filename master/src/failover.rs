@@ -113,7 +113,7 @@ impl MasterProcess {
             self.look_after_drain(agent, ctx);
         }
         for agent in agents {
-            if let Some(agent) = self.cluster.agent(&agent).filter(|agent| agent.connected) {
+            if let Some(agent) = self.cluster.connected_agent(&agent) {
                 let framework_id = id.clone();
                 ctx.tell(&agent.pid, ShutdownFramework { framework_id });
             }

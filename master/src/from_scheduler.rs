@@ -276,11 +276,7 @@ impl MasterProcess {
         {
             return;
         }
-        let agent = self
-            .cluster
-            .agent(&agent_id)
-            .filter(|agent| agent.connected);
-        let Some(agent) = agent else {
+        let Some(agent) = self.cluster.connected_agent(&agent_id) else {
             // The agent repeats the update when it is back, and the framework acknowledges it
             // again.
             return self.drop_message("Acknowledge", "the agent is not connected", ctx);
@@ -318,11 +314,7 @@ impl MasterProcess {
         {
             return;
         }
-        let agent = self
-            .cluster
-            .agent(&agent_id)
-            .filter(|agent| agent.connected);
-        let Some(agent) = agent else {
+        let Some(agent) = self.cluster.connected_agent(&agent_id) else {
             return self.drop_message("ShutdownExecutor", "the agent is not connected", ctx);
         };
         let shutdown = agent::ShutdownExecutor {
@@ -350,10 +342,7 @@ impl MasterProcess {
         {
             return;
         }
-        let agent = self
-            .cluster
-            .agent(&agent_id)
-            .filter(|agent| agent.connected);
+        let agent = self.cluster.connected_agent(&agent_id);
         let Some(agent) = agent.filter(|_| data.len() <= MAX_DATA_BYTES) else {
             return self.drop_message("ToExecutor", "too long, or the agent is not connected", ctx);
         };

@@ -285,7 +285,7 @@ impl MasterProcess {
         for (id, report) in &self.routing.reports {
             if !changes.services.is_empty() && !report.terms.kept_frameworks.is_empty() {
                 self.send_all_routes(id, ctx); // a kept service may have the same number or port
-            } else if let Some(agent) = self.cluster.agent(id).filter(|agent| agent.connected) {
+            } else if let Some(agent) = self.cluster.connected_agent(id) {
                 ctx.tell(&agent.pid, self.routing.message(changes.clone()));
             }
         }
@@ -293,7 +293,7 @@ impl MasterProcess {
 
     /// Replaces the routes of an agent, on the terms in its report.
     fn send_all_routes(&self, id: &AgentId, ctx: &Context<Self>) {
-        let agent = self.cluster.agent(id).filter(|agent| agent.connected);
+        let agent = self.cluster.connected_agent(id);
         let Some((agent, report)) = agent.zip(self.routing.reports.get(id)) else {
             return;
         };

@@ -97,23 +97,10 @@ impl Agent {
             return self.provision_for_members(container_id, batch, ctx);
         }
         let command = tasks.tasks().first().and_then(|task| task.command.as_ref());
-        let place = self
-            .user_of_command(framework, command)
-            .map(|user| LaunchRequest {
-                container_id: String::new(),
-                environment: self.options.environment.clone(),
-                sandbox: executor.sandbox.clone(),
-                user,
-                limits: Vec::new(),
-                outlives_agent: false,
-                grace: None,
-                place: ProcessPlacement::Here,
-                io: Io::Files,
-                what: What::Builtin { start: Vec::new() },
-            });
-        match place {
-            Ok(place) => {
-                let purpose = Purpose::HandOver(batch);
+        let helper = LaunchRequest::helper(&executor.sandbox, &self.options.environment);
+        match self.user_of_command(framework, command) {
+            Ok(user) => {
+                let (place, purpose) = (LaunchRequest { user, ..helper }, Purpose::HandOver(batch));
                 self.fetch((uris, secrets), place, container_id, purpose, ctx);
             }
             Err(text) => self.batch_failed(container_id, batch, &text, ctx),

@@ -78,6 +78,27 @@ impl Agent {
         Ok(found)
     }
 
+    /// Changes a file of a task for the sender of the current message, without blocking the agent.
+    fn change_file(
+        &self,
+        name: &'static str,
+        (of, path): (&TaskOf, &str),
+        ctx: &mut Context<Self>,
+        change: impl FnOnce(&Sandbox, &Path) -> Result<(), SandboxError> + Send + 'static,
+    ) -> Later<Result<(), FileError>> {
+        let (answer, later) = Later::new();
+        match self.open_sandbox(name, (of, path), ctx) {
+            Ok(((sandbox, below), _)) => {
+                let path = below.join(relative(path));
+                let changed =
+                    libproc::blocking(move || change(&sandbox, &path).map_err(|it| why_not(&it)));
+                ctx.defer(changed, |_, changed, _| answer.send(changed));
+            }
+            Err(error) => answer.send(Err(error)),
+        }
+        later
+    }
+
     /// Reads part of a file of a task, without blocking the agent.
     pub(crate) fn read_file(
         &self,
@@ -194,62 +215,22 @@ impl Handler<ReadFile> for Agent {
 impl Handler<WriteFile> for Agent {
     type Result = Later<Result<(), FileError>>;
     fn handle(&mut self, message: WriteFile, ctx: &mut Context<Self>) -> Self::Result {
-        let WriteFile {
-            framework_id,
-            task_id,
-            path,
-            offset,
-            data,
-            mode,
-        } = message;
-        let (answer, later) = Later::new();
-        let of = TaskOf::new(&framework_id, &task_id);
-        let (sandbox, below) = match self.open_sandbox("write_file", (&of, &path), ctx) {
-            Ok((files, _)) => files,
-            Err(error) => {
-                answer.send(Err(error));
-                return later;
-            }
-        };
-        let path = below.join(relative(&path));
-        let write = libproc::blocking(move || {
-            sandbox.write(&path, offset, &data)?;
-            match mode {
-                Some(mode) => sandbox.set_mode(&path, mode),
-                None => Ok(()),
-            }
-        });
-        ctx.defer(write, |_, written, _| {
-            answer.send(written.map_err(|error| why_not(&error)));
-        });
-        later
+        let of = TaskOf::new(&message.framework_id, &message.task_id);
+        let (offset, data, mode) = (message.offset, message.data, message.mode);
+        let file = (&of, &*message.path);
+        self.change_file("write_file", file, ctx, move |sandbox, path| {
+            sandbox.write(path, offset, &data)?;
+            mode.map_or(Ok(()), |mode| sandbox.set_mode(path, mode))
+        })
     }
 }
 
 impl Handler<MakeDirectory> for Agent {
     type Result = Later<Result<(), FileError>>;
     fn handle(&mut self, message: MakeDirectory, ctx: &mut Context<Self>) -> Self::Result {
-        let MakeDirectory {
-            framework_id,
-            task_id,
-            path,
-            mode,
-        } = message;
-        let (answer, later) = Later::new();
-        let of = TaskOf::new(&framework_id, &task_id);
-        let (sandbox, below) = match self.open_sandbox("make_directory", (&of, &path), ctx) {
-            Ok((files, _)) => files,
-            Err(error) => {
-                answer.send(Err(error));
-                return later;
-            }
-        };
-        let path = below.join(relative(&path));
-        let make = libproc::blocking(move || sandbox.make_directory(&path, mode));
-        ctx.defer(make, |_, made, _| {
-            answer.send(made.map_err(|error| why_not(&error)));
-        });
-        later
+        let of = TaskOf::new(&message.framework_id, &message.task_id);
+        let make = move |sandbox: &Sandbox, path: &Path| sandbox.make_directory(path, message.mode);
+        self.change_file("make_directory", (&of, &message.path), ctx, make)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use api::agent::TaskOf;
 use api::executor::{Executing, LaunchGroup};
-use containers::{Image, ProcessPlacement};
+use containers::Image;
 use executor::{OwnContainer, OwnContainers};
 use libproc::{Context, Pid};
 use sha2::{Digest as _, Sha256};
@@ -16,7 +16,7 @@ use crate::agent::provisioning::why_not;
 use crate::agent_state::Executor;
 use crate::containerizer::{ContainerDevices, ContainerSpec, Demand, Requirement};
 use crate::helper::Purpose;
-use crate::launcher::{ExitStatus, Io, LaunchRequest, What};
+use crate::launcher::{ExitStatus, LaunchRequest};
 use crate::secrets::{add_credentials, add_to_member};
 
 /// Returns the id under which the image of a task is stored, since its container may have several.
@@ -43,18 +43,7 @@ impl Agent {
         let Some(executor) = self.state.executor_in(container_id) else {
             return;
         };
-        let place = LaunchRequest {
-            container_id: String::new(),
-            sandbox: executor.sandbox.clone(),
-            user: None,
-            environment: self.options.environment.clone(),
-            limits: Vec::new(),
-            outlives_agent: false,
-            grace: None,
-            io: Io::Files,
-            place: ProcessPlacement::Here,
-            what: What::Builtin { start: Vec::new() },
-        };
+        let place = LaunchRequest::helper(&executor.sandbox, &self.options.environment);
         let mut queued = executor.queued.iter();
         let waiting = queued.find(|(number, _)| *number == batch);
         let tasks = waiting.map_or(&[][..], |(_, batch)| batch.tasks());

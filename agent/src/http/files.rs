@@ -55,10 +55,8 @@ pub(super) struct Part {
 
 pub(super) fn browse(agent: &mut Agent, request: Request, ctx: &mut Context<Agent>) -> Answer {
     let query = Query::of(&request);
-    let found = match query
-        .needed("path")
-        .and_then(|path| agent.found(&path, &request))
-    {
+    let path = query.needed("path");
+    let found = match path.and_then(|path| agent.found(&path, &request)) {
         Ok(found) => found,
         Err(refusal) => return refusal.into(),
     };
@@ -100,10 +98,8 @@ pub(super) fn read(agent: &mut Agent, request: Request, ctx: &mut Context<Agent>
 
 pub(super) fn download(agent: &mut Agent, request: Request, ctx: &mut Context<Agent>) -> Answer {
     let query = Query::of(&request);
-    let found = match query
-        .needed("path")
-        .and_then(|path| agent.found(&path, &request))
-    {
+    let path = query.needed("path");
+    let found = match path.and_then(|path| agent.found(&path, &request)) {
         Ok(found) => found,
         Err(refusal) => return refusal.into(),
     };

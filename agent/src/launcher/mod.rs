@@ -33,7 +33,8 @@ pub(crate) use sweep::kill_all as end_orphans;
 
 pub use handle::{Launcher, Survival, Survivors};
 
-use std::{collections::BTreeMap, fmt, future::Future, path::PathBuf, pin::Pin, time::Duration};
+use std::path::{Path, PathBuf};
+use std::{collections::BTreeMap, fmt, future::Future, pin::Pin, time::Duration};
 
 use containers::{Memory, ProcessPlacement};
 use serde::{Deserialize, Serialize};
@@ -67,6 +68,25 @@ pub struct LaunchRequest {
     pub place: ProcessPlacement,
     /// Program to run.
     pub what: What,
+}
+
+impl LaunchRequest {
+    /// Returns a request for a built-in helper, outside of containers and as the user of the agent. The caller sets its id and
+    /// its parameters.
+    pub(crate) fn helper(sandbox: &Path, environment: &BTreeMap<String, String>) -> Self {
+        LaunchRequest {
+            container_id: String::new(),
+            sandbox: sandbox.to_owned(),
+            user: None,
+            environment: environment.clone(),
+            limits: Vec::new(),
+            outlives_agent: false,
+            grace: None,
+            io: Io::Files,
+            place: ProcessPlacement::Here,
+            what: What::Builtin { start: Vec::new() },
+        }
+    }
 }
 
 /// Standard input and output of an executor.

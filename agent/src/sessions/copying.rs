@@ -154,17 +154,12 @@ impl Agent {
             base: copy.below,
             confined: true,
         };
+        // The helper starts as root, because only root can confine itself. It then becomes the owner.
         let request = LaunchRequest {
             container_id: name.to_string(),
-            sandbox,
-            user: None, // only root can confine itself, and becomes the owner then
-            environment: self.options.environment.clone(),
-            limits: Vec::new(),
-            outlives_agent: false,
-            grace: None,
             io: io_of(&ends.far),
-            place: ProcessPlacement::Here,
             what: request.program(),
+            ..LaunchRequest::helper(&sandbox, &self.options.environment)
         };
         Ok((request, Some(ends), access))
     }

@@ -57,6 +57,10 @@ impl ClusterState {
         agent.connected && !agent.is_blocked() && self.deactivation(&agent.id).is_none()
     }
 
+    pub(crate) fn connected_agent(&self, id: &AgentId) -> Option<&Agent> {
+        self.agent(id).filter(|agent| agent.connected)
+    }
+
     /// Returns whether an agent exists, reachable or not.
     pub(crate) fn has_agent(&self, id: &AgentId) -> bool {
         self.agents.contains_key(id) || self.unreachable.contains_key(id)
@@ -73,10 +77,8 @@ impl ClusterState {
     /// Deactivates an agent. Does nothing if it is already deactivated or draining.
     pub(crate) fn deactivate(&mut self, id: &AgentId, set: OperatorChange) {
         if self.has_agent(id) {
-            let deactivation = || Deactivation { drain: None, set };
-            self.deactivations
-                .entry(id.clone())
-                .or_insert_with(deactivation);
+            let first = Deactivation { drain: None, set };
+            self.deactivations.entry(id.clone()).or_insert(first);
         }
     }
 
@@ -87,11 +89,8 @@ impl ClusterState {
 
     /// Records that a draining agent is empty.
     pub(crate) fn drained(&mut self, id: &AgentId) {
-        let drain = self
-            .deactivations
-            .get_mut(id)
-            .and_then(|it| it.drain.as_mut());
-        if let Some(drain) = drain {
+        let deactivation = self.deactivations.get_mut(id);
+        if let Some(drain) = deactivation.and_then(|it| it.drain.as_mut()) {
             drain.drained = true;
         }
     }
@@ -105,11 +104,7 @@ impl ClusterState {
 
     /// Returns how an agent was to be drained, if it is draining and has nothing left.
     pub(crate) fn is_emptied(&self, id: &AgentId) -> Option<DrainConfig> {
-        let drain = self
-            .deactivations
-            .get(id)?
-            .drain
-            .filter(|drain| !drain.drained)?;
+        let drain = self.deactivation(id)?.drain.filter(|it| !it.drained)?;
         let agent = self.agents.get(id)?;
         agent.tasks.is_empty().then_some(drain.config)
     }

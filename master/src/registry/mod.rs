@@ -356,16 +356,9 @@ impl Registry {
                 if before.is_some_and(AgentRecord::is_gone) {
                     return Err(RegistryError::Gone(id));
                 }
-                let deactivation = before.and_then(|agent| agent.deactivation.clone());
-                let admitted = AgentRecord::admitted(info, upid);
-                self.admit(
-                    id,
-                    AgentRecord {
-                        deactivation,
-                        ..admitted
-                    },
-                    &mut edits,
-                )?;
+                let mut admitted = AgentRecord::admitted(info, upid);
+                admitted.deactivation = before.and_then(|agent| agent.deactivation.clone());
+                self.admit(id, admitted, &mut edits)?;
             }
             Operation::MarkUnreachable { agent_id, since_ms } => {
                 let agent = self.agents.get_mut(&agent_id);
@@ -391,9 +384,8 @@ impl Registry {
             }
             Operation::Deactivate { agent_id, set } => {
                 let agent = self.known(&agent_id)?;
-                agent
-                    .deactivation
-                    .get_or_insert(Deactivation { drain: None, set });
+                let first = Deactivation { drain: None, set };
+                agent.deactivation.get_or_insert(first);
                 edits.push(record::agent(&agent_id, Some(agent)));
             }
             Operation::Drain {

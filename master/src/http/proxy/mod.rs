@@ -242,7 +242,7 @@ impl MasterProcess {
             return found.ok_or_else(unknown_agent);
         }
         let id = AgentId::new(name).map_err(|error| ApiError::bad(format!("{error}\n")))?;
-        if let Some(agent) = self.cluster.agent(&id).filter(|agent| agent.connected) {
+        if let Some(agent) = self.cluster.connected_agent(&id) {
             return Ok(agent);
         }
         let missing = self.cluster.has_agent(&id) || self.recovered.contains_key(&id);
