@@ -102,6 +102,27 @@ impl SecurityFiles {
         }
     }
 
+    /// Returns the environment variables that name these files. Paths are absolute.
+    pub fn variables(&self) -> Vec<(&'static str, String)> {
+        let absolute = |path: &Path| -> String {
+            let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+            absolute.display().to_string()
+        };
+        let secrets: Vec<String> = self.secrets.iter().map(|file| absolute(file)).collect();
+        let mut variables = Vec::new();
+        if !secrets.is_empty() {
+            variables.push((SECRET_FILE, secrets.join(",")));
+        }
+        for (name, file) in [
+            (TLS_CERT, &self.certificate),
+            (TLS_KEY, &self.key),
+            (TLS_CA, &self.authorities),
+        ] {
+            variables.extend(file.as_deref().map(|file| (name, absolute(file))));
+        }
+        variables
+    }
+
     /// Reads the files.
     ///
     /// # Errors

@@ -42,9 +42,6 @@ pub mod protocol;
 pub mod scheduler;
 pub mod version;
 pub mod view;
-mod yaml_options;
-
-pub use yaml_options::yaml_options;
 
 /// Former names of [`scheduler`] and its main type.
 #[deprecated = "renamed to `scheduler`"]

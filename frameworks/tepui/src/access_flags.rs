@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
-use api::access::{Acls, Mode, OidcIssuer};
+use api::access::{Acls, Mode, OidcIssuer, OidcSettings};
 use clap::{Args, ValueEnum};
-
-use crate::{oidc, text_file};
 
 /// Maximum size of a file with ACLs, in bytes.
 const ACLS_MAX: u64 = 1 << 20;
+/// Maximum size of the file of `--oidc`, in bytes.
+const OIDC_MAX: u64 = 1 << 20;
 
 /// Options for the rules of clients.
 #[derive(Debug, Clone, Default, Args)]
@@ -79,7 +79,12 @@ impl AccessFlags {
     pub(crate) fn oidc(&self) -> Result<Option<Arc<OidcIssuer>>> {
         let file = self.oidc.as_deref();
         let file = file.filter(|file| !file.as_os_str().is_empty());
-        file.map(oidc::open).transpose()
+        let Some(file) = file else { return Ok(None) };
+        let named = || format!("could not use {}", file.display());
+        let text = text_file::read(file, OIDC_MAX)?;
+        let settings: OidcSettings = serde_json::from_str(&text).with_context(named)?;
+        let client = images::https::client(settings.ca_file.as_deref())?;
+        oidc::watch(settings, client).map(Some).with_context(named)
     }
 
     /// Reads the ACLs.

@@ -8,7 +8,6 @@ use api::authentication::{Authentication, Credentials, MAX_CREDENTIALS_BYTES, Re
 use clap::Args;
 
 use crate::security::warn_if_readable;
-use crate::text_file;
 
 /// Authentication options of masters and agents.
 #[derive(Debug, Clone, Default, Args)]

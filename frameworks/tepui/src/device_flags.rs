@@ -222,7 +222,6 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::machine::{Said, said};
 
     #[derive(Parser)]
     struct Wrapped {
@@ -247,7 +246,7 @@ mod tests {
         fs::write(folder.path().join("gpus.yaml"), text).unwrap();
         let folder = format!("--cdi-dirs={}", folder.path().display());
         let flags = [&["x", &folder], flags].concat();
-        let Said { resources, named } = said(resources).unwrap();
+        let local::AgentResources { resources, named } = flags::agent_resources(resources).unwrap();
         let flags = Wrapped::try_parse_from(flags)?.devices;
         let (resources, devices) = flags.load(resources, &named)?;
         Ok((resources.to_string(), devices))

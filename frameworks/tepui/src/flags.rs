@@ -14,7 +14,7 @@ use types::{
     Scalar,
 };
 
-use crate::{client, text_file};
+use crate::client;
 
 /// Prefix of a value that is read from a file.
 pub(crate) const FILE: &str = "file://";
@@ -92,6 +92,11 @@ pub(crate) fn resources(value: &str) -> Result<Resources, String> {
         text.parse()
     };
     resources.map_err(|error| error.to_string())
+}
+
+/// Parses the resources of an agent, which may set some to zero.
+pub(crate) fn agent_resources(value: &str) -> Result<local::AgentResources, String> {
+    Ok(local::AgentResources::new(resources(value)?, &text(value)?))
 }
 
 /// Parses attributes: `rack:r1;level:10`.

@@ -8,12 +8,13 @@ use std::sync::OnceLock;
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 use mesos_api::verbosity::LogSwitch;
+use os::log_lines;
 use telemetry::Exporter;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, reload};
 
-use crate::{log_lines, output};
+use crate::output;
 
 /// Default log level of daemons.
 const DAEMON_LEVEL: &str = "info";

@@ -9,16 +9,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use api::authority::Grants;
 use clap::{Args, ValueEnum};
+use libproc::Security;
 use libproc::security::HttpAccess;
-use libproc::{Security, env};
-use rand::Rng as _;
 use sdk::SecurityFiles;
 use sdk::security::{SECRET_FILE, TLS_CA, TLS_CERT, TLS_KEY};
 
 /// File name of the authority's private key, beside its certificate.
 pub(crate) const AUTHORITY_KEY: &str = "ca-key.pem";
-/// Length of a secret in bytes: the output length of its hash function.
-const SECRET_BYTES: usize = 32;
 /// Interval at which a daemon checks for a new secret or certificate.
 const LOOK: Duration = Duration::from_secs(10);
 
@@ -137,27 +134,6 @@ impl SecurityFlags {
          --tls-ca",
         )
     }
-
-    /// Returns environment variables with the same meaning. Paths are absolute.
-    pub(crate) fn variables(&self) -> Vec<(&'static str, String)> {
-        let absolute = |path: &Path| -> String {
-            let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-            absolute.display().to_string()
-        };
-        let secrets: Vec<String> = self.secret_file.iter().map(|file| absolute(file)).collect();
-        let mut variables = Vec::new();
-        if !secrets.is_empty() {
-            variables.push((SECRET_FILE, secrets.join(",")));
-        }
-        for (name, file) in [
-            (TLS_CERT, &self.tls_cert),
-            (TLS_KEY, &self.tls_key),
-            (TLS_CA, &self.tls_ca),
-        ] {
-            variables.extend(file.as_deref().map(|file| (name, absolute(file))));
-        }
-        variables
-    }
 }
 
 impl DaemonSecurityFlags {
@@ -252,12 +228,6 @@ async fn keep_fresh(security: Security) {
     }
 }
 
-/// Returns a random key of 256 bits, as hexadecimal digits.
-pub(crate) fn new_key() -> String {
-    let key: [u8; SECRET_BYTES] = env::rng().random();
-    key.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use clap::Parser;
@@ -274,12 +244,19 @@ mod tests {
     fn variables_equal_flags() {
         let words = ["x", "--secret-file=/a,/b", "--http-access=pages"];
         let flags = Wrapped::parse_from(words).flags;
-        let variables = flags.security.variables();
+        let variables = flags.security.files().variables();
         assert_eq!(variables, [(SECRET_FILE, "/a,/b".to_owned())]);
         assert_eq!(flags.flags(), ["--http-access=pages"]);
         let words = ["x", "--secret-file=/a", "--secret-file=/b"];
         let flags = Wrapped::parse_from(words).flags;
-        assert_eq!(flags.security.variables(), variables);
-        assert_eq!(Wrapped::parse_from(["x"]).flags.security.variables(), []);
+        assert_eq!(flags.security.files().variables(), variables);
+        assert_eq!(
+            Wrapped::parse_from(["x"])
+                .flags
+                .security
+                .files()
+                .variables(),
+            []
+        );
     }
 }

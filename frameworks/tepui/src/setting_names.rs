@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 
-use crate::settings::{LIBPROCESS, PREFIXES, described, file};
+use text_file::settings::{LIBPROCESS, PREFIXES, not_expanded, unexpanded};
+
+use crate::settings::described;
 use crate::{guards, mesos};
 
 /// Variable of Apache Mesos with the number of worker threads.
@@ -154,9 +156,9 @@ pub(crate) fn warn_unknown(command: &clap::Command) {
                 tracing::warn!("{} {}", described(&name), no_effect(&names, &name));
             }
         } else if PREFIXES.iter().any(|prefix| name.starts_with(prefix))
-            && let Some(part) = file::unexpanded(&value)
+            && let Some(part) = unexpanded(&value)
         {
-            tracing::warn!("{} {}", described(&name), file::not_expanded(part));
+            tracing::warn!("{} {}", described(&name), not_expanded(part));
         }
     }
 }

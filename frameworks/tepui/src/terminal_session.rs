@@ -15,12 +15,12 @@ use api::session::{Attending, Ended, Input, Resize, Sessioning, Signal, Stream, 
 use crossterm::terminal;
 use libproc::prelude::*;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use os::lifeline::{Asked, Signals};
 use rustix::termios::tcgetwinsize;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::exit::{NOT_RUN, SIGNAL};
-use crate::lifeline::{Asked, Signals};
 use crate::output::{self, OutputError};
 
 /// Maximum number of pieces of [`READ_BYTES`] that are read ahead.

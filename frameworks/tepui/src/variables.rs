@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Result;
+use text_file::env_file;
 
-use crate::{env_file, exit, flags, output};
+use crate::{exit, flags, output};
 
 /// Variables of a command.
 #[derive(Debug, Clone, Default, clap::Args)]

@@ -45,7 +45,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Document>, String> {
 fn tagged(text: &str) -> Result<Vec<Tagged<Content>>, String> {
     let (mut text, mut repairs) = (text.to_owned(), 0);
     loop {
-        let mut options = crate::yaml_options(&text);
+        let mut options = text_file::yaml_options(&text);
         options.legacy_octal_numbers = true; // as in Docker Compose, 0440 is octal
         let error = match serde_saphyr::from_multiple_with_options(&text, options) {
             Ok(documents) => return Ok(documents),

@@ -16,7 +16,10 @@ use agent::{ForwarderOptions, MinFreeDisk, ServiceRange};
 use anyhow::{Context as _, Result, bail};
 use clap::ArgAction;
 use election::{Detector, Masters};
+use local::{AgentResources, task_ports};
 use nix::unistd::geteuid;
+use os::disk_space;
+use os::executable;
 use tokio::signal::unix::{SignalKind, signal};
 use types::{Attributes, FaultDomain, Reservation, ResourceName, Resources, Role};
 
@@ -26,13 +29,10 @@ use crate::commands::daemon::{self, Listen};
 use crate::commands::forwarder;
 use crate::containers::ContainerFlags;
 use crate::device_flags::DeviceFlags;
-use crate::disk_space;
 use crate::fetching::FetcherFlags;
 use crate::flags;
 use crate::guards;
 use crate::images::ImageFlags;
-use crate::local::{executable, task_ports};
-use crate::machine::{self, Said};
 use crate::security::{DaemonSecurityFlags, SECRETS_KEY_FILE};
 
 /// Default work directories: for root, and for other users below the temporary directory.
@@ -89,8 +89,8 @@ pub(crate) struct Args {
     work_dir: Option<PathBuf>,
     /// Resources to offer, such as cpus:4;mem:1024;ports:[31000-32000], or JSON. What is missing of
     /// cpus, mem, disk and ports is detected
-    #[arg(long, env = "MESOS_RESOURCES", value_parser = machine::said)]
-    resources: Option<Said>,
+    #[arg(long, env = "MESOS_RESOURCES", value_parser = flags::agent_resources)]
+    resources: Option<AgentResources>,
     /// Role that gets the resources to which --resources gives no role
     #[arg(long, value_name = "ROLE", env = "MESOS_DEFAULT_ROLE", default_value = "*",
           value_parser = flags::value::<Role>)]
@@ -214,7 +214,7 @@ const LAUNCHERS: &str = "launchers";
 /// Fails if the agent cannot listen or run tasks, or ends by itself.
 pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
     let elected = followed(&args.master)?;
-    let has_ports = |said: &Said| said.named.contains(&ResourceName::PORTS);
+    let has_ports = |given: &AgentResources| given.named.contains(&ResourceName::PORTS);
     // Each `tepui up` on this machine then uses other ports.
     let _ports = match args.resources.as_ref().is_some_and(has_ports) {
         true => None,
@@ -383,7 +383,7 @@ fn options(args: Args, master: std::net::SocketAddr) -> Result<agent::Options> {
     }
     let work_dir = std::fs::canonicalize(&work_dir)
         .with_context(|| format!("could not find {}", work_dir.display()))?;
-    let Said { resources, named } = args.resources.unwrap_or_default();
+    let AgentResources { resources, named } = args.resources.unwrap_or_default();
     let mut hidden = args.security.security.secrets();
     hidden.extend(args.authentication.secrets());
     hidden.extend(std::env::var_os(SECRETS_KEY_FILE).map(PathBuf::from));

@@ -7,8 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::{Context as _, Result, anyhow};
 use libproc::{Node, Security, Upid};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use os::lifeline::{self, Signals};
 
-use crate::lifeline::{self, Signals};
 use crate::output;
 use crate::setting_names::WORKER_THREADS;
 

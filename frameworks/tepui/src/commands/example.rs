@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Subcommand;
+use os::executable;
 
-use crate::local::executable;
 use crate::security::SecurityFlags;
 
 /// Runs one of the example frameworks.

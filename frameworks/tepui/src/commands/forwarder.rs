@@ -11,8 +11,8 @@ use std::time::Duration;
 use agent::{ForwarderOptions, ServiceRange};
 use anyhow::{Context as _, Result};
 use forwarder::{COMMAND, Options};
+use os::executable;
 
-use crate::local::executable;
 use crate::security::DaemonSecurityFlags;
 use crate::{flags, logging};
 
@@ -91,6 +91,7 @@ pub(crate) fn options(place: &Place<'_>, security: &DaemonSecurityFlags) -> Forw
         ],
         variables: security
             .security
+            .files()
             .variables()
             .into_iter()
             .chain(logging::level())

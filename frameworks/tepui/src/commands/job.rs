@@ -7,9 +7,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-
-use crate::local::executable;
-use crate::security::SecurityFlags;
+use os::executable;
 
 /// Variables that name schedulers.
 const SCHEDULER_VARIABLES: [&str; 3] = ["TEPUI_JOBS", "TEPUI_CRON", "TEPUI_SERVICES"];
@@ -29,7 +27,7 @@ impl Job {
     pub(crate) fn start(
         command: &[String],
         master: &str,
-        security: &SecurityFlags,
+        security: &sdk::SecurityFiles,
         variables: Vec<(&'static str, String)>,
     ) -> Result<Job> {
         let executable = executable();

@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use anyhow::Result;
 use archives::{Access, Shown};
 use libproc::security::Keys;
+use local::new_key;
 
 use crate::output::{self, Existing};
-use crate::security::new_key;
 
 /// Creates the shared secret of a cluster, for --secret-file of masters, agents and commands.
 ///

@@ -6,7 +6,7 @@ use anyhow::Result;
 use sdk::Command;
 
 use crate::task_flags::TaskFlags;
-use crate::{command_words, exit, hints, output, text_file};
+use crate::{command_words, exit, hints, output};
 
 /// Name of tasks that run a script.
 pub(crate) const NAME: &str = "script";

@@ -11,14 +11,14 @@ use api::master::{
 use api::secrets::{MAX_SECRET_BYTES, Sealed, SecretName, SecretValue};
 use archives::{Access, Shown};
 use libproc::env::unix_ms;
+use local::new_key;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use types::Role;
 
 use crate::client::{Client, MasterFlag};
 use crate::output::Existing;
 use crate::rights::{self, ClientRights};
-use crate::security::new_key;
-use crate::{flags, format, output, table, text_file};
+use crate::{flags, format, output, table};
 
 /// Maximum size of a key file in bytes.
 const KEY_FILE_MAX: u64 = 64 << 10;

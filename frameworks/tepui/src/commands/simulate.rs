@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use client::Operator;
 use libproc::env::unix_ms;
 use serde_json::{Value, json};
-use types::Role;
+use simulation::{AgentRecord, Outcome, Record, RoleRecord};
+use types::{Role, format_duration};
 
 use crate::client::{Client, MasterFlag};
-use crate::simulation::{AgentRecord, Outcome, Record, RoleRecord};
-use crate::{flags, output, simulation};
+use crate::{flags, output, table};
 
 /// Simulates how long tasks would wait with other agents, weights or quotas.
 ///
@@ -117,13 +118,43 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Returns the results by role.
+fn table_of(outcome: &Outcome) -> String {
+    let headings = [
+        "role",
+        "started",
+        "median wait",
+        "longest wait",
+        "cpus",
+        "stopped",
+        "never started",
+    ];
+    let mut rows = table::new(&headings);
+    let time = |ms: u64| match ms.div_ceil(1_000) {
+        0 => "0secs".to_owned(),
+        seconds => format_duration(Duration::from_secs(seconds)),
+    };
+    for (name, role) in &outcome.roles {
+        rows.add_row(vec![
+            name.to_string(),
+            role.started.to_string(),
+            time(role.median_wait_ms),
+            time(role.longest_wait_ms),
+            format!("{:.0} %", role.cpus_percent),
+            role.stopped.to_string(),
+            role.never_started.to_string(),
+        ]);
+    }
+    table::text(&rows)
+}
+
 fn shown(before: &Outcome, after: Option<&Outcome>) -> String {
     match after {
-        None => before.text(),
+        None => table_of(before),
         Some(after) => format!(
             "Without the changes:\n{}\n\nWith the changes:\n{}",
-            before.text(),
-            after.text()
+            table_of(before),
+            table_of(after)
         ),
     }
 }

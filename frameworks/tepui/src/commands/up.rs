@@ -12,18 +12,17 @@ use api::master::AgentSummary;
 use clap::builder::RangedU64ValueParser;
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use libproc::env::Instant;
+use local::{
+    AGENTS_MAX, AgentResources, Cluster, Directory, Exit, Fate, MASTERS_MAX, Plan, Reaper, START,
+    Schedulers, usual_path,
+};
 use nix::sys::signal::Signal;
+use os::lifeline::{Asked, Signals};
 
 use crate::commands::job::Job;
 use crate::guards;
-use crate::lifeline::{Asked, Signals};
-use crate::local::{
-    AGENTS_MAX, Cluster, Directory, Exit, Fate, MASTERS_MAX, Plan, Reaper, START, Schedulers,
-    usual_path,
-};
-use crate::machine::{self, Said};
-use crate::security::DaemonSecurityFlags;
-use crate::{client, exit, output, table};
+use crate::security::{DaemonSecurityFlags, SECRETS_KEY_FILE};
+use crate::{client, exit, flags, logging, output, table};
 
 /// Runs a cluster on this machine: masters, agents and schedulers.
 ///
@@ -65,8 +64,8 @@ pub(crate) struct Args {
     ip: IpAddr,
     /// Resources of each agent, without ports, which agents share [default: an equal part of this
     /// machine]
-    #[arg(long, value_name = "RESOURCES", value_parser = machine::said)]
-    agent_resources: Option<Said>,
+    #[arg(long, value_name = "RESOURCES", value_parser = flags::agent_resources)]
+    agent_resources: Option<AgentResources>,
     /// Directory for logs, sandboxes and state. It is kept [default: ~/.local/share/tepui/up/PORT, or
     /// /var/lib/tepui-up/PORT for root]
     #[arg(long, value_name = "DIRECTORY")]
@@ -98,20 +97,13 @@ pub(crate) struct Args {
 pub(crate) fn run(args: Args) -> Result<ExitCode> {
     guards::warn_open(&args.security, args.ip);
     let command = (!args.command.is_empty()).then_some(args.command);
-    let plan = Plan {
-        masters: args.masters,
-        agents: args.agents,
-        ip: args.ip,
-        port: args.port,
-        resources: args.agent_resources,
-        work_dir: args.work_dir,
-        keep: args.keep,
-        schedulers: match (args.schedulers, args.no_schedulers || command.is_some()) {
-            (true, _) => Schedulers::Usual,
-            (false, true) => Schedulers::No,
-            (false, false) => Schedulers::Included,
-        },
-        security: args.security,
+    let mut plan = plan(args.agents, &args.security);
+    (plan.masters, plan.ip, plan.port) = (args.masters, args.ip, args.port);
+    (plan.resources, plan.work_dir, plan.keep) = (args.agent_resources, args.work_dir, args.keep);
+    plan.schedulers = match (args.schedulers, args.no_schedulers || command.is_some()) {
+        (true, _) => Schedulers::Usual,
+        (false, true) => Schedulers::No,
+        (false, false) => Schedulers::Included,
     };
     let is_usual = plan.work_dir.is_none() && !plan.keep && plan.port > 0 && command.is_none();
     let fresh = args.fresh;
@@ -122,6 +114,18 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
         };
         session_of(prepare, command).await
     })
+}
+
+/// Returns the plan of a temporary cluster of this program.
+pub(crate) fn plan(agents: u16, security: &DaemonSecurityFlags) -> Plan {
+    let mut plan = Plan::new(os::executable(), agents);
+    plan.security = security.security.files();
+    plan.variables
+        .extend(logging::audit_log().map(|(name, path)| (name, path.into())));
+    (plan.flags, plan.scheduler_variables) = (security.flags(), security.grants_variable());
+    let key_file = std::env::var_os(SECRETS_KEY_FILE).filter(|file| !file.is_empty());
+    plan.key_file = key_file.map(PathBuf::from);
+    plan
 }
 
 /// Prepares a cluster in the usual directory for its port, or in a temporary one if that is not possible.
@@ -151,12 +155,17 @@ fn usual_cluster(plan: Plan, is_fresh: bool) -> Result<Cluster> {
     }
 }
 
-/// Runs a cluster from its start to its end.
+/// Runs a command on a temporary cluster.
 ///
 /// # Errors
 /// Fails if it cannot be started, or exits by itself.
-pub(crate) async fn session(plan: Plan, command: Option<Vec<String>>) -> Result<ExitCode> {
-    session_of(|| Cluster::new(plan), command).await
+pub(crate) async fn session(
+    agents: u16,
+    security: &DaemonSecurityFlags,
+    command: Vec<String>,
+) -> Result<ExitCode> {
+    let prepare = || Cluster::new(plan(agents, security));
+    session_of(prepare, Some(command)).await
 }
 
 async fn session_of(
@@ -164,7 +173,7 @@ async fn session_of(
     command: Option<Vec<String>>,
 ) -> Result<ExitCode> {
     let mut signals = Signals::take().context("could not handle signals")?;
-    let mut reaper = Reaper::new()?;
+    let mut reaper = Reaper::new(output::note)?;
     let mut cluster = prepare()?;
     let outcome = live(&mut cluster, &mut reaper, &mut signals, command).await;
     let (fate, path) = (cluster.fate(), cluster.path().to_owned());
@@ -198,9 +207,10 @@ async fn live(
     command: Option<Vec<String>>,
 ) -> Result<ExitCode> {
     let progress = progress();
+    let show = |step| progress.set_message(step);
     let since = Instant::now();
     let started = tokio::select! {
-        agents = cluster.start(&progress) => Ok(agents?),
+        agents = cluster.start(&show) => Ok(agents?),
         ended = reaper.next() => Err(Some(ended)),
         _ = signals.next() => Err(None),
     };
@@ -239,7 +249,12 @@ async fn live(
     match command {
         Some(command) => {
             output::note(&summary(cluster, since.elapsed()));
-            let job = Job::start(&command, master, cluster.security(), cluster.variables())?;
+            let job = Job::start(
+                &command,
+                master,
+                &cluster.plan().security,
+                cluster.variables(),
+            )?;
             attend(cluster, reaper, signals, Some(job)).await
         }
         None => {
@@ -357,7 +372,7 @@ fn described(cluster: &Cluster, agents: &[AgentSummary], took: Duration) -> Stri
     let path = cluster.path().display();
     // Any master redirects browsers to the leading one.
     let first = master.split(',').next().unwrap_or_default();
-    let variables = cluster.security().variables();
+    let variables = cluster.plan().security.variables();
     let scheme = match variables.iter().any(|(name, _)| name.contains("TLS")) {
         true => "https",
         false => "http",

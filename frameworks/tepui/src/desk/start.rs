@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Result;
+use os::disk_space;
 use sdk::desk::Served;
 use sdk::{KeptIn, Options, Remote};
 use types::{DRAIN_LABEL, DRAIN_WAIT, FrameworkCapability, FrameworkInfo, Role};
 
 use crate::client::MasterFlag;
 use crate::guards;
-use crate::{disk_space, flags, output};
+use crate::{flags, output};
 
 /// Options of all schedulers.
 #[derive(Debug, clap::Args)]

@@ -12,13 +12,13 @@ use anyhow::{Context as _, Result, anyhow};
 use api::session::SessionError;
 use libproc::AskError;
 use libproc::env::Instant;
+use os::lifeline::{Asked, Signals};
 use sdk::{Framework as _, Handle, Master, TaskUpdate};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use types::{AgentId, FrameworkInfo, TaskState};
 
 use crate::client::{self, Client, MASTER_LOST};
-use crate::lifeline::{Asked, Signals};
 use crate::run::feeding::{Feeding, holding};
 use crate::run::outcome::Outcome;
 use crate::run::printer::{Printer, Style};

@@ -15,6 +15,7 @@ use api::secrets::SecretName;
 use archives::Shown;
 use entities::{Condition, Snapshot};
 use libproc::env::Instant;
+use local::temporary;
 use sdk::executable::Executable;
 use sdk::placement::Constraint;
 use sdk::programs::{self, Opened};
@@ -34,7 +35,6 @@ use super::room::{self, Part};
 use super::{backup, gateway, remove};
 use crate::commands::daemon;
 use crate::commands::services::{ServicesFlag, closed, ready, url};
-use crate::local::temporary;
 use crate::variables::EnvFlags;
 use crate::{exit, flags, output, uploading};
 

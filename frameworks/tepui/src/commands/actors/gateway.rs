@@ -17,7 +17,7 @@ use services::view::AppView;
 
 use super::deployed::{Cluster, http_address};
 use crate::commands::services::ServicesFlag;
-use crate::{output, table, text_file};
+use crate::{output, table};
 
 /// Maximum time for a host to accept a connection.
 const CONNECTING: Duration = Duration::from_secs(3);

@@ -141,7 +141,7 @@ fn units(args: &Args) -> Result<Vec<Unit>> {
 }
 
 /// Returns the lines of a settings file without effect.
-fn spelling(file: &Path, content: &settings::file::Content, names: &Names) -> Vec<Finding> {
+fn spelling(file: &Path, content: &text_file::settings::Content, names: &Names) -> Vec<Finding> {
     let finding = |line, text| Finding {
         level: Level::Warning,
         place: Some(Place {
@@ -172,7 +172,8 @@ mod tests {
 
     #[test]
     fn misspelled_settings_are_found() {
-        let content = settings::file::parse("MESOS_IP=10.0.0.1\nMESOS_MASTRES=a,b\nexport A=1\n");
+        let content =
+            text_file::settings::parse("MESOS_IP=10.0.0.1\nMESOS_MASTRES=a,b\nexport A=1\n");
         let findings = spelling(Path::new("f"), &content, &Names::new(&Cli::command()));
         let found = findings.iter().map(|finding| {
             let line = finding.place.as_ref().map(|place| place.line);
@@ -193,7 +194,7 @@ mod tests {
             text.replace("\n#MESOS", "\nMESOS")
                 .replace("\n#TEPUI", "\nTEPUI"),
         ] {
-            let content = settings::file::parse(&text);
+            let content = text_file::settings::parse(&text);
             assert!(content.settings.len() > 1);
             let findings = spelling(Path::new("f"), &content, &Names::new(&Cli::command()));
             assert_eq!(findings, []);

@@ -163,7 +163,7 @@ impl Unit {
     /// Returns a daemon with the command line and the environment of this process.
     pub(super) fn of_command(words: &[String]) -> Unit {
         let ours = |name: &String| {
-            settings::PREFIXES
+            text_file::settings::PREFIXES
                 .iter()
                 .any(|prefix| name.starts_with(prefix))
         };
@@ -195,7 +195,7 @@ impl Unit {
     }
 
     /// Sets the variables of a settings file.
-    pub(super) fn take(&mut self, file: &Path, content: &settings::file::Content) {
+    pub(super) fn take(&mut self, file: &Path, content: &text_file::settings::Content) {
         for setting in &content.settings {
             let place = Place {
                 file: file.to_owned(),
@@ -337,7 +337,7 @@ mod tests {
     fn unit(name: &str, lines: &str) -> Unit {
         let (_, text) = PACKAGED.iter().find(|(known, _)| *known == name).unwrap();
         let mut unit = Unit::parse(name, text);
-        unit.take(Path::new("f"), &settings::file::parse(lines));
+        unit.take(Path::new("f"), &text_file::settings::parse(lines));
         unit
     }
 

@@ -194,7 +194,7 @@ mod tests {
         });
         let text = yaml(&value, 0);
         let read =
-            crate::definition::parse(&text).unwrap_or_else(|error| panic!("{error:#}\n{text}"));
+            text_file::definition::parse(&text).unwrap_or_else(|error| panic!("{error:#}\n{text}"));
         let mut expected = value;
         expected["services"]["web"]["command"][2] = json!("$$HOME\n");
         assert_eq!(read, expected, "{text}");

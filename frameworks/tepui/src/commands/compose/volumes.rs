@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use libproc::env::Instant;
+use local::temporary;
 use services::compose::{Converted, Existing, Project, Target, volumes_root};
 use services::path::PathId;
 use services::protocol::Volumes;
@@ -17,7 +18,6 @@ use super::deployed::State;
 use super::project::variables;
 use crate::client::Client as Master;
 use crate::commands::services::Client;
-use crate::local::temporary;
 use crate::output;
 
 /// Maximum time for connected agents to delete volumes.

@@ -7,10 +7,10 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use os::executable;
 use serde_json::Value as Json;
 
 use super::redact::{REMOVED, Redactor};
-use crate::local::executable;
 
 /// Maximum time for a command.
 const COMMAND: Duration = Duration::from_secs(20);

@@ -9,9 +9,9 @@ use std::path::Path;
 
 use libproc::security::Keys;
 use serde_json::Value as Json;
+use text_file::settings::Setting;
 
 use crate::setting_names::Names;
-use crate::settings::file::Setting;
 
 /// Replaces a secret.
 pub(super) const REMOVED: &str = "(removed)";
@@ -195,7 +195,6 @@ mod tests {
 
     use super::*;
     use crate::cli::Cli;
-    use crate::settings::file;
 
     #[test]
     fn secrets_are_removed_by_value() {
@@ -240,7 +239,7 @@ mod tests {
     fn settings_show_harmless_values_only() {
         let text = "MESOS_IP=10.0.0.1\nTEPUI_SECRET_FILE=/etc/key\nMESOS_DOCKER_CONFIG={\"auths\":1}\n\
                     MESOS_EXECUTOR_ENVIRONMENT_VARIABLES={\"A\":\"b\"}\nAWS_REGION=eu\n";
-        let content = file::parse(text);
+        let content = text_file::settings::parse(text);
         let shown = Redactor::default().settings(&content.settings, &Names::new(&Cli::command()));
         let is = "1: MESOS_IP=10.0.0.1\n2: TEPUI_SECRET_FILE=/etc/key\n\
                   3: MESOS_DOCKER_CONFIG=(removed)\n\

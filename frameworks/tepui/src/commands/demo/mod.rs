@@ -3,14 +3,14 @@
 mod chart;
 mod sharing;
 
-use std::net::{IpAddr, Ipv4Addr};
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::builder::RangedU64ValueParser;
+use local::AGENTS_MAX;
+use os::executable;
 
 use crate::commands::up;
-use crate::local::{AGENTS_MAX, Plan, Schedulers, executable};
 use crate::output;
 use crate::security::DaemonSecurityFlags;
 
@@ -54,23 +54,12 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     if let Some(What::Sharing(args)) = &args.what {
         return sharing::run(args);
     }
-    let plan = Plan {
-        masters: 1,
-        agents: args.agents,
-        ip: IpAddr::V4(Ipv4Addr::LOCALHOST),
-        port: 0,
-        resources: None,
-        work_dir: None,
-        keep: false,
-        schedulers: Schedulers::No,
-        security: args.security.clone(),
-    };
     let tepui = executable().to_string_lossy().into_owned();
     let mut command = vec![tepui, "example".to_owned(), "wordcount".to_owned()];
     if args.http {
         command.push("--http".to_owned());
     }
-    let code = super::alone(up::session(plan, Some(command)))?;
+    let code = super::alone(up::session(args.agents, &args.security, command))?;
     output::note("\nThe cluster has been removed. Start one that keeps running with `tepui up`.");
     Ok(code)
 }

@@ -3,25 +3,22 @@
 
 use std::convert::Infallible;
 use std::fmt::Write as _;
-use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use archives::Access;
-use indicatif::ProgressBar;
 use jobs::queue::{Limits, Queue};
 use jobs::spec::{Array, Command, Spec};
+use local::{AgentResources, Cluster, Plan, Reaper};
+use os::lifeline::Signals;
 use sdk::Remote;
 use tokio::time::{Instant, sleep, sleep_until};
 use types::{FrameworkInfo, ResourceName, Resources};
 
 use super::chart;
 use crate::client::{Client, MasterFlag};
-use crate::lifeline::Signals;
-use crate::local::{Cluster, Plan, Reaper, Schedulers};
-use crate::machine::Said;
 use crate::output::Existing;
 use crate::security::DaemonSecurityFlags;
 use crate::{commands, exit, output, table};
@@ -120,7 +117,7 @@ pub(super) fn capacity() -> f64 {
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
     commands::alone(async {
         let mut signals = Signals::take().context("could not handle signals")?;
-        let mut reaper = Reaper::new()?;
+        let mut reaper = Reaper::new(output::note)?;
         output::note(&format!(
             "static partitions: {AGENTS} clusters with one agent and one framework each"
         ));
@@ -150,20 +147,12 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
 }
 
 fn plan(agents: u16) -> Plan {
-    Plan {
-        masters: 1,
-        agents,
-        ip: IpAddr::V4(Ipv4Addr::LOCALHOST),
-        port: 0,
-        resources: Some(Said {
-            resources: Resources::new().cpus(CPUS.into()).mem_mib(4_096),
-            named: Vec::new(),
-        }),
-        work_dir: None,
-        keep: false,
-        schedulers: Schedulers::No,
-        security: DaemonSecurityFlags::default(),
-    }
+    let mut plan = commands::up::plan(agents, &DaemonSecurityFlags::default());
+    plan.resources = Some(AgentResources {
+        resources: Resources::new().cpus(CPUS.into()).mem_mib(4_096),
+        named: Vec::new(),
+    });
+    plan
 }
 
 /// Starts clusters, runs all jobs on them, and stops the clusters in any case.
@@ -187,7 +176,7 @@ async fn live(
 ) -> Result<Measured> {
     let start = async {
         for cluster in &mut *clusters {
-            cluster.start(&ProgressBar::hidden()).await?;
+            cluster.start(&drop).await?;
         }
         anyhow::Ok(())
     };
@@ -217,7 +206,7 @@ async fn live(
     }
 }
 
-fn death(clusters: &mut [Cluster], pid: i32, how: crate::local::Exit) -> anyhow::Error {
+fn death(clusters: &mut [Cluster], pid: i32, how: local::Exit) -> anyhow::Error {
     match clusters.iter_mut().find_map(|it| it.died(pid, how)) {
         Some(died) => died.into(),
         None => anyhow!("process {pid} ended with {how}"),

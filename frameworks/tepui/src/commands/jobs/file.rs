@@ -7,10 +7,11 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use jobs::spec::{After, Indices, Spec};
 use sdk::retry::Retries;
 use serde_json::{Map, Value, json};
+use text_file::definition;
 use types::{Resource, ResourceName, Resources, Scalar};
 
 use super::user::default_user;
-use crate::{definition, flags};
+use crate::flags;
 
 /// Maximum size of a file with jobs, in bytes. A message to the queue has room for it.
 const FILE_MAX: u64 = 12 << 20;

@@ -8,9 +8,9 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Result, anyhow};
 use mpi::{Launching, Mpiexec};
+use os::executable;
 
 use crate::exit;
-use crate::local::executable;
 
 /// Path of the launcher.
 #[derive(Debug)]

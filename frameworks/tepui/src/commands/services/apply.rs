@@ -8,12 +8,13 @@ use serde_json::{Value, json};
 use services::path::PathId;
 use services::protocol::{Apply, Foresee};
 use services::scheduler::Impossibles;
+use text_file::definition;
 
 use super::change::{ChangeFlags, finish};
 use super::client::Client;
 use super::preview;
 use crate::commands::compose;
-use crate::{commands, definition, exit, output};
+use crate::{commands, exit, output};
 
 /// Maximum size of a file with apps, in bytes. A message to the scheduler has room for it.
 pub(super) const FILE_MAX: u64 = 12 << 20;

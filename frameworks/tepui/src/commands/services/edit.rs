@@ -12,11 +12,12 @@ use services::definition::definition as of_app;
 use services::path::PathId;
 use services::protocol::List;
 use services::scheduler::Impossibles;
+use text_file::definition;
 
 use super::apply::{FILE_MAX, Removal, apply};
 use super::change::ChangeFlags;
 use super::client::{Client, ServicesFlag};
-use crate::{commands, definition, flags, output};
+use crate::{commands, flags, output};
 
 /// Editor to use if neither VISUAL nor EDITOR is set.
 const EDITOR: &str = "vi";

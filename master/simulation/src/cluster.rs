@@ -1,0 +1,659 @@
+//! The simulated cluster: frameworks launch whatever they are offered.
+
+mod preemption;
+mod time_limits;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use allocator::{
+    AgentEntry, Allocation, Allocator, Command, FrameworkEntry, Obstacle, Options, RequestEntry,
+    Traits, Weight,
+};
+use anyhow::{Result, bail};
+use types::{
+    AgentId, AgentInfo, Constraint, Filters, FrameworkId, Priority, Quota, ResourceLimits,
+    ResourceName, ResourceQuantities, Resources, Role, TaskRequest,
+};
+
+use super::outcome::{Outcome, RoleOutcome};
+use super::trace::{AgentRecord, Record, RoleRecord, TasksRecord, milliseconds};
+
+/// Interval at which tasks are stopped for others, in milliseconds, as in a master.
+const PREEMPTION_MS: u64 = 1_000;
+/// Maximum time in milliseconds in which nothing runs, because the agents are kept for tasks that cannot start.
+const IDLE_MAX_MS: u64 = 24 * 3_600_000;
+
+/// What happens next.
+#[derive(Debug)]
+enum Step {
+    Record(Record),
+    /// The task with this number ends.
+    End(u64),
+    /// Tasks are stopped for others that wait.
+    Preempt,
+    /// The allocator has something to do.
+    Wake,
+}
+
+/// Equal tasks of a framework.
+#[derive(Debug)]
+struct Group {
+    /// One task.
+    request: TaskRequest,
+    /// Submissions with waiting tasks, the oldest first.
+    waiting: VecDeque<Submission>,
+    running: BTreeMap<AgentId, u32>,
+}
+
+#[derive(Debug, Clone)]
+struct Submission {
+    since_ms: u64,
+    runs_ms: u64,
+    count: u32,
+}
+
+/// A running task.
+#[derive(Debug)]
+struct Running {
+    framework: FrameworkId,
+    request: String,
+    role: Role,
+    /// True if it can be stopped for others.
+    is_low: bool,
+    agent: AgentId,
+    resources: Resources,
+    started_ms: u64,
+    runs_ms: u64,
+    /// When it ends at the latest. `None`: it has no time limit.
+    ends_by_ms: Option<u64>,
+}
+
+struct Simulation {
+    allocator: Allocator,
+    now_ms: u64,
+    /// Steps by time, in the order in which they were planned.
+    steps: BTreeMap<(u64, u64), Step>,
+    sequence: u64,
+    /// Number of planned records and ends of tasks.
+    pending: usize,
+    is_preempting: bool,
+    /// True if nothing has changed since no tasks could be stopped for others.
+    is_settled: bool,
+    wakes_ms: Option<u64>,
+    /// When the allocator has to be told the time limits of running tasks.
+    limits_due_ms: u64,
+    quotas: BTreeMap<Role, Quota>,
+    agents: BTreeMap<AgentId, Resources>,
+    frameworks: BTreeMap<FrameworkId, Vec<Group>>,
+    running: BTreeMap<u64, Running>,
+    outcome: Outcome,
+    cpu_ms: f64,
+}
+
+/// Runs a trace until all tasks that have room have ended.
+///
+/// # Errors
+/// Fails if a name in the trace is invalid, or it describes no agent.
+pub fn simulate(records: &[Record]) -> Result<Outcome> {
+    let joins = |record: &Record| matches!(record, Record::Agent(it) if it.resources.is_some());
+    if !records.iter().any(joins) {
+        bail!(
+            r#"the trace describes no agent: add one, such as {{"agent": "n1", "resources": "cpus:16;mem:65536"}}"#
+        );
+    }
+    let mut simulation = Simulation {
+        allocator: Allocator::new(Options::default()),
+        now_ms: 0,
+        steps: BTreeMap::new(),
+        sequence: 0,
+        pending: 0,
+        is_preempting: false,
+        is_settled: false,
+        wakes_ms: None,
+        limits_due_ms: 0,
+        quotas: BTreeMap::new(),
+        agents: BTreeMap::new(),
+        frameworks: BTreeMap::new(),
+        running: BTreeMap::new(),
+        outcome: Outcome::default(),
+        cpu_ms: 0.0,
+    };
+    for record in records {
+        simulation.plan(milliseconds(record.at())?, Step::Record(record.clone()));
+    }
+    simulation.run()
+}
+
+impl Group {
+    fn waits(&self) -> u32 {
+        self.waiting.iter().map(|submission| submission.count).sum()
+    }
+
+    /// Returns the request for the waiting tasks.
+    fn entry(&self) -> RequestEntry {
+        RequestEntry {
+            tasks: TaskRequest {
+                count: self.waits(),
+                ..self.request.clone()
+            },
+            running: self.running.clone(),
+        }
+    }
+
+    /// Takes the task that has waited longest.
+    fn take(&mut self) -> Option<(u64, u64)> {
+        let first = self.waiting.front_mut()?;
+        let times = (first.since_ms, first.runs_ms);
+        first.count -= 1;
+        if first.count == 0 {
+            self.waiting.pop_front();
+        }
+        Some(times)
+    }
+}
+
+impl Simulation {
+    fn plan(&mut self, at_ms: u64, step: Step) {
+        self.sequence += 1;
+        self.pending += usize::from(matches!(step, Step::Record(_) | Step::End(_)));
+        self.steps.insert((at_ms, self.sequence), step);
+    }
+
+    fn run(mut self) -> Result<Outcome> {
+        // Time, and cpu time of the agents, when the last task ended or the trace changed something.
+        let (mut ended_ms, mut ended_cpu_ms) = (0, 0.0);
+        while self.continues(ended_ms)
+            && let Some(((at_ms, _), step)) = self.steps.pop_first()
+        {
+            let was_idle = self.pending == 0;
+            let cpus: f64 = self
+                .agents
+                .values()
+                .map(|it| it.total_cpus().as_f64())
+                .sum();
+            self.cpu_ms += cpus * (at_ms - self.now_ms) as f64;
+            self.now_ms = at_ms;
+            self.apply(step)?;
+            let next = self.steps.first_key_value();
+            if next.is_none_or(|((next_ms, _), _)| *next_ms > at_ms) {
+                self.allocate();
+            }
+            if !was_idle || self.pending > 0 {
+                (ended_ms, ended_cpu_ms) = (self.now_ms, self.cpu_ms);
+            }
+        }
+        for group in self.frameworks.values().flatten() {
+            let role = self
+                .outcome
+                .roles
+                .entry(group.request.role.clone())
+                .or_default();
+            role.never_started += u64::from(group.waits());
+        }
+        self.outcome.duration_ms = ended_ms;
+        self.outcome.finish(ended_cpu_ms);
+        Ok(self.outcome)
+    }
+
+    /// Returns whether further steps can change the outcome. `ended_ms`: when the last task ended.
+    fn continues(&mut self, ended_ms: u64) -> bool {
+        let next = self.steps.first_key_value();
+        let is_now = next.is_some_and(|((next_ms, _), _)| *next_ms == self.now_ms);
+        let is_idle_too_long = self.now_ms - ended_ms >= IDLE_MAX_MS;
+        self.pending > 0 || is_now || (!is_idle_too_long && self.waits_for_kept_agents())
+    }
+
+    /// Returns whether a task waits only because agents are kept for others.
+    fn waits_for_kept_agents(&mut self) -> bool {
+        let groups = self.frameworks.iter();
+        let groups = groups.flat_map(|(id, groups)| groups.iter().map(move |group| (id, group)));
+        let mut waiting = groups.filter(|(_, group)| !group.waiting.is_empty());
+        let is_kept = |it: &Obstacle| matches!(it, Obstacle::Gang | Obstacle::Held);
+        waiting.any(|(id, group)| {
+            let entry = group.entry();
+            let checks = self.allocator.check_request(id, &entry, self.now_ms);
+            let mut obstacles = checks.iter().map(|check| &check.obstacles);
+            obstacles.any(|all| !all.is_empty() && all.iter().all(is_kept))
+        })
+    }
+
+    fn apply(&mut self, step: Step) -> Result<()> {
+        self.is_settled &= matches!(step, Step::Preempt);
+        match step {
+            Step::Record(record) => {
+                self.pending -= 1;
+                match record {
+                    Record::Agent(record) => self.change_agent(&record)?,
+                    Record::Tasks(record) => self.submit(&record)?,
+                    Record::Role(record) => self.change_role(&record)?,
+                }
+            }
+            Step::End(number) => {
+                self.pending -= 1;
+                self.end(number);
+            }
+            Step::Preempt => {
+                self.is_preempting = false;
+                self.is_settled = !self.stop_for_others();
+            }
+            Step::Wake => self.wakes_ms = None,
+        }
+        Ok(())
+    }
+
+    fn change_agent(&mut self, record: &AgentRecord) -> Result<()> {
+        let id = AgentId::new(record.agent.as_str())?;
+        let here = self.running.iter().filter(|(_, task)| task.agent == id);
+        for number in here.map(|(number, _)| *number).collect::<Vec<u64>>() {
+            self.repeat(number); // the agent is replaced, or gone
+        }
+        self.allocator.remove_agent(&id);
+        self.agents.remove(&id);
+        if let Some(resources) = &record.resources {
+            let resources: Resources = resources.parse()?;
+            let info = AgentInfo {
+                attributes: record.attributes.parse()?,
+                ..AgentInfo::new(record.hostname(), 5051, resources.clone())
+            };
+            self.allocator.add_agent(AgentEntry {
+                traits: Traits::from(&info),
+                ..AgentEntry::new(id.clone(), resources.clone())
+            });
+            self.agents.insert(id, resources);
+        }
+        Ok(())
+    }
+
+    fn change_role(&mut self, record: &RoleRecord) -> Result<()> {
+        let role = record.role.clone();
+        if let Some(weight) = record.weight {
+            let weight = Weight::from_f64(weight)?;
+            self.allocator.update_weights([(role.clone(), weight)]);
+        }
+        let quota = self.quotas.entry(role.clone()).or_default();
+        if let Some(guarantee) = &record.guarantee {
+            quota.guarantees = guarantee.parse()?;
+        }
+        if let Some(limit) = &record.limit {
+            quota.limits = limits(limit)?;
+        }
+        let quota = quota.clone();
+        self.allocator.set_quotas([(role, quota)]);
+        Ok(())
+    }
+
+    fn submit(&mut self, record: &TasksRecord) -> Result<()> {
+        let id =
+            FrameworkId::new(format!("{} of {}", record.framework, record.role).replace('/', "-"))?;
+        if !self.frameworks.contains_key(&id) {
+            let mut entry = FrameworkEntry::new(id.clone(), [record.role.clone()]);
+            entry
+                .capabilities
+                .insert(types::FrameworkCapability::GpuResources);
+            self.allocator.add_framework(entry);
+        }
+        let groups = self.frameworks.entry(id.clone()).or_default();
+        let limit_ms = record.time_limit.map(milliseconds).transpose()?;
+        let request = TaskRequest {
+            role: record.role.clone(),
+            constraints: record.constraints.clone(),
+            priority: record.priority,
+            gang: record.gang,
+            time_limit: limit_ms.map(Duration::from_millis),
+            ..TaskRequest::new(format!("tasks {}", self.sequence), record.need.parse()?, 0)
+        };
+        self.sequence += 1;
+        let submission = Submission {
+            since_ms: self.now_ms,
+            runs_ms: milliseconds(record.runs)?.min(limit_ms.unwrap_or(u64::MAX)),
+            count: record.tasks,
+        };
+        let is_alike = |group: &&mut Group| !record.gang && group.request.is_like(&request);
+        match groups.iter_mut().find(is_alike) {
+            Some(group) => group.waiting.push_back(submission),
+            None => groups.push(Group {
+                request,
+                waiting: VecDeque::from([submission]),
+                running: BTreeMap::new(),
+            }),
+        }
+        self.request(&id);
+        Ok(())
+    }
+
+    /// Sends the requests of a framework to the allocator.
+    fn request(&mut self, id: &FrameworkId) {
+        let Some(groups) = self.frameworks.get_mut(id) else {
+            return;
+        };
+        groups.retain(|group| !group.waiting.is_empty() || !group.running.is_empty());
+        let entries = groups.iter().map(Group::entry);
+        self.allocator.set_requests(id, entries.collect());
+    }
+
+    /// Runs rounds until nothing more is offered, and launches all tasks.
+    fn allocate(&mut self) {
+        self.tell_time_limits();
+        loop {
+            let round = self.allocator.allocate(self.now_ms);
+            if round.is_empty() {
+                break;
+            }
+            for offer in round {
+                self.launch(offer);
+            }
+        }
+        if !self.is_preempting && !self.is_settled && self.claims().next().is_some() {
+            self.is_preempting = true;
+            self.plan(self.now_ms + PREEMPTION_MS, Step::Preempt);
+        }
+        let next = self.allocator.next_expiry_ms();
+        let next = next.filter(|next_ms| *next_ms > self.now_ms);
+        if let Some(next_ms) = next.filter(|next| self.wakes_ms.is_none_or(|wakes| *next < wakes)) {
+            self.wakes_ms = Some(next_ms);
+            self.plan(next_ms, Step::Wake);
+        }
+    }
+
+    fn group_of(&mut self, framework: &FrameworkId, request: &str) -> Option<&mut Group> {
+        let groups = self.frameworks.get_mut(framework)?;
+        groups
+            .iter_mut()
+            .find(|group| group.request.name == request)
+    }
+
+    fn launch(&mut self, offer: Allocation) {
+        let Some(tasks) = offer.request.clone() else {
+            return;
+        };
+        let now_ms = self.now_ms;
+        let (mut left, mut launched) = (offer.resources.clone(), 0);
+        for _ in 0..tasks.count {
+            let Some(group) = self.group_of(&offer.framework, &tasks.request) else {
+                break;
+            };
+            let found = left.find(&group.request.need, &offer.role);
+            let Some((resources, (since_ms, runs_ms))) =
+                found.and_then(|it| Some((it, group.take()?)))
+            else {
+                break;
+            };
+            *group.running.entry(offer.agent.clone()).or_default() += 1;
+            left -= &resources;
+            launched += 1;
+            let is_low = group.request.priority == Priority::Low;
+            let limit = group.request.time_limit;
+            self.of_role(&offer.role).waits_ms.push(now_ms - since_ms);
+            self.plan(now_ms + runs_ms, Step::End(self.sequence + 1));
+            let task = Running {
+                framework: offer.framework.clone(),
+                request: tasks.request.clone(),
+                role: offer.role.clone(),
+                is_low,
+                agent: offer.agent.clone(),
+                resources,
+                started_ms: now_ms,
+                runs_ms,
+                ends_by_ms: limit.map(|limit| now_ms + limit.as_millis() as u64),
+            };
+            self.running.insert(self.sequence, task);
+        }
+        let rest = Allocation {
+            resources: left,
+            ..offer
+        };
+        let filters = Filters::NONE;
+        let used = Command::UseOffer {
+            rest,
+            launched,
+            filters,
+        };
+        self.allocator.apply(used, now_ms);
+    }
+
+    fn of_role(&mut self, role: &Role) -> &mut RoleOutcome {
+        self.outcome.roles.entry(role.clone()).or_default()
+    }
+
+    /// Ends a task. Returns it, and its role.
+    fn end(&mut self, number: u64) -> Option<(Running, Role)> {
+        let task = self.running.remove(&number)?;
+        let group = self.group_of(&task.framework, &task.request)?;
+        let role = group.request.role.clone();
+        if let Some(count) = group.running.get_mut(&task.agent) {
+            *count -= 1;
+        }
+        group.running.retain(|_, count| *count > 0);
+        let mut constraints = group.request.constraints.iter();
+        let compares = constraints.any(Constraint::is_of_siblings);
+        let ran_ms = (self.now_ms - task.started_ms) as f64;
+        self.of_role(&role).cpu_ms += ran_ms * task.resources.total_cpus().as_f64();
+        let freed = Allocation {
+            framework: task.framework.clone(),
+            role: role.clone(),
+            agent: task.agent.clone(),
+            resources: task.resources.clone(),
+            request: None,
+        };
+        self.allocator.apply(Command::Recover(freed), self.now_ms);
+        if compares {
+            self.request(&task.framework);
+        }
+        Some((task, role))
+    }
+
+    /// Stops a task, which starts again from the beginning.
+    fn repeat(&mut self, number: u64) {
+        let Some((task, role)) = self.end(number) else {
+            return;
+        };
+        self.of_role(&role).stopped += 1;
+        let submission = Submission {
+            since_ms: self.now_ms,
+            runs_ms: task.runs_ms,
+            count: 1,
+        };
+        if let Some(group) = self.group_of(&task.framework, &task.request) {
+            group.waiting.push_front(submission);
+        }
+        self.request(&task.framework);
+    }
+}
+
+/// Parses limits of resources, such as `cpus:4;gpus:0`. Unlike an amount, a limit can be 0.
+fn limits(text: &str) -> Result<ResourceLimits> {
+    let amounts: ResourceQuantities = text.parse()?;
+    let mut limits = ResourceLimits::new();
+    for (name, _) in text.split(';').filter_map(|part| part.split_once(':')) {
+        let name = ResourceName::new(name.trim())?;
+        let limit = amounts.get(&name); // 0 if it is missing
+        limits = limits.with(name, limit);
+    }
+    Ok(limits)
+}
+
+#[cfg(test)]
+mod tests {
+    use types::Scalar;
+
+    use super::super::trace::parse;
+    use super::*;
+
+    #[test]
+    fn limit_can_be_zero() {
+        let expected = ResourceLimits::new()
+            .with(ResourceName::CPUS, Scalar::from_units(8))
+            .with(ResourceName::GPUS, Scalar::ZERO);
+        assert_eq!(limits("cpus:8.0; gpus:0.0").unwrap(), expected);
+    }
+
+    fn run(lines: &[&str]) -> Vec<(String, u64, u64, u64, u64)> {
+        let outcome = simulate(&parse(&lines.join("\n")).unwrap()).unwrap();
+        let roles = outcome.roles.into_iter();
+        let line = |(role, it): (Role, RoleOutcome)| {
+            let waits = (it.median_wait_ms / 1_000, it.longest_wait_ms / 1_000);
+            (
+                role.to_string(),
+                it.started,
+                waits.0,
+                waits.1,
+                it.stopped + it.never_started,
+            )
+        };
+        roles.map(line).collect()
+    }
+
+    const AGENT: &str = r#"{"agent": "n1", "resources": "cpus:2;mem:100"}"#;
+
+    #[test]
+    fn tasks_wait_for_others_to_end() {
+        let tasks = r#"{"tasks": 5, "need": "cpus:1", "runs": 10}"#;
+        let huge = r#"{"tasks": 1, "need": "cpus:3", "runs": 10, "role": "a"}"#;
+        let outcome = run(&[AGENT, tasks, huge]);
+        assert_eq!(
+            outcome,
+            [("*".into(), 5, 10, 20, 0), ("a".into(), 0, 0, 0, 1)]
+        );
+    }
+
+    #[test]
+    fn urgent_task_stops_a_preemptible_one() {
+        let low = r#"{"tasks": 2, "need": "cpus:1", "runs": 100, "priority": "low"}"#;
+        let high = r#"{"at": 50, "tasks": 1, "need": "cpus:1", "runs": 10, "priority": "high"}"#;
+        assert_eq!(run(&[AGENT, low, high]), [("*".into(), 4, 0, 10, 1)]);
+    }
+
+    #[test]
+    fn impossible_urgent_tasks_delay_no_others() {
+        let low = r#"{"tasks": 2, "need": "cpus:1", "runs": 100, "priority": "low"}"#;
+        let huge = r#"{"at": 10, "tasks": 1, "need": "cpus:9", "runs": 10, "priority": "high"}"#;
+        let high = r#"{"at": 50, "tasks": 1, "need": "cpus:1", "runs": 10, "priority": "high"}"#;
+        let outcome = run(&[AGENT, low, huge, high]);
+        assert_eq!(outcome, [("*".into(), 4, 0, 10, 2)]);
+    }
+
+    #[test]
+    fn short_tasks_use_agents_until_a_gang_can_start() {
+        let second = r#"{"agent": "n2", "resources": "cpus:2"}"#;
+        let long = r#"{"tasks": 1, "need": "cpus:2", "runs": 300, "time_limit": 400}"#;
+        let short = r#"{"tasks": 1, "need": "cpus:2", "runs": 20, "time_limit": 20}"#;
+        let gang =
+            r#"{"at": 1, "tasks": 2, "need": "cpus:2", "runs": 9, "role": "mpi", "gang": true}"#;
+        let small = r#"{"at": 50, "tasks": 3, "need": "cpus:2", "runs": 100, "role": "small""#;
+        let waits = |limit: &str| {
+            let outcome = run(&[
+                AGENT,
+                second,
+                long,
+                short,
+                gang,
+                &format!("{small}{limit}}}"),
+            ]);
+            let waits = outcome
+                .into_iter()
+                .map(|(_, _, median, longest, _)| (median, longest));
+            waits.collect::<Vec<_>>()
+        };
+        // One agent is free after 20 seconds. The other one is free after 300, and after 400 at the latest.
+        assert_eq!(waits(""), [(0, 0), (299, 299), (259, 359)]);
+        let limited = waits(r#", "time_limit": 150"#);
+        assert_eq!(limited, [(0, 0), (349, 349), (100, 200)]);
+    }
+
+    #[test]
+    fn tasks_start_when_agents_are_no_longer_kept_for_a_gang() {
+        let second = r#"{"agent": "n2", "resources": "cpus:2"}"#;
+        let tasks = r#"{"tasks": 2, "need": "cpus:2", "runs": 13}"#;
+        let gang =
+            r#"{"at": 1, "tasks": 2, "need": "cpus:2", "runs": 9, "role": "mpi", "gang": true}"#;
+        let lost = r#"{"at": 12, "agent": "n2"}"#;
+        // Nothing runs after 13 seconds. The first agent is kept until 21, and then the gang is too large for the cluster.
+        let outcome = run(&[AGENT, second, tasks, gang, lost]);
+        assert_eq!(
+            outcome,
+            [("*".into(), 3, 0, 9, 1), ("mpi".into(), 0, 0, 0, 2)]
+        );
+    }
+
+    #[test]
+    fn gangs_that_can_never_start_delay_no_others() {
+        let second = r#"{"agent": "n2", "resources": "cpus:2;cpus(db):2"}"#;
+        let ranks = |at: u64, role: &str, more: &str| {
+            format!(
+                r#"{{"at": {at}, "tasks": 2, "need": "cpus:2", "runs": 9, "role": "{role}", "gang": true{more}}}"#
+            )
+        };
+        let small = r#"{"at": 20, "tasks": 2, "need": "cpus:1", "runs": 10}"#;
+        for (role, constraint) in [
+            (r#"{"role": "web", "guarantee": "cpus:1"}"#, ""),
+            (r#"{"role": "mpi", "limit": "cpus:3"}"#, ""),
+            (r#"{"role": "mpi"}"#, "gpu:IS:a100"),
+            (r#"{"role": "mpi"}"#, "hostname:CLUSTER"),
+        ] {
+            let more = match constraint {
+                "" => String::new(),
+                it => format!(r#", "constraints": ["{it}"]"#),
+            };
+            // Agents are kept 10 seconds after a gang has begun to wait.
+            let first = ranks(0, "mpi", &more);
+            let outcome = run(&[AGENT, second, role, &first, small, &ranks(21, "mpi", &more)]);
+            assert_eq!(
+                outcome,
+                [("*".into(), 2, 0, 0, 0), ("mpi".into(), 0, 0, 0, 4)],
+                "{role} {constraint}"
+            );
+        }
+    }
+
+    #[test]
+    fn gang_starts_although_guaranteed_resources_stay_free() {
+        let mut trace = vec![r#"{"role": "web", "guarantee": "cpus:10"}"#.to_owned()];
+        for number in 0..20 {
+            trace.push(format!(
+                r#"{{"agent": "n{number}", "resources": "cpus:1"}}"#
+            ));
+        }
+        // One of ten agents becomes free every few seconds, but never three at a time.
+        for runs in [7, 11, 13, 17, 19, 23, 29, 31, 37, 41] {
+            trace.push(format!(
+                r#"{{"tasks": 30, "need": "cpus:1", "runs": {runs}, "framework": "f{runs}"}}"#
+            ));
+        }
+        let gang =
+            r#"{"at": 1, "tasks": 3, "need": "cpus:1", "runs": 9, "role": "mpi", "gang": true}"#;
+        trace.push(gang.to_owned());
+        let lines: Vec<&str> = trace.iter().map(String::as_str).collect();
+        let outcome = run(&lines);
+        let (role, started, _, longest, _) = &outcome[1];
+        assert_eq!((role.as_str(), *started), ("mpi", 3));
+        assert!((10..=51).contains(longest), "{outcome:?}");
+    }
+
+    #[test]
+    fn trace_without_agents_is_rejected() {
+        let tasks = r#"{"tasks": 1, "need": "cpus:1", "runs": 10}"#;
+        let leaves = r#"{"agent": "n1"}"#;
+        for trace in ["", tasks, leaves] {
+            let error = simulate(&parse(trace).unwrap()).unwrap_err().to_string();
+            assert!(error.starts_with("the trace describes no agent"), "{error}");
+        }
+    }
+
+    #[test]
+    fn agents_on_one_machine_are_different() {
+        let second = r#"{"agent": "n1-b", "hostname": "n1", "resources": "cpus:2"}"#;
+        let tasks = r#"{"tasks": 4, "need": "cpus:1", "runs": 10}"#;
+        let apart = r#"{"at": 20, "tasks": 2, "need": "cpus:1", "runs": 10, "constraints": ["hostname:UNIQUE"]}"#;
+        let outcome = run(&[AGENT, second, tasks, apart]);
+        assert_eq!(outcome, [("*".into(), 6, 0, 10, 0)]);
+    }
+
+    #[test]
+    fn task_starts_again_when_its_agent_is_lost() {
+        let task = r#"{"tasks": 1, "need": "cpus:1", "runs": 100}"#;
+        let lost = r#"{"at": 50, "agent": "n1"}"#;
+        let back = r#"{"at": 60, "agent": "n1", "resources": "cpus:2"}"#;
+        assert_eq!(run(&[AGENT, task, lost, back]), [("*".into(), 2, 0, 10, 1)]);
+    }
+}
