@@ -5,9 +5,10 @@ use api::access::{Acls, Grant, Level, Mode, Rules};
 use api::agent::{GetAgent, RunTask, SetAccess};
 use api::authentication::{Authentication, Realm};
 use serde_json::{Value, json};
+use test_rig::http::Message;
 use types::{FrameworkId, FrameworkInfo, Role};
 
-use crate::client::{Answer, Ask, JSON};
+use crate::client::{Ask, JSON};
 use crate::executor_api::real;
 use crate::rig::{Rig, command};
 
@@ -81,12 +82,12 @@ async fn shared(rules: Rules) -> Rig {
     rig
 }
 
-async fn get(rig: &Rig, who: &str, path: &str) -> Answer {
+async fn get(rig: &Rig, who: &str, path: &str) -> Message {
     let ask = Ask::get(path).showing(who);
     ask.answer(rig.node.address()).await
 }
 
-async fn call(rig: &Rig, who: &str, kind: &str) -> Answer {
+async fn call(rig: &Rig, who: &str, kind: &str) -> Message {
     let body = json!({"type": kind}).to_string();
     let ask = Ask::post("/api/v1", JSON, body.as_bytes()).showing(who);
     ask.answer(rig.node.address()).await
@@ -119,7 +120,7 @@ fn pages_contain_what_the_client_may_see() {
             }
         }
         assert!(shown >= 10, "only {shown} answers name it for others");
-        let state = get(&rig, OTHER, "/state").await.json();
+        let state = get(&rig, OTHER, "/state").await.ok_json();
         let frameworks = state["frameworks"].as_array().unwrap();
         for (framework, expected) in [("shop", 403), (HIDDEN, 404)] {
             let mut found = frameworks.iter();
@@ -159,10 +160,10 @@ fn acls_of_mesos_decide_about_pages() {
             assert_eq!(get(&rig, GUEST, path).await.status, guest, "{path}");
             assert_eq!(get(&rig, OTHER, path).await.status, other, "{path}");
         }
-        assert_eq!(get(&rig, GUEST, "/containers").await.json(), json!([]));
-        let all = get(&rig, OTHER, "/containers").await.json();
+        assert_eq!(get(&rig, GUEST, "/containers").await.ok_json(), json!([]));
+        let all = get(&rig, OTHER, "/containers").await.ok_json();
         assert_eq!(all.as_array().unwrap().len(), 2);
-        let state = get(&rig, GUEST, "/state").await.json();
+        let state = get(&rig, GUEST, "/state").await.ok_json();
         assert_eq!(state["flags"], Value::Null);
         assert_eq!(state["frameworks"].as_array().unwrap().len(), 2);
     });

@@ -5,6 +5,7 @@ use api::authentication::{Authentication, Realm};
 use libproc::Node;
 use libproc::security::{Keys, Security};
 use serde_json::json;
+use test_rig::assert_contains;
 
 use crate::client::{Ask, JSON};
 use crate::executor_api::{PATH, UUID, real, subscribe, update};
@@ -115,10 +116,7 @@ fn token_is_valid_only_for_its_executor() {
         let answer = answer.answer(rig.node.address()).await;
         assert_eq!(answer.status, 403);
         let text = answer.text();
-        assert!(
-            text.contains("'eid' claim with the executor ID other"),
-            "{text}"
-        );
+        assert_contains!(text, "'eid' claim with the executor ID other");
     });
 }
 

@@ -10,9 +10,10 @@ use api::master::{ExecutorExited, ToFramework, UpdateStatus};
 use mesos_api::Message as _;
 use mesos_api::executor::{Event, EventBody};
 use serde_json::{Value, json};
+use test_rig::http::Message;
 use types::{Reason, Resources, TaskInfo, TaskState};
 
-use crate::client::{Answer, Ask, Chunks, JSON, PROTOBUF};
+use crate::client::{Ask, Chunks, JSON, PROTOBUF};
 use crate::mastered::framework_id;
 use crate::rig::{Launched, Rig, StandIn, custom};
 
@@ -30,7 +31,7 @@ pub(crate) fn real(test: impl Future<Output = ()>) {
 }
 
 impl Rig {
-    pub(crate) async fn post(&self, call: &Value) -> Answer {
+    pub(crate) async fn post(&self, call: &Value) -> Message {
         let body = call.to_string();
         let ask = Ask::post(PATH, JSON, body.as_bytes());
         ask.answer(self.node.address()).await
@@ -113,7 +114,7 @@ fn queued_tasks_follow_the_subscription_in_order() {
         let (launched, executor) = rig.launched().await;
         launched.succeed(7);
         let mut events = rig.subscribe(&subscribe(json!({}))).await;
-        assert_eq!(events.header("content-type"), Some(JSON));
+        assert_eq!(events.head.header("content-type"), Some(JSON));
         let subscribed = events.event().await;
         let body = &subscribed["subscribed"];
         assert_eq!(subscribed["type"], "SUBSCRIBED");
@@ -148,10 +149,10 @@ fn protobuf_subscription_gets_protobuf_events() {
         let body = call.to_protobuf();
         let ask = Ask::post("/agent/api/v1/executor/", PROTOBUF, &body);
         let mut events = ask.stream(rig.node.address()).await;
-        assert_eq!(events.header("content-type"), Some(PROTOBUF));
+        assert_eq!(events.head.header("content-type"), Some(PROTOBUF));
         let mut bodies = Vec::new();
         for _ in 0..2 {
-            let record = events.record().await.unwrap();
+            let record = events.connection.record().await.unwrap();
             bodies.push(Event::from_protobuf(&record).unwrap().into_body().unwrap());
         }
         let [EventBody::Subscribed(subscribed), EventBody::Launch(launch)] = &bodies[..] else {
@@ -384,7 +385,7 @@ fn executor_that_never_reads_is_disconnected() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         let mut again = rig.subscribe(&subscribe(json!({}))).await;
-        while events.chunk().await.is_some() {}
+        while events.connection.chunk().await.is_some() {}
         assert_eq!(again.event().await["type"], "SUBSCRIBED");
         let dropped = rig.update().await;
         assert_eq!(dropped.reason, Some(Reason::AgentRestarted));

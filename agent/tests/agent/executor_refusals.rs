@@ -7,6 +7,7 @@ use mesos_api::Message as _;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
+use test_rig::assert_contains;
 use types::TaskState;
 
 use crate::client::{Ask, JSON, PROTOBUF, mangle};
@@ -101,11 +102,7 @@ fn call_errors_match_recorded_ones_of_mesos() {
             let answer = ask.answer(rig.node.address()).await;
             assert_eq!(answer.status, 400, "{body}: {}", answer.text());
             assert!(answer.text().contains(text), "{body}: {}", answer.text());
-            assert!(
-                answer.head.contains("text/plain; charset=utf-8"),
-                "{}",
-                answer.head
-            );
+            assert_contains!(answer.head, "text/plain; charset=utf-8");
         }
         let message = call("MESSAGE", "message", json!({"data": ""})).to_string();
         let good = Ask::post(PATH, JSON, message.as_bytes());

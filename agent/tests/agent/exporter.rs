@@ -53,7 +53,7 @@ const ABSENT: [&str; 2] = [
 fn agent_has_every_metric_that_mesos_exporter_reads() {
     real(async {
         let (rig, _executor) = Rig::busy().await;
-        let metrics = rig.get("/metrics/snapshot").await.json();
+        let metrics = rig.get("/metrics/snapshot").await.ok_json();
         for (first, rest) in READ {
             for rest in rest.split_whitespace() {
                 let name = format!("{first}/{rest}");
@@ -76,7 +76,7 @@ fn pages_have_the_fields_that_mesos_exporter_reads() {
         rig.register(&executor);
         executor.probe.expect::<api::executor::Registered>().await;
         executor.probe.expect::<api::executor::Launch>().await;
-        let state = rig.get("/slave(1)/state").await.json();
+        let state = rig.get("/slave(1)/state").await.ok_json();
         assert!(state["attributes"].is_object());
         let framework = &state["frameworks"][0];
         let running = &framework["executors"][0];
@@ -86,7 +86,7 @@ fn pages_have_the_fields_that_mesos_exporter_reads() {
         );
         let task = &running["tasks"][0];
         assert_eq!((&task["id"], &task["name"]), (&json!("a"), &json!("a")));
-        let container = rig.get("/monitor/statistics").await.json()[0].clone();
+        let container = rig.get("/monitor/statistics").await.ok_json()[0].clone();
         assert_eq!(
             (&container["executor_id"], &container["framework_id"]),
             (&json!("e"), &json!("F1"))
@@ -143,9 +143,9 @@ fn containers_that_cannot_be_removed_are_counted() {
         let executor = rig.executor().await;
         let page = "/metrics/snapshot?prefix=containerizer/mesos/container_destroy_errors";
         let errors = |count: f64| json!({"containerizer/mesos/container_destroy_errors": count});
-        assert_eq!(rig.get(page).await.json(), errors(0.0));
+        assert_eq!(rig.get(page).await.ok_json(), errors(0.0));
         rig.exited(&executor, ExitStatus::Exited(0));
         rig.master.await_one::<api::master::ExecutorExited>().await;
-        assert_eq!(rig.get(page).await.json(), errors(1.0));
+        assert_eq!(rig.get(page).await.ok_json(), errors(1.0));
     });
 }

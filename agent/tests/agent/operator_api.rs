@@ -13,7 +13,7 @@ fn operator_calls_return_the_current_state() {
     real(async {
         let (rig, executor) = Rig::busy().await;
         std::fs::write(executor.sandbox.join("out"), "0123456789").unwrap();
-        let ask = async |call: Value| rig.ask_operator(&call).await.json();
+        let ask = async |call: Value| rig.ask_operator(&call).await.ok_json();
         let health = ask(json!({"type": "GET_HEALTH"})).await;
         assert_eq!(
             health,

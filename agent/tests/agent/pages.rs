@@ -6,18 +6,20 @@ use mesos_api::agent::Call;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
+use test_rig::assert_contains;
+use test_rig::http::Message;
 use types::TaskState;
 
-use crate::client::{Answer, Ask, JSON, PROTOBUF, mangle};
+use crate::client::{Ask, JSON, PROTOBUF, mangle};
 use crate::executor_api::real;
 use crate::rig::{Rig, StandIn, custom};
 
 impl Rig {
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> Message {
         Ask::get(path).answer(self.node.address()).await
     }
 
-    pub(crate) async fn ask_operator(&self, call: &Value) -> Answer {
+    pub(crate) async fn ask_operator(&self, call: &Value) -> Message {
         let body = call.to_string();
         let ask = Ask::post("/api/v1", JSON, body.as_bytes());
         ask.answer(self.node.address()).await
@@ -63,7 +65,7 @@ fn ids(tasks: &Value) -> Vec<&str> {
 fn state_page_has_the_format_of_mesos() {
     real(async {
         let (mut rig, executor) = Rig::busy().await;
-        let state = rig.get("/state").await.json();
+        let state = rig.get("/state").await.ok_json();
         assert_eq!(state["id"], "S1");
         let pid = format!("slave(1)@{}", rig.node.address());
         assert_eq!(
@@ -116,7 +118,7 @@ fn state_page_has_the_format_of_mesos() {
         assert!(task["statuses"][0]["timestamp"].is_number());
         rig.exited(&executor, ExitStatus::Exited(0));
         rig.master.await_one::<api::master::ExecutorExited>().await;
-        let state = rig.get("/state").await.json();
+        let state = rig.get("/state").await.ok_json();
         assert_eq!(
             ids(&state["frameworks"][0]["executors"][0]["tasks"]),
             ["ended", "runs"]
@@ -136,14 +138,14 @@ fn framework_without_executors_is_completed() {
         rig.node.tell(&rig.agent, shutdown);
         let look = api::agent::GetAgent {};
         rig.node.ask(&rig.agent, look).await.unwrap();
-        let state = rig.get("/state").await.json();
+        let state = rig.get("/state").await.ok_json();
         assert_eq!(state["frameworks"], json!([]));
         let executor = &state["completed_frameworks"][0]["completed_executors"][0];
         assert_eq!(ids(&executor["completed_tasks"]), ["over", "ended", "runs"]);
         let frameworks = rig
             .ask_operator(&json!({"type": "GET_FRAMEWORKS"}))
             .await
-            .json();
+            .ok_json();
         let completed = &frameworks["get_frameworks"]["completed_frameworks"];
         assert_eq!(completed[0]["framework_info"]["id"]["value"], "F1");
     });
@@ -153,7 +155,7 @@ fn framework_without_executors_is_completed() {
 fn pages_are_served_under_all_their_paths() {
     real(async {
         let rig = Rig::registered().await;
-        let expected = rig.get("/version").await.json();
+        let expected = rig.get("/version").await.ok_json();
         assert_eq!(expected["version"], mesos_api::VERSION);
         for path in [
             "/slave(1)/version",
@@ -163,7 +165,7 @@ fn pages_are_served_under_all_their_paths() {
             "/slave(1)/version.json/",
             "//version/whatever/comes",
         ] {
-            assert_eq!(rig.get(path).await.json(), expected, "{path}");
+            assert_eq!(rig.get(path).await.ok_json(), expected, "{path}");
         }
         for path in [
             "/slave(1)/no-such",
@@ -214,7 +216,7 @@ fn pages_support_jsonp() {
 fn metrics_match_the_state_of_agent_and_node() {
     real(async {
         let (rig, _executor) = Rig::busy().await;
-        let metrics = rig.get("/metrics/snapshot?timeout=5secs").await.json();
+        let metrics = rig.get("/metrics/snapshot?timeout=5secs").await.ok_json();
         for (name, value) in [
             ("slave/cpus_total", 4.0),
             ("slave/cpus_used", 1.0),
@@ -258,7 +260,7 @@ fn metrics_match_the_state_of_agent_and_node() {
         }
         let some = rig.get("/metrics/snapshot?prefix=slave/tasks_f").await;
         let expected = json!({"slave/tasks_failed": 1.0, "slave/tasks_finished": 1.0});
-        assert_eq!(some.json(), expected);
+        assert_eq!(some.ok_json(), expected);
         // Add a process called `system` to the node; it is asked for its state when another node
         // connects.
         let _system = rig.node.probe::<api::executor::Executing>("system");
@@ -268,7 +270,10 @@ fn metrics_match_the_state_of_agent_and_node() {
             "/slave(1)/system/stats",
         ] {
             let stats = rig.get(page).await;
-            assert!(stats.json()["cpus_total"].as_f64().unwrap() > 0.0, "{page}");
+            assert!(
+                stats.ok_json()["cpus_total"].as_f64().unwrap() > 0.0,
+                "{page}"
+            );
         }
         let bad = rig.get("/metrics/snapshot?timeout=soon").await;
         assert_eq!(bad.status, 400);
@@ -276,7 +281,7 @@ fn metrics_match_the_state_of_agent_and_node() {
         let get = json!({"type": "GET_METRICS"});
         let mut bare = get.clone();
         bare["get_metrics"] = json!({"timeout": {"nanoseconds": 5_000_000_000u64}});
-        let listed = rig.ask_operator(&bare).await.json();
+        let listed = rig.ask_operator(&bare).await.ok_json();
         let metrics = listed["get_metrics"]["metrics"].as_array().unwrap();
         let running = json!({"name": "slave/tasks_running", "value": 1.0});
         assert!(metrics.contains(&running), "{listed}");
@@ -291,9 +296,9 @@ fn containers_are_measured() {
         let (launched, executor) = rig.launched().await;
         // The test program itself is the executor's process, so its resource usage is not zero.
         launched.succeed(std::process::id());
-        let mut containers = rig.get("/containers").await.json();
+        let mut containers = rig.get("/containers").await.ok_json();
         while containers[0]["status"]["executor_pid"].is_null() {
-            containers = rig.get("/containers").await.json();
+            containers = rig.get("/containers").await.ok_json();
         }
         let container = &containers[0];
         let container_id = json!(executor.container_id);
@@ -306,14 +311,14 @@ fn containers_are_measured() {
         assert_eq!(container["statistics"]["cpus_soft_limit"], 1.0);
         assert_eq!(container["statistics"]["mem_limit_bytes"], json!(16 << 20));
         assert!(container["statistics"]["mem_rss_bytes"].as_u64().unwrap() > 0);
-        let statistics = rig.get("/slave(1)/monitor/statistics.json").await.json();
+        let statistics = rig.get("/slave(1)/monitor/statistics.json").await.ok_json();
         assert_eq!(statistics[0]["executor_id"], "e");
         assert_eq!(statistics[0]["framework_id"], "F1");
         assert!(statistics[0].get("container_id").is_none());
-        let pending = rig.get("/containerizer/debug").await.json();
+        let pending = rig.get("/containerizer/debug").await.ok_json();
         assert_eq!(pending, json!({"pending": []}), "the container runs");
         let call = json!({"type": "GET_CONTAINERS"});
-        let listed = rig.ask_operator(&call).await.json();
+        let listed = rig.ask_operator(&call).await.ok_json();
         let container = &listed["get_containers"]["containers"][0];
         assert_eq!(container["container_id"]["value"], container_id);
         assert!(container["resource_statistics"]["cpus_user_time_secs"].is_number());
@@ -334,7 +339,7 @@ fn only_sandbox_files_can_be_read() {
         for root in [latest, &own] {
             let read = async |rest: &str| {
                 let path = format!("/files/read?path={root}/out{rest}");
-                let page = rig.get(&path).await.json();
+                let page = rig.get(&path).await.ok_json();
                 (
                     page["data"].as_str().unwrap().to_owned(),
                     page["offset"].as_u64().unwrap(),
@@ -349,15 +354,15 @@ fn only_sandbox_files_can_be_read() {
             assert_eq!(read("&offset=-1&length=5").await, (String::new(), 10));
         }
         let large = format!("/files/read?path={latest}/large&offset=0&length=1000000");
-        let page = rig.get(&large).await.json();
+        let page = rig.get(&large).await.ok_json();
         assert_eq!(page["data"].as_str().unwrap().len(), 16 * 4096);
         let found = format!("/files/find?path={latest}/out&text=345");
-        let found = rig.get(&found).await.json();
+        let found = rig.get(&found).await.ok_json();
         assert_eq!(found["shown"][0]["text"], "0123456789");
         let listed = rig
             .get(&format!("/files/browse?path={latest}/"))
             .await
-            .json();
+            .ok_json();
         let names: Vec<_> = listed.as_array().unwrap().iter().collect();
         let names: Vec<_> = names
             .iter()
@@ -374,19 +379,15 @@ fn only_sandbox_files_can_be_read() {
         assert_eq!(
             rig.get(&format!("/files/browse?path={latest}/out"))
                 .await
-                .json(),
+                .ok_json(),
             json!([])
         );
         let download = rig
             .get(&format!("/files/download?path={latest}/large"))
             .await;
         assert_eq!(download.body.len(), 200_000);
-        assert!(
-            download.head.contains("attachment; filename=\"large\""),
-            "{}",
-            download.head
-        );
-        let debug = rig.get("/files/debug").await.json();
+        assert_contains!(download.head, "attachment; filename=\"large\"");
+        let debug = rig.get("/files/debug").await.ok_json();
         assert_eq!((&debug[latest], &debug[&own]), (&json!(own), &json!(own)));
         for (path, status) in [
             ("browse", 400),

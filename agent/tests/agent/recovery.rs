@@ -337,7 +337,7 @@ fn unreadable_recovered_state_is_counted() {
         for (store, errors) in [(begun_anew, 1.0), (Store::memory(), 0.0)] {
             let rig = Rig::lasting(&store).await;
             let page = "/metrics/snapshot?prefix=slave/recovery_errors";
-            let metrics = rig.get(page).await.json();
+            let metrics = rig.get(page).await.ok_json();
             assert_eq!(metrics, json!({"slave/recovery_errors": errors}));
         }
     });

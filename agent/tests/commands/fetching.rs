@@ -178,17 +178,17 @@ pub(crate) fn running_executor_fetches_the_files_of_a_group() {
         let file = directory.path().join("late");
         std::fs::write(&file, "hello\n").unwrap();
         let sleeps = CommandInfo::shell("exec sleep 1000");
-        cluster.run_group(vec![task("first", sleeps)]);
+        cluster.run_group("pod", vec![task("first", sleeps)]);
         assert_eq!(cluster.heard().await.state, TaskState::Starting);
         assert_eq!(cluster.heard().await.state, TaskState::Running);
         let wants = |value: String| wanting(vec![uri(value)], "cat late");
-        cluster.run_group(vec![task("late", wants(file.display().to_string()))]);
+        cluster.run_group("pod", vec![task("late", wants(file.display().to_string()))]);
         let told = cluster.until_over(1).await;
         assert_eq!(groups::of(&told, "late").pop(), Some(TaskState::Finished));
         let printed = cluster.read("late", "stdout").await.unwrap();
         assert_eq!(printed.data, b"hello\n");
         // A missing file fails only the tasks that request it.
-        cluster.run_group(vec![task("lost", wants("/no/such/file".to_owned()))]);
+        cluster.run_group("pod", vec![task("lost", wants("/no/such/file".to_owned()))]);
         let failed = cluster.heard().await;
         assert_eq!(
             (failed.task_id.as_str(), failed.state),

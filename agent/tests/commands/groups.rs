@@ -1,23 +1,10 @@
 //! Tests of task groups of commands, run by the built-in executor.
 
-use api::agent::RunGroup;
 use types::{FrameworkCapability, TaskStatus};
 
 use super::*;
 
 impl Cluster {
-    pub(crate) fn run_group(&self, tasks: Vec<TaskInfo>) {
-        let resources = Resources::new().cpus(0.1).mem_mib(32);
-        let executor = ExecutorInfo::group(ExecutorId::new("pod").unwrap(), resources);
-        let message = RunGroup {
-            framework: framework(),
-            executor,
-            tasks,
-            role: Role::any(),
-        };
-        self.node.tell(&self.agent, message);
-    }
-
     /// Collects status updates until `tasks` tasks have ended.
     pub(crate) async fn until_over(&mut self, mut tasks: usize) -> Vec<(String, TaskState)> {
         let mut told = Vec::new();
@@ -39,16 +26,19 @@ pub(crate) fn of(told: &[(String, TaskState)], task: &str) -> Vec<TaskState> {
 pub(crate) fn group_shares_a_sandbox_and_its_tasks_end_separately() {
     with_agent(async |mut cluster: Cluster| {
         assert!(framework().has(FrameworkCapability::TaskKillingState));
-        cluster.run_group(vec![
-            task(
-                "writer",
-                CommandInfo::shell("echo hello > shared; echo wrote"),
-            ),
-            task(
-                "reader",
-                CommandInfo::shell("until [ -s shared ]; do sleep 0.01; done; cat shared"),
-            ),
-        ]);
+        cluster.run_group(
+            "pod",
+            vec![
+                task(
+                    "writer",
+                    CommandInfo::shell("echo hello > shared; echo wrote"),
+                ),
+                task(
+                    "reader",
+                    CommandInfo::shell("until [ -s shared ]; do sleep 0.01; done; cat shared"),
+                ),
+            ],
+        );
         let told = cluster.until_over(2).await;
         let expected = [TaskState::Starting, TaskState::Running, TaskState::Finished];
         assert_eq!(of(&told, "writer"), expected);
@@ -67,11 +57,11 @@ pub(crate) fn group_shares_a_sandbox_and_its_tasks_end_separately() {
 pub(crate) fn killing_a_task_kills_only_its_own_group() {
     with_agent(async |mut cluster: Cluster| {
         let sleep = || CommandInfo::shell("exec sleep 1000");
-        cluster.run_group(vec![task("a", sleep()), task("b", sleep())]);
+        cluster.run_group("pod", vec![task("a", sleep()), task("b", sleep())]);
         for _ in 0..4 {
             cluster.heard().await;
         }
-        cluster.run_group(vec![task("c", sleep())]);
+        cluster.run_group("pod", vec![task("c", sleep())]);
         assert_eq!(cluster.heard().await.state, TaskState::Starting);
         assert_eq!(cluster.heard().await.state, TaskState::Running);
         cluster.kill("a");
@@ -93,10 +83,13 @@ pub(crate) fn killing_a_task_kills_only_its_own_group() {
 
 pub(crate) fn failed_task_kills_its_group() {
     with_agent(async |mut cluster: Cluster| {
-        cluster.run_group(vec![
-            task("fails", CommandInfo::shell("exit 3")),
-            task("sleeps", CommandInfo::shell("exec sleep 1000")),
-        ]);
+        cluster.run_group(
+            "pod",
+            vec![
+                task("fails", CommandInfo::shell("exit 3")),
+                task("sleeps", CommandInfo::shell("exec sleep 1000")),
+            ],
+        );
         let told = cluster.until_over(2).await;
         assert_eq!(of(&told, "fails").last(), Some(&TaskState::Failed));
         assert_eq!(of(&told, "sleeps").last(), Some(&TaskState::Killed));
@@ -106,11 +99,14 @@ pub(crate) fn failed_task_kills_its_group() {
 
 pub(crate) fn group_with_an_unstartable_task_does_not_run() {
     with_agent(async |mut cluster: Cluster| {
-        cluster.run_group(vec![
-            task("first", CommandInfo::shell("exec sleep 1000")),
-            task("wrong", CommandInfo::argv(["no-such-program"])),
-            task("last", CommandInfo::shell("exec sleep 1000")),
-        ]);
+        cluster.run_group(
+            "pod",
+            vec![
+                task("first", CommandInfo::shell("exec sleep 1000")),
+                task("wrong", CommandInfo::argv(["no-such-program"])),
+                task("last", CommandInfo::shell("exec sleep 1000")),
+            ],
+        );
         let told = cluster.until_over(3).await;
         assert_eq!(of(&told, "first").last(), Some(&TaskState::Killed));
         assert_eq!(of(&told, "wrong"), [TaskState::Starting, TaskState::Failed]);

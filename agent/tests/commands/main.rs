@@ -25,8 +25,7 @@ use nix::sys::stat::{Mode, umask};
 use nix::unistd::Pid;
 use rig::{Cluster, task, with_agent};
 use types::{
-    AgentId, CommandInfo, ExecutorId, ExecutorInfo, KillPolicy, Reason, Resources, Role, TaskId,
-    TaskInfo, TaskState,
+    AgentId, CommandInfo, ExecutorId, ExecutorInfo, KillPolicy, Reason, TaskId, TaskInfo, TaskState,
 };
 
 fn main() {
@@ -36,113 +35,34 @@ fn main() {
         _ => {}
     }
     umask(Mode::S_IWOTH);
-    let tests: [(&str, fn()); 27] = [
-        (
-            "volume_is_a_link_in_the_sandbox",
-            volume_is_a_link_in_the_sandbox,
-        ),
-        (
-            "tasks_inherit_the_umask_of_the_agent",
-            tasks_inherit_the_umask_of_the_agent,
-        ),
-        (
-            "command_reports_running_and_finished",
-            command_reports_running_and_finished,
-        ),
-        (
-            "failed_command_reports_its_exit_status",
-            failed_command_reports_its_exit_status,
-        ),
-        ("command_output_can_be_read", command_output_can_be_read),
-        (
-            "killed_command_is_reported_killed",
-            killed_command_is_reported_killed,
-        ),
-        ("a_command_may_not_run_for_longer_than_it_said", too_long),
-        (
-            "killing_an_executor_ends_its_task",
-            killing_an_executor_ends_its_task,
-        ),
-        (
-            "custom_executor_runs_its_tasks",
-            custom_executor_runs_its_tasks,
-        ),
-        ("pages_list_running_tasks", pages_list_running_tasks),
-        (
-            "many_commands_run_concurrently",
-            many_commands_run_concurrently,
-        ),
-        ("unhealthy_task_is_killed", checks::unhealthy_task_is_killed),
-        (
-            "reachable_task_is_reported_healthy_once",
-            checks::reachable_task_is_reported_healthy_once,
-        ),
-        (
-            "check_reports_its_result_without_killing_the_task",
-            checks::check_reports_its_result_without_killing_the_task,
-        ),
-        (
-            "files_are_fetched_before_the_command_runs",
-            fetching::files_are_fetched_before_the_command_runs,
-        ),
-        (
-            "failed_download_fails_the_command",
-            fetching::failed_download_fails_the_command,
-        ),
-        (
-            "command_is_killed_while_its_files_are_fetched",
-            fetching::command_is_killed_while_its_files_are_fetched,
-        ),
-        (
-            "cacheable_files_are_downloaded_once",
-            fetching::cacheable_files_are_downloaded_once,
-        ),
-        (
-            "task_waiting_for_a_shared_download_can_be_killed_or_take_over",
-            fetching::task_waiting_for_a_shared_download_can_be_killed_or_take_over,
-        ),
-        (
-            "running_executor_fetches_the_files_of_a_group",
-            fetching::running_executor_fetches_the_files_of_a_group,
-        ),
-        (
-            "group_shares_a_sandbox_and_its_tasks_end_separately",
-            groups::group_shares_a_sandbox_and_its_tasks_end_separately,
-        ),
-        (
-            "killing_a_task_kills_only_its_own_group",
-            groups::killing_a_task_kills_only_its_own_group,
-        ),
-        (
-            "failed_task_kills_its_group",
-            groups::failed_task_kills_its_group,
-        ),
-        (
-            "group_with_an_unstartable_task_does_not_run",
-            groups::group_with_an_unstartable_task_does_not_run,
-        ),
-        (
-            "terminal_session_takes_input_and_reports_its_exit",
-            sessions::terminal_session_takes_input_and_reports_its_exit,
-        ),
-        (
-            "nested_container_has_a_sandbox_and_ends_with_its_parent",
-            sessions::nested_container_has_a_sandbox_and_ends_with_its_parent,
-        ),
-        (
-            "invalid_sessions_are_rejected_and_unread_ones_block",
-            sessions::invalid_sessions_are_rejected_and_unread_ones_block,
-        ),
-    ];
-    let filter = std::env::args()
-        .nth(1)
-        .filter(|argument| !argument.starts_with('-'));
-    for (name, test) in tests {
-        if filter.as_deref().is_none_or(|filter| name.contains(filter)) {
-            let started = Instant::now();
-            test();
-            println!("test {name} ... ok ({} ms)", started.elapsed().as_millis());
-        }
+    test_rig::run_tests! {
+        volume_is_a_link_in_the_sandbox,
+        tasks_inherit_the_umask_of_the_agent,
+        command_reports_running_and_finished,
+        failed_command_reports_its_exit_status,
+        command_output_can_be_read,
+        killed_command_is_reported_killed,
+        command_fails_at_its_time_limit,
+        killing_an_executor_ends_its_task,
+        custom_executor_runs_its_tasks,
+        pages_list_running_tasks,
+        many_commands_run_concurrently,
+        checks::unhealthy_task_is_killed,
+        checks::reachable_task_is_reported_healthy_once,
+        checks::check_reports_its_result_without_killing_the_task,
+        fetching::files_are_fetched_before_the_command_runs,
+        fetching::failed_download_fails_the_command,
+        fetching::command_is_killed_while_its_files_are_fetched,
+        fetching::cacheable_files_are_downloaded_once,
+        fetching::task_waiting_for_a_shared_download_can_be_killed_or_take_over,
+        fetching::running_executor_fetches_the_files_of_a_group,
+        groups::group_shares_a_sandbox_and_its_tasks_end_separately,
+        groups::killing_a_task_kills_only_its_own_group,
+        groups::failed_task_kills_its_group,
+        groups::group_with_an_unstartable_task_does_not_run,
+        sessions::terminal_session_takes_input_and_reports_its_exit,
+        sessions::nested_container_has_a_sandbox_and_ends_with_its_parent,
+        sessions::invalid_sessions_are_rejected_and_unread_ones_block,
     }
 }
 
@@ -327,7 +247,7 @@ fn killing_an_executor_ends_its_task() {
     });
 }
 
-fn too_long() {
+fn command_fails_at_its_time_limit() {
     with_agent(async |mut cluster: Cluster| {
         let limited = TaskInfo {
             max_completion_time: Some(Duration::from_millis(10)),
@@ -411,10 +331,8 @@ fn pages_list_running_tasks() {
     with_agent(async |mut cluster: Cluster| {
         cluster.run(task("t", CommandInfo::shell("echo hello; sleep 1000")));
         assert_eq!(cluster.heard().await.state, TaskState::Running);
-        assert!(cluster.get("health").await.starts_with("HTTP/1.1 200"));
-        let state = cluster.get("state").await;
-        let state = state.split_once("\r\n\r\n").unwrap().1;
-        let state: serde_json::Value = serde_json::from_str(state).unwrap();
+        assert_eq!(cluster.get("health").await.status, 200);
+        let state = cluster.get("state").await.json();
         assert_eq!(
             (&state["id"], &state["registered"]),
             (&"S1".into(), &true.into())
@@ -426,17 +344,8 @@ fn pages_list_running_tasks() {
         );
         let path = "files/read?path=/frameworks/F1/executors/t/runs/latest/stdout&length=2";
         let expected = r#"{"data":"he","offset":0}"#;
-        while !cluster
-            .get(&format!("{path}&offset=0"))
-            .await
-            .ends_with(expected)
-        {}
-        assert!(
-            cluster
-                .get("files/read?task=t")
-                .await
-                .starts_with("HTTP/1.1 400")
-        );
+        while cluster.get(&format!("{path}&offset=0")).await.text() != expected {}
+        assert_eq!(cluster.get("files/read?task=t").await.status, 400);
         cluster
     });
 }

@@ -7,8 +7,7 @@ use agent::launcher::Launcher;
 use api::agent::{Chunk, FileError, ReadFile};
 use api::master::Mastering;
 use libproc::Node;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use test_rig::http::{Message, get};
 use types::{CommandInfo, Resources, TaskId, TaskInfo};
 
 pub(crate) use crate::mastered::Mastered as Cluster;
@@ -67,16 +66,9 @@ impl Cluster {
         self.node.ask(&self.agent, message).await.unwrap()
     }
 
-    /// Requests a page of the agent. Returns the body.
-    pub(crate) async fn get(&self, page: &str) -> String {
-        let mut stream = TcpStream::connect(self.agent.upid().address())
-            .await
-            .unwrap();
-        let request = format!("GET /agent/{page} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).await.unwrap();
-        response
+    /// Requests a page of the agent.
+    pub(crate) async fn get(&self, page: &str) -> Message {
+        get(self.agent.upid().address(), &format!("/agent/{page}")).await
     }
 
     /// Reads a file in the sandbox of a task that is about to end.

@@ -5,78 +5,29 @@ use mesos_api::Encoding;
 use mesos_api::agent::process_io::{ProcessIo, ProcessIoStream};
 use mesos_api::recordio::{self, Decoder};
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use test_rig::assert_contains;
+use test_rig::http::{Connection, Message};
 
 use super::*;
 
-/// Reads the body of a chunked response.
+/// A response whose body has not been read yet.
 struct Response {
-    socket: TcpStream,
-    received: Vec<u8>,
-    status: u16,
-    head: String,
+    socket: Connection,
+    head: Message,
 }
 
 impl Response {
-    /// Returns the next chunk of the body, or `None` at its end.
-    async fn chunk(&mut self) -> Option<Vec<u8>> {
-        let line = self.until(b"\r\n").await?;
-        let length = usize::from_str_radix(line.trim(), 16).unwrap();
-        while self.received.len() < length + 2 {
-            self.more().await?;
-        }
-        let chunk = self.received.drain(..length).collect();
-        self.received.drain(..2);
-        (length > 0).then_some(chunk)
-    }
-
-    async fn until(&mut self, end: &[u8]) -> Option<String> {
-        loop {
-            if let Some(at) = self
-                .received
-                .windows(end.len())
-                .position(|part| part == end)
-            {
-                let line = self.received.drain(..at + end.len()).collect();
-                return Some(String::from_utf8(line).unwrap());
-            }
-            self.more().await?;
-        }
-    }
-
-    async fn more(&mut self) -> Option<()> {
-        let length = self.socket.read_buf(&mut self.received).await.unwrap_or(0);
-        (length > 0).then_some(())
-    }
-
-    /// Reads the complete body of a response with `Content-Length`.
     async fn body(mut self) -> String {
-        while self.more().await.is_some() {}
-        String::from_utf8_lossy(&self.received).into_owned()
+        self.socket.body(self.head).await.unwrap().text().to_owned()
     }
 }
 
 impl Cluster {
-    async fn open(&self, headers: &str) -> TcpStream {
-        let to = self.agent.upid().address();
-        let mut socket = TcpStream::connect(to).await.unwrap();
+    async fn open(&self, headers: &str) -> Connection {
+        let mut socket = Connection::open(self.agent.upid().address()).await;
         let head = format!("POST /slave(1)/api/v1 HTTP/1.1\r\nHost: a\r\n{headers}\r\n\r\n");
-        socket.write_all(head.as_bytes()).await.unwrap();
+        socket.write(head.as_bytes()).await.unwrap();
         socket
-    }
-
-    async fn response(&self, socket: TcpStream) -> Response {
-        let (received, head) = (Vec::new(), String::new());
-        let mut response = Response {
-            socket,
-            received,
-            status: 0,
-            head,
-        };
-        response.head = response.until(b"\r\n\r\n").await.unwrap();
-        response.status = response.head.split(' ').nth(1).unwrap().parse().unwrap();
-        response
     }
 
     async fn call(&self, call: &Value, accept: &str) -> Response {
@@ -86,12 +37,16 @@ impl Cluster {
             body.len()
         );
         let mut socket = self.open(&headers).await;
-        socket.write_all(body.as_bytes()).await.unwrap();
-        self.response(socket).await
+        socket.write(body.as_bytes()).await.unwrap();
+        let head = socket.head().await;
+        Response { socket, head }
     }
 
     async fn status(&self, call: Value) -> u16 {
-        self.call(&call, "Accept: application/json").await.status
+        self.call(&call, "Accept: application/json")
+            .await
+            .head
+            .status
     }
 
     /// Starts a task. Returns its container id.
@@ -109,7 +64,7 @@ const STREAM: &str = "Accept: application/recordio\r\nMessage-Accept: applicatio
 async fn read(response: &mut Response, until: Option<&str>) -> String {
     let (mut decoder, mut text) = (Decoder::new(1 << 20), String::new());
     while until.is_none_or(|until| !text.contains(until)) {
-        let Some(chunk) = response.chunk().await else {
+        let Some(chunk) = response.socket.chunk().await else {
             assert_eq!(until, None, "{text}");
             return text;
         };
@@ -166,12 +121,8 @@ pub(super) fn terminal_session_takes_input_and_reports_its_exit() {
             },
         });
         let mut session = cluster.call(&launch, STREAM).await;
-        assert_eq!(session.status, 200, "{}", session.head);
-        assert!(
-            session.head.contains("application/recordio"),
-            "{}",
-            session.head
-        );
+        assert_eq!(session.head.status, 200, "{}", session.head.head);
+        assert_contains!(session.head.head, "application/recordio");
         assert_eq!(cluster.status(launch.clone()).await, 202, "it runs");
 
         let mut socket = cluster.open(INPUT).await;
@@ -179,7 +130,7 @@ pub(super) fn terminal_session_takes_input_and_reports_its_exit() {
             json!({"type": "CONTROL", "control": {"type": "TTY_INFO", "tty_info": size(55)}});
         let heartbeat = json!({"type": "CONTROL", "control": {"type": "HEARTBEAT"}});
         let records = [heartbeat, resize, typed("stty size; pwd\n")];
-        socket.write_all(&input(&id, &records)).await.unwrap();
+        socket.write(&input(&id, &records)).await.unwrap();
         let printed = read(&mut session, Some(&parent)).await;
         assert!(printed.contains("55 80"), "{printed}");
 
@@ -190,9 +141,9 @@ pub(super) fn terminal_session_takes_input_and_reports_its_exit() {
         // Send further records on the same connection.
         let rest = input(&id, &[typed("exit 4\n")]);
         let rest = &rest[chunk_length(&rest)..];
-        socket.write_all(rest).await.unwrap();
+        socket.write(rest).await.unwrap();
         read(&mut session, None).await;
-        assert_eq!(cluster.response(socket).await.status, 200);
+        assert_eq!(socket.head().await.status, 200);
         let waited = cluster
             .call(&wait, "Accept: application/json")
             .await
@@ -247,6 +198,7 @@ pub(super) fn nested_container_has_a_sandbox_and_ends_with_its_parent() {
         let asked = cluster
             .call(&kill(10), "Accept: application/json")
             .await
+            .head
             .status;
         assert_eq!(asked, 200);
         let waited = cluster
@@ -272,7 +224,7 @@ pub(super) fn nested_container_has_a_sandbox_and_ends_with_its_parent() {
         let waiting = cluster.call(&wait, "Accept: application/json");
         let killing = async { node.tell(&cluster.agent, kill_task) };
         let (waited, ()) = tokio::join!(waiting, killing);
-        assert_eq!(waited.status, 200);
+        assert_eq!(waited.head.status, 200);
         cluster
     });
 }
@@ -306,16 +258,16 @@ pub(super) fn invalid_sessions_are_rejected_and_unread_ones_block() {
             (recordio::encode(b"\xff\x00").to_vec(), 400),
         ] {
             let mut socket = cluster.open(INPUT).await;
-            socket.write_all(&chunk(&first)).await.unwrap();
-            assert_eq!(cluster.response(socket).await.status, status, "{first:?}");
+            socket.write(&chunk(&first)).await.unwrap();
+            assert_eq!(socket.head().await.status, status, "{first:?}");
         }
         let mut socket = cluster.open(INPUT).await;
-        socket.write_all(&input(&id("nobody"), &[])).await.unwrap();
-        assert_eq!(cluster.response(socket).await.status, 404);
+        socket.write(&input(&id("nobody"), &[])).await.unwrap();
+        assert_eq!(socket.head().await.status, 404);
         let mut socket = cluster.open(INPUT).await;
         let nothing_reads = json!({"value": parent});
-        socket.write_all(&input(&nothing_reads, &[])).await.unwrap();
-        assert_eq!(cluster.response(socket).await.status, 400);
+        socket.write(&input(&nothing_reads, &[])).await.unwrap();
+        assert_eq!(socket.head().await.status, 400);
         assert_eq!(cluster.read("t", "done").await, Err(FileError::NotFound));
         assert_eq!(read(&mut unread, None).await.len(), 20_000_000);
         assert!(cluster.read("t", "done").await.is_ok());

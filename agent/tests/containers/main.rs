@@ -27,15 +27,7 @@ mod surviving;
 mod usual;
 mod volumes;
 
-use std::time::Instant;
-
 use agent::launcher::zygote;
-
-macro_rules! tests {
-    ($($module:ident::$test:ident,)*) => {
-        [$((stringify!($test), $module::$test as fn()),)*]
-    };
-}
 
 fn main() {
     let argument = std::env::args().nth(1);
@@ -55,7 +47,12 @@ fn main() {
     if argument.as_deref() == Some(rootless::AS_USER) {
         return rootless::run_as_user();
     }
-    let tests = tests![
+    machine::leave_network();
+    let _groups = machine::ControlGroups;
+    if let Some(why) = machine::obstacle() {
+        return test_rig::not_tried(&format!("all tests of containers: {why}"));
+    }
+    test_rig::run_tests! {
         limits::exceeding_the_memory_limit_is_the_reason_of_failure,
         limits::fork_bomb_does_not_affect_other_tasks,
         limits::exceeding_the_disk_limit_is_the_reason_of_failure,
@@ -114,18 +111,5 @@ fn main() {
         surviving::container_outlives_its_agent_and_is_cleaned_up,
         surviving::unknown_containers_are_removed,
         surviving::plain_command_keeps_its_sandbox_when_hidden_files_are_replaced,
-    ];
-    machine::leave_network();
-    let _groups = machine::ControlGroups;
-    if let Some(why) = machine::obstacle() {
-        return println!("{} tests NOT TRIED: {why}", tests.len());
-    }
-    let filter = argument.filter(|argument| !argument.starts_with('-'));
-    for (name, test) in tests {
-        if filter.as_deref().is_none_or(|filter| name.contains(filter)) {
-            let started = Instant::now();
-            test();
-            println!("test {name} ... ok ({} ms)", started.elapsed().as_millis());
-        }
     }
 }

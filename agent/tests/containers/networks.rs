@@ -10,6 +10,7 @@ use api::services::SERVICE;
 use mesos_api::{CheckInfo, CheckType, HealthCheck, HealthCheckType, HttpCheck, TcpHealthCheck};
 use mesos_api::{ContainerInfo, ContainerType, NetworkInfo, PortMapping};
 use serde_json::json;
+use test_rig::assert_contains;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use types::{DiscoveryInfo, FrameworkInfo, Labels, Reason, ResourceLimits, ResourceName};
@@ -426,9 +427,6 @@ pub(crate) fn plugins_connect_containers_and_disconnect_them() {
             .await;
         assert_eq!(status.state, TaskState::Error);
         let message = status.message.unwrap();
-        assert!(
-            message.contains("this agent has bridge, overlay"),
-            "{message}"
-        );
+        assert_contains!(message, "this agent has bridge, overlay");
     });
 }

@@ -11,6 +11,7 @@ use libproc::Security;
 use mesos_api::{self as v1, Message as _};
 use nix::unistd::geteuid;
 use serde_json::json;
+use test_rig::assert_contains;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use types::{TaskInfo, TaskState};
@@ -130,10 +131,7 @@ pub(crate) async fn containers_have_networks_of_their_own(cluster: &mut Cluster)
     }
     let end = cluster.end_of(published("three", "true", 8001)).await;
     let why = end.message.unwrap();
-    assert!(
-        why.contains("port 8001 of host is used by the task one"),
-        "{why}"
-    );
+    assert_contains!(why, "port 8001 of host is used by the task one");
     let other = TcpListener::bind((Ipv4Addr::LOCALHOST, 8003))
         .await
         .unwrap();

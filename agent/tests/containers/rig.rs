@@ -9,19 +9,14 @@ use std::time::Duration;
 use agent::containerizer::{Isolation, Linux, LinuxOptions};
 use agent::launcher::Launcher;
 use agent::{DeviceOptions, ImageOptions, Options};
-use api::agent::RunGroup;
 use api::master::Mastering;
 use devices::Number;
 use libproc::{Node, Pid};
 use mesos_api as v1;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use types::{
-    CommandInfo, ExecutorId, ExecutorInfo, Resources, Role, TaskInfo, TaskState, TaskStatus,
-};
+use types::{CommandInfo, Resources, TaskInfo, TaskState, TaskStatus};
 
 use crate::machine::ControlGroups;
-use crate::mastered::{self, Mastered, REGISTRATION_BACKOFF, framework};
+use crate::mastered::{self, Mastered, REGISTRATION_BACKOFF};
 use crate::own_networks;
 
 /// Isolators used by most tests: everything that the kernels of the test machines support.
@@ -154,17 +149,10 @@ pub(crate) fn with_devices(
 }
 
 impl Cluster {
-    /// Returns a page of the agent.
+    /// Requests a JSON page of the agent.
     pub(crate) async fn page(&self, path: &str) -> serde_json::Value {
-        let mut stream = TcpStream::connect(self.agent.upid().address())
-            .await
-            .unwrap();
-        let request = format!("GET {path} HTTP/1.1\r\nHost: agent\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        let (_, body) = answer.split_once("\r\n\r\n").unwrap();
-        serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {answer}"))
+        let address = self.agent.upid().address();
+        test_rig::http::get(address, path).await.json()
     }
 }
 
@@ -183,18 +171,6 @@ pub(crate) fn shell(id: &str, line: &str) -> TaskInfo {
 }
 
 impl Cluster {
-    /// Runs a task group in the built-in executor with this id.
-    pub(crate) fn run_group(&self, executor: &str, tasks: Vec<TaskInfo>) {
-        let resources = Resources::new().cpus(0.1).mem_mib(32);
-        let message = RunGroup {
-            framework: framework(),
-            executor: ExecutorInfo::group(ExecutorId::new(executor).unwrap(), resources),
-            tasks,
-            role: Role::any(),
-        };
-        self.node.tell(&self.agent, message);
-    }
-
     /// Waits until `tasks` tasks have ended. Returns the final status of each.
     pub(crate) async fn ends(&mut self, tasks: usize) -> BTreeMap<String, TaskStatus> {
         let mut ends = BTreeMap::new();

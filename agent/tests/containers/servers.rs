@@ -1,11 +1,11 @@
 //! Images with real servers: programs of this machine with their libraries, and entrypoints like those on Docker Hub.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::time::Duration;
 
 use serde_json::json;
+use test_rig::images::{Layer, with_libraries};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use types::TaskState;
@@ -17,25 +17,6 @@ use crate::saved;
 /// The server, under the name that it has in Debian's package `redis-tools`.
 const REDIS: &str = "/usr/bin/redis-check-rdb";
 
-/// Returns a program and the libraries that it loads. `None`: it is not installed.
-fn with_libraries(program: &str) -> Option<Vec<PathBuf>> {
-    if !Path::new(program).exists() {
-        println!("NOT TRIED: there is no {program}");
-        return None;
-    }
-    let listed = Command::new("ldd").arg(program).output().unwrap();
-    let listed = String::from_utf8(listed.stdout).unwrap();
-    let words = listed.split_whitespace();
-    let libraries = words.filter(|word| word.starts_with('/'));
-    Some(
-        [program]
-            .into_iter()
-            .chain(libraries)
-            .map(PathBuf::from)
-            .collect(),
-    )
-}
-
 async fn ask(socket: &Path, command: &str) -> String {
     let mut connection = UnixStream::connect(socket).await.unwrap();
     let line = format!("{command}\r\n");
@@ -46,12 +27,15 @@ async fn ask(socket: &Path, command: &str) -> String {
 }
 
 pub(crate) fn redis_keeps_its_data_in_a_volume() {
-    let Some(files) = with_libraries(REDIS) else {
-        return;
-    };
+    if !Path::new(REDIS).exists() {
+        return test_rig::not_tried(&format!("there is no {REDIS}"));
+    }
     with_agent(ISOLATION, async |cluster: &mut Cluster| {
         let Some(base) = saved::base() else { return };
-        let programs = saved::copies(&files);
+        let mut programs = Layer::new(&[]);
+        for file in with_libraries(&[REDIS.into()]) {
+            programs.copy(&file);
+        }
         let entrypoint = "#!/bin/sh\n\
                           set -e\n\
                           if [ \"$1\" = redis-server ] && [ $(id -u) = 0 ]; then\n\
@@ -83,7 +67,7 @@ pub(crate) fn redis_keeps_its_data_in_a_volume() {
             &cluster.archives(),
             "redis",
             &config,
-            &[&base, &programs, &own],
+            &[&base, &programs.finish(), &own],
         );
         let volume = json!({"mode": "RW", "container_path": "/data", "host_path": "data"});
         let container =

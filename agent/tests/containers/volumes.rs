@@ -2,6 +2,7 @@
 
 use api::agent::KillTask;
 use serde_json::json;
+use test_rig::assert_contains;
 use types::{Operation, Resources, TaskInfo, TaskState};
 
 use crate::images::{contained, within};
@@ -50,10 +51,7 @@ pub(crate) fn volume_keeps_its_files_and_is_hidden_from_others() {
         std::fs::rename(&directory, &elsewhere).unwrap();
         let missing = cluster.end_of(using(&volume, "empty", "true")).await;
         let message = missing.message.unwrap();
-        assert!(
-            message.contains("the files of the volume 'data' are missing"),
-            "{message}"
-        );
+        assert_contains!(message, "the files of the volume 'data' are missing");
         assert!(!directory.exists());
         std::fs::rename(&elsewhere, &directory).unwrap();
         assert_eq!(cluster.convert(destroy).await.error, None);

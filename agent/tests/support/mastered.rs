@@ -4,14 +4,14 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use api::agent::{AcknowledgeUpdate, Agenting, Convert, KillTask, Registered, RunTask};
+use api::agent::{AcknowledgeUpdate, Agenting, Convert, KillTask, Registered, RunGroup, RunTask};
 use api::master::{
     ConversionOutcome, Converted, Mastering, Register, ReportHoldings, UpdateStatus,
 };
 use libproc::{Node, Pid, Probe};
 use types::{
-    AgentId, CommandInfo, FrameworkId, FrameworkInfo, KillPolicy, MasterInfo, Operation,
-    Reservation, Resource, Resources, Role, TaskId, TaskInfo, TaskStatus,
+    AgentId, CommandInfo, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, KillPolicy,
+    MasterInfo, Operation, Reservation, Resource, Resources, Role, TaskId, TaskInfo, TaskStatus,
 };
 
 /// Master timeout of the agent: longer than any test, so that it never expires.
@@ -49,6 +49,18 @@ impl Mastered {
             role: Role::any(),
         };
         self.node.tell(&self.agent, run);
+    }
+
+    /// Runs a task group in the built-in executor with this id.
+    pub(crate) fn run_group(&self, executor: &str, tasks: Vec<TaskInfo>) {
+        let resources = Resources::new().cpus(0.1).mem_mib(32);
+        let message = RunGroup {
+            framework: framework(),
+            executor: ExecutorInfo::group(ExecutorId::new(executor).unwrap(), resources),
+            tasks,
+            role: Role::any(),
+        };
+        self.node.tell(&self.agent, message);
     }
 
     pub(crate) fn kill(&self, task: &str) {

@@ -9,15 +9,12 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{ChildStdout, Command, Stdio};
 use std::sync::OnceLock;
 use std::sync::mpsc::channel;
 
 use cluster_sim::Shape;
-
-#[path = "../../tepui/tests/it/ports.rs"]
-#[allow(dead_code, reason = "the end-to-end tests use all of it")]
-mod ports;
+use test_rig::{CLIENTS, Killed, not_installed, ports};
 
 /// The compiled programs, and what is needed to run them.
 struct Java {
@@ -25,8 +22,6 @@ struct Java {
     library: PathBuf,
 }
 
-/// Determines whether a test fails if its client is missing.
-const VARIABLE: &str = "TEPUI_TEST_CLIENTS";
 /// Time limit of a program in seconds. Generous, because the machine may be busy.
 const LIMIT_S: &str = "600";
 /// The last PySpark that contains the Mesos classes.
@@ -35,18 +30,15 @@ const PACKAGE: &str = "pyspark==3.5.*";
 /// Returns the programs, compiled at the first call. `None` if the tests should be skipped.
 fn java() -> Option<&'static Java> {
     static JAVA: OnceLock<Result<Java, String>> = OnceLock::new();
-    let wish = std::env::var(VARIABLE).unwrap_or_default();
+    let wish = std::env::var(CLIENTS).unwrap_or_default();
     let got = JAVA.get_or_init(|| match wish.as_str() {
-        "none" => Err(format!("{VARIABLE} is none")),
+        "none" => Err(format!("{CLIENTS} is none")),
         wish => compiled(matches!(wish, "install" | "required")),
     });
     match got {
         Ok(java) => Some(java),
-        Err(why) if wish == "required" => panic!("cannot test the Java programs: {why}"),
         Err(why) => {
-            // Write to standard error directly: the test harness hides the output of successful
-            // tests.
-            let _ = writeln!(std::io::stderr(), "NOT TRIED: Java programs: {why}");
+            not_installed(&format!("Java programs: {why}"));
             None
         }
     }
@@ -85,7 +77,7 @@ fn jar(place: &Path, fetch: bool) -> Result<PathBuf, String> {
     }
     if !fetch {
         return Err(format!(
-            "set MESOS_JAR to a jar with the classes of Apache Mesos, or {VARIABLE}=install to download it"
+            "set MESOS_JAR to a jar with the classes of Apache Mesos, or {CLIENTS}=install to download it"
         ));
     }
     let package = place.join("package");
@@ -186,7 +178,7 @@ fn log_returns_appended_entries_in_order() {
 
 /// A replica of a log in a process of its own.
 struct Replica {
-    child: Child,
+    child: Killed,
     stdout: BufReader<ChildStdout>,
 }
 
@@ -199,7 +191,7 @@ impl Replica {
         program.env("LIBPROCESS_IP", "127.0.0.1");
         program.env("LIBPROCESS_PORT", port.to_string());
         program.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = program.spawn().unwrap();
+        let mut child = Killed(program.spawn().unwrap());
         let stdout = BufReader::new(child.stdout.take().unwrap());
         Replica { child, stdout }
     }
@@ -210,13 +202,6 @@ impl Replica {
         let mut answer = String::new();
         self.stdout.read_line(&mut answer).unwrap();
         answer.trim().to_owned()
-    }
-}
-
-impl Drop for Replica {
-    fn drop(&mut self) {
-        let _ = self.child.kill(); // it may have exited
-        let _ = self.child.wait();
     }
 }
 

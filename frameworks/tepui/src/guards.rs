@@ -66,7 +66,7 @@ pub(crate) fn check(
 
 /// Warns if other machines can use a node without credentials, for messages or only for HTTP.
 pub(crate) fn warn_open(flags: &DaemonSecurityFlags, ip: IpAddr) {
-    if flags.security.variables().is_empty() {
+    if flags.security.files().variables().is_empty() {
         warn_unsecured(ip);
     } else if flags.admits_anyone() && !ip.is_loopback() {
         tracing::warn!(

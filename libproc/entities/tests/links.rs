@@ -2,18 +2,16 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-mod ports;
-
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ports::free;
 use rustix::process::{Pid, Signal, kill_process};
+use test_rig::{Killed, ports};
 
 /// Maximum duration of a request, also while a node is lost: a minute, as documented, and some time
 /// for a busy machine.
@@ -24,7 +22,7 @@ const REPEATED: Duration = Duration::from_secs(300);
 const LINKS: usize = 10;
 
 /// One node of the example. Killed when dropped.
-struct Server(Child);
+struct Server(Killed);
 
 impl Server {
     fn start(http: SocketAddr, nodes: &[SocketAddr], number: usize, directory: &Path) -> Server {
@@ -41,10 +39,10 @@ impl Server {
             .current_dir(directory)
             .stdout(Stdio::piped())
             .spawn();
-        Server(child.unwrap_or_else(|error| {
+        Server(Killed(child.unwrap_or_else(|error| {
             let program = program.display();
             panic!("{program}: {error}; run `cargo build -p entities --examples` first")
-        }))
+        })))
     }
 
     fn wait_until_listening(&mut self) {
@@ -52,13 +50,6 @@ impl Server {
         let mut output = BufReader::new(self.0.stdout.take().unwrap());
         output.read_line(&mut line).unwrap();
         assert!(line.starts_with("listening on "), "{line:?}");
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.0.kill(); // SIGKILL; fails if the process has ended
-        let _ = self.0.wait();
     }
 }
 
@@ -151,7 +142,7 @@ fn check(http: SocketAddr, names: &[String]) {
 #[test]
 fn service_loses_nothing_when_each_node_is_killed() {
     let directory = tempfile::tempdir().unwrap();
-    let addresses = free(6);
+    let addresses = ports::addresses::<6>();
     let (https, nodes) = addresses.split_at(3);
     let start = |number: usize| Server::start(https[number], nodes, number, directory.path());
     let mut servers = [0, 1, 2].map(start);

@@ -2,17 +2,16 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-mod ports;
-
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use entities::{Entities, Entity, On, Scope, Store};
 use libproc::prelude::*;
 use rustix::process::{Signal, kill_process};
 use serde::{Deserialize, Serialize};
+use test_rig::{Killed, ports};
 
 protocol! {
     protocol Registers {
@@ -46,7 +45,7 @@ impl On<Read> for Register {
 }
 
 /// A child process that runs a node. Killed when dropped.
-struct Server(SocketAddr, Child);
+struct Server(SocketAddr, Killed);
 
 impl Server {
     fn start(own: SocketAddr, nodes: &[SocketAddr], directory: &Path) -> Server {
@@ -56,18 +55,11 @@ impl Server {
             .env("ENTITIES_DIRECTORY", directory.join(own.port().to_string()))
             .args(nodes.map(|node| node.to_string()))
             .stdin(Stdio::piped());
-        Server(own, program.spawn().unwrap())
+        Server(own, Killed(program.spawn().unwrap()))
     }
 
     fn signal(&self, signal: Signal) {
         kill_process(rustix::process::Pid::from_child(&self.1), signal).unwrap();
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.1.kill(); // fails if it was killed before
-        let _ = self.1.wait();
     }
 }
 
@@ -133,7 +125,7 @@ fn main() -> std::io::Result<()> {
         let own = nodes.remove(0);
         return libproc::run(serve(own, nodes, &directory));
     }
-    let nodes = ports::free(3);
+    let nodes = ports::addresses::<3>();
     let directory = tempfile::tempdir()?;
     libproc::run(async {
         stop_and_kill(&nodes, directory.path()).await;

@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use libproc::prelude::*;
 use libproc::security::Keys;
 use libproc::{Denied, Security};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::Counting;
@@ -44,24 +43,7 @@ pub async fn http(to: SocketAddr, path: &str, token: Option<&str>) -> String {
     let shown = token
         .map(|token| format!("Authorization: Bearer {token}\r\n"))
         .unwrap_or_default();
-    request(
-        stream,
-        &format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{shown}\r\n"),
-    )
-    .await
-}
-
-async fn request(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> String {
-    stream
-        .write_all(request.as_bytes())
-        .await
-        .expect("reading succeeds");
-    let mut answer = String::new();
-    stream
-        .read_to_string(&mut answer)
-        .await
-        .expect("there is an answer");
-    answer
+    super::web::exchange(stream, &format!("GET {path}\r\n{shown}")).await
 }
 
 pub async fn listener() -> (TcpListener, SocketAddr) {

@@ -2,30 +2,27 @@
 #![allow(dead_code, unreachable_pub, reason = "each test file uses some of it")]
 
 use libproc::Node;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Sends one request and reads until the server closes the connection.
+/// Sends one request to a node.
 pub async fn http(node: &Node, request: &str) -> String {
-    let mut stream = TcpStream::connect(node.address())
-        .await
-        .expect("the port is open");
+    let stream = TcpStream::connect(node.address()).await;
+    exchange(stream.expect("the port is open"), request).await
+}
+
+/// Sends one request and reads until the server closes the connection. Its first line has no version.
+pub async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> String {
     let (line, rest) = request.split_once("\r\n").unwrap_or((request, ""));
-    let text = format!("{line} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{rest}");
-    let text = if text.contains("\r\n\r\n") {
-        text
-    } else {
-        format!("{text}\r\n")
-    };
-    stream
-        .write_all(text.as_bytes())
-        .await
-        .expect("reading succeeds");
+    let mut text = format!("{line} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{rest}");
+    if !text.contains("\r\n\r\n") {
+        text += "\r\n";
+    }
+    let sent = stream.write_all(text.as_bytes()).await;
+    sent.expect("the server reads");
     let mut response = String::new();
-    stream
-        .read_to_string(&mut response)
-        .await
-        .expect("there is an answer");
+    let read = stream.read_to_string(&mut response).await;
+    read.expect("there is an answer");
     response
 }
 

@@ -9,20 +9,14 @@ use std::time::Duration;
 use libproc::prelude::*;
 use libproc::{SpawnError, blocking};
 
+use crate::common::alone;
+
 protocol! {
     /// Messages to [`Summer`].
     pub protocol Summing {
         message Sum { of: Vec<u64> } -> u64;
         message Stop {};
     }
-}
-
-fn alone(test: impl Future<Output = ()>) {
-    libproc::run_alone(async {
-        test.await;
-        Ok(())
-    })
-    .expect("a runtime starts");
 }
 
 async fn node() -> Node {

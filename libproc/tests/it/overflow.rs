@@ -6,6 +6,8 @@ use std::marker::PhantomData;
 use libproc::prelude::*;
 use libproc::{DeadLetter, DeadLetterOffice, DeadReason, Overflow};
 
+use crate::common::alone;
+
 protocol! {
     /// Messages to [`Collector`].
     pub protocol Collecting {
@@ -55,14 +57,6 @@ impl<O: Policy> Handler<Collected> for Collector<O> {
     fn handle(&mut self, _: Collected, _: &mut Context<Self>) -> Vec<u32> {
         self.items.clone()
     }
-}
-
-fn alone(test: impl Future<Output = ()>) {
-    libproc::run_alone(async {
-        test.await;
-        Ok(())
-    })
-    .expect("a runtime starts");
 }
 
 async fn collector<O: Policy>() -> (Node, Pid<Collecting>) {

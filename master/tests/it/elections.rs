@@ -9,7 +9,8 @@ use election::{Detector, HostPort, Leadership, Masters, WhoLeads, ZooKeeperConte
 use libproc::{Node, Pid, Upid};
 use state::zookeeper::{SimulatedEnsemble, ZooKeeperStorage};
 use state::{MemoryStorage, State};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use test_rig::assert_contains;
+use test_rig::http::get;
 use types::AgentId;
 
 use crate::world::*;
@@ -232,25 +233,6 @@ fn agents_register_with_next_leader() {
     });
 }
 
-/// Returns the status line of a response, and the target of a redirect.
-async fn get(address: std::net::SocketAddr, path: &str) -> (String, Option<String>) {
-    let text = whole(address, path).await;
-    let mut lines = text.lines();
-    let status = lines.next().unwrap_or_default().to_owned();
-    let location = lines.find_map(|line| line.strip_prefix("Location: "));
-    (status, location.map(str::to_owned))
-}
-
-/// Returns a response with its head.
-async fn whole(address: std::net::SocketAddr, path: &str) -> String {
-    let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.unwrap();
-    let mut text = String::new();
-    stream.read_to_string(&mut text).await.unwrap();
-    text
-}
-
 #[test]
 fn standby_redirects_to_leader_or_returns_503() {
     three_nodes(|three| async move {
@@ -269,37 +251,33 @@ fn standby_redirects_to_leader_or_returns_503() {
             ("/redirect", ""),
             ("/master/redirect", ""),
         ] {
-            let (status, location) = get(here, path).await;
-            assert!(status.contains("307"), "{path}: {status}");
-            assert_eq!(location, Some(format!("//{to}{target}")), "{path}");
+            let answer = get(here, path).await;
+            assert_eq!(answer.status, 307, "{path}");
+            assert_eq!(answer.headers["location"], format!("//{to}{target}"));
         }
-        assert!(get(here, "/health").await.0.contains("200"));
-        assert!(get(here, "/version").await.0.contains("200"));
+        assert_eq!(get(here, "/health").await.status, 200);
+        assert_eq!(get(here, "/version").await.status, 200);
         for (node, leads) in [(here, "0"), (to, "1")] {
             let elected = "/metrics/snapshot?prefix=master/elected&jsonp=f";
-            let script = whole(node, elected).await;
+            let script = get(node, elected).await.text().to_owned();
             let number = format!("f({{\"master/elected\":{leads}");
             assert!(script.contains(&number), "{script}");
             assert!(script.contains("Content-Type: text/javascript"), "{script}");
             // A sum over all masters counts each agent once.
-            let page = whole(node, "/metrics").await;
-            assert!(
-                page.contains(&format!("tepui_master_leader {leads}")),
-                "{page}"
-            );
+            let page = get(node, "/metrics").await.text().to_owned();
+            assert_contains!(page, &format!("tepui_master_leader {leads}"));
             assert_eq!(page.contains("tepui_agents"), leads == "1", "{page}");
         }
-        let (status, location) = get(to, "/redirect").await;
-        assert!(status.contains("307"), "{status}");
-        assert_eq!(location, Some(format!("//{to}")));
-        assert!(get(to, "/state").await.0.contains("200"));
+        let answer = get(to, "/redirect").await;
+        assert_eq!(answer.status, 307);
+        assert_eq!(answer.headers["location"], format!("//{to}"));
+        assert_eq!(get(to, "/state").await.status, 200);
         // No leader can be elected.
         let alone = SimulatedEnsemble::new(TIMEOUT);
         alone.set_down(true);
         let state = State::new(MemoryStorage::default());
         let lonely = Candidate::start(&alone, &state, 9).await;
-        let (status, _) = get(lonely.node.address(), "/state").await;
-        assert!(status.contains("503"), "{status}");
+        assert_eq!(get(lonely.node.address(), "/state").await.status, 503);
         lonely.node.shutdown().await;
     });
 }

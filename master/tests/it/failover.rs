@@ -9,7 +9,7 @@ use types::{FrameworkId, FrameworkInfo, Reason, TaskState};
 
 use crate::world::*;
 
-fn info_with(id: Option<&FrameworkId>, timeout: Duration) -> FrameworkInfo {
+pub(crate) fn info_with(id: Option<&FrameworkId>, timeout: Duration) -> FrameworkInfo {
     FrameworkInfo {
         id: id.cloned(),
         failover_timeout: timeout,

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use api::agent::{KillTask, Reregistered, ShutdownFramework};
 use api::master::{self, TeardownFramework};
 use api::scheduler::{Offers, Rejected};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use types::TaskState;
 
 use crate::world::*;
@@ -181,11 +180,8 @@ fn pages_return_health_state_and_metrics() {
             ("master/state", running.agent_id.as_str()),
             ("master/metrics", "\"tasks_live\":1"),
         ] {
-            let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
-            let request = format!("GET /{page} HTTP/1.1\r\nHost: m\r\nConnection: close\r\n\r\n");
-            stream.write_all(request.as_bytes()).await.unwrap();
-            let mut response = String::new();
-            stream.read_to_string(&mut response).await.unwrap();
+            let response = test_rig::http::get(address, &format!("/{page}")).await;
+            let response = response.head.clone() + response.text();
             assert!(response.contains(words), "{page}: {response}");
         }
         tokio::time::pause();

@@ -11,8 +11,9 @@ use api::scheduler::{Failure, Rejected, Subscribed, Update};
 use libproc::Node;
 use state::{Change, Entry, MemoryStorage, State, Storage, StorageError};
 use tokio::sync::Notify;
-use types::{FrameworkId, FrameworkInfo, TaskState};
+use types::TaskState;
 
+use crate::failover::info_with;
 use crate::world::*;
 
 const TEN_MINUTES: Duration = Duration::from_secs(600);
@@ -22,14 +23,6 @@ fn life(seed: u64) -> Options {
     Options {
         seed: Some(seed),
         ..options()
-    }
-}
-
-fn info_with(id: Option<&FrameworkId>, timeout: Duration) -> FrameworkInfo {
-    FrameworkInfo {
-        id: id.cloned(),
-        failover_timeout: timeout,
-        ..framework_info("framework")
     }
 }
 

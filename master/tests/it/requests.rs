@@ -4,6 +4,7 @@ use api::agent::RunTask;
 use api::explain::{ExplainQuery, Explanation};
 use api::master::{Decline, Explain, SetRequests};
 use api::scheduler::{Offers, Rescind, Update};
+use test_rig::assert_contains;
 use types::{Filters, FrameworkId, REQUEST_LABEL, Resources, TaskRequest, TaskState};
 
 use crate::world::*;
@@ -97,11 +98,9 @@ fn new_tasks_get_offers_after_a_refusal() {
         scheduler.say(&world.master, decline(&offer));
         scheduler.said().await;
         let why = summary(&world, "job 1").await;
-        assert!(
-            why.contains(
-                "was declined by the framework, although there is room; the next offer follows in "
-            ),
-            "{why}"
+        assert_contains!(
+            why,
+            "was declined by the framework, although there is room; the next offer follows in "
         );
         scheduler.say(&world.master, set(&id, vec![request("job 1", 1.0, 2)]));
         let offer = scheduler.expect::<Offers>().await.offers.remove(0);
@@ -152,10 +151,7 @@ fn full_agent_and_ended_tasks_are_explained() {
         let explained = explain(&world, "t").await.unwrap().remove(0);
         assert!(explained.summary.starts_with("has failed"), "{explained}");
         let unknown = explain(&world, "nothing").await.unwrap_err();
-        assert!(
-            unknown.contains("nothing that waits or has run is called nothing"),
-            "{unknown}"
-        );
+        assert_contains!(unknown, "nothing that waits or has run is called nothing");
     });
 }
 

@@ -1,12 +1,12 @@
 //! Tests of malformed and malicious images: they are rejected with a reason and leave no files.
 
 use std::io::{Read as _, Write as _};
-use std::net::TcpListener;
 use std::thread;
 
 use images::{Digest, ImageError, Meter, provision};
 use serde_json::{Value, json};
 use tar::EntryType::{Block, Char, Link, Regular, Symlink};
+use test_rig::server::{listen, response};
 
 use crate::rig::{Files, Made, Rig, descriptor};
 
@@ -66,8 +66,7 @@ const HANDSHAKE: u8 = 22;
 
 /// Starts a registry without TLS that answers each request with the next of these bodies, then with empty ones.
 fn registry(answers: Vec<Vec<u8>>) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
+    let (listener, address) = listen();
     thread::spawn(move || {
         for body in answers {
             let mut stream = loop {
@@ -78,11 +77,8 @@ fn registry(answers: Vec<Vec<u8>>) -> String {
                     break stream;
                 }
             };
-            let length = body.len();
-            let head =
-                format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n");
             // The client may close the connection before it has read everything.
-            let _ = stream.write_all(&[head.as_bytes(), &body].concat());
+            let _ = stream.write_all(&response(200, &[], &body));
         }
     });
     address

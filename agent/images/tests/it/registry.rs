@@ -1,13 +1,14 @@
 //! Tests with a real registry: Debian's `docker-registry`, on this machine.
 
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use base64::Engine as _;
 use images::{Credentials, Digest, ImageError, Meter, provision};
 use serde_json::json;
 use tar::EntryType::Regular;
+use test_rig::Killed;
 
 use crate::rig::{Made, Rig};
 
@@ -15,7 +16,7 @@ use crate::rig::{Made, Rig};
 const USERS: &str = "me:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n";
 
 struct Registry {
-    process: Child,
+    _process: Killed,
     address: String,
 }
 
@@ -38,12 +39,7 @@ impl Registry {
             .stdout(Stdio::null())
             .spawn();
         let Ok(mut process) = started else {
-            let required = std::env::var("TEPUI_TEST_CLIENTS").is_ok_and(|it| it == "required");
-            assert!(!required, "there is no docker-registry");
-            let _ = writeln!(
-                std::io::stderr(),
-                "NOT TRIED: there is no docker-registry here"
-            );
+            test_rig::not_installed("there is no docker-registry");
             return None;
         };
         let mut lines = BufReader::new(process.stderr.take().unwrap()).lines();
@@ -55,7 +51,10 @@ impl Registry {
         });
         std::thread::spawn(move || lines.for_each(drop)); // keep the pipe empty
         let address = said.expect("it says where it listens");
-        Some(Registry { process, address })
+        Some(Registry {
+            _process: Killed(process),
+            address,
+        })
     }
 
     fn push(&self, made: &Made, name: &str) {
@@ -88,13 +87,6 @@ impl Registry {
             .header("content-type", kind)
             .header("authorization", &auth);
         assert_eq!(put.send(manifest.to_string()).unwrap().status(), 201);
-    }
-}
-
-impl Drop for Registry {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

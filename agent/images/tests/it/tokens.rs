@@ -1,14 +1,12 @@
 //! Tests with a simulated registry that requires tokens of a separate service, as Docker Hub does.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
-use std::thread;
 
 use images::{Credentials, Digest, ImageError, Meter, Provisioned, Request, provision};
 use serde_json::{Value, json};
 use tar::EntryType::Regular;
+use test_rig::server::{listen, response, serve};
 
 use crate::rig::{Made, Rig};
 
@@ -31,35 +29,34 @@ struct Asked {
 
 impl Hub {
     /// Starts the server. `token` is the response of the token service.
-    fn start(made: Made, token: Value, mut hitches: Vec<Hitch>) -> Hub {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
+    fn start(made: Made, token: Value, hitches: Vec<Hitch>) -> Hub {
+        let (listener, address) = listen();
         let asked = Arc::new(Mutex::new(Vec::new()));
-        let (notes, own) = (asked.clone(), address.clone());
-        thread::spawn(move || {
-            for stream in listener.incoming() {
-                let mut stream = stream.unwrap();
-                let asked = request(&stream);
-                notes.lock().unwrap().push(asked.clone());
-                let Asked {
-                    path,
-                    authorization,
-                } = asked;
-                let hitch = hitches.iter().position(|(to, _)| path.starts_with(to));
-                let answer = match hitch.map(|at| hitches.remove(at)) {
-                    Some((_, head)) => head.as_bytes().to_vec(),
-                    None if path.starts_with("/token?") => ok(token.to_string().as_bytes()),
-                    None if authorization != "Bearer t0ken" => challenge(&own).into_bytes(),
-                    None if path.contains("/manifests/") => {
-                        ok(made.manifest().to_string().as_bytes())
-                    }
-                    None => {
-                        let digest = path.rsplit('/').next().unwrap();
-                        let blob = |blob: &&Vec<u8>| Digest::of(blob).to_string() == digest;
-                        ok(made.blobs().find(blob).unwrap())
-                    }
-                };
-                let _ = stream.write_all(&answer); // an empty response simulates a failed connection
+        let (notes, own, hitches) = (asked.clone(), address.clone(), Mutex::new(hitches));
+        serve(listener, move |request| {
+            let path = match request.text() {
+                "" => request.target().1.to_owned(),
+                form => format!("{}?{form}", request.target().1),
+            };
+            let authorization = request.header("authorization").unwrap_or_default();
+            notes.lock().unwrap().push(Asked {
+                path: path.clone(),
+                authorization: authorization.to_owned(),
+            });
+            let ok = |body: &[u8]| response(200, &[], body);
+            let mut hitches = hitches.lock().unwrap();
+            let hitch = hitches.iter().position(|(to, _)| path.starts_with(to));
+            match hitch.map(|at| hitches.remove(at)) {
+                // An empty response simulates a failed connection.
+                Some((_, head)) => head.as_bytes().to_vec(),
+                None if path.starts_with("/token?") => ok(token.to_string().as_bytes()),
+                None if authorization != "Bearer t0ken" => challenge(&own).into_bytes(),
+                None if path.contains("/manifests/") => ok(made.manifest().to_string().as_bytes()),
+                None => {
+                    let digest = path.rsplit('/').next().unwrap();
+                    let blob = |blob: &&Vec<u8>| Digest::of(blob).to_string() == digest;
+                    ok(made.blobs().find(blob).unwrap())
+                }
             }
         });
         Hub { address, asked }
@@ -86,37 +83,6 @@ impl Hub {
         let found = asked.find(|asked| asked.path.starts_with("/token?"));
         found.cloned().unwrap()
     }
-}
-
-fn request(stream: &TcpStream) -> Asked {
-    let mut from = BufReader::new(stream);
-    let mut asked = Asked::default();
-    let mut length = 0;
-    let mut line = String::new();
-    while from.read_line(&mut line).unwrap() > 2 {
-        let (name, value) = line.trim().split_once(' ').unwrap_or_default();
-        match name.to_ascii_lowercase().as_str() {
-            "get" | "post" => asked.path = value.split(' ').next().unwrap().to_owned(),
-            "authorization:" => asked.authorization = value.to_owned(),
-            "content-length:" => length = value.parse().unwrap(),
-            _ => {}
-        }
-        line.clear();
-    }
-    if length > 0 {
-        let mut form = String::new();
-        from.take(length).read_to_string(&mut form).unwrap();
-        asked.path = format!("{}?{form}", asked.path);
-    }
-    asked
-}
-
-fn ok(body: &[u8]) -> Vec<u8> {
-    let head = format!(
-        "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
-    [head.as_bytes(), body].concat()
 }
 
 fn challenge(address: &str) -> String {

@@ -5,8 +5,6 @@ use libproc::security::LocalUser;
 use libproc::{AskError, Node, Pid, protocol};
 use sdk::desk::{Answers, Asked, FrameworkHandle, Gone, Page, Refusal, Served};
 use sdk::prelude::*;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 /// Adds up numbers.
 struct Sum(u64);
@@ -76,19 +74,6 @@ impl Answers<Add> for Sum {
     }
 }
 
-async fn get(node: &Node, path: &str) -> String {
-    let mut stream = TcpStream::connect(node.address())
-        .await
-        .expect("it listens");
-    let request = format!("GET {path} HTTP/1.0\r\n\r\n");
-    let sent = stream.write_all(request.as_bytes()).await;
-    sent.expect("it reads");
-    let mut response = String::new();
-    let read = stream.read_to_string(&mut response).await;
-    read.expect("it answers");
-    response
-}
-
 #[test]
 fn messages_and_requests_run_in_the_framework_process() {
     let answered = libproc::run_alone(async {
@@ -105,21 +90,19 @@ fn messages_and_requests_run_in_the_framework_process() {
         let too_large = node.ask(&desk, Add { by: u64::MAX }).await;
         assert_eq!(too_large, Ok(Err(NotAdded::TooLarge)));
 
-        assert!(get(&node, "/sum").await.ends_with("\r\n\r\n42"));
-        assert!(get(&node, "/numbers").await.contains("onetwo"));
+        let get = |path| test_rig::http::get(node.address(), path);
+        assert_eq!(get("/sum").await.text(), "42");
+        assert!(get("/numbers").await.text().contains("onetwo"));
         // This node does not check who its clients are, so they count as unknown.
         let user = match LocalUser::own() {
             LocalUser::Known(0..1000) => "\"nobody\"",
             LocalUser::Known(_) | LocalUser::Unknown | LocalUser::Gone => "null",
         };
-        assert!(get(&node, "/user").await.ends_with(user));
-        let refused = get(&node, "/secret").await;
-        assert!(refused.starts_with("HTTP/1.0 400") || refused.starts_with("HTTP/1.1 400"));
-        assert!(
-            refused.ends_with(r#"{"message":"not for you"}"#),
-            "{refused}"
-        );
-        assert!(get(&node, "/x/y").await.contains("there is no /x/y"));
+        assert!(get("/user").await.text().ends_with(user));
+        let refused = get("/secret").await;
+        assert_eq!(refused.status, 400);
+        assert_eq!(refused.text(), r#"{"message":"not for you"}"#);
+        assert!(get("/x/y").await.text().contains("there is no /x/y"));
 
         node.terminate(handle.pid().upid());
         let gone = node.ask(&desk, Add { by: 1 }).await;

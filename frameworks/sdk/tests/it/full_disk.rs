@@ -12,6 +12,7 @@ use sdk::Starting;
 use sdk::desk::{Answers, Served};
 use sdk::prelude::*;
 use state::{Change, Entry, MemoryStorage, State, Storage, StorageError};
+use test_rig::assert_contains;
 use tokio::sync::watch;
 
 type Work<T> = Pin<Box<dyn Future<Output = Result<T, StorageError>> + Send>>;
@@ -135,10 +136,7 @@ fn full_disk_rejects_changes_and_answers_questions() {
         disk.is_full.send_replace(true);
         let added = node.ask(&desk, Add {}).await.expect("it answers");
         let rejected = added.expect_err("a full disk takes no changes");
-        assert!(
-            rejected.contains("is full, so nothing was changed"),
-            "{rejected}"
-        );
+        assert_contains!(rejected, "is full, so nothing was changed");
         // The framework stores something by itself, which waits for room.
         framework.visit(|_, calls| calls.store("own", &1));
         assert_eq!(node.ask(&desk, Count {}).await, Ok(Ok(1)));

@@ -7,8 +7,8 @@ use mesos_api::Encoding;
 use mesos_api::scheduler::{Call, CallType, Event, EventBody, event};
 use sdk::prelude::*;
 use sdk::{HttpMaster, Options};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use test_rig::http::{Connection, Message};
+use tokio::net::TcpListener;
 use types::{MasterInfo, Source, TaskStatus, UpdateId};
 
 /// Time limit for everything. The machine may be busy.
@@ -65,7 +65,7 @@ fn framework_id() -> FrameworkId {
 struct Asked {
     head: String,
     call: Call,
-    stream: TcpStream,
+    stream: Connection,
 }
 
 impl Asked {
@@ -78,55 +78,36 @@ impl Asked {
         self.head.to_lowercase().lines().any(|line| line == header)
     }
 
-    async fn answer(mut self, response: &str) -> TcpStream {
+    async fn answer(mut self, response: &str) -> Connection {
         self.stream
-            .write_all(response.as_bytes())
+            .write(response.as_bytes())
             .await
             .expect("the client listens");
         self.stream
     }
 
     /// Accepts a call.
-    async fn accept(self) -> TcpStream {
+    async fn accept(self) -> Connection {
         self.answer("HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n")
             .await
     }
 
     /// Opens a stream.
-    async fn open(self) -> TcpStream {
+    async fn open(self) -> Connection {
         let head = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\
                     Content-Type: application/x-protobuf\r\nMesos-Stream-Id: stream-1\r\n\r\n";
         self.answer(head).await
     }
 }
 
-/// Reads one request.
-async fn read(mut stream: TcpStream) -> Asked {
-    let mut bytes = Vec::new();
-    loop {
-        let end = bytes.windows(4).position(|window| window == b"\r\n\r\n");
-        if let Some(end) = end {
-            let head = String::from_utf8(bytes[..end].to_vec()).expect("a head is text");
-            let length = head.lines().find_map(|line| {
-                let (name, value) = line.split_once(':')?;
-                let found = name.eq_ignore_ascii_case("content-length");
-                found.then(|| value.trim().parse::<usize>().expect("a length"))
-            });
-            let body = bytes[end + 4..].to_vec();
-            if body.len() >= length.expect("a call has a length") {
-                let call = Call::from_bytes(Some("application/x-protobuf"), &body);
-                let call = call.expect("the call is whole");
-                return Asked { head, call, stream };
-            }
-        }
-        let mut piece = [0; 4_096];
-        let read = stream
-            .read(&mut piece)
-            .await
-            .expect("the client is connected");
-        assert!(read > 0, "the client closed the connection");
-        bytes.extend_from_slice(&piece[..read]);
-    }
+/// Reads the next call from a connection.
+async fn read(mut stream: Connection) -> Asked {
+    let head = stream.try_head().await.expect("the client is connected");
+    assert!(head.header("content-length").is_some(), "{head:?}");
+    let Message { head, body, .. } = stream.body(head).await.expect("the body is complete");
+    let call = Call::from_bytes(Some("application/x-protobuf"), &body);
+    let call = call.expect("the call is whole");
+    Asked { head, call, stream }
 }
 
 async fn next(listener: &TcpListener) -> Asked {
@@ -134,17 +115,16 @@ async fn next(listener: &TcpListener) -> Asked {
     let (stream, _) = accepted
         .expect("the client connects")
         .expect("the listener works");
-    read(stream).await
+    read(stream.into()).await
 }
 
 /// Sends an event, split at arbitrary places.
-async fn tell(stream: &mut TcpStream, event: impl Into<Event>) {
+async fn tell(stream: &mut Connection, event: impl Into<Event>) {
     let record = mesos_api::recordio::encode(&Encoding::Protobuf.encode(&event.into()));
     let (first, second) = record.split_at(record.len() / 2);
     for piece in [first, second] {
         let chunk = [format!("{:x}\r\n", piece.len()).as_bytes(), piece, b"\r\n"].concat();
-        stream.write_all(&chunk).await.expect("the client listens");
-        stream.flush().await.expect("the client listens");
+        stream.write(&chunk).await.expect("the client listens");
     }
 }
 

@@ -2,17 +2,12 @@
 //! through mrjob. Prints NOT TRIED where `tepui` is not built or mrjob is not installed.
 
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use crate::{HADOOP, clean, said, webhdfs};
+use test_rig::{assert_contains, not_tried};
 
-/// Reports a test that this machine cannot run. Not with `println!`, whose output the test harness hides when
-/// the test passes.
-fn not_tried(why: &str) {
-    let _ = writeln!(std::io::stderr(), "NOT TRIED: {why}");
-}
+use crate::{HADOOP, clean, said, webhdfs};
 
 /// Returns the path of `tepui`, which a build of the workspace leaves beside the tested program.
 fn tepui() -> Option<PathBuf> {
@@ -85,10 +80,7 @@ fn words_are_counted_across_agents() {
     ] {
         assert!(said.contains(line), "{line}: {said}");
     }
-    assert!(
-        said.contains("\n_SUCCESS\npart-00000\npart-00001\n"),
-        "{said}"
-    );
+    assert_contains!(said, "\n_SUCCESS\npart-00000\npart-00001\n");
     assert!(!said.contains("_temporary"), "{said}");
 }
 
@@ -115,10 +107,7 @@ fn maps_of_a_killed_agent_run_again() {
     let said = said(&output);
     assert!(output.status.success(), "{said}");
     assert!(said.contains("was lost, running it again"), "{said}");
-    assert!(
-        said.contains("    500 a") && said.contains("    500 b"),
-        "{said}"
-    );
+    assert_contains!(said, "    500 a", "    500 b");
 }
 
 /// A job of two steps that uses the Hadoop features of mrjob: files, a combiner, sorted values,

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::thread;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::{Value, json};
+use test_rig::http::Message;
+use test_rig::server;
 
 /// Characters of a path to escape in a URL.
 const PATH: &AsciiSet = &NON_ALPHANUMERIC
@@ -20,14 +20,10 @@ const PATH: &AsciiSet = &NON_ALPHANUMERIC
 
 /// Serves a directory until the tests end. Returns the address.
 pub(crate) fn serve(root: &Path) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
+    let (listener, address) = server::listen();
     let (root, own) = (root.to_owned(), address.clone());
-    thread::spawn(move || {
-        for stream in listener.incoming() {
-            let (root, own) = (root.clone(), own.clone());
-            thread::spawn(move || answer(stream?, &root, &own));
-        }
+    server::serve(listener, move |request| {
+        answer(&decode(request), &root, &own)
     });
     address
 }
@@ -41,9 +37,8 @@ struct Request {
 
 type Answer = (u16, Option<String>, Vec<u8>);
 
-fn answer(mut stream: TcpStream, root: &Path, own: &str) -> io::Result<()> {
-    let request = read(&mut stream)?;
-    let (status, location, body) = act(&request, root, own).unwrap_or_else(|error| {
+fn answer(request: &Request, root: &Path, own: &str) -> Vec<u8> {
+    let (status, location, body) = act(request, root, own).unwrap_or_else(|error| {
         let (status, exception) = match error.kind() {
             io::ErrorKind::NotFound => (404, "FileNotFoundException"),
             _ => (403, "IOException"),
@@ -52,60 +47,24 @@ fn answer(mut stream: TcpStream, root: &Path, own: &str) -> io::Result<()> {
             json!({"RemoteException": {"exception": exception, "message": error.to_string()}});
         (status, None, told.to_string().into_bytes())
     });
-    write!(stream, "HTTP/1.1 {status} X\r\nConnection: close\r\n")?;
-    if let Some(location) = location {
-        write!(stream, "Location: {location}\r\n")?;
-    }
-    write!(stream, "Content-Length: {}\r\n\r\n", body.len())?;
-    stream.write_all(&body)
+    let location = location.as_deref().map(|to| ("Location", to));
+    server::response(status, location.as_slice(), &body)
 }
 
-fn read(stream: &mut TcpStream) -> io::Result<Request> {
-    let mut reader = BufReader::new(stream.try_clone()?);
-    let (mut head, mut headers) = (String::new(), BTreeMap::new());
-    reader.read_line(&mut head)?;
-    loop {
-        let mut line = String::new();
-        reader.read_line(&mut line)?;
-        let Some((name, value)) = line.split_once(':') else {
-            break;
-        };
-        headers.insert(name.to_lowercase(), value.trim().to_owned());
-    }
-    if headers.contains_key("expect") {
-        stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n")?;
-    }
-    let mut body = Vec::new();
-    if let Some(length) = headers.get("content-length") {
-        reader
-            .take(length.parse().unwrap())
-            .read_to_end(&mut body)?;
-    } else if headers.contains_key("transfer-encoding") {
-        loop {
-            let mut size = String::new();
-            reader.read_line(&mut size)?;
-            let size = u64::from_str_radix(size.trim(), 16).unwrap();
-            reader.by_ref().take(size).read_to_end(&mut body)?;
-            reader.read_line(&mut String::new())?;
-            if size == 0 {
-                break;
-            }
-        }
-    }
+fn decode(request: Message) -> Request {
     let decode = |text: &str| percent_decode_str(text).decode_utf8().unwrap().into_owned();
-    let mut words = head.split(' ');
-    let method = words.next().unwrap().to_owned();
-    let (path, query) = words.next().unwrap().split_once('?').unwrap();
+    let (method, target) = request.target();
+    let (path, query) = target.split_once('?').unwrap();
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
     let query = pairs
         .map(|(name, value)| (name.to_owned(), decode(value)))
         .collect();
-    Ok(Request {
-        method,
+    Request {
+        method: method.to_owned(),
         path: decode(path),
         query,
-        body,
-    })
+        body: request.body,
+    }
 }
 
 fn act(request: &Request, root: &Path, own: &str) -> io::Result<Answer> {

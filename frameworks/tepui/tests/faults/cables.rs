@@ -8,13 +8,13 @@ use std::time::Instant;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
+use test_rig::hosts::{Hosts, address};
+use test_rig::{Scratch, processes};
 use tokio::sync::mpsc;
 
 use crate::rig::daemon::{Daemon, Plan, TEPUI};
-use crate::rig::hosts::{Hosts, address};
-use crate::rig::place::Place;
 use crate::rig::retrying::RUN;
-use crate::rig::{self, PATIENCE, eventually, processes};
+use crate::rig::{self, PATIENCE, eventually};
 
 /// Hosts of the master, of the agents, and of the user who runs `tepui run`.
 const MASTER: u8 = 1;
@@ -27,7 +27,7 @@ struct Cluster {
     master: Daemon,
     /// Last field, so that the hosts are removed after the daemons on them.
     hosts: Hosts,
-    place: Place,
+    place: Scratch,
 }
 
 impl Cluster {
@@ -36,15 +36,11 @@ impl Cluster {
         let hosts = match Hosts::new(CLIENT) {
             Ok(hosts) => hosts,
             Err(why) => {
-                // Not `eprintln!`: the test harness hides its output when the test passes.
-                let _ = std::io::Write::write_all(
-                    &mut std::io::stderr(),
-                    format!("NOT TRIED: network faults ({test}): {why}\n").as_bytes(),
-                );
+                test_rig::not_tried(&format!("network faults ({test}): {why}"));
                 return None;
             }
         };
-        let place = Place::new(test);
+        let place = Scratch::new(test);
         let start = |host: u8, command: &str, flags: &[&str]| {
             let name = format!("{command}-{host}");
             let mut words = vec![

@@ -6,17 +6,17 @@ use std::time::Instant;
 
 use api::master::{AgentState, GetAgents, GetFrameworks, GetTasks};
 use nix::sys::signal::Signal;
+use test_rig::{Scratch, processes};
 use types::TaskState;
 
 use crate::alone;
 use crate::rig::blows::deal_blows;
 use crate::rig::cluster::Cluster;
 use crate::rig::journal::{Line, Reader};
-use crate::rig::place::Place;
 use crate::rig::retrying::{self, Orders, RUN, TASK};
 use crate::rig::scheduler::{ORDERS, Scheduler};
 use crate::rig::watching::{await_all, task_processes, watch};
-use crate::rig::{self, eventually, processes};
+use crate::rig::{self, eventually};
 
 /// Agents are given up after three seconds of silence; a new master knows what is gone after five.
 const MASTER_FLAGS: [&str; 3] = [
@@ -38,7 +38,7 @@ fn a_framework_in_a_process_of_its_own() {
 }
 
 /// No task runs that the framework believes ended, but for a moment.
-async fn await_no_stray_tasks(place: &Place, journal: &Reader) {
+async fn await_no_stray_tasks(place: &Scratch, journal: &Reader) {
     eventually(
         "tasks that have ended for the framework are gone",
         || async {
@@ -68,7 +68,7 @@ fn every_task_is_accounted_for_whatever_is_killed() {
     let _alone = alone();
     let seed = rig::seed("every_task_is_accounted_for_whatever_is_killed");
     rig::run(async move {
-        let place = Place::new("chaos");
+        let place = Scratch::new("chaos");
         let resources = "cpus:0.5;mem:4096;disk:1024;ports:[]";
         let mut cluster = Cluster::start(&place, 3, &MASTER_FLAGS, resources).await;
         let mut scheduler = Scheduler::start(&place, &cluster, 200);
@@ -182,7 +182,7 @@ async fn check_accounts(cluster: &Cluster, journal: &Reader, orders: &Orders) {
 }
 
 /// No process is left of any task, no zombie, no zygote whose agent is gone.
-async fn check_processes(cluster: &mut Cluster, place: &Place, orphaned: &[i32]) {
+async fn check_processes(cluster: &mut Cluster, place: &Scratch, orphaned: &[i32]) {
     eventually("no process of a task is left", || async {
         let left = processes::with_variable(RUN, &place.marker);
         let all = processes::all();
@@ -230,7 +230,7 @@ fn tasks_outlive_their_master() {
     const TASKS: usize = 200;
     let _alone = alone();
     rig::run(async {
-        let place = Place::new("failover");
+        let place = Scratch::new("failover");
         let resources = "cpus:4;mem:4096;disk:1024;ports:[]";
         let mut cluster = Cluster::start(&place, 3, &[], resources).await;
         // Tasks end when the test unlocks the file.
@@ -297,7 +297,7 @@ fn tasks_outlive_their_master() {
 fn an_agent_that_is_stopped_is_missed_and_comes_back() {
     let _alone = alone();
     rig::run(async {
-        let place = Place::new("stopped");
+        let place = Scratch::new("stopped");
         let resources = "cpus:4;mem:4096;disk:1024;ports:[]";
         let flags = ["--agent-ping-timeout=1secs", "--max-agent-ping-timeouts=6"];
         let mut cluster = Cluster::start(&place, 1, &flags, resources).await;

@@ -470,7 +470,7 @@ async fn answer(door: SocketAddr, bytes: &[u8]) -> String {
 fn impostor_of_an_agent_does_no_lasting_harm() {
     let _alone = alone();
     rig::run(async {
-        let place = rig::place::Place::new("impostor");
+        let place = test_rig::Scratch::new("impostor");
         let mut cluster = rig::cluster::Cluster::start(&place, 1, &[], "cpus:1;mem:1024").await;
         let agent = cluster.agents[0].address();
         let mut stranger = Stranger::dial(cluster.master.address()).await;

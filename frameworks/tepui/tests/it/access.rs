@@ -4,12 +4,13 @@ mod tokens;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::path::Path;
 
 use nix::sys::signal::Signal;
 use serde_json::{Value as Json, json};
+use test_rig::assert_contains;
+use test_rig::http::{Connection, wait};
 
 use crate::daemons::{master, stop};
 use crate::support::{Cluster, Done, Place, Program, eventually, finish, http};
@@ -111,11 +112,7 @@ fn team_with_a_token_has_only_its_role(tokens: &Tokens) {
     let (_sleeper, theirs) = cluster.sleeper(&[]);
     assert_eq!(team(&["ps", "--json"]).json(), json!([]));
     let hidden = team(&["kill", &theirs]);
-    assert!(
-        hidden.stderr.contains("there is no task"),
-        "{}",
-        hidden.stderr
-    );
+    assert_contains!(hidden.stderr, "there is no task");
     let grant = [
         "admin",
         "access",
@@ -130,27 +127,14 @@ fn team_with_a_token_has_only_its_role(tokens: &Tokens) {
     assert_eq!(own.text(), "nobody\n", "{}", own.stderr);
     let vast = team(&["run", "--role=shop", "--cpus=5", "true"]);
     assert_eq!(vast.code, Some(125));
-    assert!(
-        vast.stderr.contains("no agent can take the task"),
-        "{}",
-        vast.stderr
-    );
+    assert_contains!(vast.stderr, "no agent can take the task");
     let refused = team(&["run", "--role=shop", "--user=root", "--", "id", "-un"]);
-    assert!(
-        refused.stderr.contains(
-            "shop-ci may not run tasks as root in the role shop, only as the user nobody"
-        ),
-        "{}",
-        refused.stderr
+    assert_contains!(
+        refused.stderr,
+        "shop-ci may not run tasks as root in the role shop, only as the user nobody"
     );
     let refused = team(&["admin", "access", "grant", &who, "--may=admin"]);
-    assert!(
-        refused
-            .stderr
-            .contains("shop-ci may not operate the cluster"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "shop-ci may not operate the cluster");
 
     let open = |words: &[&str]| {
         let mut command = cluster.command(words);
@@ -163,25 +147,18 @@ fn team_with_a_token_has_only_its_role(tokens: &Tokens) {
     let session = open(&["exec", "long", "--", "sh", "-c", "echo open; sleep 1000"]);
     session.line(|line| line == "open");
     let mut events = ask(&cluster, &token, "/console/events");
-    let mut first = [0; 12];
-    events.read_exact(&mut first).unwrap();
-    assert!(first.ends_with(b" 200"));
 
     assert_eq!(
         cluster.run(&["admin", "token", &who, "--revoke"]).code,
         Some(0)
     );
-    events.read_to_end(&mut Vec::new()).unwrap();
+    wait(events.rest()).unwrap();
     for program in [scheduler, session] {
         let errors = program.end().1;
         assert!(errors.contains("is not valid: it was revoked"), "{errors}");
     }
     let revoked = team(&["ps"]);
-    assert!(
-        revoked.stderr.contains("does not accept the access token"),
-        "{}",
-        revoked.stderr
-    );
+    assert_contains!(revoked.stderr, "does not accept the access token");
     // ID tokens from the second of the revocation are revoked, too.
     eventually("a later token is accepted", || {
         fs::write(&token, tokens.issue(&cluster, "shop-ci")).unwrap();
@@ -191,10 +168,7 @@ fn team_with_a_token_has_only_its_role(tokens: &Tokens) {
     });
     for group in ["*", "oidc:group:dev"] {
         let refused = cluster.run(&["admin", "token", group, "--revoke"]).stderr;
-        assert!(
-            refused.contains("tokens belong to single clients"),
-            "{refused}"
-        );
+        assert_contains!(refused, "tokens belong to single clients");
     }
 }
 
@@ -294,24 +268,18 @@ fn grants_give_the_defaults_for_tasks_and_secrets(tokens: &Tokens) {
     );
 }
 
-/// Requests a page of the cluster with a token.
-fn ask(cluster: &Cluster, token: &Path, path: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(&cluster.master).unwrap();
-    let token = fs::read_to_string(token).unwrap();
-    let (host, token) = (&cluster.master, token.trim());
-    let head =
-        format!("GET {path} HTTP/1.0\r\nHost: {host}\r\nAuthorization: Bearer {token}\r\n\r\n");
-    stream.write_all(head.as_bytes()).unwrap();
-    stream
+/// Requests a page of the cluster with a token. Returns the connection after the head of a successful response.
+fn ask(cluster: &Cluster, token: &Path, path: &str) -> Connection {
+    let bearer = format!("Bearer {}", fs::read_to_string(token).unwrap().trim());
+    let mut connection = Connection::blocking(&cluster.master).unwrap();
+    wait(connection.send(&format!("GET {path}"), &[("Authorization", &bearer)], b""));
+    assert_eq!(wait(connection.head()).status, 200, "{path}");
+    connection
 }
 
 /// Returns a page of the cluster for a client with this token.
 fn page(cluster: &Cluster, token: &Path, path: &str) -> String {
-    let mut answer = String::new();
-    let mut stream = ask(cluster, token, path);
-    stream.read_to_string(&mut answer).unwrap();
-    assert!(answer.contains(" 200 OK"), "{path}: {answer}");
-    answer
+    String::from_utf8(wait(ask(cluster, token, path).rest()).unwrap()).unwrap()
 }
 
 fn client_with_a_token_uses_its_tasks_and_sees_no_others(tokens: &Tokens) {
@@ -402,8 +370,7 @@ fn client_with_a_token_uses_its_tasks_and_sees_no_others(tokens: &Tokens) {
     }
     assert!(stranger.accept().is_err());
 
-    program.signal(Signal::SIGTERM);
-    program.end();
+    program.end_by(Signal::SIGTERM);
     assert_eq!(attached.end().0.code(), Some(143));
     talker.end();
     let log = fs::read_to_string(log).unwrap();
@@ -462,11 +429,7 @@ fn nobody_can_grant_more_than_they_have(tokens: &Tokens) {
         );
     }
     let token = lead(&["admin", "token", "root"]);
-    assert!(
-        token.stderr.contains("lead may not issue tokens"),
-        "{}",
-        token.stderr
-    );
+    assert_contains!(token.stderr, "lead may not issue tokens");
     for words in [
         &["bob", "--role=shop/web", "--may=manage", "--as=nobody"][..],
         &["*", "--role=shop", "--may=view"],
@@ -475,11 +438,7 @@ fn nobody_can_grant_more_than_they_have(tokens: &Tokens) {
         assert_eq!(given.code, Some(0), "{words:?}: {}", given.stderr);
     }
     let asked = lead(&["admin", "access", "check", "bob", "run_tasks", "ads"]);
-    assert!(
-        asked.stderr.contains("may change the grants of bob"),
-        "{}",
-        asked.stderr
-    );
+    assert_contains!(asked.stderr, "may change the grants of bob");
     let asked = lead(&["admin", "access", "check", "bob", "run_tasks", "shop/web"]);
     assert_eq!(
         asked.text(),
@@ -530,10 +489,6 @@ fn new_cluster_with_certificates_only_shows_itself_to_others() {
     };
     assert_eq!(alice("ps", &["--json"]).json(), json!([]));
     let refused = alice("admin", &["weights", "web=2"]);
-    assert!(
-        refused.stderr.contains("alice may not change weights"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "alice may not change weights");
     stop(master);
 }

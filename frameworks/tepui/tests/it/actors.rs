@@ -1,9 +1,8 @@
 //! Programs with actors on the cluster.
 
-use std::fs;
-
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use test_rig::{assert_contains, processes};
 
 use crate::support::Cluster;
 
@@ -11,8 +10,9 @@ use crate::support::Cluster;
 pub(crate) fn agents(cluster: &Cluster) -> Vec<i32> {
     let mut pids = cluster.place.processes();
     pids.retain(|pid| {
-        let command = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        command.split('\0').nth(1) == Some("agent")
+        processes::words(*pid)
+            .get(1)
+            .is_some_and(|it| it == "agent")
     });
     pids
 }
@@ -46,11 +46,7 @@ fn actors_of_a_killed_agent_are_restarted_with_their_state() {
     assert_eq!(scaled.code, Some(0), "{}", scaled.stderr);
     assert_eq!(listed()[0]["least_hosts"], 1);
     let unknown = cluster.run(&["actors", "scale", "nobody", "1"]);
-    assert!(
-        unknown.stderr.contains("tepui actors list"),
-        "{}",
-        unknown.stderr
-    );
+    assert_contains!(unknown.stderr, "tepui actors list");
 
     program.signal(Signal::SIGINT);
     assert_eq!(program.end().0.code(), Some(130));

@@ -1,21 +1,16 @@
 //! A project of a Compose file, from `compose up` to an answer over HTTP, and its end.
 
 use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 
 use nix::sys::signal::Signal;
 use serde_json::json;
-use sha2::{Digest as _, Sha256};
-use tar::{Builder, EntryType, Header};
+use test_rig::images::{BUSYBOX, Layer, save};
+use test_rig::{Identity, assert_contains, ports};
 
-use crate::identity::Identity;
-use crate::ports;
 use crate::support::{Cluster, Done, Place, Program, eventually, finish, http};
-
-/// Program that the image contains. It is linked statically.
-const BUSYBOX: &str = "/bin/busybox";
 
 /// A web page that shows what a database contains, and a migration that creates it.
 const PROJECT: &str = r#"
@@ -51,49 +46,13 @@ const ENTRIES: &str = "#!/bin/sh\n[ -z \"$QUERY_STRING\" ] || echo $QUERY_STRING
 const PAGE: &str = "#!/bin/sh\nprintf 'Content-Type: text/plain\\r\\n\\r\\n'\n\
                     wget -qO- http://db:8000/cgi-bin/entries?$QUERY_STRING\n";
 
-/// Writes an image with busybox and the scripts as `docker save` does.
-fn save_image(directory: &Path, busybox: &[u8]) {
-    let header = |mode: u32, size: usize| {
-        let mut header = Header::new_gnu();
-        header.set_mode(mode);
-        header.set_size(size as u64);
-        header
-    };
-    let mut layer = Builder::new(Vec::new());
-    for (path, content) in [
-        ("bin/busybox", busybox),
-        ("db/cgi-bin/entries", ENTRIES.as_bytes()),
-        ("web/cgi-bin/entries", PAGE.as_bytes()),
-    ] {
-        let mut header = header(0o755, content.len());
-        layer.append_data(&mut header, path, content).unwrap();
-    }
-    for program in ["cat", "httpd", "sh", "sleep", "wget"] {
-        let mut header = header(0o777, 0);
-        header.set_entry_type(EntryType::Symlink);
-        let path = format!("bin/{program}");
-        layer.append_link(&mut header, path, "busybox").unwrap();
-    }
-    let layer = layer.into_inner().unwrap();
-    let digest: String = Sha256::digest(&layer)
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
-    let config = json!({
-        "config": {"Env": ["PATH=/bin"], "Cmd": ["sleep", "600"], "Volumes": {"/data": {}}},
-        "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{digest}")]},
-    });
-    let manifest = json!([{"Config": "config.json", "Layers": ["0.tar"]}]);
-    let mut image = Builder::new(File::create(directory.join("shop:1.tar")).unwrap());
-    for (name, content) in [
-        ("0.tar", layer),
-        ("config.json", config.to_string().into_bytes()),
-        ("manifest.json", manifest.to_string().into_bytes()),
-    ] {
-        let mut header = header(0o644, content.len());
-        image.append_data(&mut header, name, &content[..]).unwrap();
-    }
-    image.finish().unwrap();
+/// Saves the image `shop:1` in a directory.
+fn save_image(directory: &Path) {
+    let mut layer = Layer::busybox(&["cat", "httpd", "sh", "sleep", "wget"]).unwrap();
+    layer.add("db/cgi-bin/entries", 0o755, 0, ENTRIES.as_bytes());
+    layer.add("web/cgi-bin/entries", 0o755, 0, PAGE.as_bytes());
+    let config = json!({"Env": ["PATH=/bin"], "Cmd": ["sleep", "600"], "Volumes": {"/data": {}}});
+    save(directory, "shop", &config, &[&layer.finish()]);
 }
 
 #[test]
@@ -107,15 +66,14 @@ fn project_of_a_member_answers_over_http_and_keeps_its_data() {
 }
 
 fn use_project(identity: Identity) {
-    let (Ok(busybox), true) = (fs::read(BUSYBOX), nix::unistd::geteuid().is_root()) else {
-        println!("NOT TRIED: this needs root and {BUSYBOX}");
-        return;
-    };
+    if !Path::new(BUSYBOX).exists() || !nix::unistd::geteuid().is_root() {
+        return test_rig::not_tried(&format!("this needs root and {BUSYBOX}"));
+    }
     let [port] = ports::free();
     let folder = tempfile::tempdir().unwrap();
     let project = folder.path().join("shop");
     fs::create_dir(&project).unwrap();
-    save_image(folder.path(), &busybox);
+    save_image(folder.path());
     fs::write(project.join("compose.yaml"), PROJECT).unwrap();
     fs::write(project.join(".env"), format!("PORT={port}\n")).unwrap();
     fs::write(project.join("first.txt"), "created").unwrap();
@@ -144,17 +102,11 @@ fn use_project(identity: Identity) {
     let up = compose("up --strict");
     assert!(up.stderr.contains("temporary cluster"), "{}", up.stderr);
     let up = up.text();
-    assert!(
-        up.contains(&format!("web      ready at http://127.0.0.1:{port}")),
-        "{up}"
-    );
+    assert_contains!(up, &format!("web      ready at http://127.0.0.1:{port}"));
     assert!(up.contains("migrate  complete"), "{up}");
     assert_eq!(ask("second"), (200, "created\nsecond\n".to_owned()));
     let listed = compose("ps").text();
-    assert!(
-        listed.contains("complete") && listed.contains("running"),
-        "{listed}"
-    );
+    assert_contains!(listed, "complete", "running");
     assert_eq!(
         compose("exec db cat /data/entries").text(),
         "created\nsecond\n"
@@ -202,11 +154,10 @@ fn use_project(identity: Identity) {
 #[test]
 fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
     let (Ok(busybox), true) = (fs::read(BUSYBOX), nix::unistd::geteuid().is_root()) else {
-        println!("NOT TRIED: this needs root and {BUSYBOX}");
-        return;
+        return test_rig::not_tried(&format!("this needs root and {BUSYBOX}"));
     };
     let folder = tempfile::tempdir().unwrap();
-    save_image(folder.path(), &busybox);
+    save_image(folder.path());
     fs::write(folder.path().join("dump"), &busybox).unwrap();
     let write = |service: &str, name: &str| {
         let file = json!({
@@ -236,8 +187,7 @@ fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
     };
     let stop = |mut cluster: Cluster| {
         let up = cluster.up.take().unwrap();
-        up.signal(Signal::SIGINT);
-        up.end().1
+        up.end_by(Signal::SIGINT).1
     };
     let run = |cluster: &Cluster, words: &str, code: i32| -> Done {
         let done = finish(cluster.shell(folder.path(), &format!("tepui compose {words}")));
@@ -248,10 +198,7 @@ fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
     write("db", "orders");
     let cluster = start();
     let warnings = run(&cluster, "up", 0).stderr;
-    assert!(
-        warnings.contains("cache: its image has data in /data"),
-        "{warnings}"
-    );
+    assert_contains!(warnings, "cache: its image has data in /data");
     assert!(!warnings.contains("db: its image"), "{warnings}");
     run(&cluster, "exec -T db sh -c 'cat > /data/dump' < dump", 0);
     assert!(run(&cluster, "run -T cache cat < dump", 0).stdout == busybox);
@@ -291,8 +238,7 @@ fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
 #[test]
 fn up_names_the_image_that_it_waits_for() {
     if !nix::unistd::geteuid().is_root() {
-        println!("NOT TRIED: this needs root");
-        return;
+        return test_rig::not_tried("this needs root");
     }
     // Accepts connections, and never answers.
     let registry = TcpListener::bind(("127.0.0.1", 0)).unwrap();
@@ -310,20 +256,14 @@ fn up_names_the_image_that_it_waits_for() {
 #[test]
 fn project_without_services_is_removed_from_a_cluster_without_a_key_for_secrets() {
     let place = Place::new();
-    let master = Program::start(place.tepui(&["master", "--ip=127.0.0.1", "--port=0"]));
-    let address = master.line(|line| line.starts_with("master@"));
-    let master_flag = format!("--master={}", &address["master@".len()..]);
+    let (_master, address) = place.daemon(&["master", "--ip=127.0.0.1", "--port=0"]);
+    let master_flag = format!("--master={address}");
     let start = ["services", "start", "--port=0", &*master_flag];
-    let scheduler = Program::start(place.tepui(&start));
-    let address = scheduler.line(|line| line.starts_with("services@"));
-    let services_flag = format!("--services={}", &address["services@".len()..]);
+    let (_scheduler, address) = place.daemon(&start);
+    let services_flag = format!("--services={address}");
     let down = ["compose", "-p", "shop", "down", "-v"];
     let at = [&*master_flag, &*services_flag];
     let done = place.run(&[&down[..], &at].concat());
     assert_eq!(done.code, Some(0), "{}", done.stderr);
-    assert!(
-        done.stderr.contains("/shop has no services"),
-        "{}",
-        done.stderr
-    );
+    assert_contains!(done.stderr, "/shop has no services");
 }

@@ -1,71 +1,29 @@
 //! `tepui cron` with real processes on a real cluster.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value as Json, json};
+use test_rig::assert_contains;
 
 use crate::failover::leader;
-use crate::support::{Cluster, Done, Program, eventually, finish};
+use crate::scheduler::{Kind, Scheduler};
+use crate::support::{Cluster, eventually, finish};
 use crate::zookeeper::ZooKeeper;
 
-/// A cluster with a cron scheduler, and a directory for the output of jobs.
-pub(crate) struct Timetable {
-    cluster: Cluster,
-    program: Option<Program>,
-    pub(crate) address: String,
-    place: tempfile::TempDir,
+pub(crate) type Timetable = Scheduler<Cron>;
+
+pub(crate) enum Cron {}
+
+impl Kind for Cron {
+    const NAME: &str = "cron";
 }
 
 impl Timetable {
-    pub(crate) fn start(flags: &[&str]) -> Timetable {
-        let mut timetable = Timetable {
-            cluster: Cluster::start(flags),
-            program: None,
-            address: String::new(),
-            place: tempfile::tempdir().unwrap(),
-        };
-        timetable.start_again();
-        timetable
-    }
-
-    fn start_again(&mut self) {
-        let state = format!("--state={}", self.path().join("state").display());
-        let words = ["cron", "start", "--port=0", &state];
-        let program = self.cluster.start_program(&words);
-        let line = program.line(|line| line.starts_with("cron@"));
-        self.address = line["cron@".len()..].to_owned();
-        self.program = Some(program);
-    }
-
-    /// Kills the scheduler with SIGKILL, as a crash would.
-    fn kill(&mut self) {
-        let program = self.program.take().unwrap();
-        program.signal(Signal::SIGKILL);
-        program.end();
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        self.place.path()
-    }
-
-    fn run(&self, words: &[&str]) -> Done {
-        let mut command = self.cluster.command(&[&["cron"], words].concat());
-        command.env("TEPUI_CRON", &self.address);
-        finish(command)
-    }
-
-    fn succeed(&self, words: &[&str]) -> Done {
-        let done = self.run(words);
-        assert_eq!(done.code, Some(0), "{words:?}: {}", done.stderr);
-        done
-    }
-
     fn show(&self, job: &str) -> Json {
-        self.succeed(&["show", job, "--json"]).json()
+        self.run(&["show", job, "--json"]).json()
     }
 
     /// Returns how often each run has written its time to a file.
@@ -87,15 +45,8 @@ impl Timetable {
 fn leading_master(cluster: &Cluster) -> Pid {
     let address = leader(&cluster.place, &cluster.master);
     let port = address.rsplit(':').next().unwrap();
-    let flag = format!("--port={port}");
-    let listens = |pid: &i32| {
-        let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        let line = String::from_utf8_lossy(&line).into_owned();
-        let mut words = line.split('\0');
-        words.nth(1) == Some("master") && words.any(|word| word == flag)
-    };
-    let pids = cluster.place.processes();
-    Pid::from_raw(pids.into_iter().find(listens).expect("it runs"))
+    let words = ["master", &format!("--port={port}")];
+    Pid::from_raw(cluster.place.processes_with(&words)[0])
 }
 
 #[test]
@@ -122,11 +73,8 @@ fn due_job_runs_and_reports_its_result() {
     );
     let task_id = tick["past"][0]["task_id"].as_str().unwrap();
     assert_eq!(task_id, format!("ct:{}:0:tick:", runs[1]));
-    let fails = timetable.succeed(&["show", "fails"]).text();
-    assert!(
-        fails.contains("waits for tick to run") && fails.contains("exited with 3"),
-        "{fails}"
-    );
+    let fails = timetable.succeed(&["show", "fails"]);
+    assert_contains!(fails, "waits for tick to run", "exited with 3");
     timetable.succeed(&["run", "tick"]);
     timetable.until("a third run", |timetable| timetable.record().len() == 3);
 
@@ -142,7 +90,7 @@ fn due_job_runs_and_reports_its_result() {
     assert!(refuse(&["x", "--schedule=R//PT1H", "--cpus=64", "true"]).contains("no agent has"));
 
     timetable.succeed(&["remove", "fails", "tick"]);
-    assert_eq!(timetable.succeed(&["list", "--json"]).json(), json!([]));
+    assert_eq!(timetable.run(&["list", "--json"]).json(), json!([]));
 }
 
 #[test]
@@ -217,16 +165,14 @@ fn standby_cron_scheduler_takes_over() {
         &script,
     ]);
 
-    first.signal(Signal::SIGKILL);
-    first.end();
+    first.end_by(Signal::SIGKILL);
     second.line(|line| line.starts_with("cron@"));
     eventually("the second scheduler completes the runs", || {
         ask(&["show", "tick", "--json"]).json()["progress"]["successes"] == 5
     });
     let text = std::fs::read_to_string(&record).unwrap();
     assert_eq!(text.lines().count(), 5, "each time had its run, once");
-    second.signal(Signal::SIGTERM);
-    second.end();
+    second.end_by(Signal::SIGTERM);
 }
 
 #[test]

@@ -9,9 +9,7 @@ use crate::support::{Place, Program, eventually};
 
 pub(crate) fn master(place: &Place, flags: &[&str]) -> (Program, String) {
     let words = [&["master", "--ip=127.0.0.1", "--port=0"], flags].concat();
-    let program = Program::start(place.tepui(&words));
-    let upid = program.line(|line| line.starts_with("master@"));
-    (program, upid.trim_start_matches("master@").to_owned())
+    place.daemon(&words)
 }
 
 pub(crate) fn agent(place: &Place, master: &str, name: &str, flags: &[&str]) -> Program {
@@ -24,8 +22,7 @@ pub(crate) fn agent(place: &Place, master: &str, name: &str, flags: &[&str]) -> 
 }
 
 pub(crate) fn stop(program: Program) {
-    program.signal(Signal::SIGTERM);
-    let (status, errors) = program.end();
+    let (status, errors) = program.end_by(Signal::SIGTERM);
     assert_eq!(status.code(), Some(0), "{errors}");
 }
 
@@ -157,7 +154,6 @@ fn scheduler_without_a_leading_master_ends_at_sigterm() {
     eventually("the scheduler asks a master", || {
         masters.iter().any(|master| master.accept().is_ok())
     });
-    program.signal(Signal::SIGTERM);
-    let (status, errors) = program.end();
+    let (status, errors) = program.end_by(Signal::SIGTERM);
     assert_eq!(status.code(), Some(143), "{errors}");
 }

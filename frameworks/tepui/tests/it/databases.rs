@@ -10,9 +10,10 @@ use std::process::Command;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, geteuid};
 use serde_json::json;
+use test_rig::not_tried;
+use test_rig::ports;
+use test_rig::processes;
 
-use crate::clients::not_tried;
-use crate::ports;
 use crate::support::{Done, Place, Program, eventually, finish};
 use crate::users::OTHER;
 
@@ -28,9 +29,7 @@ fn programs() -> Option<PathBuf> {
     let all = versions.map(|version| version.path().join("bin"));
     let newest = all.filter(|it| it.join("postgres").exists()).max();
     if newest.is_none() {
-        let required = std::env::var("TEPUI_TEST_CLIENTS").is_ok_and(|it| it == "required");
-        assert!(!required, "PostgreSQL is not installed");
-        not_tried("PostgreSQL is not installed (Debian package `postgresql`)");
+        test_rig::not_installed("PostgreSQL is not installed (Debian package `postgresql`)");
     }
     newest
 }
@@ -123,8 +122,7 @@ impl Machine {
     fn kill(&mut self, name: &str) {
         let at = self.running.iter().position(|(it, _)| *it == name);
         let (_, program) = self.running.remove(at.unwrap());
-        program.signal(Signal::SIGKILL);
-        program.end();
+        program.end_by(Signal::SIGKILL);
     }
 
     /// Kills everything that runs, as a power failure does, apart from tasks.
@@ -250,13 +248,9 @@ impl Database {
 
     /// Returns the first process of the server, the only one with these arguments. `None`: it is not running.
     fn server(&self) -> Option<i32> {
-        let entries = fs::read_dir("/proc").unwrap().flatten();
-        let mut pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        pids.find(|pid: &i32| {
-            let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            let mut words = line.split(|byte| *byte == 0);
-            let is_server = words.next().is_some_and(|it| it.ends_with(b"/postgres"));
-            is_server && words.any(|word| word == self.port.as_bytes())
+        processes::pids().find(|pid| {
+            let words = processes::words(*pid);
+            words.first().is_some_and(|it| it.ends_with("/postgres")) && words.contains(&self.port)
         })
     }
 

@@ -2,7 +2,8 @@
 
 use std::net::TcpListener;
 
-use crate::ports;
+use test_rig::{assert_contains, ports};
+
 use crate::support::Place;
 
 #[test]
@@ -59,11 +60,7 @@ fn foreign_service_is_not_mistaken_for_a_master() {
     let place = Place::new();
     let done = place.run(&["status", &format!("--master={address}")]);
     assert_eq!(done.code, Some(1));
-    assert!(
-        done.stderr.contains("no master is running"),
-        "{}",
-        done.stderr
-    );
+    assert_contains!(done.stderr, "no master is running");
 }
 
 #[test]

@@ -1,52 +1,40 @@
 //! Failover between masters: real processes, a real ZooKeeper, and `kill -9`.
 
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use serde_json::Value as Json;
+use test_rig::{PATIENCE, eventually, retry};
 
 use crate::daemons::{agent, master, stop};
 use crate::support::{Place, Program};
 use crate::zookeeper::ZooKeeper;
 
-const PATIENCE: Duration = Duration::from_secs(120);
-
 /// Returns the address of the leading master, once it replies.
 pub(crate) fn leader(place: &Place, masters: &str) -> String {
     let at = format!("--master={masters}");
-    let until = Instant::now() + PATIENCE;
-    loop {
+    retry("a master leads", PATIENCE, || {
         let done = place.run(&["status", "--json", &at]);
         // 3: the leader replies, and reports a problem, such as a missing master.
-        if matches!(done.code, Some(0 | 3)) {
-            let status: Json = serde_json::from_slice(&done.stdout).unwrap();
-            return status["address"].as_str().unwrap().to_owned();
+        if !matches!(done.code, Some(0 | 3)) {
+            return Err(done.stderr);
         }
-        assert!(Instant::now() < until, "nobody leads: {}", done.stderr);
-        sleep(Duration::from_millis(200));
-    }
+        let status: Json = serde_json::from_slice(&done.stdout).unwrap();
+        Ok(status["address"].as_str().unwrap().to_owned())
+    })
 }
 
 /// Waits until the leading master lists the task as running.
 pub(crate) fn await_running(place: &Place, masters: &str, task: &str) {
     let at = format!("--master={masters}");
-    let until = Instant::now() + PATIENCE;
-    loop {
+    retry("the task runs", PATIENCE, || {
         let done = place.run(&["ps", "--json", &at]);
-        let tasks: Json = serde_json::from_slice(&done.stdout).unwrap_or_default();
-        let tasks = tasks.as_array().cloned().unwrap_or_default();
+        let tasks: Vec<Json> = serde_json::from_slice(&done.stdout).unwrap_or_default();
         let running = |it: &Json| it["id"] == task && it["state"] == "TASK_RUNNING";
-        if tasks.iter().any(running) {
-            return;
-        }
-        assert!(
-            Instant::now() < until,
-            "the task is not there: {tasks:?} {}",
-            done.stderr
-        );
-        sleep(Duration::from_millis(200));
-    }
+        let found = tasks.iter().position(running);
+        found.ok_or((tasks, done.stderr))
+    });
 }
 
 fn tasks_go_on_when_the_leader_is_killed(servers: usize) {
@@ -69,9 +57,8 @@ fn tasks_go_on_when_the_leader_is_killed(servers: usize) {
         let words: Vec<&str> = words.into_iter().chain(door).collect();
         let words = [&*words, &["sleep", "1000"]].concat();
         let sleeper = Program::start(place.tepui(&words));
-        let line = sleeper.line(|line| line.contains("TASK_RUNNING"));
-        let event: Json = serde_json::from_str(&line).unwrap();
-        (sleeper, event["id"].as_str().unwrap().to_owned())
+        let task = sleeper.running_task();
+        (sleeper, task)
     });
     // A standby redirects clients to the leader.
     let standby = masters
@@ -128,16 +115,9 @@ fn master_steps_down_when_its_zookeeper_session_expires() {
     let (_, other) = masters.iter().find(|(_, it)| *it != first).unwrap();
     // It is still listed, because the master cannot know how long it was away.
     stopped.signal(Signal::SIGSTOP);
-    let until = Instant::now() + PATIENCE;
-    while leader(&place, other) != *other {
-        assert!(Instant::now() < until, "nobody follows");
-        sleep(Duration::from_millis(200));
-    }
+    eventually("the other master leads", || leader(&place, other) == *other);
     stopped.signal(Signal::SIGCONT);
-    while leader(&place, &first) != *other {
-        assert!(Instant::now() < until, "it goes on as if nothing were");
-        sleep(Duration::from_millis(200));
-    }
+    eventually("the first one follows", || leader(&place, &first) == *other);
     assert_eq!(leader(&place, &url), *other);
     for (master, _) in masters {
         stop(master);
@@ -159,9 +139,7 @@ fn cluster_survives_an_unreliable_connection_to_zookeeper() {
     let at = format!("--master={url}");
     let words = ["run", "--json", &at, "--cpus=0.1", "--mem=32"];
     let sleeper = Program::start(place.tepui(&[&words[..], &["sleep", "1000"]].concat()));
-    let line = sleeper.line(|line| line.contains("TASK_RUNNING"));
-    let event: Json = serde_json::from_str(&line).unwrap();
-    let task = event["id"].as_str().unwrap();
+    let task = &*sleeper.running_task();
     let goes_on = || {
         await_running(&place, &url, task);
         let done = place.run(&[&words[..], &["true"]].concat());

@@ -3,15 +3,14 @@
 mod messages;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::{fs, thread};
 
 use mesos_api::{agent, master};
 use nix::unistd::{User, setfsuid};
 use serde_json::Value as Json;
+use test_rig::http::{Connection, wait};
 
-use crate::support::{Cluster, PATIENCE};
+use crate::support::Cluster;
 use crate::users::{other, run_as};
 
 /// Who may send a request about something that belongs to root. See "As whom tasks run" in `docs/SECURITY.md`.
@@ -381,7 +380,7 @@ fn ask_as(
     let send = || {
         // Changes only this thread. The kernel reports the user to the other end of new connections.
         setfsuid(user.uid);
-        let mut stream = TcpStream::connect(address).unwrap();
+        let mut connection = Connection::blocking(address).unwrap();
         let length = body.len();
         let (version, more) = match request.contains("/console/terminal") {
             true => ("1.1", WEBSOCKET),
@@ -391,16 +390,9 @@ fn ask_as(
             "{request} HTTP/{version}\r\nHost: {address}\r\n{more}Content-Type: {content_type}\r\n\
              Content-Length: {length}\r\n\r\n"
         );
-        stream.write_all(head.as_bytes()).unwrap();
-        stream.write_all(body).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).unwrap();
-        let mut places = answer.windows(4);
-        let end = places.position(|four| four == b"\r\n\r\n").unwrap();
-        let head = String::from_utf8_lossy(&answer[..end]).into_owned();
-        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        (status, answer.split_off(end + 4))
+        wait(connection.write(&[head.as_bytes(), body].concat())).unwrap();
+        let answer = wait(connection.answer());
+        (answer.status, answer.body)
     };
     thread::scope(|scope| scope.spawn(send).join().unwrap())
 }

@@ -1,67 +1,26 @@
 //! `tepui jobs` with real processes on a real cluster.
 
-use std::path::Path;
-
 use nix::sys::signal::Signal;
-use serde_json::{Value as Json, json};
+use serde_json::json;
+use test_rig::assert_contains;
 
-use crate::support::{Cluster, Done, Program, eventually, exchange, finish, http};
+use crate::scheduler::{Kind, Scheduler};
+use crate::support::{Cluster, eventually, exchange, finish};
 use crate::zookeeper::ZooKeeper;
 
-/// A cluster with a job queue, and a directory for the output of jobs.
-struct Queue {
-    cluster: Cluster,
-    program: Option<Program>,
-    address: String,
-    place: tempfile::TempDir,
+pub(crate) type Queue = Scheduler<Jobs>;
+
+pub(crate) enum Jobs {}
+
+impl Kind for Jobs {
+    const NAME: &str = "jobs";
 }
 
 impl Queue {
-    fn start(flags: &[&str]) -> Queue {
-        let mut queue = Queue {
-            cluster: Cluster::start(flags),
-            program: None,
-            address: String::new(),
-            place: tempfile::tempdir().unwrap(),
-        };
-        queue.start_again();
-        queue
-    }
-
-    fn start_again(&mut self) {
-        let state = format!("--state={}", self.path().join("state").display());
-        let program = self
-            .cluster
-            .start_program(&["jobs", "start", "--port=0", &state]);
-        let line = program.line(|line| line.starts_with("jobs@"));
-        self.address = line["jobs@".len()..].to_owned();
-        self.program = Some(program);
-    }
-
-    fn path(&self) -> &Path {
-        self.place.path()
-    }
-
-    fn run(&self, words: &[&str]) -> Done {
-        let mut command = self.cluster.command(&[&["jobs"], words].concat());
-        command.env("TEPUI_JOBS", &self.address);
-        finish(command)
-    }
-
     /// Submits a job and returns its number.
     fn submit(&self, words: &[&str]) -> String {
-        let done = self.run(&[&["submit"], words].concat());
-        assert_eq!(done.code, Some(0), "{words:?}: {}", done.stderr);
-        done.text().trim().to_owned()
-    }
-
-    fn http(&self, method: &str, path: &str, body: &str) -> (u16, String) {
-        http(&self.address, method, path, body)
-    }
-
-    fn json(&self, method: &str, path: &str, body: &Json) -> (u16, Json) {
-        let (status, body) = self.http(method, path, &body.to_string());
-        (status, serde_json::from_str(&body).unwrap())
+        let id = self.succeed(&[&["submit"], words].concat());
+        id.trim().to_owned()
     }
 }
 
@@ -70,11 +29,7 @@ fn job_result_is_available_after_its_end() {
     let queue = Queue::start(&["--agents=2", "--agent-resources=cpus:4;mem:1024"]);
     let done = queue.run(&["run", "echo out; echo wrong >&2; exit 3"]);
     assert_eq!((done.code, done.text().as_str()), (Some(3), "out\n"));
-    assert!(
-        done.stderr.contains("wrong") && done.stderr.contains("exited with 3"),
-        "{}",
-        done.stderr
-    );
+    assert_contains!(done.stderr, "wrong", "exited with 3");
 
     let script = "echo index $TEPUI_JOB_INDEX; echo $TEPUI_JOB_INDEX > result";
     let array = queue.submit(&["--array=5-9", "--key=split", script]);
@@ -164,10 +119,7 @@ fn impossible_jobs_are_rejected_and_waiting_jobs_give_a_reason() {
     let explained = queue.cluster.run(&["explain", &second]).text();
     assert!(explained.contains("What would help:"), "{explained}");
     let explained = queue.cluster.run(&["explain", &third]).text();
-    assert!(
-        explained.contains(&format!("waits for job {second} to end")),
-        "{explained}"
-    );
+    assert_contains!(explained, &format!("waits for job {second} to end"));
     assert_eq!(reason(&third), format!("waits for job {second} to end"));
     assert_eq!(
         queue.run(&["kill", &first]).text(),
@@ -194,9 +146,7 @@ fn restarted_queue_runs_every_job_once() {
         };
         let before = lines();
         eventually("eight more jobs have run", || lines() >= before + 8);
-        let program = queue.program.take().unwrap();
-        program.signal(Signal::SIGKILL);
-        program.end();
+        queue.kill();
         queue.start_again();
     }
     let wait = queue.run(&["wait", &array]);
@@ -295,7 +245,7 @@ fn standby_queue_takes_over() {
     let (_, standby) = stands.split_once("address=").unwrap();
     let standby = standby.split_whitespace().next().unwrap();
     eventually("the standby redirects clients to the leader", || {
-        let (head, _) = exchange(standby, "GET", "/job/1?x=y", "");
+        let head = exchange(standby, "GET", "/job/1?x=y", "").head;
         head.contains(" 307 ") && head.contains(&format!("//{leader}/job/1?x=y"))
     });
     let record = place.path().join("record");
@@ -305,15 +255,13 @@ fn standby_queue_takes_over() {
     assert_eq!(submitted.code, Some(0), "{}", submitted.stderr);
     let array = submitted.text().trim().to_owned();
 
-    first.signal(Signal::SIGKILL);
-    first.end();
+    first.end_by(Signal::SIGKILL);
     second.line(|line| line.starts_with("jobs@"));
     let wait = ask(&["wait", &array]);
     assert_eq!(wait.code, Some(0), "{}", wait.stderr);
     let text = std::fs::read_to_string(&record).unwrap();
     assert_eq!(text.lines().count(), 40, "each ran once");
-    second.signal(Signal::SIGTERM);
-    second.end();
+    second.end_by(Signal::SIGTERM);
 }
 
 #[test]

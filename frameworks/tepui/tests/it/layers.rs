@@ -1,5 +1,5 @@
-//! Checks that the modules of the program do not import each other in a circle, that the client is below the program, and
-//! which code uses messages of the v1 API.
+//! Checks that the modules of the program do not import each other in a circle, what its libraries depend on, and which code
+//! uses messages of the v1 API.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -128,16 +128,29 @@ fn modules_import_only_what_is_below_them() {
 }
 
 #[test]
-fn client_depends_on_no_command_line_and_no_scheduler() {
-    let manifest = include_str!("../../../client/Cargo.toml");
-    let (_, dependencies) = manifest.split_once("[dependencies]").unwrap();
-    let (dependencies, _) = dependencies.split_once("[dev-dependencies]").unwrap();
-    let names: Vec<&str> = dependencies.lines().map(name).collect();
-    assert!(names.contains(&"sdk"), "{names:?}");
-    for above in [
-        "clap", "anyhow", "master", "agent", "jobs", "cron", "services",
+fn libraries_of_the_program_keep_their_constraints() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    for (library, forbidden) in [
+        ("master/simulation", "clap libproc tokio"),
+        ("master/oidc", "clap agent images"),
+        (
+            "frameworks/client",
+            "clap anyhow master agent jobs cron services",
+        ),
+        ("frameworks/local", "clap indicatif"),
+        ("frameworks/os", "clap api types"),
+        ("frameworks/text-file", "clap api types"),
+        ("frameworks/test-rig", "libproc api types"),
     ] {
-        assert!(!names.contains(&above), "the client depends on {above}");
+        let manifest = fs::read_to_string(root.join(library).join("Cargo.toml")).unwrap();
+        let product = manifest.split("[dev-dependencies]").next().unwrap();
+        let (_, dependencies) = product.split_once("[dependencies]").unwrap();
+        for used in dependencies.lines().map(name) {
+            assert!(
+                !forbidden.split(' ').any(|it| it == used),
+                "{library} depends on {used}"
+            );
+        }
     }
 }
 

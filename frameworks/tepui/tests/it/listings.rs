@@ -57,8 +57,7 @@ fn json_listings_have_a_stable_format() {
     );
     assert_eq!(status["address"], json!(cluster.master));
 
-    program.signal(Signal::SIGINT);
-    program.end();
+    program.end_by(Signal::SIGINT);
     let ended = cluster.run(&["tasks", "--all", "--json"]).json();
     assert_eq!(
         (&ended[0]["id"], &ended[0]["state"]),
@@ -82,8 +81,7 @@ fn tables_are_not_truncated_without_a_terminal() {
     assert!(text.contains(agents[0]["id"].as_str().unwrap()), "{text}");
     assert!(cluster.run(&["frameworks"]).text().contains("run sleep"));
     assert!(cluster.run(&["status"]).text().contains(&cluster.master));
-    program.signal(Signal::SIGINT);
-    program.end();
+    program.end_by(Signal::SIGINT);
 }
 
 #[test]

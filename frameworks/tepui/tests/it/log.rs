@@ -9,8 +9,8 @@ use libproc::{Node, Pid};
 use nix::sys::signal::Signal;
 use replog::{Log, Position};
 use state::{LogStorage, LogStorageOptions};
+use test_rig::{assert_contains, ports};
 
-use crate::ports;
 use crate::support::{Place, Program, eventually, repeat};
 
 /// Timeout of one attempt to append, before the next replica is tried.
@@ -71,8 +71,7 @@ impl Replicas {
 
     fn kill(&mut self, index: usize) {
         let program = self.programs[index].take().unwrap();
-        program.signal(Signal::SIGKILL);
-        program.end();
+        program.end_by(Signal::SIGKILL);
     }
 
     fn log(&self, node: &Node, index: usize) -> Log {
@@ -311,11 +310,7 @@ fn log_commands_read_truncate_and_check() {
     std::fs::write(&file, bytes).unwrap();
     let damaged = replicas.place.run(&["log", "check", &directory]);
     assert_eq!(damaged.code, Some(1));
-    assert!(
-        damaged.text().contains(&format!("they held slot {keep}")),
-        "{}",
-        damaged.text()
-    );
+    assert_contains!(damaged.text(), &format!("they held slot {keep}"));
     // Replaces voting replicas, given by their addresses.
     let removed = replicas.place.run(&["log", "remove", "1", &at, "--json"]);
     let listed = replicas.place.run(&["log", "replicas", &at, "--json"]);
@@ -339,11 +334,7 @@ fn log_commands_read_truncate_and_check() {
     let strange = strange.display().to_string();
     let refused = replicas.place.run(&["log", "init", &strange, "--node=1"]);
     assert_eq!(refused.code, Some(1));
-    assert!(
-        refused.stderr.contains("shopping.txt"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "shopping.txt");
 }
 
 #[test]
@@ -365,11 +356,7 @@ fn log_commands_refuse_to_write_to_a_state_log() {
     ] {
         let refused = replicas.place.run(&words);
         assert_eq!(refused.code, Some(1), "{words:?}");
-        assert!(
-            refused.stderr.contains("this log contains variables"),
-            "{}",
-            refused.stderr
-        );
+        assert_contains!(refused.stderr, "this log contains variables");
     }
 }
 

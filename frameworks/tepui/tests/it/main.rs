@@ -19,9 +19,6 @@ mod examples;
 mod failover;
 mod guards;
 mod here;
-#[path = "../rig/identity.rs"]
-#[allow(dead_code, reason = "the others need several machines")]
-mod identity;
 mod jobs;
 mod lasting;
 mod layers;
@@ -30,7 +27,6 @@ mod log;
 mod masters;
 mod monitoring;
 mod mpi;
-mod ports;
 mod printed;
 mod published;
 mod python;
@@ -40,6 +36,7 @@ mod relay;
 mod released;
 mod restarts;
 mod run;
+mod scheduler;
 mod secrets;
 mod security;
 mod services;

@@ -4,10 +4,10 @@ use std::fs;
 
 use nix::sys::signal::Signal;
 use serde_json::Value as Json;
+use test_rig::{assert_contains, ports};
 
 use crate::daemons::{agent, stop};
 use crate::failover::{await_running, leader};
-use crate::ports;
 use crate::support::{Cluster, Done, Place, Program, eventually, exchange, finish, http, repeat};
 
 /// Three masters.
@@ -60,8 +60,7 @@ impl Masters {
         words.extend_from_slice(flags);
         words.extend(self.flags.clone());
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let program = Program::start(self.place.tepui(&words));
-        program.line(|line| line.starts_with("master@"));
+        let (program, _) = self.place.daemon(&words);
         self.programs[index] = Some(program);
     }
 
@@ -71,8 +70,7 @@ impl Masters {
 
     fn kill(&mut self, index: usize) {
         let program = self.programs[index].take().unwrap();
-        program.signal(Signal::SIGKILL);
-        program.end();
+        program.end_by(Signal::SIGKILL);
     }
 
     /// Returns the index of the leading master, once there is one.
@@ -127,9 +125,8 @@ impl Masters {
     fn sleeper_with(&self, flag: &str) -> (Program, String) {
         let words = ["run", "--json", &self.at(), flag, "sleep", "1000"];
         let program = Program::start(self.place.tepui(&words));
-        let line = program.line(|line| line.contains("TASK_RUNNING"));
-        let event: Json = serde_json::from_str(&line).unwrap();
-        (program, event["id"].as_str().unwrap().to_owned())
+        let task = program.running_task();
+        (program, task)
     }
 
     /// Ends a task and checks that its framework is notified.
@@ -194,7 +191,7 @@ fn stopped_leader_steps_down_when_it_resumes() {
         "/master/api/v1/scheduler",
     ] {
         eventually(&format!("{path} is redirected to the leader"), || {
-            let (head, _) = exchange(&masters.addresses[stopped], "GET", path, "");
+            let head = exchange(&masters.addresses[stopped], "GET", path, "").head;
             let leader = &masters.addresses[masters.leader()];
             head.contains(" 307 ") && head.contains(&format!("Location: //{leader}{path}"))
         });
@@ -215,8 +212,7 @@ fn registry_and_tasks_survive_loss_of_all_masters() {
         masters.kill(index);
     }
     // One agent ends while no master leads: only the registry still knows it.
-    goes.signal(Signal::SIGKILL);
-    goes.end();
+    goes.end_by(Signal::SIGKILL);
     for index in 0..3 {
         masters.revive(index);
     }
@@ -289,11 +285,7 @@ fn log_commands_can_only_read_the_log_of_masters() {
     for words in [["log", "append", "text"], ["log", "truncate", "1"]] {
         let done = masters.place.run(&[&words[..], &[&*replica]].concat());
         assert_eq!(done.code, Some(1));
-        assert!(
-            done.stderr.contains("only they may write"),
-            "{}",
-            done.stderr
-        );
+        assert_contains!(done.stderr, "only they may write");
     }
     masters.stop();
 }
@@ -348,25 +340,13 @@ fn unusable_work_directory_is_reported_with_advice() {
     fs::write(log.join("notes.txt"), "and more").unwrap();
     let done = place.run(&words);
     assert_eq!(done.code, Some(1));
-    assert!(
-        done.stderr.contains("filled by the other masters"),
-        "{}",
-        done.stderr
-    );
+    assert_contains!(done.stderr, "filled by the other masters");
 }
 
 /// Kills a master of a local cluster.
 fn kill_master(cluster: &Cluster, address: &str) {
     let port = address.rsplit(':').next().unwrap();
-    let flag = format!("--port={port}");
-    let found = cluster.place.processes().into_iter().find(|pid| {
-        let words = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        words
-            .split(|byte| *byte == 0)
-            .any(|word| word == flag.as_bytes())
-    });
-    let pid = nix::unistd::Pid::from_raw(found.unwrap());
-    nix::sys::signal::kill(pid, Signal::SIGKILL).unwrap();
+    cluster.place.kill(&[&format!("--port={port}")]);
 }
 
 #[test]
@@ -422,7 +402,7 @@ fn clients_with_a_token_find_and_follow_the_leader_of_a_cluster_with_a_secret() 
     let standbys = cluster.master.split(',').filter(|it| **it != *before);
     let standbys: Vec<&str> = standbys.collect();
     for standby in &standbys {
-        let (head, _) = exchange(standby, "GET", "/state?x=1", "");
+        let head = exchange(standby, "GET", "/state?x=1", "").head;
         let location = format!("Location: //{before}/state?x=1");
         assert!(head.contains(" 307 ") && head.contains(&location), "{head}");
         for words in [&["ps"][..], &["admin", "quota"]] {
@@ -494,8 +474,7 @@ fn schedulers_with_state_in_the_masters_fail_over_without_loss() {
             &command,
         ],
     );
-    first.signal(Signal::SIGKILL);
-    first.end();
+    first.end_by(Signal::SIGKILL);
     let leads = masters.leader();
     masters.kill(leads);
     jobs(&masters.place, &["wait", submitted.text().trim()]);
@@ -504,8 +483,7 @@ fn schedulers_with_state_in_the_masters_fail_over_without_loss() {
     indices.sort_unstable();
     assert_eq!(indices, (1..=60).collect::<Vec<_>>());
     for scheduler in others {
-        scheduler.signal(Signal::SIGTERM);
-        scheduler.end();
+        scheduler.end_by(Signal::SIGTERM);
     }
     stop(agent);
     masters.stop();
@@ -544,8 +522,7 @@ fn waiting_client_continues_with_the_next_scheduler() {
     );
     let waiting = Program::start(jobs(&["run", "--cpus=0.1", "--mem=8", &command]));
     eventually("the job has started", || begun.exists());
-    first.signal(Signal::SIGKILL);
-    first.end();
+    first.end_by(Signal::SIGKILL);
     waiting.error_line(|line| line.contains("trying again"));
     // The election still names the first scheduler.
     let mut submit = jobs(&["submit", "--cpus=0.1", "--mem=8", "true"]);
@@ -561,8 +538,7 @@ fn waiting_client_continues_with_the_next_scheduler() {
     let (status, _) = waiting.end();
     assert_eq!(status.code(), Some(7));
     for scheduler in [second, standby] {
-        scheduler.signal(Signal::SIGTERM);
-        scheduler.end();
+        scheduler.end_by(Signal::SIGTERM);
     }
     stop(agent);
     masters.stop();

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value as Json;
+use test_rig::ports;
 
 use crate::clients::{get, program};
-use crate::ports;
 use crate::support::{Place, Program, eventually, finish, http};
 
 /// Prefixes of all metrics of tepui.
@@ -187,7 +187,7 @@ impl Secured {
         let mut command = self.place.tepui(&words);
         command.args(&self.flags);
         let program = Program::start(command);
-        program.line(|line| line.starts_with(&format!("{name}@")));
+        program.address(name);
         self.programs.push(program);
     }
 

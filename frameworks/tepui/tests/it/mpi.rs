@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use nix::sys::signal::Signal;
+use test_rig::assert_contains;
 
 use crate::clients::{get, mpi::compile, program, python::PythonClient};
 use crate::support::{Cluster, finish};
@@ -51,8 +52,7 @@ fn mpi_program_starts_completely_or_not_at_all() {
     let waits = "echo $PMI_RANK; exec sleep 1000";
     let program = cluster.start_program(&["mpi", "run", "-n3", "--per-agent=1", waits]);
     program.line(|line| line == "2");
-    program.signal(Signal::SIGINT);
-    let (status, errors) = program.end();
+    let (status, errors) = program.end_by(Signal::SIGINT);
     assert_eq!(status.code(), Some(130), "{errors}");
     assert_eq!(cluster.run(&["ps", "--json"]).json(), serde_json::json!([]));
 }
@@ -72,10 +72,7 @@ fn netpipe_measures_the_connection_between_two_agents() {
     let done = finish(command);
     let said = format!("{}{}", done.text(), done.stderr);
     assert_eq!(done.code, Some(0), "{said}");
-    assert!(
-        said.contains("4096 bytes") && said.contains("Mbps"),
-        "{said}"
-    );
+    assert_contains!(said, "4096 bytes", "Mbps");
 }
 
 #[test]
@@ -113,9 +110,5 @@ fn mpi4py_benchmarks_run_on_three_agents() {
         .args(["-m", "mpi4py.bench", "ringtest", "-n", "1000", "-l", "10"]);
     let done = finish(command);
     assert_eq!(done.code, Some(0), "{}", done.stderr);
-    assert!(
-        done.text().contains("(3 processes, 1000 bytes)"),
-        "{}",
-        done.text()
-    );
+    assert_contains!(done.text(), "(3 processes, 1000 bytes)");
 }

@@ -7,8 +7,8 @@ use std::thread;
 use forwarder::{Holder, holder};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use test_rig::{assert_contains, ports};
 
-use crate::ports;
 use crate::services::{Services, agents};
 use crate::support::{eventually, http};
 
@@ -71,10 +71,7 @@ fn published_port_leads_to_instances_that_are_ready() {
     let run = ["run", "--wait", "--cpus=0.1", "--mem=32", "--instances=2"];
     let words = [&run[..], &[&publish, "web", SERVER]].concat();
     let text = services.succeed(&words);
-    assert!(
-        text.contains(&format!("web is ready: http://127.0.0.1:{port}")),
-        "{text}"
-    );
+    assert_contains!(text, &format!("web is ready: http://127.0.0.1:{port}"));
     eventually("both instances answer", || {
         let (status, name) = ask();
         assert_eq!(status, 200, "{name}");

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use crate::identity::Identity;
-use crate::ports;
+use test_rig::{Identity, assert_contains, ports};
+
 use crate::support::{Cluster, finish, http};
 
 /// Returns the command lines of the recipe whose paragraph begins with this text.
@@ -116,9 +116,5 @@ fn failed_command_without_its_file_is_told_how_to_bring_it() {
     let port = run("tepui run --ports=http 'test $PORT0 = $PORT_HTTP && test $PORT0 -gt 0'");
     assert_eq!((port.code, port.stderr.as_str()), (Some(0), ""));
     let portless = run("tepui run 'echo $PORT0'");
-    assert!(
-        portless.stderr.contains("add --ports=1"),
-        "{}",
-        portless.stderr
-    );
+    assert_contains!(portless.stderr, "add --ports=1");
 }

@@ -2,19 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use serde_json::Value as Json;
+use test_rig::{PATIENCE, assert_contains, eventually, processes, retry};
 
 use crate::daemons::{master, stop};
 use crate::support::{Place, Program};
 
 /// Number of tasks that survive the agent.
 const TASKS: usize = 200;
-const PATIENCE: Duration = Duration::from_secs(120);
-
 /// Starts an agent with its own work directory. Returns the agent and its port.
 fn agent(place: &Place, master: &str, port: &str, flags: &[&str]) -> (Program, String) {
     agent_at("127.0.0.1", place, master, port, flags, &[])
@@ -61,40 +58,23 @@ fn agent_id(place: &Place, at: &str) -> String {
 
 /// Waits until the master lists exactly this number of running tasks.
 fn await_running(place: &Place, at: &str, tasks: usize) {
-    let until = Instant::now() + PATIENCE;
-    loop {
+    retry(&format!("{tasks} tasks run"), PATIENCE, || {
         let all = place.run(&["ps", "--json", at]).json();
-        let all = all.as_array().unwrap();
-        let running = all
-            .iter()
-            .filter(|task| task["state"] == "TASK_RUNNING")
-            .count();
-        if running == tasks {
-            return;
-        }
-        assert!(Instant::now() < until, "{running} of {tasks} tasks run");
-        sleep(Duration::from_millis(100));
-    }
+        let all = all.as_array().unwrap().iter();
+        let running = all.filter(|task| task["state"] == "TASK_RUNNING").count();
+        (running == tasks).then_some(()).ok_or(running)
+    });
 }
 
 fn await_file(path: &Path) {
-    let until = Instant::now() + PATIENCE;
-    while !path.exists() {
-        assert!(Instant::now() < until, "{} was not made", path.display());
-        sleep(Duration::from_millis(20));
-    }
+    eventually(&format!("{} exists", path.display()), || path.exists());
 }
 
 /// Returns the processes that run `sleep` with the number of seconds used by this test.
 fn sleepers(place: &Place) -> BTreeSet<i32> {
-    let all = std::fs::read_dir("/proc").unwrap().flatten();
-    let pids = all.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
-    let seconds = sleep_of(place);
-    let sleeps = |pid: &i32| {
-        let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        line == format!("sleep\0{seconds}\0").as_bytes()
-    };
-    pids.filter(sleeps).collect()
+    let line = ["sleep".to_owned(), sleep_of(place)];
+    let sleeps = |pid: &i32| processes::words(*pid) == line;
+    processes::pids().filter(sleeps).collect()
 }
 
 fn sleep_of(place: &Place) -> String {
@@ -167,19 +147,11 @@ fn tasks_survive_a_killed_agent_and_are_reported_once() {
     assert_eq!(place.run(&["kill", &at, task]).code, Some(0));
     await_running(&place, &at, TASKS - 1);
 
-    sleepers_run.signal(Signal::SIGINT);
-    sleepers_run.end();
-    let until = Instant::now() + PATIENCE;
-    while !sleepers(&place).is_empty() {
-        assert!(Instant::now() < until, "tasks are left");
-        sleep(Duration::from_millis(100));
-    }
+    sleepers_run.end_by(Signal::SIGINT);
+    eventually("no task is left", || sleepers(&place).is_empty());
     stop(third);
     stop(master);
-    while !place.processes().is_empty() {
-        assert!(Instant::now() < until, "processes are left");
-        sleep(Duration::from_millis(100));
-    }
+    eventually("no process is left", || place.processes().is_empty());
 }
 
 #[test]
@@ -239,11 +211,7 @@ fn damaged_checkpoints_are_reported_and_can_be_discarded() {
     let words = ["agent", "--ip=127.0.0.1", &at, &work_dir, &flag];
     let refused = place.run(&words);
     assert_eq!(refused.code, Some(1));
-    assert!(
-        refused.stderr.contains("--recover=cleanup"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "--recover=cleanup");
     assert!(!refused.stderr.contains("panicked"), "{}", refused.stderr);
     assert_eq!(sleepers(&place).len(), 1, "it ends nothing by itself");
 
@@ -339,8 +307,7 @@ fn restarted_agent_does_not_assign_a_gpu_twice() {
     assert_eq!((other.code, other.text().as_str()), (Some(0), "1\n"));
     assert_eq!(std::fs::read_to_string(&kept).unwrap(), "0\n");
     assert_eq!(free(), 1);
-    holder.signal(Signal::SIGINT);
-    holder.end();
+    holder.end_by(Signal::SIGINT);
     stop(second);
     stop(master);
 }

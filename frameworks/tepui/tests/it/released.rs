@@ -3,14 +3,15 @@
 //! Stored data contains addresses, so every test runs in its own network namespace. A PID namespace
 //! ends all of its tasks with it.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::unistd::geteuid;
 use serde_json::{Value as Json, json};
+use test_rig::http::{Connection, Headers, Message, try_request, wait};
+use test_rig::retry;
 
 use crate::daemons::stop;
 use crate::support::{Place, Program, exchange};
@@ -20,6 +21,11 @@ const MASTERS: [u16; 3] = [5051, 5052, 5053];
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Environment variable that is set inside the namespaces of a test.
 const ALONE: &str = "TEPUI_TEST_ALONE";
+/// Headers of calls.
+const JSON: Headers<'_> = &[
+    ("Accept", "application/json"),
+    ("Content-Type", "application/json"),
+];
 
 /// Runs `test`, which has this name, with a data set and its expected content.
 fn released(name: &str, set: &str, test: impl FnOnce(&Place, &Path, &Json)) {
@@ -47,7 +53,7 @@ fn start_alone(name: &str) {
         command
     };
     if !unshare().arg("true").status().is_ok_and(|s| s.success()) {
-        crate::clients::not_tried("cannot create namespaces (unshare --net --pid)");
+        test_rig::not_tried("cannot create namespaces (unshare --net --pid)");
         return;
     }
     let mut again = unshare();
@@ -84,40 +90,20 @@ fn start_agent(place: &Place, work_dir: &Path) -> Program {
     start(place, &words)
 }
 
-/// Returns the first `Some` that `check` returns.
-fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
-    let until = Instant::now() + PATIENCE;
-    loop {
-        if let Some(seen) = check() {
-            return seen;
-        }
-        assert!(Instant::now() < until, "in vain: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
-fn request(port: u16, path: &str, body: &Json) -> String {
-    let body = body.to_string();
-    let head = format!("POST {path} HTTP/1.0\r\nContent-Type: application/json\r\n");
-    let head = format!("{head}Accept: application/json\r\nHost: 127.0.0.1:{port}\r\n");
-    format!("{head}Content-Length: {}\r\n\r\n{body}", body.len())
+/// Waits until `check` returns a value.
+fn await_some<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
+    retry(what, PATIENCE, || check().ok_or("not yet"))
 }
 
 /// Sends a call of the operator API. Returns `None` if there is no valid reply.
 fn call(port: u16, call: &Json) -> Option<Json> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-    let asked = request(port, "/api/v1", call);
-    stream.write_all(asked.as_bytes()).ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    let (head, body) = answer.split_once("\r\n\r\n")?;
-    let fine = head.split(' ').nth(1)?.starts_with('2');
-    fine.then(|| serde_json::from_str(body).unwrap_or_default())
+    let (address, call) = (format!("127.0.0.1:{port}"), call.to_string());
+    let answer = try_request(&address, "POST /api/v1", JSON, call.as_bytes()).ok()?;
+    (answer.status / 100 == 2).then(|| serde_json::from_slice(&answer.body).unwrap_or_default())
 }
 
 fn get(port: u16, path: &str) -> Json {
-    let (_, body) = exchange(&format!("127.0.0.1:{port}"), "GET", path, "");
-    serde_json::from_str(&body).unwrap_or_else(|error| panic!("{path}: {error}: {body}"))
+    exchange(&format!("127.0.0.1:{port}"), "GET", path, "").json()
 }
 
 /// Reads the events of the framework with this id until `enough` returns true.
@@ -127,38 +113,22 @@ fn subscribe(mut port: u16, id: &Json, mut enough: impl FnMut(&Json) -> bool) {
         "failover_timeout": 1e6, "checkpoint": true, "capabilities": [{"type": "MULTI_ROLE"}]});
     let call =
         json!({"type": "SUBSCRIBE", "framework_id": id, "subscribe": {"framework_info": info}});
-    let until = Instant::now() + PATIENCE;
-    let (mut stream, mut line) = loop {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        let asked = request(port, "/api/v1/scheduler", &call);
-        stream.write_all(asked.as_bytes()).unwrap();
-        let mut stream = BufReader::new(stream);
-        let (mut head, mut line) = (String::new(), String::new());
-        while line != "\r\n" {
-            line.clear();
-            assert_ne!(stream.read_line(&mut line).unwrap(), 0, "no head");
-            head += &line;
-        }
-        if head.split_whitespace().nth(1) == Some("200") {
-            break (stream, line);
-        }
+    let mut stream = retry("the framework subscribes", PATIENCE, || {
+        let socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        let mut stream = Connection::from(socket);
+        wait(stream.send("POST /api/v1/scheduler", JSON, call.to_string().as_bytes()));
+        let Message { status, head, .. } = wait(stream.head());
         // On a busy machine another master may have been elected. The reply names it, if there is
         // one.
-        assert!(Instant::now() < until, "{head}");
         let place = head.lines().find_map(|line| line.split_once("127.0.0.1:"));
         let place = place.and_then(|(_, place)| place.split('/').next()?.parse().ok());
         port = place.unwrap_or(port);
-    };
+        (status == 200).then_some(stream).ok_or(head)
+    });
     loop {
-        line.clear();
-        assert_ne!(
-            stream.read_line(&mut line).unwrap(),
-            0,
-            "the stream has ended"
-        );
-        let mut event = vec![0; line.trim().parse().unwrap()];
-        stream.read_exact(&mut event).unwrap();
+        let length = wait(stream.line()).expect("the stream continues");
+        let event = wait(stream.exactly(length.trim().parse().unwrap())).unwrap();
         if enough(&serde_json::from_slice(&event).unwrap()) {
             return;
         }
@@ -268,10 +238,10 @@ fn the_log_of_three_masters() {
                 Program::start(place.tepui(&words))
             });
             let leads = |port: &u16| call(*port, &json!({"type": "GET_WEIGHTS"})).is_some();
-            let leader = eventually("a leader", || MASTERS.into_iter().find(leads));
+            let leader = await_some("a leader", || MASTERS.into_iter().find(leads));
             assert_registry(leader, held);
             let replicas = format!("--replica={all}");
-            eventually("three votes", || {
+            await_some("three votes", || {
                 let table = place.run(&["log", "status", &replicas]).text();
                 (table.matches("voting").count() == 3).then_some(())
             });
@@ -285,7 +255,7 @@ fn the_log_of_three_masters() {
 fn agent(place: &Place, folder: &Path, held: &Json) {
     let master = start_master(place, &["--port=5050"]);
     let agent = start_agent(place, folder);
-    let known = eventually("the agent", || {
+    let known = await_some("the agent", || {
         let agents = call(5050, &json!({"type": "GET_AGENTS"}))?;
         agents["get_agents"]["agents"].get(0).cloned()
     });
@@ -362,7 +332,7 @@ fn a_queue_of_jobs() {
         let next = place.run(&["jobs", "submit", &at, "echo new"]).text();
         assert_eq!(next.trim(), "10");
         for id in [7, 8, 9] {
-            let ended = eventually("what waited runs", || {
+            let ended = await_some("what waited runs", || {
                 Some(show(&json!(id))).filter(|job| job["open"] == 0)
             });
             assert_eq!(ended["failed"], 0, "{ended}");
@@ -381,7 +351,7 @@ fn a_timetable() {
         }
         let _agent = start_agent(place, &new_work_dir(place));
         assert_eq!(place.run(&["cron", "run", &at, "backup"]).code, Some(0));
-        eventually("what comes after it", || {
+        await_some("what comes after it", || {
             (show("report")["progress"]["successes"] == 3).then_some(())
         });
     });
@@ -443,7 +413,7 @@ fn a_replicated_log() {
         let words = ["log", "replica", &folder, "--replicas=1=127.0.0.1:5070"];
         let replica = start(place, &words);
         let read = || place.run(&["log", "read", "--replica=127.0.0.1:5070", "--json"]);
-        let entries = eventually("the log", || {
+        let entries = await_some("the log", || {
             Some(read()).filter(|read| read.code == Some(0))
         });
         let (first, last) = (

@@ -4,9 +4,9 @@ use std::process::Stdio;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use test_rig::ports;
 
 use crate::daemons::{agent, master, stop};
-use crate::ports;
 use crate::support::{Place, Program, eventually};
 
 #[test]
@@ -17,8 +17,7 @@ fn a_command_that_begins_before_the_master_is_run_when_that_is_there() {
     early.error_line(|line| line.contains("no master is running") && line.contains("trying again"));
     let port = format!("--port={}", address.rsplit(':').next().unwrap());
     let words = ["master", "--ip=127.0.0.1", &port];
-    let master = Program::start(place.tepui(&words));
-    master.line(|line| line.starts_with("master@"));
+    let (master, _) = place.daemon(&words);
     let agent = agent(&place, &address, "one", &["--resources=cpus:1;mem:256"]);
     let (ended, errors) = early.end();
     assert_eq!(ended.code(), Some(7), "{errors}");
@@ -31,9 +30,7 @@ fn master_at(address: &str, place: &Place) -> Program {
     let work_dir = format!("--work-dir={}", place.path().join("master").display());
     let port = format!("--port={}", address.rsplit(':').next().unwrap());
     let words = ["master", "--ip=127.0.0.1", &port, &work_dir];
-    let master = Program::start(place.tepui(&words));
-    master.line(|line| line.starts_with("master@"));
-    master
+    place.daemon(&words).0
 }
 
 #[test]
@@ -50,8 +47,7 @@ fn running_tasks_are_listed_as_soon_as_the_master_has_restarted() {
     let second = master_at(&address, &place);
     let tasks = place.run(&["ps", "--json", &at]).json();
     assert_eq!(tasks[0]["name"], "lasting", "{tasks}");
-    task.signal(Signal::SIGTERM);
-    task.end();
+    task.end_by(Signal::SIGTERM);
     stop(agent);
     stop(second);
 }
@@ -98,9 +94,7 @@ fn followers_continue_where_they_were_when_an_agent_restarts() {
     let work_dir = format!("--work-dir={}", place.path().join("work").display());
     let start = || {
         let words = ["agent", &at, "--ip=127.0.0.1", &port, &work_dir];
-        let agent = Program::start(place.tepui(&words));
-        agent.line(|line| line.starts_with("agent@"));
-        agent
+        place.daemon(&words).0
     };
     let first = start();
     let script = "i=0; while :; do i=$((i+1)); echo $i; sleep 0.01; done";
@@ -110,16 +104,14 @@ fn followers_continue_where_they_were_when_an_agent_restarts() {
     let one = Program::start(place.tepui(&["logs", &at, "-f", "talk"]));
     let all = Program::start(place.tepui(&["logs", &at, "-af", "talk"]));
     let before = [count_on(&one, "", 0, 10), count_on(&all, "talk-", 0, 10)];
-    first.signal(Signal::SIGKILL);
-    first.end();
+    first.end_by(Signal::SIGKILL);
     for follower in [&one, &all] {
         follower.error_line(|line| line.contains("trying again"));
     }
     let second = start();
     count_on(&one, "", before[0], before[0] + 200);
     count_on(&all, "talk-", before[1], before[1] + 200);
-    talker.signal(Signal::SIGTERM);
-    talker.end();
+    talker.end_by(Signal::SIGTERM);
     assert!(one.end().0.success(), "it ends with the task");
     drop(all);
     stop(second);

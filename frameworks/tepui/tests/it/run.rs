@@ -1,6 +1,7 @@
 //! `tepui run`: remote commands behave like local ones.
 
 use nix::sys::signal::Signal;
+use test_rig::assert_contains;
 
 use crate::support::Cluster;
 
@@ -47,8 +48,7 @@ fn output_is_streamed() {
     let cluster = Cluster::start(&["--agents=1"]);
     let program = cluster.start_program(&["run", "echo first; sleep 1000"]);
     program.line(|line| line == "first");
-    program.signal(Signal::SIGINT);
-    let (status, errors) = program.end();
+    let (status, errors) = program.end_by(Signal::SIGINT);
     assert_eq!(status.code(), Some(130), "{errors}");
 }
 
@@ -76,11 +76,7 @@ fn instances_label_their_output_and_return_the_first_failure() {
     }
     let done = cluster.run(&["run", "--instances=10", "--name=job", script]);
     assert_eq!(done.code, Some(5), "{}", done.stderr);
-    assert!(
-        done.stderr.contains("job-10: exited with 5"),
-        "{}",
-        done.stderr
-    );
+    assert_contains!(done.stderr, "job-10: exited with 5");
 }
 
 #[test]

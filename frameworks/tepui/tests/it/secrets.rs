@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use nix::unistd::geteuid;
+use test_rig::{assert_contains, not_tried};
 
-use crate::clients::not_tried;
 use crate::support::{Cluster, Done, http};
 
 /// Value of the secret. It must not be in any command line, since those are stored.
@@ -153,11 +153,7 @@ fn files_with_secrets_are_readable_for_the_task_only() {
         "only the container has it"
     );
     let refused = cluster.run(&["run", "--secret=/no/such/file=key", "true"]);
-    assert!(
-        refused.stderr.contains("/run/secrets"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "/run/secrets");
 }
 
 #[test]

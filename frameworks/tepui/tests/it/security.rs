@@ -9,6 +9,8 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
+use test_rig::assert_contains;
+
 use crate::daemons::{master, stop};
 use crate::support::{Cluster, Place, Program};
 
@@ -185,20 +187,14 @@ fn cluster_with_certificates_requires_one() {
     );
 
     let stranger = denied(&place, &["ps", &master]);
-    assert!(
-        stranger.contains("TLS is required") && stranger.contains("--tls-cert"),
-        "{stranger}"
-    );
+    assert_contains!(stranger, "TLS is required", "--tls-cert");
     // A certificate of another authority for the same address.
     let other = flag("dir", &place, "other");
     place.run(&["certs", &other, "--hosts=localhost"]);
     let certificate = flag("tls-cert", &place, "other/localhost.pem");
     let key = flag("tls-key", &place, "other/localhost-key.pem");
     let stranger = denied(&place, &["ps", &master, &certificate, &key, authority]);
-    assert!(
-        stranger.contains("a certificate was rejected"),
-        "{stranger}"
-    );
+    assert_contains!(stranger, "a certificate was rejected");
     let half = denied(&place, &["ps", &master, &certificate]);
     assert!(half.contains("the key is not given"), "{half}");
     // A second certificate of the same authority.

@@ -2,16 +2,16 @@
 
 use std::cell::RefCell;
 use std::net::{Ipv4Addr, UdpSocket};
-use std::path::Path;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value as Json, json};
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, QCLASS, QTYPE, Question, TYPE};
+use test_rig::{assert_contains, ports};
 
-use crate::ports;
-use crate::support::{Cluster, Done, PATIENCE, Program, eventually, finish, http};
+use crate::scheduler::{Kind, Scheduler};
+use crate::support::{PATIENCE, eventually, finish, http};
 
 /// Returns the option for agents with ports of their own, which tasks of other tests do not use.
 pub(crate) fn agents() -> String {
@@ -19,61 +19,24 @@ pub(crate) fn agents() -> String {
     format!("--agent-resources=cpus:4;mem:4096;ports:{ports}")
 }
 
-/// A cluster with a scheduler of services, and a directory for files.
-pub(crate) struct Services {
-    cluster: Cluster,
-    program: Option<Program>,
-    pub(crate) address: String,
-    /// Address of the scheduler's DNS server.
-    names: String,
-    place: tempfile::TempDir,
+pub(crate) type Services = Scheduler<Marathon>;
+
+pub(crate) enum Marathon {}
+
+impl Kind for Marathon {
+    const NAME: &str = "services";
+    const FLAGS: &[&str] = &["--dns=127.0.0.1:0"];
+    const STOPS_FIRST: bool = true;
 }
 
 impl Services {
-    pub(crate) fn start(flags: &[&str]) -> Services {
-        let mut services = Services {
-            cluster: Cluster::start(flags),
-            program: None,
-            address: String::new(),
-            names: String::new(),
-            place: tempfile::tempdir().unwrap(),
-        };
-        services.start_again();
-        services
-    }
-
-    fn start_again(&mut self) {
-        let state = format!("--state={}", self.path().join("state").display());
-        let words = ["services", "start", "--port=0", "--dns=127.0.0.1:0", &state];
-        let program = self.cluster.start_program(&words);
-        let names = program.error_line(|line| line.contains("answering for names"));
-        let (_, names) = names.split_once("127.0.0.1:").unwrap();
-        let port: String = names.chars().take_while(char::is_ascii_digit).collect();
-        self.names = format!("127.0.0.1:{port}");
-        let line = program.line(|line| line.starts_with("services@"));
-        self.address = line["services@".len()..].to_owned();
-        self.program = Some(program);
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        self.place.path()
-    }
-
-    pub(crate) fn run(&self, words: &[&str]) -> Done {
-        let mut command = self.cluster.command(&[&["services"], words].concat());
-        command.env("TEPUI_SERVICES", &self.address);
-        finish(command)
-    }
-
-    pub(crate) fn succeed(&self, words: &[&str]) -> String {
-        let done = self.run(words);
-        assert_eq!(done.code, Some(0), "{words:?}: {}", done.stderr);
-        done.text()
-    }
-
-    fn json(&self, method: &str, path: &str, body: &Json) -> (u16, Json) {
-        let (status, text) = http(&self.address, method, path, &body.to_string());
-        (status, serde_json::from_str(&text).unwrap_or_default())
+    /// Returns the address of the scheduler's DNS server, from its log. Can be called once after each start.
+    fn names(&self) -> String {
+        let program = self.program.as_ref().unwrap();
+        let line = program.error_line(|line| line.contains("answering for names"));
+        let (_, port) = line.split_once("127.0.0.1:").unwrap();
+        let port: String = port.chars().take_while(char::is_ascii_digit).collect();
+        format!("127.0.0.1:{port}")
     }
 
     /// Returns the URL of the master.
@@ -83,28 +46,13 @@ impl Services {
 
     /// Returns the IDs of the running tasks of an app.
     pub(crate) fn running(&self, app: &str) -> Vec<String> {
-        let (_, tasks) = self.json("GET", &format!("/v2/apps{app}/tasks"), &Json::Null);
+        let (_, text) = self.http("GET", &format!("/v2/apps{app}/tasks"), "");
+        let tasks: Json = serde_json::from_str(&text).unwrap_or_default();
         let tasks = tasks["tasks"].as_array().cloned().unwrap_or_default();
         let running = tasks.iter().filter(|task| task["state"] == "TASK_RUNNING");
         running
             .map(|task| task["id"].as_str().unwrap().to_owned())
             .collect()
-    }
-}
-
-impl Drop for Services {
-    fn drop(&mut self) {
-        self.stop();
-    }
-}
-
-impl Services {
-    /// Stops the scheduler. Its instances continue.
-    pub(crate) fn stop(&mut self) {
-        if let Some(program) = self.program.take() {
-            program.signal(Signal::SIGTERM);
-            program.end();
-        }
     }
 }
 
@@ -134,13 +82,10 @@ fn killed_instance_is_replaced() {
         now.len() == 3 && now != before
     });
     let shown = services.succeed(&["show", "web"]);
-    assert!(
-        shown.contains("3 of 3") && shown.contains("ended by signal 9"),
-        "{shown}"
-    );
+    assert_contains!(shown, "3 of 3", "ended by signal 9");
 
     // Its DNS name resolves to the address of the agent.
-    let addresses = resolve(&services.names, "web.marathon.mesos");
+    let addresses = resolve(&services.names(), "web.marathon.mesos");
     assert!(addresses.contains(&Ipv4Addr::LOCALHOST), "{addresses:?}");
     services.succeed(&["remove", "--wait", "web"]);
     assert_eq!(services.succeed(&["list", "--json"]).trim(), "[]");
@@ -235,9 +180,7 @@ fn restarted_scheduler_keeps_instances() {
     services.succeed(&run);
     let before = services.running("/web");
     for _ in 0..2 {
-        let program = services.program.take().unwrap();
-        program.signal(Signal::SIGKILL);
-        program.end();
+        services.kill();
         services.start_again();
         eventually("they are known", || services.running("/web") == before);
     }
@@ -360,15 +303,9 @@ fn pending_app_reports_its_reason() {
         !waits().ends_with("for resources")
     });
     let (why, expected) = (waits(), "needs 64 cpus");
-    assert!(
-        why.contains(expected) && why.contains("is too small"),
-        "{why}"
-    );
+    assert_contains!(why, expected, "is too small");
     let explained = services.cluster.run(&["explain", "/big"]).text();
-    assert!(
-        explained.contains(expected) && explained.contains("A new agent with"),
-        "{explained}"
-    );
+    assert_contains!(explained, expected, "A new agent with");
     let deployments = services.succeed(&["deployments"]);
     assert!(deployments.contains("/big"), "{deployments}");
     let changed = services.json("PUT", "/v2/apps/big", &json!({"instances": 2}));

@@ -12,6 +12,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
+use test_rig::assert_contains;
 
 use crate::daemons::{agent, master, stop};
 use crate::support::{Cluster, Place, Program, eventually};
@@ -46,11 +47,7 @@ fn exec_shares_the_sandbox_and_returns_the_exit_code() {
     assert_eq!(exec(&["sh", "-c", "kill -9 $$"]).code, Some(137));
     let missing = exec(&["no-such-program"]);
     assert_eq!(missing.code, Some(125));
-    assert!(
-        missing.stderr.contains("no-such-program"),
-        "{}",
-        missing.stderr
-    );
+    assert_contains!(missing.stderr, "no-such-program");
 
     // More data than any buffer holds, in both directions.
     let sorted = cluster.command(&["exec", "-i", "host", "--", "sort", "-n"]);
@@ -67,15 +64,14 @@ fn exec_shares_the_sandbox_and_returns_the_exit_code() {
     let talk = "while :; do echo news >> stdout; sleep 0.05; done";
     let talker = cluster.start_program(&["exec", "host", "sh", "-c", talk]);
     attached.line(|line| line == "news");
-    program.signal(Signal::SIGTERM);
-    program.end();
+    program.end_by(Signal::SIGTERM);
     assert_eq!(attached.end().0.code(), Some(143));
     assert_eq!(talker.end().0.code(), Some(137), "it ends with the task");
 }
 
 /// True if a process has not exited. A zombie has no command line.
 fn is_running(pid: i32) -> bool {
-    fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| !line.is_empty())
+    !test_rig::processes::words(pid).is_empty()
 }
 
 /// Runs a command with this input. Returns its output.
@@ -232,11 +228,7 @@ fn cp_copies_in_both_directions() {
     assert!(archive.starts_with(b"out/\0"));
     let missing = cluster.run(&["cp", "done:no/such", &path("all/a")]);
     assert_eq!(missing.code, Some(1));
-    assert!(
-        missing.stderr.contains("No such file"),
-        "{}",
-        missing.stderr
-    );
+    assert_contains!(missing.stderr, "No such file");
     assert_eq!(fs::read(path("all/a")).unwrap(), b"1\n");
 }
 
@@ -300,11 +292,8 @@ fn session_ends_with_its_agent_but_the_task_survives() {
     });
     assert!(is_running(task));
     // The launcher survives its agent and waits for the next one. SIGTERM ends it.
-    for pid in place.processes() {
-        let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        if line.ends_with(b"zygote\0") {
-            let _ = kill(Pid::from_raw(pid), Signal::SIGTERM); // may have exited with another one
-        }
+    for pid in place.processes_with(&["zygote"]) {
+        let _ = kill(Pid::from_raw(pid), Signal::SIGTERM); // may have exited with another one
     }
     eventually("the task has exited", || !is_running(task));
     drop(sleeper);

@@ -5,7 +5,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
-use crate::identity::Identity;
+use test_rig::Identity;
+
 use crate::support::{Cluster, Program};
 
 /// The schedulers of both teams, and the token of a member of `shop`.
@@ -28,10 +29,9 @@ impl Team {
             command.arg(format!("--name={role}-services"));
         }
         let program = Program::start(command);
-        let line = program.line(|line| line.starts_with(&format!("{kind}@")));
-        let (_, address) = line.split_once('@').unwrap();
+        let address = program.address(kind);
         let name = format!("{role} {kind}");
-        self.schedulers.push((name, address.to_owned(), program));
+        self.schedulers.push((name, address, program));
     }
 
     fn address(&self, role: &str, kind: &str) -> &str {

@@ -6,8 +6,8 @@ use std::net::TcpListener;
 use std::thread;
 
 use serde_json::Value as Json;
+use test_rig::{assert_contains, ports};
 
-use crate::ports;
 use crate::support::{Cluster, Place, finish};
 
 fn ids(view: &Json) -> Vec<&str> {
@@ -120,12 +120,7 @@ fn top_rejects_an_address_without_a_node() {
     let address = ports::silent_address();
     let done = place.run(&["top", "--json", &address]);
     assert_eq!((done.code, done.text().as_str()), (Some(1), ""));
-    assert!(
-        done.stderr
-            .contains(&format!("no node is running at {address}")),
-        "{}",
-        done.stderr
-    );
+    assert_contains!(done.stderr, &format!("no node is running at {address}"));
 
     let done = place.run(&["top", "--interval=1ms", &address]);
     assert_eq!(done.code, Some(1));

@@ -1,42 +1,20 @@
 //! Daemons export their traces.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc;
+
+use test_rig::server::{listen, response, serve};
 
 use crate::daemons::stop;
 use crate::support::{Place, Program};
 
-/// Passes the body of an HTTP request to `received`, and then responds to it. `None` at the end of
-/// the connection.
-fn answer(reader: &mut BufReader<TcpStream>, received: &mpsc::Sender<Vec<u8>>) -> Option<()> {
-    let mut head = String::new();
-    while !head.ends_with("\r\n\r\n") {
-        if reader.read_line(&mut head).ok()? == 0 {
-            return None;
-        }
-    }
-    let head = head.to_ascii_lowercase();
-    let length = head
-        .lines()
-        .find_map(|line| line.strip_prefix("content-length: "))?;
-    let mut body = vec![0; length.parse().ok()?];
-    reader.read_exact(&mut body).ok()?;
-    let _ = received.send(body); // the test may have ended
-    let response = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
-    reader.get_mut().write_all(response).ok()
-}
-
 #[test]
 fn daemon_exports_traces_to_the_collector_of_its_environment() {
-    let collector = TcpListener::bind("127.0.0.1:0").unwrap();
-    let endpoint = format!("http://{}", collector.local_addr().unwrap());
+    let (collector, address) = listen();
+    let endpoint = format!("http://{address}");
     let (received, exported) = mpsc::channel();
-    std::thread::spawn(move || {
-        for stream in collector.incoming() {
-            let mut reader = BufReader::new(stream.unwrap());
-            while answer(&mut reader, &received).is_some() {}
-        }
+    serve(collector, move |request| {
+        let _ = received.send(request.body); // the test may have ended
+        response(200, &[], b"")
     });
 
     let place = Place::new();

@@ -5,6 +5,7 @@ use std::os::unix::process::ExitStatusExt as _;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use test_rig::assert_contains;
 
 use crate::support::{Cluster, Place, Program, eventually, finish};
 
@@ -24,8 +25,7 @@ fn ctrl_c_stops_the_cluster_without_leftovers() {
     // features.
     assert!(cluster.place.processes().len() >= 6);
     let up = cluster.up.take().unwrap();
-    up.signal(Signal::SIGINT);
-    let (status, errors) = up.end();
+    let (status, errors) = up.end_by(Signal::SIGINT);
     assert!(status.success(), "{errors}");
     assert_eq!(cluster.place.processes(), Vec::<i32>::new());
     assert_eq!(cluster.place.left(), Vec::<String>::new());
@@ -48,11 +48,9 @@ fn stopped_cluster_ends_its_tasks() {
     let mut cluster = Cluster::start(&["--agents=1"]);
     let (program, _) = cluster.sleeper(&[]);
     let up = cluster.up.take().unwrap();
-    up.signal(Signal::SIGTERM);
-    let (status, errors) = up.end();
+    let (status, errors) = up.end_by(Signal::SIGTERM);
     assert!(status.success(), "{errors}");
-    program.signal(Signal::SIGKILL);
-    program.end();
+    program.end_by(Signal::SIGKILL);
     assert_eq!(cluster.place.processes(), Vec::<i32>::new());
 }
 
@@ -118,11 +116,7 @@ fn occupied_port_is_named() {
     let place = Place::new();
     let done = place.run(&["up", &format!("--port={port}")]);
     assert_eq!(done.code, Some(1));
-    assert!(
-        done.stderr.contains(&format!("port {port} of 127.0.0.1")),
-        "{}",
-        done.stderr
-    );
+    assert_contains!(done.stderr, &format!("port {port} of 127.0.0.1"));
     assert!(done.stderr.contains("--port=0"), "{}", done.stderr);
     assert_eq!(place.left(), Vec::<String>::new());
 }
@@ -153,11 +147,7 @@ fn demo_counts_words_without_leftovers() {
     let place = Place::new();
     let done = place.run(&["demo"]);
     assert_eq!(done.code, Some(0), "{}", done.stderr);
-    assert!(
-        done.text().contains("equal to a single-process count"),
-        "{}",
-        done.text()
-    );
+    assert_contains!(done.text(), "equal to a single-process count");
     assert_eq!((place.processes(), place.left()), (vec![], vec![]));
 }
 
@@ -212,11 +202,7 @@ fn commands_change_only_the_cluster_that_is_named() {
     let of_other = [("TEPUI_SERVICES", other.variables["TEPUI_SERVICES"].as_str())];
     let refused = services(&one, &of_other, &["remove", "/"]);
     assert_eq!(refused.code, Some(1), "{}", refused.stderr);
-    assert!(
-        refused.stderr.contains("unset TEPUI_SERVICES"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "unset TEPUI_SERVICES");
     // An option precedes a variable.
     let master = format!("--master={}", one.master);
     let removed = services(&other, &of_other, &["remove", "/", &master]);

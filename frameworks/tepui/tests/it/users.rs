@@ -6,8 +6,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 
 use nix::unistd::{User, geteuid};
+use test_rig::{assert_contains, not_tried};
 
-use crate::clients::not_tried;
 use crate::support::{Cluster, Done, Place, Program, finish};
 
 /// A user other than root.
@@ -61,11 +61,7 @@ fn tasks_run_as_the_submitting_user() {
     let words = ["run", "--user=root", "--", "id", "-un"];
     let refused = run_as(&other, &cluster, &words, &[]);
     assert_ne!(refused.code, Some(0));
-    assert!(
-        refused.stderr.contains("may not act as root"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "may not act as root");
     let done = cluster.run(&["run", &format!("--user={OTHER}"), "--", "id", "-un"]);
     assert_eq!(done.text(), format!("{OTHER}\n"), "{}", done.stderr);
 
@@ -74,11 +70,7 @@ fn tasks_run_as_the_submitting_user() {
     assert_eq!(cluster.run(&words).text(), "root\n");
     let refused = run_as(&other, &cluster, &words, &[]);
     assert_eq!(refused.text(), "");
-    assert!(
-        refused.stderr.contains("may not act as root"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "may not act as root");
     drop(sleeper);
 }
 
@@ -244,11 +236,7 @@ fn jobs_run_as_the_submitting_user() {
     assert_eq!(done.text(), format!("{OTHER}\n"), "{}", done.stderr);
     let words = ["jobs", "submit", "--run-as=root", "--", "true"];
     let refused = run_as(&other, &cluster, &words, &jobs);
-    assert!(
-        refused.stderr.contains("may not act as root"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "may not act as root");
 }
 
 #[test]
@@ -276,9 +264,5 @@ fn agent_that_its_master_could_not_reach_does_not_start() {
     assert_eq!(refused.code, Some(1));
     let why = format!("runs as the user {OTHER}");
     assert!(refused.stderr.contains(&why), "{}", refused.stderr);
-    assert!(
-        refused.stderr.contains("--secret-file"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "--secret-file");
 }

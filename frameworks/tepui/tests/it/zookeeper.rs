@@ -6,12 +6,12 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
-use crate::clients::not_tried;
-use crate::ports;
+use test_rig::ports;
+use test_rig::{Killed, eventually, not_installed};
+
 use crate::relay::Relay;
 
 /// The directory in which Debian keeps the libraries of the server.
@@ -28,9 +28,6 @@ const NEEDED: [&str; 8] = [
     "commons-cli.jar",
     "netty-",
 ];
-/// Longest time for the servers to agree.
-const PATIENCE: Duration = Duration::from_secs(120);
-const LOOK: Duration = Duration::from_millis(200);
 /// Longest time for one of them to say how it is.
 const ANSWER: Duration = Duration::from_secs(5);
 
@@ -40,7 +37,7 @@ const MISSING: &str =
 
 /// Servers that agree; killed when dropped.
 pub(crate) struct ZooKeeper {
-    servers: Vec<Child>,
+    servers: Vec<Killed>,
     ports: Vec<u16>,
 }
 
@@ -48,9 +45,7 @@ impl ZooKeeper {
     /// Starts this number of servers. Returns `None` if ZooKeeper is not installed.
     pub(crate) fn start(servers: usize, directory: &Path) -> Option<ZooKeeper> {
         if !Path::new(LIBRARIES).join("zookeeper.jar").exists() {
-            let required = std::env::var("TEPUI_TEST_CLIENTS").is_ok_and(|it| it == "required");
-            assert!(!required, "{MISSING}");
-            not_tried(MISSING);
+            not_installed(MISSING);
             return None;
         }
         let ports: Vec<[u16; 3]> = (0..servers).map(|_| ports::free()).collect();
@@ -87,7 +82,7 @@ impl ZooKeeper {
                 .arg(home.join("zoo.cfg"))
                 .stdout(Stdio::null())
                 .stderr(log);
-            command.spawn().unwrap()
+            Killed(command.spawn().unwrap())
         };
         let children = (1..).zip(&ports).map(start).collect();
         let ports: Vec<u16> = ports.iter().map(|[port, ..]| *port).collect();
@@ -95,11 +90,9 @@ impl ZooKeeper {
             servers: children,
             ports,
         };
-        let until = Instant::now() + PATIENCE;
-        while !zookeeper.ports.iter().all(|port| serves(*port)) {
-            assert!(Instant::now() < until, "zookeeper does not start");
-            sleep(LOOK);
-        }
+        eventually("ZooKeeper serves", || {
+            zookeeper.ports.iter().all(|port| serves(*port))
+        });
         Some(zookeeper)
     }
 
@@ -142,15 +135,6 @@ impl ZooKeeper {
         let mut server = self.servers.remove(0);
         server.kill().unwrap();
         server.wait().unwrap();
-    }
-}
-
-impl Drop for ZooKeeper {
-    fn drop(&mut self) {
-        for server in &mut self.servers {
-            let _ = server.kill(); // it may have ended
-            let _ = server.wait();
-        }
     }
 }
 

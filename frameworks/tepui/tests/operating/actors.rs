@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::Write as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
+use test_rig::assert_contains;
 
 use crate::cluster::{Cluster, install_secret};
 use crate::machine::Machine;
@@ -99,10 +99,9 @@ fn prepare(machine: &Machine, test: &str) -> bool {
             .code
             != Some(0)
     {
-        let line = format!(
-            "NOT TRIED: {test} needs bash, curl, python3, strip and `cargo test -p actors --no-run`\n"
-        );
-        let _ = std::io::stderr().write_all(line.as_bytes());
+        test_rig::not_tried(&format!(
+            "{test} needs bash, curl, python3, strip and `cargo test -p actors --no-run`"
+        ));
         return false;
     }
     machine.sh(&format!("mkdir {HOME}"));
@@ -278,10 +277,7 @@ fn bank_keeps_every_cent_through_an_upgrade_a_lost_machine_and_a_restore() {
     });
 
     let output = shell.sh(&manual::block("ACTORS.md", "tepui actors backup"));
-    assert!(
-        output.contains("abandoned volumes still have") && output.contains(ready),
-        "{output}"
-    );
+    assert_contains!(output, "abandoned volumes still have", ready);
     await_totals(&shell, left, &totals);
     shell.refused("tepui actors restore bank bank.backup", &["has entities"]);
     shell.refused("tepui actors backup bank bank.backup", &["exists already"]);

@@ -1,25 +1,24 @@
 //! Several machines on one network, with the package installed.
 
 use std::fs;
-use std::io::Write as _;
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use nix::sched::{CloneFlags, setns};
 use serde_json::Value;
+use test_rig::Scratch;
+use test_rig::hosts::{Hosts, address};
 
-use crate::hosts::{Hosts, address};
 use crate::machine::{Machine, replace_line};
 use crate::manual;
-use crate::place::Place;
 
 /// Machines `n1`, `n2`, … with the addresses 10.0.0.1 and following. Everything stops when dropped.
 pub(crate) struct Cluster {
     machines: Vec<Machine>,
     /// After the machines, so that their networks are removed last.
     hosts: Hosts,
-    _place: Place,
+    _place: Scratch,
 }
 
 impl Cluster {
@@ -29,13 +28,11 @@ impl Cluster {
         let hosts = match Hosts::new(machines) {
             Ok(hosts) => hosts,
             Err(why) => {
-                // Not `eprintln!`: the test harness hides its output when the test passes.
-                let line = format!("NOT TRIED: operating several machines ({test}): {why}\n");
-                let _ = std::io::stderr().write_all(line.as_bytes());
+                test_rig::not_tried(&format!("operating several machines ({test}): {why}"));
                 return None;
             }
         };
-        let place = Place::new(test);
+        let place = Scratch::new(test);
         // The master's user must reach its program.
         fs::set_permissions(place.path(), fs::Permissions::from_mode(0o755)).unwrap();
         let program = place.path().join("tepui");

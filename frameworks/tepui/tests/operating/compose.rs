@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use crate::identity::Identity;
+use test_rig::Identity;
+
 use crate::teams::{Teams, Terminal};
 
 /// A web application with PostgreSQL. It has no `depends_on`, so both start at once.

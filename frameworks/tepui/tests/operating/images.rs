@@ -6,21 +6,16 @@
 //! | `postgres` | a server that starts like the usual image: as root it changes to a user of its own. Has a `VOLUME` |
 //! | `orders` | a web application that lists a table of the host `db`. Listens on the port in its variable `PORT` |
 
-use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
-use tar::{Builder, EntryType, Header};
+use test_rig::images::{BUSYBOX, Layer, digest, with_libraries};
+use test_rig::server::Pages;
 
-use crate::server::Pages;
-
-/// A statically linked program with all tools.
-const BUSYBOX: &str = "/bin/busybox";
 /// User id and group id of `postgres` in the images.
-const POSTGRES: u64 = 999;
+const POSTGRES: u32 = 999;
 const DATA: &str = "/var/lib/postgresql/data";
 
 /// Creates the database at its first start. PostgreSQL needs a name for its user, also for one that the image lacks.
@@ -48,73 +43,16 @@ printf 'Content-Type: text/plain\r\n\r\n'
 PGPASSWORD=$(cat /run/secrets/password) psql -h db -U postgres -Atc 'select count(*), max(item) from orders' 2>&1
 "#;
 
-/// A tar archive with files of an image.
-struct Layer(Builder<Vec<u8>>);
-
-impl Layer {
-    fn new() -> Layer {
-        Layer(Builder::new(Vec::new()))
-    }
-
-    fn header(kind: EntryType, mode: u32, owner: u64) -> Header {
-        let mut header = Header::new_gnu();
-        header.set_entry_type(kind);
-        header.set_mode(mode);
-        header.set_uid(owner);
-        header.set_gid(owner);
-        header.set_size(0);
-        header
-    }
-
-    fn directory(&mut self, path: &str, mode: u32, owner: u64) {
-        let mut header = Layer::header(EntryType::Directory, mode, owner);
-        let added = self.0.append_data(&mut header, &path[1..], &[][..]);
-        added.unwrap();
-    }
-
-    fn file(&mut self, path: impl AsRef<Path>, content: &[u8]) {
-        let mut header = Layer::header(EntryType::Regular, 0o755, 0);
-        header.set_size(content.len() as u64);
-        let path = path.as_ref().strip_prefix("/").unwrap();
-        self.0.append_data(&mut header, path, content).unwrap();
-    }
-
-    fn link(&mut self, path: &str, target: &str) {
-        let mut header = Layer::header(EntryType::Symlink, 0o777, 0);
-        self.0.append_link(&mut header, &path[1..], target).unwrap();
-    }
-
-    /// Copies an installed file or directory to the same path.
-    fn copy(&mut self, path: &Path) {
-        match fs::read_dir(path) {
-            Ok(entries) => entries.for_each(|entry| self.copy(&entry.unwrap().path())),
-            Err(_) => self.file(path, &fs::read(path).unwrap()),
-        }
-    }
-}
-
-/// Returns programs together with their shared libraries.
-fn with_libraries(programs: &[PathBuf]) -> BTreeSet<PathBuf> {
-    let listed = Command::new("ldd").args(programs).output().unwrap().stdout;
-    let listed = String::from_utf8(listed).unwrap();
-    let paths = listed.split_whitespace().filter(|it| it.starts_with('/'));
-    let libraries = paths.filter(|it| !it.ends_with(':')).map(PathBuf::from);
-    libraries.chain(programs.iter().cloned()).collect()
-}
-
 fn base() -> Option<Layer> {
-    let mut layer = Layer::new();
-    layer.file(BUSYBOX, &fs::read(BUSYBOX).ok()?);
     let tools = Command::new(BUSYBOX).arg("--list").output().ok()?.stdout;
     let tools = String::from_utf8(tools).unwrap();
-    for tool in tools.lines().filter(|tool| *tool != "busybox") {
-        layer.link(&format!("/bin/{tool}"), "busybox");
-    }
-    layer.directory("/tmp", 0o1777, 0);
+    let tools: Vec<&str> = tools.lines().filter(|tool| *tool != "busybox").collect();
+    let mut layer = Layer::busybox(&tools)?;
+    layer.add("/tmp/", 0o1777, 0, b"");
     let users = format!("root:x:0:0::/:/bin/sh\npostgres:x:{POSTGRES}:{POSTGRES}::/:/bin/sh\n");
-    layer.file("/etc/passwd", users.as_bytes());
+    layer.add("/etc/passwd", 0o755, 0, users.as_bytes());
     let groups = format!("root:x:0:\npostgres:x:{POSTGRES}:\n");
-    layer.file("/etc/group", groups.as_bytes());
+    layer.add("/etc/group", 0o755, 0, groups.as_bytes());
     Some(layer)
 }
 
@@ -137,9 +75,9 @@ pub(crate) fn registry() -> Option<Pages> {
     }
 
     let of_client = with_libraries(&[installed.join("bin/psql")]);
-    let mut client = Layer::new();
+    let mut client = Layer::new(&[]);
     of_client.iter().for_each(|file| client.copy(file));
-    let mut postgres = Layer::new();
+    let mut postgres = Layer::new(&[]);
     for file in with_libraries(&server).difference(&of_client) {
         postgres.copy(file);
     }
@@ -155,14 +93,14 @@ pub(crate) fn registry() -> Option<Pages> {
         postgres.copy(&shared.join(file));
     }
     postgres.copy(Path::new("/usr/share/zoneinfo/UTC"));
-    postgres.directory("/var/run/postgresql", 0o3777, POSTGRES);
-    postgres.directory(DATA, 0o1777, POSTGRES);
-    postgres.file("/bin/start-postgres", START_POSTGRES.as_bytes());
-    let mut orders = Layer::new();
-    orders.file("/site/cgi-bin/orders", LIST_ORDERS.as_bytes());
+    postgres.add("/var/run/postgresql/", 0o3777, POSTGRES, b"");
+    postgres.add(&format!("{DATA}/"), 0o1777, POSTGRES, b"");
+    postgres.add("/bin/start-postgres", 0o755, 0, START_POSTGRES.as_bytes());
+    let mut orders = Layer::new(&[]);
+    orders.add("/site/cgi-bin/orders", 0o755, 0, LIST_ORDERS.as_bytes());
 
     let [base, client, postgres, orders] =
-        [base()?, client, postgres, orders].map(|layer| Blob::of(layer.0.into_inner().unwrap()));
+        [base()?, client, postgres, orders].map(|layer| Blob::of(layer.finish()));
     let path = format!("PATH=/bin:{}/bin", installed.display());
     let mut pages = Pages::new();
     push(&mut pages, "busybox", &[&base], &json!({"Env": [path]}));
@@ -190,9 +128,7 @@ struct Blob {
 
 impl Blob {
     fn of(bytes: Vec<u8>) -> Blob {
-        let hash = Sha256::digest(&bytes);
-        let hex: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
-        let digest = format!("sha256:{hex}");
+        let digest = digest(&bytes);
         Blob { digest, bytes }
     }
 }

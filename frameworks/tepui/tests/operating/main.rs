@@ -8,23 +8,10 @@
 
 #[allow(dead_code, reason = "for procedures to come")]
 mod cluster;
-#[path = "../rig/hosts.rs"]
-mod hosts;
-#[path = "../rig/identity.rs"]
-mod identity;
 mod images;
-mod login;
 #[allow(dead_code, reason = "for procedures to come")]
 mod machine;
 mod manual;
-#[path = "../rig/place.rs"]
-#[allow(dead_code, reason = "tests on loopback need more of it")]
-mod place;
-#[path = "../rig/processes.rs"]
-#[allow(dead_code, reason = "other tests need more of it")]
-mod processes;
-#[path = "../rig/server.rs"]
-mod server;
 mod teams;
 
 mod actors;

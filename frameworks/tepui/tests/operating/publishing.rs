@@ -22,7 +22,7 @@ fn other_machines_reach_published_ports() {
     };
     let (machine, other) = (cluster.on(1), cluster.on(2));
     if machine.try_sh("command -v nft && command -v curl").code != Some(0) {
-        return println!("NOT TRIED: published ports need the programs nft and curl");
+        return test_rig::not_tried("published ports need the programs nft and curl");
     }
     machine.add_settings(&format!(
         "MESOS_CONTAINERIZER=linux\nMESOS_ISOLATION={ISOLATION}"

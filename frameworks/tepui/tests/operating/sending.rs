@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
+use test_rig::hosts::address;
 
 use crate::cluster::{Cluster, install_secret};
-use crate::hosts::address;
 use crate::machine::Machine;
 use crate::manual;
 

@@ -5,16 +5,18 @@
 //! names, secrets or volumes of the teams get mixed up.
 
 use std::fs;
-use std::io::Write as _;
 use std::time::Duration;
 
+use test_rig::{Identity, login, server};
+
 use crate::cluster::{Cluster, install_secret};
-use crate::identity::Identity;
 use crate::machine::{Done, Machine};
-use crate::{images, login, manual, server};
+use crate::{images, manual};
 
 /// Delay of each answer of the registry, so that services are deployed before their images arrive.
 const REGISTRY_DELAY: Duration = Duration::from_millis(400);
+/// Address of the login provider on each master. Only addresses of the same machine may use plain HTTP.
+const PROVIDER: &str = "127.0.0.1:5556";
 /// Settings of `n1` to `n3`. The isolators need no control groups, which these machines do not have.
 const SETTINGS: &str = "MESOS_DOCKER_REGISTRY=http://10.0.0.4:5000\n\
                         MESOS_ISOLATION=filesystem/linux,docker/runtime,namespaces/pid,namespaces/ipc\n\
@@ -62,13 +64,12 @@ impl Teams {
         let cluster = Cluster::install(test, 4)?;
         let has_tools = cluster.on(4).try_sh("command -v nft && command -v curl");
         let Some(images) = images::registry().filter(|_| has_tools.code == Some(0)) else {
-            let line = format!(
-                "NOT TRIED: {test} needs nft, curl, busybox-static, postgresql and libnss-wrapper\n"
-            );
-            let _ = std::io::stderr().write_all(line.as_bytes());
+            test_rig::not_tried(&format!(
+                "{test} needs nft, curl, busybox-static, postgresql and libnss-wrapper"
+            ));
             return None;
         };
-        server::serve(cluster.listen(4, "10.0.0.4:5000"), images, REGISTRY_DELAY);
+        server::serve_pages(cluster.listen(4, "10.0.0.4:5000"), images, REGISTRY_DELAY);
         let keygen = manual::block("OPERATING.md", "tepui secrets keygen");
         cluster.on(1).sh(&keygen);
         let key = fs::read(cluster.on(1).path("/etc/tepui/secrets.key")).unwrap();
@@ -78,9 +79,12 @@ impl Teams {
                 .iter()
                 .for_each(|(name, id)| machine.add_user(name, *id));
             install_secret(machine, "/etc/tepui/secrets.key", &key);
-            fs::write(machine.path("/etc/tepui/oidc.json"), login::settings()).unwrap();
-            let provider = cluster.listen(number, login::ADDRESS);
-            server::serve(provider, login::pages(), Duration::ZERO);
+            fs::write(
+                machine.path("/etc/tepui/oidc.json"),
+                login::settings(PROVIDER),
+            )
+            .unwrap();
+            login::serve(cluster.listen(number, PROVIDER));
         }
         cluster.configure(SETTINGS);
         let teams = Teams { cluster };
@@ -124,7 +128,7 @@ impl Teams {
             Identity::User => self.open("user", "dev", with_secret, &secret()),
             Identity::Token => self.member("shop"),
             Identity::IdToken => {
-                let token = login::id_token("dev", "shop");
+                let token = login::id_token(PROVIDER, "dev", Some("shop"));
                 self.open("login", "dev", "TEPUI_TOKEN_FILE", token.as_bytes())
             }
         }

@@ -1,8 +1,8 @@
 //! "Uploads": files that members send to the masters, for tasks on machines that share no file.
 
 use serde_json::{Value, json};
+use test_rig::Identity;
 
-use crate::identity::Identity;
 use crate::teams::Teams;
 
 /// Creates a program of several pieces, which prints its user and then waits if it has an argument.

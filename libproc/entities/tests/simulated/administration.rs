@@ -7,6 +7,7 @@ use entities::{
 use libproc::{AskError, sim};
 use serde::{Deserialize, Serialize};
 use state::MemoryStorage;
+use test_rig::assert_contains;
 
 use crate::deployment::Deployment;
 use crate::hosts::{SECOND, simulation};
@@ -344,10 +345,7 @@ fn check_names_the_entity_that_a_program_cannot_run() {
         let text = "purse/a b cannot be read: missing field `limit`: add #[serde(default)]";
         assert_eq!(problem::<with_limit::Purse>(&store).await.unwrap(), text);
         let text = problem::<with_fewer_events::Purse>(&store).await.unwrap();
-        assert!(
-            text.contains("`Noted`") && text.contains("keep the variant"),
-            "{text}"
-        );
+        assert_contains!(text, "`Noted`", "keep the variant");
         let text = problem::<Shelf>(&store).await.unwrap();
         assert!(text.contains("does not host the kind `purse`"), "{text}");
         assert!(

@@ -1,8 +1,6 @@
 //! A collector: receives OTLP over HTTP and decodes it.
 
 use std::collections::HashMap;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
@@ -10,6 +8,7 @@ use opentelemetry_proto::tonic::common::v1::{KeyValue, any_value};
 use opentelemetry_proto::tonic::trace::v1::Span;
 use opentelemetry_proto::tonic::trace::v1::span::Event;
 use prost::Message;
+use test_rig::server::{listen, response, serve};
 
 /// A received span.
 #[derive(Debug, Clone)]
@@ -29,15 +28,17 @@ pub(crate) struct Collector {
 
 impl Collector {
     pub(crate) fn start() -> Collector {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        let (listener, address) = listen();
+        let endpoint = format!("http://{address}");
         let received = Arc::<Mutex<Vec<Exported>>>::default();
         let store = received.clone();
-        std::thread::spawn(move || {
-            for stream in listener.incoming() {
-                let store = store.clone();
-                std::thread::spawn(move || serve(&stream.unwrap(), &store));
-            }
+        serve(listener, move |request| {
+            assert_eq!(request.target(), ("POST", "/v1/traces"));
+            assert_eq!(request.headers["content-type"], "application/x-protobuf");
+            let headers = request.head.to_ascii_lowercase();
+            let request = ExportTraceServiceRequest::decode(&*request.body).unwrap();
+            store.lock().unwrap().extend(spans(request, &headers));
+            response(200, &[], b"")
         });
         Collector { endpoint, received }
     }
@@ -45,35 +46,6 @@ impl Collector {
     /// Returns all spans received so far.
     pub(crate) fn spans(&self) -> Vec<Exported> {
         self.received.lock().unwrap().clone()
-    }
-}
-
-/// Serves the requests of one connection.
-fn serve(stream: &TcpStream, store: &Mutex<Vec<Exported>>) {
-    let mut reader = BufReader::new(stream);
-    loop {
-        let mut headers = String::new();
-        while !headers.ends_with("\r\n\r\n") {
-            if reader.read_line(&mut headers).unwrap_or(0) == 0 {
-                return;
-            }
-        }
-        let headers = headers.to_ascii_lowercase();
-        assert!(headers.starts_with("post /v1/traces "), "{headers}");
-        assert!(
-            headers.contains("content-type: application/x-protobuf"),
-            "{headers}"
-        );
-        let (_, length) = headers.split_once("content-length: ").expect("a length");
-        let length = length.lines().next().and_then(|length| length.parse().ok());
-        let mut body = vec![0; length.expect("a number")];
-        reader.read_exact(&mut body).expect("a body");
-        let request = ExportTraceServiceRequest::decode(&*body).expect("valid protobuf");
-        store.lock().unwrap().extend(spans(request, &headers));
-        let mut stream = stream;
-        stream
-            .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
-            .unwrap();
     }
 }
 

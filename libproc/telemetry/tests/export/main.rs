@@ -11,6 +11,7 @@ use collector::{Collector, Exported};
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 use programs::Program;
+use test_rig::assert_contains;
 
 /// Returns the only span with this name.
 fn one<'a>(spans: &'a [Exported], name: &str) -> &'a Exported {
@@ -76,11 +77,7 @@ fn spans_of_two_programs_form_one_trace() {
     assert_eq!(logged["asking"]["amount"], "5");
     assert_eq!(logged["answered"]["level"], "INFO");
     assert_eq!(transfer.attributes["deployment.environment.name"], "test");
-    assert!(
-        transfer.headers.contains("x-tenant: seven"),
-        "{}",
-        transfer.headers
-    );
+    assert_contains!(transfer.headers, "x-tenant: seven");
 }
 
 #[test]

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use api::authentication::{Authentication, Realm};
 use base64::Engine as _;
 use serde_json::{Value, json};
+use test_rig::http::{Connection, Message, request};
 
-use super::client::{Answer, request};
 use super::{SCHEDULER, framework, http_with, subscribe};
 use crate::world::options;
 
@@ -26,7 +26,7 @@ pub(super) fn basic(text: &str) -> String {
 }
 
 /// Sends a request with or without credentials.
-pub(super) async fn ask(to: SocketAddr, line: &str, who: Option<&str>, body: &Value) -> Answer {
+pub(super) async fn ask(to: SocketAddr, line: &str, who: Option<&str>, body: &Value) -> Message {
     let who = who.map(basic);
     let mut headers = vec![
         ("Content-Type", "application/json"),
@@ -101,7 +101,7 @@ fn framework_has_the_authenticated_principal() {
 
         let mut nameless = framework();
         nameless.as_object_mut().unwrap().remove("principal");
-        let mut connection = super::client::Connection::open(address).await;
+        let mut connection = Connection::open(address).await;
         let who = basic("operator:other");
         let headers = [
             ("Content-Type", "application/json"),
@@ -110,7 +110,9 @@ fn framework_has_the_authenticated_principal() {
         ];
         let body = subscribe(&nameless).to_string();
         connection.send(&line, &headers, body.as_bytes()).await;
-        let (status, headers) = connection.head().await;
+        let Message {
+            status, headers, ..
+        } = connection.head().await;
         assert_eq!(status, 200);
         let frameworks = world.get_frameworks().await;
         assert_eq!(frameworks[0].info.principal.as_deref(), Some("operator"));

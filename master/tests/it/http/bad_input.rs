@@ -6,10 +6,11 @@ use mesos_api::Message;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
+use test_rig::assert_contains;
+use test_rig::http::Connection;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::client::Connection;
 use super::mutations::{cluster, mangle};
 use super::strange::{self, Strange};
 use super::*;
@@ -65,7 +66,8 @@ async fn throw(address: SocketAddr, path: &str, headers: &[(&str, &str)], body: 
         connection
             .send(&format!("POST {path}"), headers, body)
             .await;
-        let (status, heads) = connection.head().await;
+        let head = connection.head().await;
+        let (status, heads) = (head.status, head.headers);
         if status < 300 {
             if !heads.contains_key("transfer-encoding") {
                 return Heard::Accepted(connection);
@@ -82,7 +84,9 @@ async fn throw(address: SocketAddr, path: &str, headers: &[(&str, &str)], body: 
         assert!(REFUSED.contains(&status), "{status} for {}", shown());
         let length: usize = heads["content-length"].parse().unwrap();
         assert!((10..TEXT_MAX).contains(&length), "{length} for {}", shown());
-        Heard::Refused(String::from_utf8(connection.exactly(length).await).expect("a text"))
+        Heard::Refused(
+            String::from_utf8(connection.exactly(length).await.unwrap()).expect("a text"),
+        )
     };
     let thrown = tokio::time::timeout(PATIENCE, thrown).await;
     thrown.unwrap_or_else(|_| panic!("no answer to {}", shown()))
@@ -461,11 +465,7 @@ fn invalid_page_queries_are_rejected_without_effect() {
             assert_eq!(answer.status, 400, "{query}");
             let (_, query) = query.split_once('?').unwrap();
             let (name, _) = query.split_once('=').unwrap();
-            assert!(
-                answer.text().contains(&format!("'{name}'")),
-                "{}",
-                answer.text()
-            );
+            assert_contains!(answer.text(), &format!("'{name}'"));
         }
         let form = [("Content-Type", "application/x-www-form-urlencoded")];
         for body in [

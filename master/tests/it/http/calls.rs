@@ -2,6 +2,7 @@
 
 use api::agent;
 use serde_json::json;
+use test_rig::http::Connection;
 use types::TaskState;
 
 use super::*;
@@ -38,7 +39,7 @@ fn http_task_runs_and_its_update_is_acknowledged() {
 fn connection_is_reused_for_calls() {
     http(|_, address| async move {
         let scheduler = Scheduler::subscribe(address, &framework()).await;
-        let mut connection = client::Connection::open(address).await;
+        let mut connection = Connection::open(address).await;
         let call = json!({"type": "REVIVE", "framework_id": scheduler.id}).to_string();
         let headers = [
             ("Content-Type", "application/json"),
@@ -272,13 +273,15 @@ fn protobuf_and_json_are_equivalent() {
             framework_info,
             ..call::Subscribe::default()
         }));
-        let mut connection = client::Connection::open(address).await;
+        let mut connection = Connection::open(address).await;
         let line = format!("POST {SCHEDULER}");
         let headers = [("Content-Type", PROTOBUF), ("Accept", PROTOBUF)];
         connection
             .send(&line, &headers, &subscribe.to_protobuf())
             .await;
-        let (status, headers) = connection.head().await;
+        let Message {
+            status, headers, ..
+        } = connection.head().await;
         assert_eq!((status, headers["content-type"].as_str()), (200, PROTOBUF));
         let chunk = connection.chunk().await.unwrap();
         let newline = chunk.iter().position(|byte| *byte == b'\n').unwrap();

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 
 use api::master::{AgentProblem, ReportHealth};
 use serde_json::json;
+use test_rig::http::{get, request};
 
-use super::client::{get, request};
 use super::http;
 use super::maintenance::operate;
 use crate::world::*;

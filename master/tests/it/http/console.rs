@@ -6,9 +6,9 @@ use libproc::http::{Respond as _, Response, header};
 use libproc::prelude::*;
 use libproc::security::{Keys, Security};
 use serde_json::{Value, json};
+use test_rig::http::{Connection, get, request};
 use types::TaskState;
 
-use super::client::{Connection, get, request};
 use super::{http, http_with};
 use crate::world::*;
 
@@ -57,7 +57,7 @@ fn console_page_is_self_contained_and_cached() {
         let known = ("If-None-Match", page.headers["etag"].as_str());
         let mut browser = Connection::open(address).await;
         browser.send("GET /", &[known], b"").await;
-        assert_eq!(browser.head().await.0, 304);
+        assert_eq!(browser.head().await.status, 304);
         assert_eq!(get(address, "/console/other.js").await.status, 404);
         assert_eq!(request(address, "POST /", &[], b"").await.status, 405);
     });
@@ -200,7 +200,7 @@ fn read_only_console_cannot_change_anything() {
         ..options()
     };
     http_with(shows, async |_, address| {
-        let page = ("Origin", "http://master");
+        let page = ("Origin", &*format!("http://{address}"));
         let call = br#"{"type": "GET_HEALTH"}"#;
         let json = ("Content-Type", "application/json");
         for (line, headers, status) in [

@@ -2,6 +2,7 @@
 
 use api::agent::RunGroup;
 use serde_json::{Value, json};
+use test_rig::assert_contains;
 use types::{ExecutorKind, TaskState};
 
 use super::{Scheduler, framework, http, task_on};
@@ -127,10 +128,7 @@ fn default_executor_accepts_only_groups() {
             .await;
         let status = scheduler.events.skip_to("UPDATE").await["update"]["status"].clone();
         let message = status["message"].as_str().unwrap();
-        assert!(
-            message.contains("'ExecutorInfo.type' must be 'CUSTOM'"),
-            "{message}"
-        );
+        assert_contains!(message, "'ExecutorInfo.type' must be 'CUSTOM'");
         assert_eq!(status["reason"], "REASON_TASK_INVALID");
     });
 }

@@ -33,7 +33,7 @@ async fn change(
     agent_id: &AgentId,
     kind: &str,
     body: (&str, Value),
-) -> Answer {
+) -> Message {
     let mut fields = json!({"agent_id": {"value": agent_id}});
     match kind {
         "SHRINK_VOLUME" => fields["volume"] = volume("data", 10.0),

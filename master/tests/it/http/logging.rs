@@ -7,14 +7,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use mesos_api::verbosity::LogSwitch;
 use serde_json::{Value, json};
+use test_rig::http::{Message, get, request};
 
-use super::client::{Answer, get, request};
 use super::{advance, http_with};
 use crate::world::options;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
-async fn call(to: std::net::SocketAddr, call: &Value) -> Answer {
+async fn call(to: std::net::SocketAddr, call: &Value) -> Message {
     let headers = [
         ("Content-Type", "application/json"),
         ("Accept", "application/json"),

@@ -2,10 +2,10 @@
 
 use std::io::Read as _;
 
+use test_rig::http::Connection;
 use types::{AgentId, CommandInfo, FrameworkId, FrameworkInfo, Resources, Role};
 use types::{Task, TaskInfo, TaskState};
 
-use super::client::Connection;
 use super::*;
 
 /// Enough for several parts of each page.
@@ -47,7 +47,7 @@ fn tasks_of(state: &Value) -> &Vec<Value> {
     state["frameworks"][0]["tasks"].as_array().unwrap()
 }
 
-async fn read(address: SocketAddr, kind: &str, accept: &str) -> client::Answer {
+async fn read(address: SocketAddr, kind: &str, accept: &str) -> Message {
     let headers = [("Content-Type", "application/json"), ("Accept", accept)];
     let body = json!({"type": kind}).to_string();
     request(address, "POST /api/v1", &headers, body.as_bytes()).await
@@ -122,7 +122,7 @@ fn long_page_shows_the_state_at_its_request() {
         let _agent = many_tasks(&world).await;
         let mut connection = Connection::open(address).await;
         connection.send("GET /state", &[], b"").await;
-        let (status, _) = connection.head().await;
+        let Message { status, .. } = connection.head().await;
         assert_eq!(status, 200);
         let mut body = connection.chunk().await.unwrap();
         // All listed tasks end before the rest of the page is written.

@@ -27,7 +27,7 @@ fn schedule() -> Value {
     }]})
 }
 
-async fn update(address: SocketAddr, schedule: Value) -> Answer {
+async fn update(address: SocketAddr, schedule: Value) -> Message {
     let body = json!({"schedule": schedule});
     operate(address, "UPDATE_MAINTENANCE_SCHEDULE", body).await
 }

@@ -7,13 +7,15 @@ use api::agent::{Drain, Refused, Registered, Reregistered};
 use api::master::{AgentState, GetChanges};
 use api::scheduler;
 use serde_json::{Value, json};
+use test_rig::assert_contains;
+use test_rig::http::{Message, get, request};
 use types::{AgentId, DRAIN_LABEL, DRAIN_WAIT, FrameworkInfo, Reason, TaskState};
 
-use super::client::{Answer, Events, get, request};
+use super::client::Events;
 use super::{http, http_with};
 use crate::world::*;
 
-pub(super) async fn operate(to: SocketAddr, kind: &str, body: Value) -> Answer {
+pub(super) async fn operate(to: SocketAddr, kind: &str, body: Value) -> Message {
     let mut call = json!({"type": kind});
     if !body.is_null() {
         call[kind.to_lowercase()] = body;
@@ -157,7 +159,7 @@ fn draining_kills_tasks_and_keeps_the_agent() {
             .agent
             .expect::<api::agent::AcknowledgeUpdate>()
             .await;
-        let page = super::client::get(address, "/slaves").await.json();
+        let page = get(address, "/slaves").await.json();
         let slave = &page["slaves"][0];
         assert_eq!(slave["drain_info"]["state"], "DRAINED");
         assert_eq!(
@@ -355,11 +357,7 @@ fn invalid_agent_operations_are_rejected() {
         body["max_grace_period"] = json!({"seconds": -1});
         let answer = operate(address, "DRAIN_AGENT", body).await;
         assert_eq!(answer.status, 400);
-        assert!(
-            answer.text().contains("max_grace_period"),
-            "{}",
-            answer.text()
-        );
+        assert_contains!(answer.text(), "max_grace_period");
         assert_eq!(agent_view(address).await["active"], true);
     });
 }

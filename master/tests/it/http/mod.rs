@@ -34,9 +34,10 @@ use std::time::Duration;
 
 use libproc::Node;
 use serde_json::{Value, json};
+use test_rig::http::{Message, get, request};
 
 use crate::world::*;
-use client::{Answer, Events, get, request};
+use client::Events;
 
 const SCHEDULER: &str = "/api/v1/scheduler";
 
@@ -129,7 +130,7 @@ impl Scheduler {
     }
 
     /// Sends a call with the ids of this scheduler.
-    async fn call(&self, kind: &str, body: Value) -> Answer {
+    async fn call(&self, kind: &str, body: Value) -> Message {
         let mut call = json!({"type": kind, "framework_id": self.id});
         call[kind.to_lowercase()] = body;
         let mut headers = vec![

@@ -4,6 +4,7 @@
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::json;
+use test_rig::http::Connection;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -154,12 +155,16 @@ async fn throw(
     headers: &[(&str, &str)],
     body: &[u8],
     seed: u64,
-) -> Option<client::Connection> {
+) -> Option<Connection> {
     let before = cluster(address).await;
     let line = format!("POST {path}");
-    let mut connection = client::Connection::open(address).await;
+    let mut connection = Connection::open(address).await;
     connection.send(&line, headers, body).await;
-    let (status, heads) = connection.head().await;
+    let Message {
+        status,
+        headers: heads,
+        ..
+    } = connection.head().await;
     let shown = String::from_utf8_lossy(&body[..body.len().min(500)]).into_owned();
     if status < 300 {
         return Some(connection);

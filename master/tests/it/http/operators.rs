@@ -14,7 +14,7 @@ use crate::registry::Slow;
 
 const OPERATOR: &str = "/api/v1";
 
-pub(super) async fn call_at(address: SocketAddr, path: &str, call: &Value) -> Answer {
+pub(super) async fn call_at(address: SocketAddr, path: &str, call: &Value) -> Message {
     let headers = [("Content-Type", "application/json")];
     let line = format!("POST {path}");
     request(address, &line, &headers, call.to_string().as_bytes()).await

@@ -1,8 +1,10 @@
 //! Tests requests that pages of other sites send through a browser.
 
-use super::client::request;
+use test_rig::http::request;
+
 use super::http;
 
+const HOST: (&str, &str) = ("Host", "master");
 const BROWSER: (&str, &str) = ("User-Agent", "Mozilla/5.0 (X11; Linux x86_64)");
 const FORM: (&str, &str) = ("Content-Type", "application/x-www-form-urlencoded");
 
@@ -20,12 +22,12 @@ fn pages_of_other_sites_cannot_change_anything() {
                 ("Origin", "null"),
                 ("Sec-Fetch-Site", "cross-site"),
             ] {
-                let answer = request(address, line, &[FORM, evil], body.as_bytes()).await;
+                let answer = request(address, line, &[HOST, FORM, evil], body.as_bytes()).await;
                 assert_eq!(answer.status, 403, "{line} {evil:?}");
                 assert!(answer.text().contains("another site"), "{}", answer.text());
             }
             for own in [("Origin", "http://master"), ("X-Program", "curl")] {
-                let answer = request(address, line, &[FORM, own], body.as_bytes()).await;
+                let answer = request(address, line, &[HOST, FORM, own], body.as_bytes()).await;
                 assert_ne!(answer.status, 403, "{line} {own:?}");
             }
         }
@@ -40,8 +42,8 @@ fn pages_of_other_sites_cannot_read_scripts_or_change_the_log_level() {
             ("GET /logging/toggle?level=9&duration=1secs", 501),
         ] {
             let ask = async |headers: &[(&str, &str)]| {
-                let answer = request(address, line, headers, b"").await;
-                answer.status
+                let headers = [headers, &[HOST]].concat();
+                request(address, line, &headers, b"").await.status
             };
             assert_eq!(ask(&[BROWSER]).await, 403, "{line}");
             let evil = ("Referer", "http://evil.example/master");

@@ -1,6 +1,7 @@
 //! Tests the pages of the first API.
 
 use serde_json::json;
+use test_rig::http::Connection;
 use types::TaskState;
 
 use super::*;
@@ -303,10 +304,10 @@ fn long_page_is_compressed_on_request() {
         // Streams are sent without delay.
         let call = subscribe(&framework()).to_string();
         let headers = [("Content-Type", "application/json"), headers[0]];
-        let mut connection = client::Connection::open(address).await;
+        let mut connection = Connection::open(address).await;
         let line = format!("POST {SCHEDULER}");
         connection.send(&line, &headers, call.as_bytes()).await;
-        let (_, headers) = connection.head().await;
+        let Message { headers, .. } = connection.head().await;
         assert!(!headers.contains_key("content-encoding"));
     });
 }

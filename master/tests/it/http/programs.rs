@@ -11,10 +11,10 @@ use api::{agent, scheduler};
 use libproc::Wire;
 use mesos_api::convert::UsedSecrets;
 use state::{MemoryStorage, State};
+use test_rig::http::request;
 use types::{AgentInfo, FrameworkInfo, Resources, TaskState};
 
 use super::authentication::basic;
-use super::client::request;
 use super::http_with;
 use crate::world::*;
 

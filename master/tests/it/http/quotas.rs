@@ -18,7 +18,7 @@ fn config(role: &str, guarantee: f64, limit: f64) -> Value {
     }]})
 }
 
-async fn set(address: SocketAddr, quota: Value) -> Answer {
+async fn set(address: SocketAddr, quota: Value) -> Message {
     operate(address, "UPDATE_QUOTA", quota).await
 }
 

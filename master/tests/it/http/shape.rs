@@ -120,7 +120,7 @@ fn scrub(value: &mut Value, address: SocketAddr) {
     }
 }
 
-async fn called(address: SocketAddr, kind: &str, accept: &str) -> client::Answer {
+async fn called(address: SocketAddr, kind: &str, accept: &str) -> Message {
     let headers = [("Content-Type", "application/json"), ("Accept", accept)];
     let body = json!({"type": kind}).to_string();
     request(address, "POST /api/v1", &headers, body.as_bytes()).await

@@ -119,7 +119,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         output::note("reading the state and the logs of this machine");
         let mut items = collect::items(log.as_deref());
         items.extend(collect::logs(&units, &args.log, args.log_lines));
-        let mut variables = args.master.security.variables();
+        let mut variables = args.master.security.files().variables();
         variables.push(("TEPUI_MASTER", args.master.text()));
         let token = args.master.token.file();
         variables.extend(token.map(|file| (TOKEN_FILE, file.display().to_string())));

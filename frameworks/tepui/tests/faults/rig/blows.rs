@@ -6,9 +6,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use test_rig::processes;
 
 use super::cluster::Cluster;
-use super::processes;
 use super::scheduler::Scheduler;
 
 /// A fault to inject.

@@ -6,11 +6,11 @@ use std::time::Duration;
 use api::master::{AgentState, AgentSummary, GetAgents, GetTasks, Mastering};
 use libproc::{Accepts, Node, Pid, Upid, Wire};
 use serde_json::Value;
+use test_rig::{Scratch, processes};
 use types::Task;
 
 use super::daemon::{Daemon, Plan};
-use super::place::Place;
-use super::{eventually, http, processes};
+use super::{eventually, http};
 
 /// Maximum time for a reply of the master, which may be restarting.
 const ANSWER: Duration = Duration::from_secs(20);
@@ -25,7 +25,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts a cluster and waits until all agents have registered.
     pub(crate) async fn start(
-        place: &Place,
+        place: &Scratch,
         agents: usize,
         master_flags: &[&str],
         resources: &str,
@@ -163,7 +163,7 @@ impl Cluster {
 }
 
 /// Returns the command line of a daemon that listens on the address of the test.
-pub(crate) fn plan(place: &Place, name: &str, command: &str, flags: Vec<String>) -> Plan {
+pub(crate) fn plan(place: &Scratch, name: &str, command: &str, flags: Vec<String>) -> Plan {
     let mut words = vec![
         command.to_owned(),
         format!("--ip={}", place.ip),

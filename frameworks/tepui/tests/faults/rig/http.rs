@@ -1,10 +1,11 @@
 //! A minimal HTTP client: simple GET requests, and malformed requests.
 
+use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use test_rig::http::Connection;
 use tokio::net::TcpStream;
 
 /// Maximum time for a response.
@@ -12,26 +13,18 @@ const ANSWER: Duration = Duration::from_secs(20);
 
 /// Fetches a page and decodes its JSON.
 pub(crate) async fn json(address: SocketAddr, path: &str) -> Result<Value, String> {
-    let text = tokio::time::timeout(ANSWER, get(address, path)).await;
-    let text = text.map_err(|_| format!("no answer from {address}{path}"))??;
-    serde_json::from_str(&text).map_err(|error| format!("{address}{path}: {error}: {text}"))
-}
-
-async fn get(address: SocketAddr, path: &str) -> Result<String, String> {
-    let told = |error: std::io::Error| format!("{address}{path}: {error}");
-    let mut stream = TcpStream::connect(address).await.map_err(told)?;
-    // Version 1.0: responses are not split into chunks.
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.map_err(told)?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await.map_err(told)?;
-    let answer = String::from_utf8(answer).map_err(|error| error.to_string())?;
-    let (head, body) = answer
-        .split_once("\r\n\r\n")
-        .ok_or("an answer without an end of head")?;
-    match head.split(' ').nth(1) == Some("200") {
-        true => Ok(body.to_owned()),
-        false => Err(format!("{address}{path}: {head}")),
+    let line = format!("GET {path}");
+    let get = async {
+        let mut connection = Connection::from(TcpStream::connect(address).await?);
+        connection.ask(&line, &[], b"").await
+    };
+    let failed = |why: &dyn Debug| format!("{address}{path}: {why:?}");
+    match tokio::time::timeout(ANSWER, get).await {
+        Ok(Ok(page)) if page.status == 200 => {
+            serde_json::from_slice(&page.body).map_err(|why| failed(&why))
+        }
+        Ok(Ok(page)) => Err(failed(&page.head)),
+        other => Err(failed(&other)),
     }
 }
 

@@ -1,33 +1,23 @@
-//! Helpers for tests with real processes: daemons, `/proc`, waiting, a framework with a journal.
+//! Helpers for tests with real processes: daemons, a framework with a journal.
 
 pub(crate) mod absurd;
 pub(crate) mod blows;
 pub(crate) mod cluster;
 pub(crate) mod corpus;
 pub(crate) mod daemon;
-#[path = "../../rig/hosts.rs"]
-#[allow(dead_code, reason = "other tests need more of it")]
-pub(crate) mod hosts;
 pub(crate) mod http;
 pub(crate) mod journal;
-#[path = "../../rig/place.rs"]
-pub(crate) mod place;
-#[path = "../../rig/processes.rs"]
-pub(crate) mod processes;
 pub(crate) mod retrying;
 pub(crate) mod scheduler;
 pub(crate) mod siege;
 pub(crate) mod stranger;
 pub(crate) mod watching;
 
-use std::fmt::Debug;
 use std::future::Future;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// Polling interval for conditions that have no event.
-const LOOK: Duration = Duration::from_millis(20);
-/// Maximum time for any expected event. Generous, because the machine may be busy.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) use test_rig::{PATIENCE, retry_async as eventually};
+
 /// Maximum duration of a test.
 const LIMIT: Duration = Duration::from_secs(600);
 
@@ -46,21 +36,4 @@ pub(crate) fn run(test: impl Future<Output = ()>) {
     let timed = async { Ok(tokio::time::timeout(LIMIT, test).await) };
     let ended = libproc::run_alone(timed).expect("a runtime starts");
     assert!(ended.is_ok(), "the test took longer than {LIMIT:?}");
-}
-
-/// Calls `look` until it returns `Ok`, for at most [`PATIENCE`]. Then panics with the last error.
-pub(crate) async fn eventually<T, E: Debug, F: Future<Output = Result<T, E>>>(
-    what: &str,
-    mut look: impl FnMut() -> F,
-) -> T {
-    let until = Instant::now() + PATIENCE;
-    loop {
-        match look().await {
-            Ok(value) => return value,
-            Err(complaint) if Instant::now() >= until => {
-                panic!("not within {PATIENCE:?}: {what}: {complaint:?}")
-            }
-            Err(_) => tokio::time::sleep(LOOK).await,
-        }
-    }
 }

@@ -2,15 +2,15 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use test_rig::{Killed, Scratch};
 
 use super::cluster::Cluster;
 use super::eventually;
 use super::journal::{Line, Reader};
-use super::place::Place;
 use super::retrying::Orders;
 
 /// Environment variable with the settings of the framework. Makes the test program run it.
@@ -22,13 +22,13 @@ const TEST: &str = "chaos::a_framework_in_a_process_of_its_own";
 pub(crate) struct Scheduler {
     pub(crate) orders: Orders,
     log: PathBuf,
-    child: Child,
+    child: Killed,
     /// Number of lines in the journal when the process was started.
     journaled: usize,
 }
 
 impl Scheduler {
-    pub(crate) fn start(place: &Place, cluster: &Cluster, works: usize) -> Scheduler {
+    pub(crate) fn start(place: &Scratch, cluster: &Cluster, works: usize) -> Scheduler {
         let orders = Orders {
             master: cluster.master.address().to_string(),
             works,
@@ -93,21 +93,14 @@ impl Scheduler {
     }
 }
 
-impl Drop for Scheduler {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-fn spawn(orders: &Orders, log: &Path) -> Child {
+fn spawn(orders: &Orders, log: &Path) -> Killed {
     let log = File::options().create(true).append(true).open(log).unwrap();
-    Command::new(std::env::current_exe().unwrap())
+    let child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", TEST, "--nocapture"])
         .env(ORDERS, serde_json::to_string(orders).unwrap())
         .stdin(Stdio::null())
         .stdout(log.try_clone().unwrap())
         .stderr(log)
-        .spawn()
-        .unwrap()
+        .spawn();
+    Killed(child.unwrap())
 }

@@ -4,17 +4,17 @@ use std::cell::{Cell, RefCell};
 use std::fs;
 use std::io::Read as _;
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use sdk::prelude::*;
 use serde_json::Value;
+use test_rig::{Killed, Scratch, processes};
 
 use super::cluster::Cluster;
 use super::daemon::TEPUI;
-use super::place::Place;
-use super::{eventually, http, processes};
+use super::{eventually, http};
 
 /// Maximum growth of a daemon's memory, in KiB. A peer that does not read may occupy 40 MiB: 16 MiB of
 /// answers, 16 MiB of exits of linked processes, and 8 MiB of frames that are held back. The allocator
@@ -27,7 +27,7 @@ const LOAD: usize = 5;
 
 /// A cluster of one master and one agent that has work to do.
 pub(crate) struct Siege {
-    _place: Place,
+    _place: Scratch,
     pub(crate) cluster: Cluster,
     _load: sdk::Handle<Load>,
     before_kib: Vec<u64>,
@@ -46,7 +46,7 @@ struct Witness {
 
 impl Siege {
     pub(crate) async fn begin(test: &str, offer_timeout: &str) -> Siege {
-        let place = Place::new(test);
+        let place = Scratch::new(test);
         let offer_timeout = format!("--offer-timeout={offer_timeout}");
         let flags = [
             "--agent-ping-timeout=1secs",
@@ -181,25 +181,15 @@ async fn watch(witness: Rc<Witness>, master: SocketAddr, pids: Vec<i32>) {
     }
 }
 
-/// A client process. Killed when dropped.
-struct Client(Child);
-
-impl Drop for Client {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Runs `tepui run true`.
 async fn run_true(master: SocketAddr) -> Result<(), String> {
     let mut command = Command::new(TEPUI);
     command.args(["run", "--master", &master.to_string(), "true"]);
     command.stdin(Stdio::null()).stderr(Stdio::piped());
-    let mut client = Client(command.spawn().map_err(|error| error.to_string())?);
+    let mut client = Killed(command.spawn().map_err(|error| error.to_string())?);
     let until = Instant::now() + RUN_MAX;
     while Instant::now() < until {
-        let Some(status) = client.0.try_wait().map_err(|error| error.to_string())? else {
+        let Some(status) = client.try_wait().map_err(|error| error.to_string())? else {
             tokio::time::sleep(Duration::from_millis(5)).await;
             continue;
         };
@@ -207,7 +197,7 @@ async fn run_true(master: SocketAddr) -> Result<(), String> {
             return Ok(());
         }
         let mut said = String::new();
-        let stderr = client.0.stderr.take();
+        let stderr = client.stderr.take();
         drop(stderr.map(|mut stderr| stderr.read_to_string(&mut said)));
         return Err(format!("{status}: {said}"));
     }

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use sdk::prelude::*;
+use test_rig::{Scratch, processes};
 use tokio::sync::mpsc;
 
 use super::PATIENCE;
 use super::cluster::Cluster;
-use super::place::Place;
-use super::processes;
 use super::retrying::{RUN, TASK};
 
 /// Launches `left` tasks and forwards their status updates.
@@ -44,7 +43,7 @@ impl Framework for Watching {
 
 /// Starts the framework on the node of the test.
 pub(crate) fn watch(
-    place: &Place,
+    place: &Scratch,
     cluster: &Cluster,
     script: String,
     tasks: usize,
@@ -87,7 +86,7 @@ pub(crate) async fn await_all(
 }
 
 /// Returns the first process of each task, by task id.
-pub(crate) fn task_processes(place: &Place) -> BTreeMap<String, i32> {
+pub(crate) fn task_processes(place: &Scratch) -> BTreeMap<String, i32> {
     let marked = processes::with_variable(RUN, &place.marker)
         .into_iter()
         .rev();

@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::json;
+use test_rig::not_tried;
 
-use super::{WORK, not_tried, once, place, program, script, succeed};
+use super::{WORK, once, place, program, script, succeed};
 use crate::support::{Place, finish_within};
 
 /// The package of conda-forge, and the version that is compared.

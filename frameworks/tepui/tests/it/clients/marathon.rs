@@ -3,10 +3,10 @@
 use std::process::Command;
 
 use serde_json::{Value as Json, json};
+use test_rig::ports;
 
 use super::python::PythonClient;
 use super::{WORK, program, run_at, script};
-use crate::ports;
 use crate::services::{Services, agents};
 use crate::support::{Program, eventually, finish_within, http};
 

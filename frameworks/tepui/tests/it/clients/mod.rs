@@ -25,12 +25,12 @@ mod toil;
 mod typed;
 
 use std::fs::File;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value as Json;
+use test_rig::{CLIENTS, not_installed};
 
 use crate::support::{Cluster, finish_within};
 
@@ -38,30 +38,20 @@ use crate::support::{Cluster, finish_within};
 const INSTALL: Duration = Duration::from_secs(600);
 /// Longest time for a client to do its work.
 const WORK: Duration = Duration::from_secs(300);
-/// The environment variable that controls the installation of clients.
-const VARIABLE: &str = "TEPUI_TEST_CLIENTS";
-
 /// Returns the result of `install`, or `None` if the client is unavailable and the test should end.
 pub(crate) fn get<T>(client: &str, install: impl FnOnce() -> Result<T, String>) -> Option<T> {
-    let wish = std::env::var(VARIABLE).unwrap_or_default();
+    let wish = std::env::var(CLIENTS).unwrap_or_default();
     let got = match wish.as_str() {
-        "none" => Err(format!("{VARIABLE} is none")),
+        "none" => Err(format!("{CLIENTS} is none")),
         _ => install(),
     };
     match got {
         Ok(got) => Some(got),
-        Err(why) if wish == "required" => panic!("{client} is unavailable: {why}"),
         Err(why) => {
-            not_tried(&format!("{client}: {why}"));
+            not_installed(&format!("{client}: {why}"));
             None
         }
     }
-}
-
-/// Reports a test that this machine cannot run. Not with `eprintln!`, whose output the test harness hides
-/// when the test passes.
-pub(crate) fn not_tried(why: &str) {
-    let _ = writeln!(std::io::stderr(), "NOT TRIED: {why}");
 }
 
 /// Returns the directory of all clients and a lock on the client `client`, held while the file is open.
@@ -91,10 +81,10 @@ pub(crate) fn once(
         return Ok(());
     }
     if !matches!(
-        std::env::var(VARIABLE).as_deref(),
+        std::env::var(CLIENTS).as_deref(),
         Ok("install" | "required")
     ) {
-        return Err(format!("not installed; {VARIABLE}=install downloads it"));
+        return Err(format!("not installed; {CLIENTS}=install downloads it"));
     }
     let _ = std::fs::remove_dir_all(directory); // an incomplete installation, if any
     make(directory)?;

@@ -3,6 +3,7 @@
 use std::fs;
 
 use serde_json::{Value as Json, json};
+use test_rig::assert_contains;
 
 use super::{node, script};
 use crate::daemons::{master, stop};
@@ -46,11 +47,7 @@ fn users_of_a_provider_have_the_grants_of_their_groups() {
     });
     let weights = ["admin", "weights", "web=2"];
     let refused = alice(&weights);
-    assert!(
-        refused.stderr.contains("oidc:alice may not change weights"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "oidc:alice may not change weights");
     let grant = |who: &'static str| {
         [
             "admin",
@@ -63,11 +60,7 @@ fn users_of_a_provider_have_the_grants_of_their_groups() {
     };
     assert_eq!(operator(&grant("oidc:group:dev")).code, Some(0));
     let refused = alice(&grant("oidc:alice"));
-    assert!(
-        refused.stderr.contains("would outlive the membership"),
-        "{}",
-        refused.stderr
-    );
+    assert_contains!(refused.stderr, "would outlive the membership");
     let grant = ["admin", "access", "grant", "oidc:group:dev", "--may=admin"];
     assert_eq!(operator(&grant).code, Some(0));
     let done = alice(&weights);

@@ -3,18 +3,19 @@
 //! Go decodes a response as a whole: one `3.0` in a field of type `int` fails the list of all apps. The
 //! types below are those of go-marathon.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
-
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use test_rig::http::{Connection, Headers, wait};
 
 use crate::services::{Services, agents};
-use crate::support::{PATIENCE, eventually};
+use crate::support::eventually;
 
 /// Headers that both clients send.
-const JSON: &str = "Accept: application/json\r\nContent-Type: application/json\r\n";
+const JSON: Headers<'_> = &[
+    ("Accept", "application/json"),
+    ("Content-Type", "application/json"),
+];
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -123,26 +124,17 @@ struct Posted {
     app_definition: Application,
 }
 
-/// Sends a request. Returns the stream after the head of the response.
-fn send(services: &Services, request: &str, headers: &str, body: &str) -> BufReader<TcpStream> {
-    let mut stream = TcpStream::connect(&services.address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    let length = body.len();
-    let head = format!("{request} HTTP/1.0\r\n{headers}Content-Length: {length}\r\n\r\n");
-    stream.write_all((head + body).as_bytes()).unwrap();
-    let mut stream = BufReader::new(stream);
-    let mut line = String::new();
-    while line != "\r\n" {
-        line.clear();
-        assert!(stream.read_line(&mut line).unwrap() > 0, "{request}");
-    }
-    stream
+/// Sends a request. Returns the connection after the head of the response.
+fn send(services: &Services, request: &str, headers: Headers<'_>, body: &str) -> Connection {
+    let mut connection = Connection::blocking(&services.address).unwrap();
+    wait(connection.send(request, headers, body.as_bytes()));
+    wait(connection.head());
+    connection
 }
 
 fn get<T: DeserializeOwned>(services: &Services, path: &str) -> T {
-    let mut text = String::new();
-    let mut response = send(services, &format!("GET {path}"), JSON, "");
-    response.read_to_string(&mut text).unwrap();
+    let body = wait(send(services, &format!("GET {path}"), JSON, "").rest());
+    let text = String::from_utf8(body.unwrap()).unwrap();
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{path}: {error}: {text}"))
 }
 
@@ -151,8 +143,8 @@ fn typed_clients_decode_every_response() {
     let services = Services::start(&["--agents=1", &agents()]);
     let types = "api_post_event&event_type=health_status_changed_event";
     let events = format!("GET /v2/events?plan-format=light&event_type={types}");
-    let events = send(&services, &events, "Accept: text/event-stream\r\n", "");
-    let mut data = events.lines().map(Result::unwrap);
+    let mut events = send(&services, &events, &[("Accept", "text/event-stream")], "");
+    let mut data = std::iter::repeat_with(|| wait(events.line()).unwrap().trim_end().to_owned());
     assert_eq!(data.next().as_deref(), Some(":"), "subscribed");
     let app = json!({
         "id": "/shop/web", "cmd": "exec python3 -m http.server $PORT0 --bind 127.0.0.1",

@@ -16,7 +16,7 @@ use nix::unistd::Pid;
 use serde_json::json;
 
 use crate::clients::{self, get, once, program, script, succeed};
-use crate::support::{Cluster, Place, Program, finish};
+use crate::support::{Cluster, Place, finish};
 
 /// Name of the browser's program in Debian.
 const BROWSER: &str = "chromium";
@@ -285,9 +285,7 @@ fn console_requires_login_with_a_secret() {
         ),
     ] {
         let words = [&["master", "--ip=127.0.0.1", "--port=0"], flags].concat();
-        let master = Program::start(place.tepui(&words));
-        let line = master.line(|line| line.starts_with("master@"));
-        let address = &line["master@".len()..];
+        let (_master, address) = &place.daemon(&words);
         let words = [&["wrong"], right].concat();
         Journey::begin("signed", address, &words).unwrap().arrive();
     }
@@ -304,22 +302,9 @@ fn open_console_follows_a_failover() {
     let line = journey.line();
     let leader = line.strip_prefix("at ").expect("where the page is");
     let port = leader.rsplit(':').next().unwrap();
-    kill_daemon(&cluster, &format!("--port={port}"));
+    cluster.place.kill(&[&format!("--port={port}")]);
     journey.go_on();
     journey.arrive();
-}
-
-/// Kills the first process of a cluster that has this word in its command line.
-fn kill_daemon(cluster: &Cluster, word: &str) {
-    let has_word = |pid: &i32| {
-        let words = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        words
-            .split(|byte| *byte == 0)
-            .any(|other| other == word.as_bytes())
-    };
-    let pid = cluster.place.processes().into_iter().find(has_word);
-    let pid = Pid::from_raw(pid.expect("the daemon is a process"));
-    kill(pid, Signal::SIGKILL).unwrap();
 }
 
 #[test]
@@ -330,7 +315,7 @@ fn console_removes_a_lost_machine() {
     let cluster = Cluster::start(&["--agents=2"]);
     let mut journey = Journey::begin("lost", &cluster.master, &[]).unwrap();
     assert_eq!(journey.line(), "kill");
-    kill_daemon(&cluster, "agent");
+    cluster.place.kill(&["agent"]);
     journey.go_on();
     journey.arrive();
 }

@@ -47,10 +47,9 @@ fn agent(place: &Place, master: &str) -> (Program, String) {
         "--executor_shutdown_grace_period=100ms",
     ];
     let words = [&["agent", "--port=0", &master, &work_dir], &described[..]].concat();
-    let program = Program::start(place.tepui(&words));
-    let upid = program.line(|line| line.starts_with("agent@"));
+    let (program, address) = place.daemon(&words);
     program.error_line(|line| line.contains("registered"));
-    (program, upid.trim_start_matches("agent@").to_owned())
+    (program, address)
 }
 
 /// Returns the text at a path of names and indices.

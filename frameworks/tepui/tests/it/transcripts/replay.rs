@@ -5,10 +5,11 @@ use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
 use serde_json::Value as Json;
+use test_rig::http::Message;
 
 use super::recording::Recording;
 use super::shape::Shape;
-use super::wire::{Answer, PATIENCE, ask, open};
+use super::wire::{PATIENCE, ask, open};
 
 /// Headers that depend on the HTTP implementation.
 const OF_HTTP: [&str; 5] = [
@@ -86,7 +87,7 @@ impl Replay {
     }
 
     /// True if the bodies are comparable.
-    fn compare_heads(&mut self, recording: &Recording, answer: &Answer) -> bool {
+    fn compare_heads(&mut self, recording: &Recording, answer: &Message) -> bool {
         let name = &recording.name;
         if answer.status != recording.status {
             let (ours, theirs) = (answer.status, recording.status);

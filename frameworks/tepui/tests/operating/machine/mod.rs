@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::processes;
+use test_rig::processes;
 
 /// Maximum duration of a command, in seconds.
 const COMMAND_SECONDS: &str = "180";

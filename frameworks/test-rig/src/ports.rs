@@ -4,7 +4,7 @@
 //! system could give a port of that range to another connection in the meantime, and a client that
 //! retries such a port may even connect to itself.
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU16, Ordering::Relaxed};
 
 /// Ports for the programs that a test starts. System services use lower ones.
@@ -15,17 +15,22 @@ const TASKS: std::ops::Range<u16> = 20_000..30_000;
 const TASKS_EACH: u16 = 100;
 
 /// Returns `N` free ports. No port is returned twice by the same process.
-pub(crate) fn free<const N: usize>() -> [u16; N] {
+pub fn free<const N: usize>() -> [u16; N] {
     [(); N].map(|()| one())
 }
 
+/// Returns `N` addresses of this machine with [`free`] ports.
+pub fn addresses<const N: usize>() -> [SocketAddr; N] {
+    free().map(|port| ([127, 0, 0, 1], port).into())
+}
+
 /// Returns an address on this machine where no process listens.
-pub(crate) fn silent_address() -> String {
+pub fn silent_address() -> String {
     format!("127.0.0.1:{}", one())
 }
 
 /// Returns a range of ports for the tasks of a cluster, as in the resources of an agent.
-pub(crate) fn for_tasks() -> String {
+pub fn for_tasks() -> String {
     static CLUSTERS: AtomicU16 = AtomicU16::new(0);
     let cluster = offset(&CLUSTERS, TASKS.len() / usize::from(TASKS_EACH));
     let first = TASKS.start + cluster * TASKS_EACH;

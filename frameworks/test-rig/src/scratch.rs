@@ -11,30 +11,32 @@ static MADE: AtomicU32 = AtomicU32::new(0);
 
 /// A temporary directory, kept if the test fails, and a loopback address that no other test uses. A
 /// port that is free for a moment can therefore not be taken by another test.
-pub(crate) struct Place {
+pub struct Scratch {
     directory: Option<TempDir>,
     /// An address of this machine that no other test uses.
-    pub(crate) ip: IpAddr,
+    pub ip: IpAddr,
     /// Value of an environment variable that marks all processes of the test.
-    pub(crate) marker: String,
+    pub marker: String,
 }
 
-impl Place {
-    pub(crate) fn new(test: &str) -> Place {
+impl Scratch {
+    /// Creates a directory with the name of the test.
+    pub fn new(test: &str) -> Scratch {
         let number = MADE.fetch_add(1, Ordering::Relaxed);
         let pid = std::process::id();
         let [_, high, middle, low] = (pid.wrapping_mul(8).wrapping_add(number)).to_be_bytes();
         let directory = tempfile::Builder::new()
             .prefix(&format!("tepui-{test}-"))
             .tempdir();
-        Place {
+        Scratch {
             directory: Some(directory.expect("a directory for the test")),
             ip: Ipv4Addr::new(127, high | 64, middle, low).into(),
             marker: format!("{test}-{pid}-{number}"),
         }
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    /// Returns the path of the directory.
+    pub fn path(&self) -> &Path {
         self.directory
             .as_ref()
             .expect("it is there until the end")
@@ -42,14 +44,14 @@ impl Place {
     }
 
     /// Creates a subdirectory.
-    pub(crate) fn make(&self, name: &str) -> PathBuf {
+    pub fn make(&self, name: &str) -> PathBuf {
         let path = self.path().join(name);
         std::fs::create_dir_all(&path).expect("a directory of the test");
         path
     }
 }
 
-impl Drop for Place {
+impl Drop for Scratch {
     fn drop(&mut self) {
         let wanted = std::env::var_os("TEPUI_TEST_KEEP").is_some();
         if (wanted || std::thread::panicking())

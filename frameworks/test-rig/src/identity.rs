@@ -2,7 +2,7 @@
 
 /// Who types the commands of a test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Identity {
+pub enum Identity {
     /// Root, with the secret of the cluster if it has one.
     Root,
     /// An ordinary user with a copy of the secret.

@@ -5,19 +5,26 @@ use std::fs;
 
 /// An OS process.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Process {
-    pub(crate) pid: i32,
-    pub(crate) parent: i32,
+pub struct Process {
+    /// Process id.
+    pub pid: i32,
+    /// Process id of its parent.
+    pub parent: i32,
     /// State letter of the kernel, such as `Z` for a zombie.
-    pub(crate) state: char,
-    pub(crate) name: String,
+    pub state: char,
+    /// Name of its program.
+    pub name: String,
 }
 
 /// Returns all processes, except those that exit during the call.
-pub(crate) fn all() -> BTreeMap<i32, Process> {
+pub fn all() -> BTreeMap<i32, Process> {
+    pids().filter_map(|pid| Some((pid, read(pid)?))).collect()
+}
+
+/// Returns the ids of all processes.
+pub fn pids() -> impl Iterator<Item = i32> {
     let entries = fs::read_dir("/proc").expect("/proc is there").flatten();
-    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter_map(|pid| Some((pid, read(pid)?))).collect()
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
 fn read(pid: i32) -> Option<Process> {
@@ -36,7 +43,7 @@ fn read(pid: i32) -> Option<Process> {
 }
 
 /// Returns the children of a process.
-pub(crate) fn children(pid: i32) -> Vec<i32> {
+pub fn children(pid: i32) -> Vec<i32> {
     all()
         .values()
         .filter(|process| process.parent == pid)
@@ -45,7 +52,7 @@ pub(crate) fn children(pid: i32) -> Vec<i32> {
 }
 
 /// Returns all descendants of these processes.
-pub(crate) fn below(roots: &[i32]) -> Vec<Process> {
+pub fn below(roots: &[i32]) -> Vec<Process> {
     let all = all();
     let mut found: BTreeSet<i32> = roots.iter().copied().collect();
     loop {
@@ -66,30 +73,35 @@ pub(crate) fn below(roots: &[i32]) -> Vec<Process> {
 }
 
 /// Returns the processes whose environment sets `name` to `value`.
-pub(crate) fn with_variable(name: &str, value: &str) -> Vec<i32> {
+pub fn with_variable(name: &str, value: &str) -> Vec<i32> {
     let wanted = format!("{name}={value}");
     let has = |pid: &i32| variables(*pid).any(|variable| variable == wanted);
-    all().into_keys().filter(has).collect()
+    pids().filter(has).collect()
 }
 
 /// Returns an environment variable of a process.
-pub(crate) fn variable(pid: i32, name: &str) -> Option<String> {
+pub fn variable(pid: i32, name: &str) -> Option<String> {
     let prefix = format!("{name}=");
     variables(pid).find_map(|variable| Some(variable.strip_prefix(&prefix)?.to_owned()))
 }
 
 fn variables(pid: i32) -> impl Iterator<Item = String> {
-    let bytes = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    bytes
-        .split(|byte| *byte == 0)
-        .map(text)
-        .collect::<Vec<_>>()
-        .into_iter()
+    strings(pid, "environ").into_iter()
+}
+
+/// Returns the command line of a process. It is empty if the process has exited, also for a zombie.
+pub fn words(pid: i32) -> Vec<String> {
+    strings(pid, "cmdline")
+}
+
+fn strings(pid: i32, file: &str) -> Vec<String> {
+    let bytes = fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    text.split_terminator('\0').map(str::to_owned).collect()
 }
 
 /// Returns the resident memory of a process, in KiB.
-pub(crate) fn memory_kib(pid: i32) -> u64 {
+pub fn memory_kib(pid: i32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let number = line.and_then(|line| line.split_whitespace().next()?.parse().ok());

@@ -15,14 +15,14 @@ const PREFIX: &str = "tepui-test-";
 static MADE: AtomicU32 = AtomicU32::new(0);
 
 /// Hosts with the addresses `10.0.0.1` and following. Removed when dropped.
-pub(crate) struct Hosts {
+pub struct Hosts {
     prefix: String,
     count: u8,
 }
 
 impl Hosts {
     /// Creates hosts 1 to `count`. Returns the reason if this machine does not permit it.
-    pub(crate) fn new(count: u8) -> Result<Hosts, String> {
+    pub fn new(count: u8) -> Result<Hosts, String> {
         if !nix::unistd::geteuid().is_root() || ip("netns list").is_err() {
             return Err("needs root and `ip netns`".to_owned());
         }
@@ -66,24 +66,24 @@ impl Hosts {
     }
 
     /// Returns the start of a command line that runs a program on a host.
-    pub(crate) fn on(&self, host: u8) -> Vec<OsString> {
+    pub fn on(&self, host: u8) -> Vec<OsString> {
         ["ip", "netns", "exec", &self.name(host)]
             .map(OsString::from)
             .into()
     }
 
     /// Cuts the network link of a host.
-    pub(crate) fn cut(&self, host: u8) {
+    pub fn cut(&self, host: u8) {
         self.set(host, "down");
     }
 
     /// Restores the network link of a host.
-    pub(crate) fn heal(&self, host: u8) {
+    pub fn heal(&self, host: u8) {
         self.set(host, "up");
     }
 
     /// Replaces the address of a host.
-    pub(crate) fn readdress(&self, host: u8, to: Ipv4Addr) {
+    pub fn readdress(&self, host: u8, to: Ipv4Addr) {
         let name = self.name(host);
         for change in [
             "address flush dev eth0",
@@ -109,7 +109,7 @@ impl Drop for Hosts {
 }
 
 /// Returns the address of a host.
-pub(crate) fn address(host: u8) -> Ipv4Addr {
+pub fn address(host: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, host)
 }
 
