@@ -14,9 +14,9 @@ use rand::Rng as _;
 /// What happens to the directory when the cluster ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
-    /// It is always kept.
+    /// Never deleted.
     Kept,
-    /// It is always deleted.
+    /// Always deleted.
     Deleted,
     /// It is kept if a volume has data, and the next cluster on the same port continues there.
     KeptWithData,

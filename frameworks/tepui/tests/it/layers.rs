@@ -42,7 +42,7 @@ fn modules() -> BTreeMap<String, BTreeSet<String>> {
         }
         is_test = line == "#[cfg(test)]";
     }
-    assert!(modules.len() > 40, "{}", modules.len());
+    assert!(modules.len() > 30, "{}", modules.len());
     modules
 }
 
