@@ -212,14 +212,6 @@ impl Handler<Reregistered> for Agent {
     }
 }
 
-/// Returns the log message for a refusal.
-fn refusal(reason: &str) -> &'static str {
-    match reason.contains("marked gone") {
-        true => "the master refuses the agent: start it again to join the cluster with a new id",
-        false => "the master refuses the agent",
-    }
-}
-
 impl Handler<Refused> for Agent {
     type Result = ();
     fn handle(&mut self, Refused { reason, anew }: Refused, ctx: &mut Context<Self>) {
@@ -227,7 +219,10 @@ impl Handler<Refused> for Agent {
             return;
         }
         if !anew {
-            tracing::error!(reason, "{}", refusal(&reason));
+            tracing::error!(
+                reason,
+                "the master refuses the agent: if it was marked gone, start it again to join with a new id"
+            );
             return self.begin_to_stop(Leaving::Refused, ctx);
         }
         // The master may have answered an earlier attempt.
@@ -389,16 +384,5 @@ impl Handler<ToExecutor> for Agent {
                 );
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_an_agent_marked_gone_can_join_again() {
-        assert!(refusal("Agent has been marked gone").contains("start it again"));
-        assert!(!refusal("Machine is `DOWN`").contains("start it again"));
     }
 }

@@ -96,11 +96,21 @@ pub(crate) fn find<'a, T>(
     } else {
         ""
     };
-    bail!(
+    bail!(Ambiguous(format!(
         "`{text}` matches {} {what}s: {}{more}. Enter the id of one of them",
         fitting.len(),
         listed.join(", ")
-    )
+    )))
+}
+
+/// Error: several items match equally well.
+#[derive(Debug)]
+pub(crate) struct Ambiguous(String);
+
+impl std::fmt::Display for Ambiguous {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
 }
 
 /// Of the instances of one `tepui run`, keeps only the one with this name. The text may also be the beginning of all of

@@ -75,9 +75,9 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
 
 /// Mentions `--all` if several tasks match.
 fn advise_all(error: Error) -> Error {
-    match error.to_string() {
-        text if text.contains("` matches ") => anyhow!("{text}, or use --all to end all of them"),
-        _ => error,
+    match error.is::<crate::ids::Ambiguous>() {
+        true => anyhow!("{error}, or use --all to end all of them"),
+        false => error,
     }
 }
 

@@ -383,13 +383,8 @@ impl Session {
         };
         if why.impossible && !wait {
             self.leave().await;
-            let it = if why.summary.starts_with("needs ") {
-                "it "
-            } else {
-                ""
-            };
             let why = why.summary;
-            let text = format!("no agent can take the task: {it}{why} (--wait waits for one)");
+            let text = format!("no agent can take the task: {why} (--wait waits for one)");
             return Err(exit::error(exit::NOT_RUN, text));
         }
         if why.summary != self.told {
