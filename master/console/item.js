@@ -9,7 +9,7 @@ import { allChanges, authorOf, lastOf } from './history.js';
 import { beganWith, itemKey, pillLook, runsOf } from './items.js';
 import { Log, outputOf } from './logs.js';
 import { VERSIONS, actionsOf, allItems, appPage, mayChangeItem, outdate, restore, schedule, versionsOf } from './schedulers.js';
-import { causeIn, hasFailed, isLive, isPlainExit, isThere, isUnhealthy, why } from './states.js';
+import { hasExited, hasFailed, isLive, isThere, isUnhealthy, why } from './states.js';
 import { lastLines } from './tail.js';
 import { OVER, Usage } from './usage.js';
 import { amount, amounts, brief, byName, count, exact, isolated, groupBy, lasting, partOf, path } from './words.js';
@@ -81,8 +81,8 @@ function runName(id) {
 /** Returns what failures have in common: the last line of output, or else the reason. Tasks without a failure are alone. @param {Task} task @param {() => void} redraw */
 function causeOfTask(task, redraw) {
   if (!hasFailed(task)) return task.key;
-  const last = isPlainExit(why(task)) ? (lastLines(task, redraw) ?? '').split('\n').at(-1) : '';
-  return last || causeIn(why(task));
+  const last = hasExited(task) ? (lastLines(task, redraw) ?? '').split('\n').at(-1) : '';
+  return last || why(task);
 }
 
 /** Number of ended runs that are shown as marks. */
@@ -184,7 +184,7 @@ function definitionRows({ kind, told }) {
 }
 
 /** Fields of an app that are not part of its definition. */
-const STATE = new Set(['tasksComplete', 'tasksHealthy', 'tasksRunning', 'tasksStaged', 'tasksUnhealthy', 'deployments', 'lastTaskFailure', 'readinessCheckResults', 'versionInfo', 'version', 'ports']);
+const STATE = new Set(['tasksComplete', 'tasksHealthy', 'tasksRunning', 'tasksStaged', 'tasksUnhealthy', 'deployments', 'status', 'lastTaskFailure', 'readinessCheckResults', 'versionInfo', 'version', 'ports']);
 
 /** Changes the definition of a service as JSON. @param {Item} item @param {string} text @param {() => void} redraw */
 const edit = (item, text, redraw) => confirm(`Edit ${item.name}`, [

@@ -8,10 +8,9 @@ import { requestsOf } from './explain.js';
 import { changedFields, machineLink, say, taskLink } from './links.js';
 import { beganWith, itemKey } from './items.js';
 import { SECTIONS, findProblems, itemPath, sectionOf, summary } from './problems.js';
-import { masterList } from './replicas.js';
 import { mayOperate } from './rights.js';
 import { actionsOf, allItems, muteAlert, versionsOf } from './schedulers.js';
-import { hasFailed, isLive, isPlainExit, isThere } from './states.js';
+import { hasExited, hasFailed, isLive, isThere } from './states.js';
 import { lastLines } from './tail.js';
 import { amount, amounts, brief, count, exact, groupBy, hue, isolated, lasting, named, partOf, path } from './words.js';
 
@@ -92,21 +91,17 @@ export function alarm(redraw) {
 
 /** Returns everything that is wrong, and whether everything has been checked. @param {() => void} redraw */
 function examine(redraw) {
-  const { items, loose, silent, complete } = allItems(redraw);
-  const masters = masterList(redraw);
+  const { items, loose, complete } = allItems(redraw);
   const { byFramework } = tally();
   const tasksOf = (/** @type {string} */ id) => byFramework.get(id)?.tasks ?? [];
-  /** @type {Map<string, import('./cluster.js').Task[]>} */
-  let byAgent;
-  const tasksOn = (/** @type {string} */ id) => (byAgent ??= groupBy([...tasks.values()].filter(isLive), (task) => task.agent)).get(id) ?? [];
   const found = findProblems({
-    now: Date.now(), facts, masters, frameworks: [...frameworks.values()], tasksOf,
+    now: Date.now(), facts, frameworks: [...frameworks.values()], tasksOf,
     // Until a scheduler has answered, it is unknown which tasks belong to its services and jobs.
-    loose: (id) => loose.get(id) ?? (complete || !frameworks.get(id)?.desk ? tasksOf(id) : []), tasksOn, items, silent,
+    loose: (id) => loose.get(id) ?? (complete || !frameworks.get(id)?.desk ? tasksOf(id) : []), items,
     machine: machineName, room: largestRoom, requestsOf, measured: usedMemory(redraw), dismissed: dismissed(), muted: mutedAlerts(redraw), liveTasks: totals ? liveTasks : undefined,
   });
   const { problems } = found;
-  const checked = complete && masters !== null;
+  const checked = complete && Boolean(facts?.problems);
   const urgent = problems.filter((problem) => sectionOf(problem) === 'affects');
   Object.assign(latest, { at: checked ? Date.now() : 0, count: urgent.length, look: urgent.some(({ look }) => look === 'bad') ? 'bad' : 'warn' });
   return { ...found, items, complete: checked };
@@ -116,8 +111,8 @@ function examine(redraw) {
 let opened = null;
 
 /** Returns the cause of a problem. If the reason is only an exit code, this is the last line of output. @param {Problem} problem @param {() => void} redraw */
-function causeText({ why, task }, redraw) {
-  const last = task && isPlainExit(why) ? (lastLines(task, redraw) ?? '').split('\n').at(-1) : '';
+function causeText({ why, cause, task }, redraw) {
+  const last = task && !cause && hasExited(task) ? (lastLines(task, redraw) ?? '').split('\n').at(-1) : '';
   return last || why;
 }
 
@@ -309,7 +304,7 @@ export function now(_, redraw, query) {
     redraw();
   }
   const { problems, waiting, recovered, items, complete } = examine(redraw);
-  const { title, look, rest } = link.up ? summary(problems, waiting, complete) : { title: 'The master does not answer', look: 'bad', rest: [] };
+  const { title, look, rest } = link.up ? summary(problems, complete) : { title: 'The master does not answer', look: 'bad', rest: [] };
   const there = totals?.machines ?? agents.size - (facts?.missing_agents ?? []).filter(({ id }) => agents.has(id)).length;
   const drained = (facts?.agents_aside ?? []).filter(({ id, drain }) => agents.has(id) && drain?.drained).length;
   const runs = `${count(runningTasks(), 'task')} running on ${count(there, 'machine')}${drained ? `, ${drained} drained` : ''}`;

@@ -1,11 +1,11 @@
 // @ts-check
 /** @file Services, jobs and scheduled jobs as tepui's own schedulers tell them, and the commands for them. */
 import { act, json } from './api.js';
-import { facts, frameworks, isPartial, machineName, tally } from './cluster.js';
+import { facts, frameworks, isPartial, tally } from './cluster.js';
 import { attempt, confirm, h } from './dom.js';
 import { refreshReasons, requestsOf } from './explain.js';
-import { cronStanding, itemKey, jobStanding, keyOfTask, lastRun, separateDeployments, serviceStanding } from './items.js';
-import { KIND_OF, readWait } from './problems.js';
+import { describeCron, describeJob, describeService, itemKey, keyOfTask, lastRun } from './items.js';
+import { KIND_OF, NOTE, problemKey } from './problems.js';
 import { mayChange, mayOperate } from './rights.js';
 import { count, groupBy, periodWords, soon } from './words.js';
 
@@ -24,11 +24,11 @@ const at = (framework, page) => `schedulers/${encodeURIComponent(framework)}/${p
 /** @param {Item} item @param {string} [more] */
 export const appPage = (item, more = '') => at(item.framework, `v2/apps/${item.id.split('/').filter(Boolean).map(encodeURIComponent).join('/')}${more}`);
 
-/** How the items of each kind are requested and judged. */
+/** How the items of each kind are requested and described. */
 const KINDS = {
-  service: { page: 'v2/apps?embed=apps.lastTaskFailure&embed=apps.readiness', list: (/** @type {any} */ answer) => answer.apps, id: (/** @type {any} */ app) => app.id, name: (/** @type {any} */ app) => app.id.slice(1), judge: serviceStanding },
-  job: { page: 'jobs', list: (/** @type {any} */ answer) => answer.jobs, id: (/** @type {any} */ job) => String(job.id), name: (/** @type {any} */ job) => job.name || `job ${job.id}`, judge: jobStanding },
-  cron: { page: 'v1/scheduler/jobs', list: (/** @type {any} */ answer) => answer, id: (/** @type {any} */ job) => job.name, name: (/** @type {any} */ job) => job.name, judge: cronStanding },
+  service: { page: 'v2/apps?embed=apps.status', list: (/** @type {any} */ answer) => answer.apps, id: (/** @type {any} */ app) => app.id, name: (/** @type {any} */ app) => app.id.slice(1), describe: describeService },
+  job: { page: 'jobs', list: (/** @type {any} */ answer) => answer.jobs, id: (/** @type {any} */ job) => String(job.id), name: (/** @type {any} */ job) => job.name || `job ${job.id}`, describe: describeJob },
+  cron: { page: 'v1/scheduler/jobs', list: (/** @type {any} */ answer) => answer, id: (/** @type {any} */ job) => job.name, name: (/** @type {any} */ job) => job.name, describe: describeCron },
 };
 
 /** @typedef {{at: number, took: number, waiting: boolean, told: any[] | null, text: string, problem?: string, details: Map<string, any>}} Answer `text`: the answer as JSON, to find out whether it has changed. */
@@ -83,12 +83,6 @@ export function outdate(framework, redraw) {
   redraw();
 }
 
-/** Returns the agents that get no tasks, and those that do not answer. */
-function absent() {
-  const aside = new Map((facts?.agents_aside ?? []).map(({ id, drain }) => [id, !drain ? 'deactivated' : drain.drained ? 'drained' : 'being drained']));
-  return { aside, missing: new Map((facts?.missing_agents ?? []).map(({ id, since_ms }) => [id, since_ms ?? 0])) };
-}
-
 /** @type {{of: unknown, at: number, all: ReturnType<typeof judged>} | null} */
 let lately = null;
 
@@ -114,7 +108,7 @@ function judged() {
   let complete = true;
   const desks = [...frameworks.values()].filter((one) => !one.ended).map(({ desk }) => desk);
   const now = Date.now();
-  const { aside, missing } = absent();
+  const problems = new Map(facts?.problems?.map((one) => [one.key, one]));
   for (const framework of frameworks.values()) {
     const kind = KIND_OF[framework.desk];
     if (!kind || framework.ended) continue;
@@ -122,24 +116,21 @@ function judged() {
     if (framework.connected && answer?.problem !== undefined) silent.set(framework.id, answer.problem);
     if (framework.connected && !answer?.at) complete = false;
     if (!answer?.told) continue;
-    const { id, name, judge } = KINDS[kind];
+    const { id, name, describe } = KINDS[kind];
     const alone = desks.filter((desk) => desk === framework.desk).length === 1;
-    const waits = new Map((facts?.waiting.find((one) => one.framework_id === framework.id)?.reasons ?? []).map((line) => {
-      const wait = readWait(framework.desk, line);
-      return [wait.id, wait.why];
-    }));
-    for (const { id, why } of requestsOf(framework.id)) waits.set(id, why);
-    const context = { now, waits, aside, missing, machine: machineName, partial: isPartial(framework.id) };
+    const waits = new Map(requestsOf(framework.id).map(({ id, why }) => [id, why]));
     const tasks = groupBy(tally().byFramework.get(framework.id)?.tasks ?? [], (task) => keyOfTask(kind, task));
     for (const told of answer.told) {
       const mine = tasks.get(itemKey(id(told))) ?? [];
       tasks.delete(itemKey(id(told)));
-      items.push({ kind, id: id(told), name: name(told), framework: framework.id, alone, told, tasks: mine, standing: judge(told, mine, context) });
+      const item = { kind, id: id(told), name: name(told), framework: framework.id, alone, told, tasks: mine };
+      const problem = problems.get(problemKey(item));
+      const standing = describe(told, mine, { now, wait: waits.get(item.id) ?? '', problem, partial: isPartial(framework.id) });
+      items.push({ ...item, standing: { ...standing, group: problem?.group === NOTE ? undefined : problem?.group } });
     }
     // The scheduler lists only the latest jobs. Tasks of removed services and scheduled jobs do not matter any more.
     loose.set(framework.id, kind === 'job' ? [...tasks.values()].flat() : []);
   }
-  separateDeployments(items);
   return { items, loose, silent, complete };
 }
 
@@ -196,7 +187,7 @@ export function actionsOf(item, redraw) {
     /** @type {Action[]} */
     const all = [['Run now…', run]];
     if (item.standing.word !== 'completed') all.push([word, pause]);
-    if (item.standing.group && mayOperate()) all.push(['Mute until it succeeds', () => attempt('Mute', muteAlert(`cron/${framework}/${id}`, name, '').then(after))]);
+    if (item.standing.group && mayOperate()) all.push(['Mute until it succeeds', () => attempt('Mute', muteAlert(problemKey(item), name, '').then(after))]);
     if (item.standing.word === 'running') all.push(['Kill…', kill, true]);
     return all;
   }

@@ -40,12 +40,8 @@ export const hasFailed = (task) => STATES[task.state]?.[1] === 'bad';
 /** @param {{state: string, healthy?: boolean}} task */
 export const isUnhealthy = (task) => task.state === 'TASK_RUNNING' && task.healthy === false;
 
-/** How a command ended, if its last line of output follows. */
-const EXIT = /^(?:command )?exited with (?:status )?\d+(?: \([^)]*\))?: (?=\S)/i;
-/** Returns the cause of a failure: the last line of output instead of the exit code, if a reason has both. @param {string} reason */
-export const causeIn = (reason) => reason.replace(EXIT, '');
-/** Returns whether a reason is only an exit code. @param {string} reason */
-export const isPlainExit = (reason) => /^(?:command )?exited with (?:status )?\d+/i.test(reason) && !EXIT.test(reason);
+/** Returns whether the command of a task has failed by itself, so that only its output has the cause. @param {Task} task */
+export const hasExited = ({ state, statuses }) => state === 'TASK_FAILED' && [undefined, 'REASON_COMMAND_EXECUTOR_FAILED'].includes(statuses.at(-1)?.reason);
 
 /** Returns a reason code as a sentence, for statuses without a message. @param {string | undefined} reason */
 export function reasonWords(reason) {

@@ -106,7 +106,7 @@ export function work(_, redraw, query) {
   const all = [...frameworks.values()].sort((a, b) => byName(a.name, b.name) || b.since - a.since);
   const others = all.filter(({ ended, name, id }) => !ended && fits(name, id) && !bad);
   const ended = all.filter(({ ended, name, id }) => ended && fits(name, id) && !bad).sort((a, b) => (b.ended ?? 0) - (a.ended ?? 0));
-  const shown = items.filter(({ name, id, standing }) => fits(name, id) && (!bad || standing.group));
+  const shown = items.filter(({ name, id, standing }) => fits(name, id) && (!bad || standing.group || standing.look === 'bad'));
   const set = (/** @type {Record<string, string>} */ change) => {
     say(change);
     redraw();

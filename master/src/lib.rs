@@ -65,6 +65,7 @@ mod operations;
 mod options;
 mod pages;
 mod preemption;
+mod problems;
 mod process;
 mod programs;
 mod queries;

@@ -73,6 +73,8 @@ pub(crate) struct MasterProcess {
     pub(crate) watchers: http::Watchers,
     /// Open consoles.
     pub(crate) pages: http::Pages,
+    /// The last answers of schedulers and other masters, for consoles and metrics.
+    pub(crate) shared_survey: crate::problems::SharedSurvey,
     /// Use of the cluster during the last day.
     pub(crate) usage_history: http::UsageHistory,
     /// Writes long pages in the background.
@@ -166,6 +168,7 @@ impl MasterProcess {
             streams: http::Streams::default(),
             watchers: http::Watchers::default(),
             pages: http::Pages::default(),
+            shared_survey: Default::default(),
             usage_history: http::UsageHistory::default(),
             page_writer: http::PageWriter::default(),
             admitting: BTreeSet::new(),

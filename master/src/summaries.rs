@@ -105,7 +105,7 @@ impl Snapshot {
     }
 
     /// Returns the selected agents, sorted by id. `held`: offers that frameworks hold without answering.
-    fn agent_summaries(
+    pub(crate) fn agent_summaries(
         &self,
         held: &HeldByFramework,
         is_selected: impl Fn(&AgentId) -> bool,
@@ -163,7 +163,7 @@ impl Snapshot {
         }
     }
 
-    fn framework_summaries(&self) -> Vec<FrameworkSummary> {
+    pub(crate) fn framework_summaries(&self) -> Vec<FrameworkSummary> {
         let mut ended: Vec<_> = self.cluster.completed_frameworks().collect();
         ended.sort_by(|a, b| a.id.cmp(&b.id));
         let all = self.cluster.frameworks().chain(ended);

@@ -54,7 +54,7 @@ impl Meter {
                 std::process::exit(EXIT_STALLED);
             }
             if moved != told.0 && told.1.elapsed() >= TELL {
-                eprintln!("{who}: {} MB so far", moved / 1_000_000);
+                eprintln!("{who}: downloaded {} MB so far", moved / 1_000_000);
                 told = (moved, Instant::now());
             }
         }

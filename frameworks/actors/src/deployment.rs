@@ -5,26 +5,20 @@
 
 use std::collections::BTreeMap;
 
-use api::programs::{KEY_VARIABLE, key_secret};
+pub use api::programs::{HOSTS, HTTP_PORT, LABEL};
+use api::programs::{KEY_VARIABLE, REPLICAS_LABEL, key_secret};
 use entities::ReplicaOptions;
 use serde_json::{Value, json};
 use types::{Constraint, format_bytes};
 
 use crate::member::{Protection, Settings};
 
-/// Label of both apps. Its value is the name of the program.
-pub const LABEL: &str = "tepui.actors";
-/// Last part of the id of the app that runs the executable.
-pub const HOSTS: &str = "hosts";
 /// Last part of the id of the app that runs the replicas.
 pub const STORE: &str = "store";
-/// Index of the HTTP port among the ports of a host or a replica. The first one is that of its node.
-pub const HTTP_PORT: usize = 1;
 /// Directory of a replica's volume, relative to its sandbox.
 pub const DATA: &str = "data";
 
-/// Labels of the store with its [`StoreShape`]. Volumes keep them after the app is removed.
-const REPLICAS_LABEL: &str = "tepui.actors.replicas";
+/// Label of the store with the size in its [`StoreShape`]. Volumes keep their labels after the app is removed.
 const SIZE_LABEL: &str = "tepui.actors.store-size";
 /// Label of a store that was created for a backup. While it is blank, `deploy` does not let it begin without entities.
 pub const RESTORE_LABEL: &str = "tepui.actors.restore";

@@ -3,6 +3,7 @@
 //! The texts here are those of released programs, and never change.
 
 use api::error_code;
+use api::work::Wait;
 use sdk::SandboxError;
 use sdk::desk::{Gone, Served};
 
@@ -36,11 +37,46 @@ pub(crate) fn refusal<F: Served>(text: &str) -> ErrorKind {
     }
 }
 
+/// Returns the `reasons` of an app, or derives them from the `lines` of a scheduler that sends no codes.
+pub fn reasons(reasons: &[Wait], lines: &[String]) -> Vec<Wait> {
+    let read = |line: &String| match line.split_once(", next attempt in ") {
+        Some((failure, _)) => Wait::new(Wait::RETRY, failure),
+        None if line.contains("which is deployed first") => Wait::new(Wait::TURN, line),
+        None if line.contains("to accept connections") => Wait::new(Wait::PORT, line),
+        None => Wait::new(Wait::OTHER, line),
+    };
+    match reasons {
+        [] => lines.iter().map(read).collect(),
+        _ => reasons.to_vec(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use jobs::queue::Queue;
 
     use super::*;
+
+    #[test]
+    fn lines_get_codes_unless_the_scheduler_has_sent_some() {
+        let lines = [
+            "failed (x), next attempt in 2 s",
+            "waits for /db, which is deployed first",
+            "waits",
+        ]
+        .map(String::from);
+        let read = [
+            (Wait::RETRY, "failed (x)"),
+            (Wait::TURN, &lines[1]),
+            (Wait::OTHER, "waits"),
+        ];
+        assert_eq!(
+            reasons(&[], &lines),
+            read.map(|(code, text)| Wait::new(code, text))
+        );
+        let sent = [Wait::new(Wait::PORT, "")];
+        assert_eq!(reasons(&sent, &lines), sent);
+    }
 
     #[test]
     fn sentences_of_released_programs_are_recognized() {

@@ -50,6 +50,7 @@ mod masters;
 mod operator;
 mod options;
 mod pages;
+mod problems;
 mod relay;
 mod route;
 mod sandbox;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use api::work::{Failure, WorkStatus, kind, state};
 use jobs::ids::JobId;
 use serde::{Deserialize, Serialize};
 use types::{AgentId, TaskId};
@@ -125,6 +126,24 @@ impl Job {
             Some(Ok(schedule)) if !self.progress.disabled => schedule.at(self.progress.next),
             Some(_) | None => None,
         }
+    }
+
+    /// Describes a job whose last run has failed. `None`: it has succeeded, or the job is disabled.
+    pub(crate) fn failing(&self) -> Option<WorkStatus> {
+        let progress = &self.progress;
+        if progress.errors_in_row == 0 || progress.disabled {
+            return None;
+        }
+        let mut past = self.past.iter().rev().map(|(_, past)| past);
+        let last = past.find(|it| ![Outcome::Killed, Outcome::Succeeded].contains(&it.outcome));
+        let text = last
+            .map(|it| (it.reason.as_deref(), it.stderr.as_deref()))
+            .unwrap_or_default();
+        let text = sdk::with_last_line(text.0, text.1);
+        let mut status = WorkStatus::new(kind::CRON, &*self.spec.name, state::FAILING);
+        status.since_ms = progress.last_error_ms.unwrap_or(0);
+        status.failure = Some(Failure::new(text, status.since_ms, progress.errors_in_row));
+        Some(status)
     }
 
     pub(crate) fn new(spec: Arc<Spec>, progress: Progress, now_ms: u64) -> Job {

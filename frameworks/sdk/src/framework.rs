@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::master::AgentSummary;
 use api::services::{ServiceInfo, ServiceSummary, TakenPorts};
+use api::work::WorkStatus;
 use types::{Offer, OfferId, OperationStatus, ResourceLimits, Role, TaskRequest, TaskStatus};
 
 use crate::calls::Calls;
@@ -57,6 +58,12 @@ pub trait Framework: Send + Unpin + 'static {
     /// Returns why tasks wait, as lines to show to users. It is read about once a second while
     /// there is [demand](Framework::demand). Not needed with [requests](Framework::requests).
     fn waits(&self, _calls: &Calls) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns the work that needs attention, the most important first. `tepui status`, the console and the metrics of the
+    /// master show it. Only frameworks with an [API](crate::desk) are asked, at most every two seconds for consoles.
+    fn work_status(&self, _calls: &Calls) -> Vec<WorkStatus> {
         Vec::new()
     }
 

@@ -145,6 +145,7 @@ pub mod uploads;
 pub mod work;
 
 pub use api::authority::NotAllowed;
+pub use api::work as status;
 pub use arguments::arguments;
 pub use calls::{Call, Calls, Stop};
 pub use error::{Error, ExitCode, Result};
@@ -162,7 +163,7 @@ pub use mesos_api::{HealthCheck, HealthCheckType, HttpHealthCheck, TcpHealthChec
 pub use needed_uploads::NeededUploads;
 pub use order::in_order;
 pub use pool::OfferPool;
-pub use post_mortem::{FailedTask, last_line, reason};
+pub use post_mortem::{FailedTask, last_line, reason, with_last_line};
 pub use process::SchedulerProcess;
 pub use published_port::{BRIDGE, BadPort, PublishedPort};
 pub use publishing::NotPublished;

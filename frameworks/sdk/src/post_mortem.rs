@@ -63,6 +63,13 @@ pub fn last_line(output: &str) -> Option<String> {
     Some(plain.take(LINE_MAX).collect())
 }
 
+/// Returns the reason of a failure, followed by the [last line](last_line) of its output.
+pub fn with_last_line(reason: Option<&str>, output: Option<&str>) -> String {
+    let reason = reason.unwrap_or("reason unknown");
+    let line = output.and_then(last_line);
+    line.map_or_else(|| reason.to_owned(), |line| format!("{reason}: {line}"))
+}
+
 /// Returns the last panic in the output of a Rust program, in one line.
 fn last_panic(output: &str) -> Option<String> {
     let thread = output.rfind("thread '")?;

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use api::authority::Right;
+use libproc::env::unix_ms;
 use libproc::metrics::Families;
 use libproc::prelude::*;
 use sdk::Calls;
@@ -17,7 +18,8 @@ use crate::protocol::{
     Serving, Show, Stranded, Undo, Vacating, Volumes,
 };
 use crate::scheduler::{
-    AppVolume, Change, Deployed, Impossibles, Preview, Refused, ServiceScheduler, explain,
+    AppVolume, Change, Deployed, Impossibles, Preview, Refused, ServiceScheduler, explain, lines,
+    lines_of_apps,
 };
 use crate::view::{AppView, DeploymentView};
 use crate::{group, marathon};
@@ -95,11 +97,12 @@ impl Handler<Vacating> for Desk<ServiceScheduler> {
     type Result = Later<TextResult<Vec<(PathId, Vec<String>)>>>;
     fn handle(&mut self, message: Vacating, ctx: &mut Context<Self>) -> Self::Result {
         self.later(ctx, move |handle| async move {
-            let list =
-                move |it: &mut ServiceScheduler, _: &mut Calls| it.vacating(&message.agent_id);
+            let list = move |it: &mut ServiceScheduler, _: &mut Calls| {
+                it.vacating_reasons(&message.agent_id)
+            };
             let mut apps = handle.ask(list).await?;
             explain(&handle, apps.iter_mut().map(|(app, waits)| (&*app, waits))).await;
-            Ok(apps)
+            Ok(lines_of_apps(&apps, unix_ms()))
         })
     }
 }
@@ -133,7 +136,7 @@ impl Handler<List> for Desk<ServiceScheduler> {
                 views.collect::<Vec<AppView>>()
             };
             let mut apps = handle.ask(list).await?;
-            explain(&handle, apps.iter_mut().map(waits_of)).await;
+            explain_views(&handle, &mut apps).await;
             Ok(apps)
         })
     }
@@ -149,14 +152,22 @@ impl Handler<Show> for Desk<ServiceScheduler> {
                     .and_then(|service| it.view(service, calls))
             };
             let mut view = in_words(handle.ask(show).await?.ok_or(Refused::NoSuchApp(app)))?;
-            explain(&handle, std::iter::once(waits_of(&mut view))).await;
+            explain_views(&handle, std::slice::from_mut(&mut view)).await;
             Ok(view)
         })
     }
 }
 
-fn waits_of(view: &mut AppView) -> (&PathId, &mut Vec<String>) {
-    (&view.app.id, &mut view.waits)
+/// Adds the reasons of the master and of agents to views.
+async fn explain_views(handle: &FrameworkHandle<ServiceScheduler>, views: &mut [AppView]) {
+    explain(
+        handle,
+        views.iter_mut().map(|it| (&it.app.id, &mut it.reasons)),
+    )
+    .await;
+    for view in views {
+        view.waits = lines(&view.reasons, unix_ms());
+    }
 }
 
 impl Answers<Scale> for ServiceScheduler {
@@ -228,8 +239,11 @@ impl Handler<Deployments> for Desk<ServiceScheduler> {
                 all.collect::<Vec<DeploymentView>>()
             };
             let mut deployments = handle.ask(list).await?;
-            let waits = deployments.iter_mut().flat_map(|it| &mut it.waits);
+            let waits = deployments.iter_mut().flat_map(|it| &mut it.reasons);
             explain(&handle, waits.map(|(app, waits)| (&*app, waits))).await;
+            for deployment in &mut deployments {
+                deployment.waits = lines_of_apps(&deployment.reasons, unix_ms());
+            }
             Ok(deployments)
         })
     }

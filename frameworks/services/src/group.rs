@@ -45,6 +45,24 @@ pub fn read_any(scheduler: &ServiceScheduler, text: &str) -> Result<Change, Flaw
     })
 }
 
+/// Returns the ids of the apps that a text for [`read_any`] defines. Leaves out what is invalid.
+pub fn named_apps(text: &str) -> BTreeSet<PathId> {
+    fn of(json: &Value, base: &PathId) -> Vec<PathId> {
+        if let Value::Array(items) = json {
+            return items.iter().flat_map(|item| of(item, base)).collect();
+        }
+        let id = json["id"].as_str().map(|id| PathId::parse(id, base).ok());
+        let members = Vec::from_iter(["apps", "groups"].into_iter().filter_map(|it| json.get(it)));
+        match id.unwrap_or_else(|| Some(base.clone())) {
+            Some(app) if members.is_empty() => vec![app],
+            Some(group) => members.iter().flat_map(|it| of(it, &group)).collect(),
+            None => Vec::new(),
+        }
+    }
+    let json = serde_json::from_str(text).unwrap_or_default();
+    of(&json, &PathId::root()).into_iter().collect()
+}
+
 /// Parses a group. If it lists its apps or its groups, all others in it are removed.
 ///
 /// # Errors

@@ -37,6 +37,7 @@ pub mod instance;
 pub mod journal;
 mod marathon;
 mod metrics;
+pub mod outcome;
 pub mod path;
 pub mod protocol;
 pub mod scheduler;

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use api::services::PublishedSummary;
+use api::work::{self, Wait, WorkStatus, state};
 use sdk::Calls;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -11,7 +12,7 @@ use crate::app::App;
 use crate::deployment::{Action, Deployment, DeploymentId};
 use crate::instance::{Health, Instance, InstanceId};
 use crate::path::PathId;
-use crate::scheduler::{Failure, Service, ServiceScheduler};
+use crate::scheduler::{Failure, Service, ServiceScheduler, lines, lines_of_apps};
 use crate::version::Version;
 
 /// The definition and the state of an app.
@@ -34,8 +35,11 @@ pub struct AppView {
     pub complete: u32,
     /// The last instance that ended without having been told to.
     pub failure: Option<Failure>,
-    /// Reasons why the app does not match its definition; empty if it does.
+    /// The `reasons` as lines for people.
     pub waits: Vec<String>,
+    /// Reasons why the app does not match its definition; empty if it does, or the scheduler has an earlier version.
+    #[serde(default)]
+    pub reasons: Vec<Wait>,
     /// Ports on which all machines listen.
     #[serde(default)]
     pub published: Vec<PublishedSummary>,
@@ -94,8 +98,11 @@ pub struct DeploymentView {
     pub steps: Vec<Vec<Action>>,
     /// Number of the current step, from 1.
     pub current: usize,
-    /// For each app of the current step, what it waits for.
+    /// The `reasons` as lines for people.
     pub waits: Vec<(PathId, Vec<String>)>,
+    /// For each app of the current step, what it waits for. Empty from schedulers of earlier versions.
+    #[serde(default)]
+    pub reasons: Vec<(PathId, Vec<Wait>)>,
 }
 
 impl ServiceScheduler {
@@ -108,6 +115,7 @@ impl ServiceScheduler {
         let complete = complete.iter().filter(|(_, it)| it.config == wanted.config);
         let tasks = running.into_iter();
         let tasks = tasks.map(|(id, instance)| self.task_view(id, instance));
+        let reasons = self.reasons(&service.path, calls);
         Some(AppView {
             app: App::clone(&wanted.app),
             version: wanted.version,
@@ -117,7 +125,8 @@ impl ServiceScheduler {
             tasks: tasks.collect(),
             complete: complete.count() as u32,
             failure: service.failure.clone(),
-            waits: self.why(&service.path, calls),
+            waits: lines(&reasons, calls.now_ms()),
+            reasons,
             published: self.published_ports(&service.path),
         })
     }
@@ -156,19 +165,69 @@ impl ServiceScheduler {
     /// Returns the client's view of a deployment.
     pub fn deployment_view(&self, deployment: &Deployment, calls: &Calls) -> DeploymentView {
         let actions = deployment.actions().iter();
-        let waits = actions.map(|action| (action.app.clone(), self.why(&action.app, calls)));
+        let waits = actions.map(|action| (action.app.clone(), self.reasons(&action.app, calls)));
+        let reasons: Vec<_> = waits.filter(|(_, waits)| !waits.is_empty()).collect();
         DeploymentView {
             id: deployment.id,
             version: deployment.version,
             apps: deployment.before.keys().cloned().collect(),
             steps: deployment.steps.clone(),
             current: deployment.current + 1,
-            waits: waits.filter(|(_, waits)| !waits.is_empty()).collect(),
+            waits: lines_of_apps(&reasons, calls.now_ms()),
+            reasons,
         }
     }
 }
 
 impl AppView {
+    /// Returns the number of instances that are ready for requests, or complete.
+    pub fn ready(&self) -> usize {
+        self.tasks.iter().filter(|task| task.ready).count() + self.complete as usize
+    }
+
+    /// Returns whether fewer instances are [ready](Self::ready) than the app should have.
+    pub fn lacks_instances(&self) -> bool {
+        self.ready() < self.app.instances as usize
+    }
+
+    /// Returns the state of the app, as all commands and the console show it.
+    pub fn status(&self) -> WorkStatus {
+        let is_deploying = self.deployment.is_some();
+        // A deployment that only scales the app is not failing because of an earlier failure.
+        let is_relevant = |it: &&Failure| {
+            it.config == self.config
+                && (self.lacks_instances() || !is_deploying || it.at_ms >= self.version.0)
+        };
+        let failure = self.failure.as_ref().filter(is_relevant);
+        let last = failure.map(|it| work::Failure::new(&it.message, it.at_ms, it.count));
+        let counts = (self.ready() as u64, self.app.instances.into());
+        let mut status = WorkStatus::of_service(self.app.id.as_str(), counts, is_deploying, last);
+        if status.state == state::RUNNING && self.complete >= self.app.instances {
+            status.state = state::COMPLETE.to_owned();
+        } else if status.state == state::RUNNING && !self.waits.is_empty() {
+            status.state = state::WAITING.to_owned();
+        }
+        let starts = self
+            .tasks
+            .iter()
+            .map(|it| it.started_ms.unwrap_or(it.launched_ms));
+        status.since_ms = match (status.state.as_str(), failure) {
+            (state::DEPLOYING, _) => starts.fold(self.version.0, u64::max),
+            (state::FAILING | state::DOWN | state::DEGRADED, Some(it)) if it.count > 1 => {
+                it.first_ms
+            }
+            (state::DOWN | state::DEGRADED, _) => 0,
+            _ => self.version.0,
+        };
+        status.waits.clone_from(&self.reasons);
+        let closed = self
+            .published
+            .iter()
+            .filter(|it| api::problems::why_closed(it).is_some());
+        status.closed_ports = closed.cloned().collect();
+        status
+    }
+
     /// Returns the numbers of staged, running, healthy and unhealthy instances.
     pub fn counts(&self) -> [usize; 4] {
         let count = |is: &dyn Fn(&TaskView) -> bool| self.tasks.iter().filter(|it| is(it)).count();

@@ -1,14 +1,8 @@
 //! Text forms of times, amounts and states in tables.
 
+pub(crate) use api::clock::elapsed as time;
 use types::{ResourceName, Resources, Scalar, TaskState};
 
-/// Units of time with their length in milliseconds, the longest first.
-const UNITS: [(&str, u64); 4] = [
-    ("d", 86_400_000),
-    ("h", 3_600_000),
-    ("m", 60_000),
-    ("s", 1_000),
-];
 /// Shown for unknown values.
 pub(crate) const NOTHING: &str = "-";
 /// Shown in place of the omitted part of a name.
@@ -20,15 +14,6 @@ pub(crate) fn ago(now_ms: u64, then_ms: u64) -> String {
         "0s" => "now".to_owned(),
         time => format!("{time} ago"),
     }
-}
-
-/// Returns the time between two events in its largest unit: `0s`, `12s`, `3m`, `5h`, `2d`.
-pub(crate) fn time(now_ms: u64, then_ms: u64) -> String {
-    let distance = now_ms.saturating_sub(then_ms);
-    let unit = UNITS.iter().find(|(_, unit_ms)| distance >= *unit_ms);
-    unit.map_or("0s".to_owned(), |(name, unit_ms)| {
-        format!("{}{name}", distance / unit_ms)
-    })
 }
 
 /// Returns the used and the total amount of a resource: `1.5/4`.

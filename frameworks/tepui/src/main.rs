@@ -33,7 +33,6 @@ mod misplaced;
 mod output;
 #[cfg(test)]
 mod package;
-mod problems;
 mod published;
 mod rights;
 mod run;

@@ -6,11 +6,10 @@ use std::collections::btree_map::Entry;
 use api::master::{
     AgentProblem, AgentSummary, FrameworkSummary, MasterSummary, SetAside, TaskSummary,
 };
+use api::problems::Problem;
 use serde::Serialize;
 use serde_json::{Number, Value as Json};
 use types::{AttributeValue, Attributes, Reason, Resources, Task, TaskState, TaskStatus, Value};
-
-use crate::problems::Problem;
 
 /// Converts resources: scalars to numbers, ranges and sets to text. Reserved amounts are added.
 pub(crate) fn resources(resources: &Resources) -> BTreeMap<String, Json> {

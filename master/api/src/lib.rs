@@ -7,12 +7,14 @@
 //! | [`executor`] | an executor | its agent |
 //! | [`session`] | a process next to a task | the client of the session |
 //! | [`scheduler`] | the scheduler of a framework | the master |
+//! | [`work`] | the process that reports the work of a scheduler | the master |
 //! | [`uploads`] | the keeper of a master's uploads | agents, other masters |
 //!
 //! [`web_session`] carries sessions of clients that are not nodes. [`explain`] describes why tasks wait. [`secrets`]
 //! encrypts the values of secrets between two processes. [`services`] describes published ports and the routes to their
 //! tasks. [`authority`] defines who may send which message, and as which user a caller may run commands. [`access`]
-//! contains the rules for what each client may do. [`audit`] records who has changed what.
+//! contains the rules for what each client may do. [`audit`] records who has changed what. [`problems`] decides what
+//! is out of order.
 //!
 //! Master and agent only depend on these protocols, not on each other. External clients use the public v1
 //! API of Apache Mesos, in the crate `mesos-api`.
@@ -27,11 +29,13 @@ pub mod authentication;
 pub mod authority;
 pub mod certificates;
 pub mod clock;
+pub mod ensemble;
 pub mod error_code;
 pub mod executor;
 pub mod explain;
 pub mod master;
 pub mod plan;
+pub mod problems;
 pub mod programs;
 pub mod scheduler;
 pub mod secrets;
@@ -39,6 +43,7 @@ pub mod services;
 pub mod session;
 pub mod uploads;
 pub mod web_session;
+pub mod work;
 
 /// Id of the master's process on its node.
 pub const MASTER: &str = "master";

@@ -18,6 +18,7 @@ use crate::audit::Entry;
 use crate::executor::Exit;
 use crate::explain::{ExplainQuery, Explanation};
 use crate::plan::TaskPlan;
+use crate::problems::ProblemList;
 use crate::programs::{OpenedProgram, ProgramRefusal};
 use crate::scheduler::Scheduling;
 use crate::secrets::Sealed;
@@ -231,6 +232,9 @@ protocol! {
         message GetChanges { after: u64 } -> Vec<HistoryEntry>;
         /// Returns information about this master and the resources of the cluster.
         message GetMaster {} -> MasterSummary;
+        /// Returns what is out of order. The master first asks the other masters and the schedulers, which can take
+        /// [`PROBLEMS_WITHIN`].
+        message GetProblems {} -> ProblemList;
         /// Returns the agents, sorted by id. Fails in large clusters, whose list is too long for one answer: see
         /// [`GetAgentPage`].
         message GetAgents {} -> Vec<AgentSummary>;
@@ -322,6 +326,9 @@ pub struct IdentityClaim {
 /// Number of agents to request with [`GetAgentPage`]: they fit into an answer, unless they have long attributes. Also used
 /// for pages of frameworks and holdings.
 pub const AGENTS_PAGE: usize = 5_000;
+
+/// Time in which a master answers [`GetProblems`], even if others do not answer it.
+pub const PROBLEMS_WITHIN: Duration = Duration::from_secs(15);
 
 /// Maximum number of tasks returned by [`GetTasks`].
 pub const TASKS_MAX: usize = 10_000;

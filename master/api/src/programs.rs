@@ -18,6 +18,15 @@ use crate::secrets::{Sealed, SecretValue};
 /// Environment variable in which the tasks of a program expect its key.
 pub const KEY_VARIABLE: &str = "TEPUI_PROGRAM_KEY";
 
+/// Label of both apps of a program. Its value is the name of the program.
+pub const LABEL: &str = "tepui.actors";
+/// Label of the app that runs the store of a program. Its value is the number of replicas.
+pub const REPLICAS_LABEL: &str = "tepui.actors.replicas";
+/// Last part of the id of the app that runs the executable.
+pub const HOSTS: &str = "hosts";
+/// Index of the HTTP port among the ports of a host or a replica. The first one is that of its node.
+pub const HTTP_PORT: usize = 1;
+
 /// Maximum number of tasks in an [`OpenedProgram`]. A client needs only one that it can reach.
 pub const PROGRAM_TASKS_MAX: usize = 64;
 

@@ -32,6 +32,7 @@ mod redirection;
 mod survey;
 mod zookeeper;
 
+pub use api::ensemble::{MasterRole, MasterState};
 pub use contest::{Candidacy, Contest, ElectionError, Resign, Standing};
 pub use copied_log::CopiedLogError;
 pub use detect::{Detector, Leader};
@@ -43,7 +44,7 @@ pub use log::{FIRST, LOST, LogContest};
 pub use masters::{BadMasters, HostPort, Masters};
 pub use protocol::{ELECTION, Electing, Leadership, RIGHTS, WhoLeads};
 pub use redirection::{NO_LEADER, redirection};
-pub use survey::{MasterRole, MasterState, replica_status, survey, who_leads};
+pub use survey::{replica_status, survey, who_leads};
 pub use zookeeper::{SESSION_TIMEOUT, ZooKeeperContest};
 
 /// Previous name of [`ImportedRegistry`].

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use api::clock;
+use api::ensemble::{MasterRole, MasterState};
 use futures_util::future::{LocalBoxFuture, join_all};
 use libproc::{AskError, Node, Pid, Upid};
 use replog::{Log, Position, ReplicaStatus, Replication, Status};
-use serde::{Deserialize, Serialize};
 
 use crate::ensemble::REGISTRY_LOG;
 use crate::masters::HostPort;
@@ -18,81 +18,6 @@ use crate::protocol::{ELECTION, Electing, Leadership, WhoLeads};
 const SECOND_LOOK: Duration = Duration::from_secs(2);
 /// Maximum time for each master to answer.
 const ANSWER: Duration = Duration::from_secs(1);
-
-/// A master of an ensemble.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct MasterState {
-    /// Its address.
-    pub address: SocketAddr,
-    /// Its name in the list of masters. `None`: unknown.
-    pub place: Option<String>,
-    /// Its part in the election.
-    pub role: MasterRole,
-    /// True if its disk is full, so that it cannot store changes.
-    pub disk_full: bool,
-    /// Time by which its clock is ahead of the leader's. `None`: unknown.
-    pub clock_ahead_ms: Option<i64>,
-    /// True if it follows no leader, or misses changes that the leader has stored.
-    pub is_cut_off: bool,
-    /// Duration of its slowest write to disk during the last minute. `None`: unknown.
-    pub slowest_write_ms: Option<u64>,
-    /// Expiration of its certificate, in seconds since 1970. `None`: it has none, or unknown.
-    pub certificate_expires: Option<u64>,
-}
-
-impl MasterState {
-    /// Returns a master of which only the address and the role are known.
-    pub fn new(address: SocketAddr, role: MasterRole) -> MasterState {
-        MasterState {
-            address,
-            place: None,
-            role,
-            disk_full: false,
-            clock_ahead_ms: None,
-            is_cut_off: false,
-            slowest_write_ms: None,
-            certificate_expires: None,
-        }
-    }
-
-    /// Returns the name that operators know, or the address.
-    pub fn name(&self) -> String {
-        self.place
-            .clone()
-            .unwrap_or_else(|| self.address.to_string())
-    }
-}
-
-/// The role of a master.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum MasterRole {
-    /// The elected master.
-    Leads,
-    /// Running and voting.
-    Follows,
-    /// Running, but not voting yet: the master is starting, or restoring a lost disk.
-    Recovers,
-    /// Running, but it rejects the credentials of this cluster.
-    Denies,
-    /// It does not answer.
-    Missing,
-}
-
-impl MasterRole {
-    /// Returns the word for the role, for users and scripts.
-    pub fn word(self) -> &'static str {
-        match self {
-            MasterRole::Leads => "leads",
-            MasterRole::Follows => "follows",
-            MasterRole::Recovers => "recovers",
-            MasterRole::Denies => "has other credentials",
-            MasterRole::Missing => "does not answer",
-        }
-    }
-}
 
 /// Returns all masters, given the address of the leading one. Empty if there is only one.
 pub fn survey(node: &Node, leader: SocketAddr) -> LocalBoxFuture<'static, Vec<MasterState>> {
@@ -127,17 +52,17 @@ async fn ask_all(node: &Node, leader: SocketAddr) -> Vec<MasterState> {
                 None if denies => MasterRole::Denies,
                 None => MasterRole::Missing,
             };
-            MasterState {
-                address,
-                place,
-                role,
-                disk_full: replica.as_ref().is_some_and(|replica| replica.full),
-                clock_ahead_ms: clocks.map(|(own, leader)| clock::ahead_ms(own, leader)),
-                is_cut_off: role == MasterRole::Follows
-                    && is_cut_off(&node, address, replica.as_ref(), chosen).await,
-                slowest_write_ms: replica.and_then(|replica| replica.slowest_write_ms),
-                certificate_expires: said.and_then(|said| said.certificate_expires),
+            let mut state = MasterState::new(address, role);
+            state.place = place;
+            state.clock_ahead_ms = clocks.map(|(own, leader)| clock::ahead_ms(own, leader));
+            state.is_cut_off = role == MasterRole::Follows
+                && is_cut_off(&node, address, replica.as_ref(), chosen).await;
+            state.certificate_expires = said.and_then(|said| said.certificate_expires);
+            if let Some(replica) = replica {
+                (state.disk_full, state.damaged) = (replica.full, replica.damaged.len() as u64);
+                state.slowest_write_ms = replica.slowest_write_ms;
             }
+            state
         })
     });
     let mut masters = join_all(asked).await;

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::master::AgentState;
+use api::problems::{Problem, Severity};
 use libproc::metrics::{Families, FamilyRequest, Sample};
 use libproc::prelude::*;
 use mesos_api as v1;
@@ -12,6 +13,7 @@ use types::{AgentId, Reason, ResourceName, ResourceQuantities, Role, Scalar, Tas
 
 use crate::cluster::Agent;
 use crate::metrics::{Metrics, add_leadership};
+use crate::problems::{Survey, unlimited_viewer};
 use crate::process::MasterProcess;
 use crate::roles::KnownRole;
 use crate::snapshot::Snapshot;
@@ -87,14 +89,20 @@ impl MasterProcess {
     }
 
     fn collect_metrics(&mut self, ctx: &mut Context<Self>, request: FamilyRequest) {
-        let metrics = ClusterMetrics {
-            snapshot: self.whole_snapshot(),
-            counters: self.metrics.clone(),
-            held: self.held_by_name(),
-        };
-        // Not in this turn: adding up a large cluster takes milliseconds.
-        let answering = libproc::blocking(move || request.answer(metrics.families()));
-        ctx.defer(answering, |_, (), _| {});
+        let renewed = self.renew_survey(ctx);
+        ctx.defer(renewed, |master, (), ctx| {
+            let metrics = ClusterMetrics {
+                snapshot: master.whole_snapshot(),
+                counters: master.metrics.clone(),
+                held: master.held_by_name(),
+            };
+            let unknown = Survey::default();
+            let survey = master.shared_survey.last().unwrap_or(&unknown);
+            let examination = master.examine(&unlimited_viewer(), survey, ctx);
+            // Not in this turn: adding up a large cluster takes milliseconds.
+            let answer = move || request.answer(metrics.families(&examination.problems().problems));
+            ctx.defer(libproc::blocking(answer), |_, (), _| {});
+        });
     }
 }
 
@@ -125,9 +133,10 @@ impl FrameworkSums {
 }
 
 impl ClusterMetrics {
-    fn families(&self) -> Families {
+    fn families(&self, problems: &[Problem]) -> Families {
         let mut families = Families::default();
         add_leadership(&mut families, true);
+        add_problems(&mut families, problems);
         self.add_agents(&mut families);
         self.add_resources(&mut families);
         self.add_roles(&mut families);
@@ -357,6 +366,28 @@ impl ClusterMetrics {
         let help = "Number of tasks that ended, by state and reason";
         families.counters("tepui_tasks_ended", help, reasons.collect());
     }
+}
+
+/// Adds the problems that `tepui status` prints.
+fn add_problems(families: &mut Families, problems: &[Problem]) {
+    // Several problems can have the same labels.
+    let labels = problems.iter().map(|it| {
+        let severity = if it.severity == Severity::Notice {
+            "notice"
+        } else {
+            "problem"
+        };
+        [
+            ("code", &*it.code),
+            ("subject", &*it.subject),
+            ("severity", severity),
+        ]
+    });
+    let samples = BTreeSet::from_iter(labels)
+        .into_iter()
+        .map(|labels| sample(labels, 1.0));
+    let help = "1 for each problem and notice of `tepui status`";
+    families.gauges("tepui_problem", help, samples.collect());
 }
 
 /// Returns the codes of the problems that an agent reports, and `clock-differs` if its clock does.

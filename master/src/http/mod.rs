@@ -19,6 +19,7 @@
 //! | [`console`] | the console |
 //! | [`constraints`] | offer constraints |
 //! | [`explain`] | why tasks wait |
+//! | [`problems`] | what is out of order |
 //! | [`passing`] | proxy to agents and schedulers |
 //! | [`cluster_metrics`] | metrics of the cluster for Prometheus |
 //! | [`secrets`] | secrets |
@@ -43,6 +44,7 @@ mod machines;
 mod messages;
 mod operator;
 mod page;
+mod problems;
 mod proxy;
 mod quota;
 mod reads;
@@ -87,6 +89,7 @@ pub(crate) fn routes(routes: &mut Routes<MasterProcess>) {
     });
     routes.get("metrics/targets", targets::serve);
     routes.get("explain", explain::serve);
+    routes.get("problems", problems::serve);
     routes.post("messages", messages::serve);
     secrets::routes(routes);
     v0::routes(routes);

@@ -191,6 +191,40 @@ impl MasterProcess {
         names
     }
 
+    /// Returns the uploads that a client may see.
+    fn upload_list(&self, viewer: &Requester) -> Result<UploadList, UploadRefusal> {
+        let replication = &self.uploading.replication;
+        if self.catalog().uploads().len() > 0 && replication.is_settling(self.upload_time()) {
+            return Err(UploadRefusal::Busy);
+        }
+        let users = self.upload_users(viewer);
+        let summary = |record: &UploadRecord| {
+            let (upload, by) = (record.upload.clone(), record.by.clone());
+            let mut summary = UploadSummary::new(upload, by, record.used_ms);
+            let digest = record.upload.digest;
+            summary.copies = replication.copies(digest);
+            summary.needed_by = users.get(&digest).cloned().unwrap_or_default();
+            summary
+        };
+        let all = self.catalog().uploads();
+        let seen = all.filter(|record| sees(viewer, &record.upload.role));
+        let mut list = UploadList::default();
+        list.uploads = seen.map(summary).collect();
+        (list.room, list.masters) = (replication.room, replication.masters());
+        list.problems = replication.problems().collect();
+        Ok(list)
+    }
+
+    /// Returns a list with at least the uploads that no master has. Finding the users of uploads reads all tasks.
+    pub(crate) fn uploads_without_copies(&self, viewer: &Requester) -> UploadList {
+        let replication = &self.uploading.replication;
+        let mut all = self.catalog().uploads();
+        let is_any_lost = all.any(|record| replication.copies(record.upload.digest) == 0);
+        let list = (is_any_lost || replication.problems().next().is_some())
+            .then(|| self.upload_list(viewer));
+        list.and_then(Result::ok).unwrap_or_default()
+    }
+
     /// Checks that an upload exists, and that nothing needs it.
     fn check_removal(
         &self,
@@ -259,26 +293,7 @@ impl Handler<GetUploads> for MasterProcess {
     type Result = Reply<Result<UploadList, UploadRefusal>>;
     fn handle(&mut self, _: GetUploads, ctx: &mut Context<Self>) -> Self::Result {
         self.finish_transfers(ctx);
-        let (viewer, replication) = (self.requester(ctx), &self.uploading.replication);
-        if self.catalog().uploads().len() > 0 && replication.is_settling(self.upload_time()) {
-            return Reply(Err(UploadRefusal::Busy));
-        }
-        let users = self.upload_users(&viewer);
-        let summary = |record: &UploadRecord| {
-            let (upload, by) = (record.upload.clone(), record.by.clone());
-            let mut summary = UploadSummary::new(upload, by, record.used_ms);
-            let digest = record.upload.digest;
-            summary.copies = replication.copies(digest);
-            summary.needed_by = users.get(&digest).cloned().unwrap_or_default();
-            summary
-        };
-        let all = self.catalog().uploads();
-        let seen = all.filter(|record| sees(&viewer, &record.upload.role));
-        let mut list = UploadList::default();
-        list.uploads = seen.map(summary).collect();
-        (list.room, list.masters) = (replication.room, replication.masters());
-        list.problems = replication.problems().collect();
-        Reply(Ok(list))
+        Reply(self.upload_list(&self.requester(ctx)))
     }
 }
 

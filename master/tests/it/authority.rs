@@ -11,7 +11,7 @@ every_message! {
     Subscribe, Teardown, Accept, Decline, AnswerInverseOffers, Revive, Suppress, SetRequests, Wait, Kill,
     ShutdownExecutor, Acknowledge, Reconcile, ReconcileOperations, ToExecutor, SetServices, WatchPorts, GetLimitsLeft, Register,
     Reregister, Unregister, UpdateStatus, ExecutorExited, ReportHealth, ReportRoutes, Converted,
-    ReportHoldings, ToFramework, FetchSecrets, ReportChanges, GetMaster, GetAgents, GetAgentPage, GetFrameworks, GetFrameworkPage, GetTasks, GetHoldings,
+    ReportHoldings, ToFramework, FetchSecrets, ReportChanges, GetMaster, GetProblems, GetAgents, GetAgentPage, GetFrameworks, GetFrameworkPage, GetTasks, GetHoldings,
     GetHoldingsPage, GetServices, GetSecrets, GetChanges, Explain, PlanTasks, GetAccess, CheckAccess, OpenProgram, RemoveProgram, KillTask, TeardownFramework, GetPublicKey, SetSecret, RemoveSecret,
     ReencryptSecrets, ChangeAccess, IssueToken,
 }

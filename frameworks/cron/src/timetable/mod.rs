@@ -149,6 +149,10 @@ impl Framework for Timetable {
         Some(near.into_iter().chain(self.queue.requests()).collect())
     }
 
+    fn work_status(&self, _: &Calls) -> Vec<api::work::WorkStatus> {
+        self.jobs.values().filter_map(Job::failing).collect()
+    }
+
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
         self.tick(calls); // the timer may be later than the offer
         for offer in offers {

@@ -25,6 +25,7 @@ mod ranges;
 mod recover;
 mod requests;
 mod share;
+mod status;
 mod submit;
 mod task;
 #[cfg(test)]
@@ -343,6 +344,10 @@ impl Framework for Queue {
 
     fn requests(&self, _: &Calls) -> Option<Vec<TaskRequest>> {
         Some(Queue::requests(self))
+    }
+
+    fn work_status(&self, calls: &Calls) -> Vec<api::work::WorkStatus> {
+        self.failed_jobs(calls.now_ms())
     }
 
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {

@@ -19,6 +19,7 @@ mod identity;
 mod owner;
 mod process;
 mod refusal;
+mod reporter;
 mod serve;
 mod standby;
 

@@ -6,6 +6,7 @@ use types::FrameworkInfo;
 
 use super::identity::{Identity, identity_of};
 use super::owner::{OWNER, Owner};
+use super::reporter::Reporter;
 use super::{Desk, Served};
 use crate::error::{Error, Result};
 use crate::run::{Options, run_beside};
@@ -13,7 +14,7 @@ use crate::security::{SECRET_FILE, TLS_CERT};
 use crate::start::Remote;
 
 /// Label with the id of the process that serves the API. Clients and the console find it there.
-pub const LABEL: &str = "tepui.desk";
+pub const LABEL: &str = api::work::DESK_LABEL;
 /// Label of frameworks that tell the masters which uploads they need. Commands check it before they upload files.
 pub const KEEPS_UPLOADS: &str = "tepui.keeps-uploads";
 
@@ -67,6 +68,7 @@ pub fn open<F: Served>(node: &Node, framework: Remote<F>) {
         );
     }
     node.spawn(&identity_of(F::ID), Identity(framework.clone()));
+    node.spawn(&api::work::reporter_of(F::ID), Reporter(framework.clone()));
     node.spawn(F::ID, Desk::new(framework));
     // A node needs only one of these.
     let _ = node.try_spawn(OWNER, Owner);

@@ -145,7 +145,10 @@ pub(super) fn embedded(view: &AppView, query: &Query, alone: bool) -> Value {
     if embeds(query, "readiness") {
         json["readinessCheckResults"] = view.readiness_json();
     }
-    // For `tepui status`. Marathon's counts ignore readiness checks.
+    if embeds(query, "status") {
+        json["status"] = json!(view.status());
+    }
+    // For `tepui status` with a master of an earlier version. Marathon's counts ignore readiness checks.
     if embeds(query, "serving") {
         let ready = view.tasks.iter().filter(|task| task.ready).count();
         json["tasksReady"] = ready.into();

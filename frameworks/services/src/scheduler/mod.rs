@@ -32,6 +32,7 @@ mod requests;
 mod service;
 mod slots;
 mod starting;
+mod status;
 mod task;
 #[cfg(test)]
 mod tests;
@@ -70,7 +71,7 @@ pub use preview::{AppChange, GroupChange, Preview};
 pub use refused::Refused;
 pub use service::{Failure, Service};
 pub use slots::{AbsentSlot, AppVolume, Fate, Home, LeftVolumes, RESTORED, SLOT_ROLE, Unused};
-pub(crate) use why::explain;
+pub(crate) use why::{explain, lines, lines_of_apps};
 
 /// Interval at which the list of agents is fetched.
 const SURVEY: Duration = Duration::from_secs(5);
@@ -247,6 +248,10 @@ impl Framework for ServiceScheduler {
 
     fn requests(&self, _: &Calls) -> Option<Vec<TaskRequest>> {
         Some(ServiceScheduler::requests(self))
+    }
+
+    fn work_status(&self, calls: &Calls) -> Vec<api::work::WorkStatus> {
+        self.needing_attention(calls)
     }
 
     fn services(&self) -> Option<Arc<[ServiceInfo]>> {

@@ -46,7 +46,7 @@ pub struct Service {
 }
 
 /// The unrequested end of an instance.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Failure {
     /// ID of its task.
     pub task_id: String,
@@ -65,6 +65,18 @@ pub struct Failure {
     /// True if its program has not started, for example because its image does not exist.
     #[serde(default)]
     pub is_unstarted: bool,
+    /// Reason in its last update. `None`: there was none, or the scheduler has an earlier version.
+    #[serde(default)]
+    pub reason: Option<types::Reason>,
+    /// Launch time, in milliseconds since 1970. 0 from schedulers of earlier versions, like the following fields.
+    #[serde(default)]
+    pub launched_ms: u64,
+    /// Number of instances with this configuration whose programs have failed, at most ten minutes apart.
+    #[serde(default)]
+    pub count: u64,
+    /// Time of the first of these failures, in milliseconds since 1970.
+    #[serde(default)]
+    pub first_ms: u64,
 }
 
 impl Service {

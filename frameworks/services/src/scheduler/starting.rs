@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use api::work::Wait;
 use libproc::{Pid, Upid};
 use sdk::desk::FrameworkHandle;
 use sdk::{Calls, STDERR, Sandbox};
@@ -12,12 +13,8 @@ use types::TaskId;
 use super::ServiceScheduler;
 use crate::path::PathId;
 
-/// End of the reason for instances that have been launched but do not run yet. Their progress is added to it.
-pub(super) const TO_START: &str = "to start";
 /// Prefixes of the agent's messages.
 const PREFIXES: [&str; 2] = ["image: ", "fetcher: "];
-/// End of messages such as `34 MB so far`, which continue an earlier one.
-const SO_FAR: &str = " so far";
 /// Number of bytes to read from the end of the standard error.
 const TAIL: u32 = 4 * 1024;
 /// Maximum number of apps to explain in one answer.
@@ -28,11 +25,9 @@ const ANSWER: Duration = Duration::from_secs(1);
 /// Adds the progress of launched instances to what their apps wait for.
 pub(super) async fn explain(
     handle: &FrameworkHandle<ServiceScheduler>,
-    waits: &mut [(&PathId, &mut Vec<String>)],
+    mut waits: Vec<(&PathId, &mut Wait)>,
 ) {
-    let is_start = |wait: &String| wait.ends_with(TO_START);
-    let apps = waits.iter().filter(|(_, waits)| waits.iter().any(is_start));
-    let apps: Vec<PathId> = apps.map(|(app, _)| (*app).clone()).collect();
+    let apps: Vec<PathId> = waits.iter().map(|(app, _)| (*app).clone()).collect();
     if apps.is_empty() {
         return;
     }
@@ -63,27 +58,17 @@ pub(super) async fn explain(
     // If an agent does not answer in time, the apps after it are not explained.
     let _ = tokio::time::timeout(ANSWER, read).await;
     for (app, progress) in explained {
-        let waits = waits.iter_mut().filter(|(of, _)| **of == app);
-        let waits = waits.flat_map(|(_, waits)| waits.iter_mut());
-        for wait in waits.filter(|wait| is_start(wait)) {
-            *wait = format!("{wait}: {progress}");
+        for (_, wait) in waits.iter_mut().filter(|(of, _)| **of == app) {
+            wait.text = format!("{}: {progress}", wait.text);
         }
     }
 }
 
-/// Returns the last message about an image or a file, together with the one that it continues.
+/// Returns the last message about an image or a file.
 fn progress(stderr: &str) -> Option<String> {
-    let message = |line: &str| {
-        let text = PREFIXES.iter().find_map(|prefix| line.strip_prefix(prefix));
-        text.map(|text| text.replace(char::is_control, " "))
-    };
-    let mut messages = stderr.lines().rev().filter_map(message);
-    let last = messages.next()?;
-    let started = messages.find(|message| !message.ends_with(SO_FAR));
-    Some(match started.filter(|_| last.ends_with(SO_FAR)) {
-        Some(started) => format!("{started}, {last}"),
-        None => last,
-    })
+    let message = |line| PREFIXES.iter().find_map(|it| str::strip_prefix(line, it));
+    let last = stderr.lines().rev().find_map(message)?;
+    Some(last.replace(char::is_control, " "))
 }
 
 impl ServiceScheduler {
@@ -105,13 +90,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn progress_names_the_image_and_the_amount() {
+    fn progress_is_the_last_message_of_the_agent() {
         let pulling = "warning: x\nimage: pulling 'postgres:17'\n";
         let said = |more: &str| progress(&format!("{pulling}{more}"));
         assert_eq!(said("").as_deref(), Some("pulling 'postgres:17'"));
         assert_eq!(
             said("image: 9 MB so far\nimage: 34 MB so far\n").as_deref(),
-            Some("pulling 'postgres:17', 34 MB so far")
+            Some("34 MB so far")
         );
         let retry = "retrying layer 3\u{1b}: the connection was lost";
         assert_eq!(

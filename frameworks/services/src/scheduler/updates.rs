@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use api::master::{AgentState, AgentSummary};
+use api::work::STABLE_MS;
 use sdk::{Calls, FailedTask, TaskUpdate};
 use types::{AgentId, Reason, TaskState};
 
@@ -179,6 +180,12 @@ impl ServiceScheduler {
             _ => false,
         };
         if !instance.killing {
+            let before = self
+                .services
+                .get(&instance.app)
+                .and_then(|it| it.failure.as_ref());
+            let before = before
+                .filter(|it| it.config == instance.config && calls.now_ms() < it.at_ms + STABLE_MS);
             let failure = Failure {
                 task_id: update.task_id.to_string(),
                 state: update.state.to_string(),
@@ -191,6 +198,10 @@ impl ServiceScheduler {
                 at_ms: calls.now_ms(),
                 config: instance.config,
                 is_unstarted: instance.started_ms.is_none(),
+                reason: update.reason,
+                launched_ms: instance.launched_ms,
+                count: before.map_or(0, |it| it.count) + u64::from(failed),
+                first_ms: before.map_or(calls.now_ms(), |it| it.first_ms),
             };
             if is_sick {
                 self.journal.killed_unhealthy(id, &instance, &failure);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::master::{AgentState, AgentSummary};
+use api::work::Wait;
 use sdk::Calls;
 use sdk::placement::Need;
 use types::AgentId;
@@ -122,6 +123,11 @@ impl ServiceScheduler {
     /// Returns the apps with instances on an agent, and for each what the end of these instances
     /// waits for.
     pub fn vacating(&self, agent_id: &AgentId) -> Vec<(PathId, Vec<String>)> {
+        why::lines_of_apps(&self.vacating_reasons(agent_id), 0)
+    }
+
+    /// Like [`vacating`](Self::vacating), with codes.
+    pub(crate) fn vacating_reasons(&self, agent_id: &AgentId) -> Vec<(PathId, Vec<Wait>)> {
         let here = self.instances.values();
         let here = here.filter(|it| it.place.agent_id == *agent_id && !it.complete);
         let apps: BTreeSet<&PathId> = here.map(|instance| &instance.app).collect();
@@ -132,14 +138,20 @@ impl ServiceScheduler {
                 instance.is_some_and(|it| it.killing && it.place.agent_id == *agent_id)
             };
             let mut waits = Vec::new();
-            waits.extend(self.replacements(service).map(|it| it.to_string()));
+            waits.extend(
+                self.replacements(service)
+                    .map(|it| Wait::new(Wait::DRAINING, it.to_string())),
+            );
             waits.extend(self.waits_for_room(service));
             let ending = service.members.iter().filter(|id| is_ending(id)).count();
             if ending > 0 {
-                waits.push(format!("{} ending", why::some(ending, "instance")));
+                waits.push(Wait::new(
+                    Wait::ENDING,
+                    format!("{} ending", why::some(ending, "instance")),
+                ));
             }
             if waits.is_empty() {
-                waits.push("replacements to start".to_owned());
+                waits.push(Wait::new(Wait::OTHER, "replacements to start"));
             }
             Some((app.clone(), waits))
         };

@@ -1,37 +1,30 @@
-//! Reasons why apps wait, as text for people.
+//! Reasons why apps wait.
 
+use api::work::Wait;
 use sdk::Calls;
 use sdk::desk::FrameworkHandle;
 
 use super::requests::request_name;
-use super::starting::{self, TO_START};
-use super::{Service, ServiceScheduler};
+use super::{Service, ServiceScheduler, starting};
 use crate::app::{App, Completes, HealthCheck, HealthProtocol};
 use crate::deployment::{Deployment, Turn};
 use crate::path::PathId;
 
-/// End of a reason that the master can explain.
-const FOR_RESOURCES: &str = " for resources";
-
 /// Adds the reasons of the master and of agents to what apps wait for.
 pub(crate) async fn explain(
     handle: &FrameworkHandle<ServiceScheduler>,
-    waits: impl Iterator<Item = (&PathId, &mut Vec<String>)>,
+    apps: impl Iterator<Item = (&PathId, &mut Vec<Wait>)>,
 ) {
-    let mut waits: Vec<(&PathId, &mut Vec<String>)> = waits.collect();
-    starting::explain(handle, &mut waits).await;
-    let is_short = |wait: &&mut String| wait.ends_with(FOR_RESOURCES);
-    let of_app = |(app, waits): (_, _)| -> Vec<(String, &mut String)> {
-        let waits: &mut Vec<String> = waits;
-        let short = waits.iter_mut().filter(is_short);
-        short.map(|wait| (request_name(app), wait)).collect()
-    };
-    let short: Vec<(String, &mut String)> = waits.into_iter().flat_map(of_app).collect();
+    let all = apps.flat_map(|(app, waits)| waits.iter_mut().map(move |wait| (app, wait)));
+    let (launched, mut short): (Vec<_>, _) = all.partition(|(_, it)| it.code == Wait::STARTING);
+    starting::explain(handle, launched).await;
+    short.retain(|(_, wait)| wait.code == Wait::RESOURCES);
     if short.is_empty() {
         return;
     }
     let explained = handle.explain_requests().await;
-    for (request, wait) in short {
+    for (app, wait) in short {
+        let request = request_name(app);
         // Apps with persistent volumes have a request for each machine: see `slots/requests.rs`.
         let of_slot = || {
             let mut all = explained.iter();
@@ -42,43 +35,69 @@ pub(crate) async fn explain(
             all.find(|(name, _)| is_its(name)).map(|(_, why)| why)
         };
         if let Some(why) = explained.get(&request).or_else(of_slot) {
-            *wait = format!("{wait}: {why}");
+            wait.text = format!("{}: {why}", wait.text);
         }
     }
 }
 
+/// Returns reasons as lines for people.
+pub(crate) fn lines(reasons: &[Wait], now_ms: u64) -> Vec<String> {
+    reasons.iter().map(|wait| wait.line(now_ms)).collect()
+}
+
+/// Returns the reasons of several apps as lines for people.
+pub(crate) fn lines_of_apps(
+    apps: &[(PathId, Vec<Wait>)],
+    now_ms: u64,
+) -> Vec<(PathId, Vec<String>)> {
+    apps.iter()
+        .map(|(app, reasons)| (app.clone(), lines(reasons, now_ms)))
+        .collect()
+}
+
 impl ServiceScheduler {
-    /// Returns the reasons why an app does not match its definition; none if it does.
+    /// Returns the [reasons](Self::reasons) as lines for people.
     pub fn why(&self, app: &PathId, calls: &Calls) -> Vec<String> {
+        lines(&self.reasons(app, calls), calls.now_ms())
+    }
+
+    /// Returns the reasons why an app does not match its definition; none if it does.
+    pub fn reasons(&self, app: &PathId, calls: &Calls) -> Vec<Wait> {
         let mut reasons = Vec::new();
         let Some(service) = self.services.get(app) else {
             return reasons;
         };
         let deployment = service.lock.and_then(|id| self.deployments.get(&id));
         if let Some(deployment) = deployment.filter(|it| it.turn(app) == Turn::Waits) {
-            reasons.push(format!("waits for {}", self.unreached(deployment, calls)));
+            let text = format!("waits for {}", self.unreached(deployment, calls));
+            reasons.push(Wait::new(Wait::TURN, text));
         }
-        let Some((aim, _)) = self.aim(app) else {
+        let Some((aim, definition)) = self.aim(app) else {
             let left = service.members.len();
             if left > 0 {
-                reasons.push(format!("waits for {} to end", some(left, "instance")));
+                let text = format!("waits for {} to end", some(left, "instance"));
+                reasons.push(Wait::new(Wait::ENDING, text));
             }
             return reasons;
         };
         if let Some(until_ms) = service.delayed_until(calls.steady_ms()) {
-            let seconds = (until_ms - calls.steady_ms()).div_ceil(1_000);
             let last = service
                 .failure
                 .as_ref()
                 .map(|failure| failure.message.as_str());
             let last = last.unwrap_or("reason unknown");
-            reasons.push(format!("failed ({last}), next attempt in {seconds} s"));
+            let mut retry = Wait::new(Wait::RETRY, format!("failed ({last})"));
+            retry.until_ms = Some(calls.now_ms() + (until_ms - calls.steady_ms()));
+            reasons.push(retry);
         }
         match self.slot_waits(service, calls) {
             waits if waits.is_empty() => reasons.extend(self.waits_for_room(service)),
-            waits => reasons.extend(waits),
+            waits => reasons.extend(waits.into_iter().map(|it| Wait::new(Wait::VOLUME, it))),
         }
-        reasons.extend(self.replacing(service));
+        reasons.extend(
+            self.replacing(service)
+                .map(|it| Wait::new(Wait::DRAINING, it)),
+        );
         let all = service
             .members
             .iter()
@@ -89,9 +108,9 @@ impl ServiceScheduler {
             let home = self.home_of(instance);
             if let Some(home) = home.filter(|_| is_away && !instance.complete) {
                 let (name, host) = (home.name(), &home.hostname);
-                reasons.push(format!(
-                    "{name} waits for {host}, which has its data and does not answer"
-                ));
+                let text =
+                    format!("{name} waits for {host}, which has its data and does not answer");
+                reasons.push(Wait::new(Wait::UNREACHABLE, text));
                 continue;
             }
             let place = match instance {
@@ -109,31 +128,32 @@ impl ServiceScheduler {
             counts[place] += 1;
         }
         let readiness = service.wanted.as_ref();
-        let readiness = readiness.map_or_else(String::new, |wanted| readiness_of(&wanted.app));
+        let (unready, readiness) = readiness_of(readiness.map_or(&definition.app, |it| &it.app));
         let readiness = match cause {
             Some(cause) => format!("{readiness}: {cause}"),
             None => readiness,
         };
         let words = [
-            ("instance", "to end"),
-            ("agent", "to be reachable again"),
-            ("instance", TO_START),
-            ("instance", readiness.as_str()),
+            (Wait::ENDING, "instance", "to end"),
+            (Wait::UNREACHABLE, "agent", "to be reachable again"),
+            (Wait::STARTING, "instance", "to start"),
+            (unready, "instance", readiness.as_str()),
         ];
         let waits = counts.iter().zip(words).filter(|(count, _)| **count > 0);
-        reasons.extend(
-            waits.map(|(count, (what, end))| format!("waits for {} {end}", some(*count, what))),
-        );
+        reasons.extend(waits.map(|(count, (code, what, end))| {
+            Wait::new(code, format!("waits for {} {end}", some(*count, what)))
+        }));
         let outdated = self.outdated(service).count();
         if outdated > 0 && service.lock.is_none() {
             let (instances, verb) = (
                 some(outdated, "instance"),
                 if outdated == 1 { "runs" } else { "run" },
             );
-            reasons.push(format!(
+            let text = format!(
                 "{instances} still {verb} an earlier version, because a deployment was stopped: restart the app \
                  to replace them"
-            ));
+            );
+            reasons.push(Wait::new(Wait::OUTDATED, text));
         }
         if reasons.is_empty() && !self.is_reached(app, calls) {
             let instances = some(aim.instances as usize, "instance");
@@ -143,19 +163,24 @@ impl ServiceScheduler {
                 Some(Completes::Must) => "complete",
                 Some(Completes::May) | None => "run",
             };
-            reasons.push(format!("waits for {instances} to {end}"));
+            reasons.push(Wait::new(
+                Wait::OTHER,
+                format!("waits for {instances} to {end}"),
+            ));
         }
         let wanted = service.wanted.iter();
-        reasons.extend(wanted.flat_map(|it| self.unmet_constraints(&it.app)));
+        let unmet = wanted.flat_map(|it| self.unmet_constraints(&it.app));
+        reasons.extend(unmet.map(|it| Wait::new(Wait::VOLUME, it)));
         reasons
     }
 
     /// Returns the number of missing instances that wait for offers; `None` if there are none. The master knows why: see
     /// [`explain`].
-    pub(super) fn waits_for_room(&self, service: &Service) -> Option<String> {
+    pub(super) fn waits_for_room(&self, service: &Service) -> Option<Wait> {
         let due = service.due as usize;
         let wait = if due == 1 { "waits" } else { "wait" };
-        (due > 0).then(|| format!("{} {wait}{FOR_RESOURCES}", some(due, "instance")))
+        let text = || format!("{} {wait} for resources", some(due, "instance"));
+        (due > 0).then(|| Wait::new(Wait::RESOURCES, text()))
     }
 
     /// Returns the apps that the current step of a deployment waits for.
@@ -170,19 +195,19 @@ impl ServiceScheduler {
     }
 }
 
-/// Describes when instances of an app are ready.
-fn readiness_of(app: &App) -> String {
+/// Returns the code and the words for instances of an app that are not ready.
+fn readiness_of(app: &App) -> (&'static str, String) {
     let opens_port = |check: &&HealthCheck| {
         [HealthProtocol::Tcp, HealthProtocol::MesosTcp].contains(&check.protocol)
     };
     let Some(check) = app.health_checks.iter().find(opens_port) else {
-        return "to be healthy and ready".to_owned();
+        return (Wait::UNREADY, "to be healthy and ready".to_owned());
     };
     let mut needed = app.needed_ports().into_iter();
     let needed = needed.nth(check.port_index.unwrap_or(0) as usize);
     match check.port.or(needed.and_then(|port| port.container)) {
-        Some(port) => format!("to accept connections on port {port}"),
-        None => "to accept connections".to_owned(),
+        Some(port) => (Wait::PORT, format!("to accept connections on port {port}")),
+        None => (Wait::PORT, "to accept connections".to_owned()),
     }
 }
 

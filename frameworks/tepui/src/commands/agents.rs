@@ -4,12 +4,12 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use api::master::{AgentState, AgentSummary};
+use api::problems::{self, Facts};
 use libproc::env::unix_ms;
 use serde::Serialize;
 use types::ResourceName;
 
 use crate::client::{Client, MasterFlag};
-use crate::problems::{self, Facts};
 use crate::table::{self, StatusColor};
 use crate::views::{AgentView, agent_state};
 use crate::{format, output};
@@ -58,11 +58,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             output::json(&agents.iter().map(AgentView::from).collect::<Vec<_>>())?;
         } else {
             let now_ms = unix_ms();
-            let facts = Facts {
-                agents: &agents,
-                now_ms,
-                ..Facts::default()
-            };
+            let mut facts = Facts::default();
+            (facts.agents, facts.now_ms) = (agents.clone(), now_ms);
             // On stderr, so that scripts only read the table.
             let problems = problems::lines(&facts.problems());
             problems.iter().for_each(|line| output::note(line));

@@ -33,7 +33,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
     (
         "master",
         Anyone,
-        "GetMaster GetAgents GetAgentPage GetHoldings GetHoldingsPage GetLimitsLeft GetFrameworks GetFrameworkPage GetTasks GetServices GetSecrets GetPublicKey GetChanges Explain PlanTasks GetAccess CheckAccess Subscribe Register",
+        "GetMaster GetProblems GetAgents GetAgentPage GetHoldings GetHoldingsPage GetLimitsLeft GetFrameworks GetFrameworkPage GetTasks GetServices GetSecrets GetPublicKey GetChanges Explain PlanTasks GetAccess CheckAccess Subscribe Register",
     ),
     (
         "master",
@@ -82,7 +82,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
         Node,
         "Subscribed SetAccess Offers Rescind InverseOffers RescindInverseOffer Update UpdateOperation Failure FromExecutor Rejected",
     ),
-    ("SCHEDULER", Anyone, "GetFramework"),
+    ("SCHEDULER", Anyone, "GetFramework GetWork"),
     ("owner", Anyone, "GetOwner"),
     ("jobs", Anyone, "Submit List Show Apps Find"),
     ("jobs", Owner, "Kill ReadOutput ListOutput PutApp RemoveApp"),
@@ -110,7 +110,7 @@ const OPEN_ROUTES: &[(&str, &str)] = &[
     (
         "master",
         "api/v1/scheduler metrics metrics/targets maintenance/status state state-summary slaves frameworks tasks roles \
-         flags version metrics/snapshot health redirect files/debug explain console/events console/facts console/ended console/changes console/course \
+         flags version metrics/snapshot health redirect files/debug explain problems console/events console/facts console/ended console/changes console/course \
          console/overview console/tasks console/machines console/masters console/survey console/rights messages /",
     ),
     (

@@ -28,6 +28,7 @@ mod masters;
 mod monitoring;
 mod mpi;
 mod printed;
+mod problems;
 mod published;
 mod python;
 mod recipes;

@@ -66,7 +66,7 @@ rights! {
             GetLimitsLeft;
         Serve: Register, Reregister, Unregister, UpdateStatus, ExecutorExited, ReportHealth, ReportRoutes, Converted,
             ReportHoldings, ToFramework, FetchSecrets, ReportChanges;
-        Read: GetMaster, GetAgents, GetAgentPage, GetFrameworks, GetFrameworkPage, GetTasks, GetHoldings,
+        Read: GetMaster, GetProblems, GetAgents, GetAgentPage, GetFrameworks, GetFrameworkPage, GetTasks, GetHoldings,
             GetHoldingsPage, GetServices, GetSecrets, GetChanges, Explain, PlanTasks, GetAccess, CheckAccess;
         Write: OpenProgram, RemoveProgram,
             KillTask, TeardownFramework, GetPublicKey, SetSecret, RemoveSecret, ReencryptSecrets, ChangeAccess,

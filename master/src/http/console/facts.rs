@@ -1,4 +1,4 @@
-//! Data for the console that SUBSCRIBE events do not have: missing and deactivated agents, waiting
+//! Data for the console that SUBSCRIBE events do not have: problems, missing and deactivated agents, waiting
 //! frameworks with their reasons, and open offers. Each open console gets it when it has changed.
 
 use std::collections::BTreeMap;
@@ -153,7 +153,10 @@ impl MasterProcess {
         let allocator = allocator.expect("the allocator starts before the first request");
         let asked = ctx.ask(&Pid::<Allocating>::assume(allocator), GetTakingOffers {});
         ctx.defer(asked, move |master, taking, ctx| {
-            then(master, taking.unwrap_or_default(), ctx);
+            let renewed = master.renew_survey(ctx);
+            ctx.defer(renewed, move |master, (), ctx| {
+                then(master, taking.unwrap_or_default(), ctx);
+            });
         });
     }
 
@@ -189,6 +192,12 @@ impl MasterProcess {
         if !viewer.sees_all() {
             facts["used"] = self.used_of_agents();
         }
+        // Null until schedulers and masters have answered.
+        let examination = self
+            .shared_survey
+            .last()
+            .map(|it| self.examine(viewer, it, ctx));
+        facts["problems"] = json!(examination.map(|it| it.problems().problems));
         facts["last_change"] = self.last_change().into();
         facts["taking_offers"] = taking.collect();
         facts["read_only"] = self.options.console_read_only.into();

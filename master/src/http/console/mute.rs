@@ -1,8 +1,8 @@
 //! `POST /console/mute?alert=KEY&name=NAME&minutes=COUNT`: hides an alert from all consoles for a time, with 0 shows it
 //! again, and without `minutes` hides it until the work succeeds.
 //!
-//! Alerts are derived from the state of the cluster by each console, so the master knows only their keys. The history
-//! of the cluster stores what is muted.
+//! An alert is named by the [key](api::problems::Problem::key) of a problem, or by one that the console has given to
+//! failed tasks. The history of the cluster stores what is muted.
 
 use api::authentication::Realm;
 use libproc::http::{Request, Respond as _, Response};

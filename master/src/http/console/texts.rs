@@ -79,7 +79,6 @@ const JOINED: &[&str] = &[
     "tail",
     "items",
     "problems",
-    "replicas",
     "explain",
     "rights",
     "schedulers",

@@ -16,7 +16,7 @@ use crate::world::*;
 /// Name of everything that a client may not see.
 const HIDDEN: &str = "zebra";
 /// Pages that name frameworks, tasks or roles.
-const PAGES: [&str; 20] = [
+const PAGES: [&str; 21] = [
     "state",
     "state-summary",
     "frameworks",
@@ -35,6 +35,7 @@ const PAGES: [&str; 20] = [
     "console/changes",
     "console/course",
     "console/rights",
+    "problems",
     "explain",
     "explain?name=both",
 ];

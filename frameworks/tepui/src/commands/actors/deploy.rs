@@ -34,7 +34,7 @@ use super::left::EarlierVolumes;
 use super::room::{self, Part};
 use super::{backup, gateway, remove};
 use crate::commands::daemon;
-use crate::commands::services::{ServicesFlag, closed, ready, url};
+use crate::commands::services::{ServicesFlag, closed, url};
 use crate::variables::EnvFlags;
 use crate::{exit, flags, output, uploading};
 
@@ -517,7 +517,7 @@ impl Deploying<'_> {
             bail!("{text} No version is deployed.");
         }
         let view = cluster.roll_back(&failed).await.with_context(not_undone)?;
-        match (part, ready(&view)) {
+        match (part, view.ready()) {
             (Part::Host, 0) => bail!("{text} No host is ready: see `tepui services show {id}`."),
             (Part::Host, _) => bail!("{text} The previous version still serves."),
             (Part::Replica, _) => bail!("{text} The store has its previous settings."),

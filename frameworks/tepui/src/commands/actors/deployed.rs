@@ -297,7 +297,7 @@ pub(super) fn http_address(task: &TaskView) -> Option<SocketAddr> {
 
 /// Describes the ready instances of an app: `3 hosts`, `2 of 3 replicas`.
 pub(super) fn counted(view: Option<&AppView>, noun: &str) -> String {
-    let ready = view.map_or(0, crate::commands::services::ready);
+    let ready = view.map_or(0, AppView::ready);
     let all = view.map_or(0, |view| view.app.instances as usize);
     let plural = if all == 1 { "" } else { "s" };
     match ready < all {

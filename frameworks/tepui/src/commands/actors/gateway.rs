@@ -111,7 +111,7 @@ pub(super) enum Missed {
 }
 
 /// Sends a request to a task, and returns the status and the body of its answer.
-pub(super) async fn send(
+async fn send(
     address: SocketAddr,
     mut request: Request<Full<Bytes>>,
 ) -> Result<(StatusCode, Bytes), Missed> {

@@ -14,9 +14,9 @@ use types::Role;
 
 use super::deployed::counted;
 use crate::client::Client as Master;
-use crate::commands::services::{Client, ServicesFlag, ready, url};
+use crate::commands::services::{Client, ServicesFlag, url};
 use crate::desk::DeskFlag as _;
-use crate::{problems, table};
+use crate::table;
 
 /// A deployed program in a list.
 pub(super) struct Listed {
@@ -38,7 +38,7 @@ impl Listed {
     }
 
     pub(super) fn json(&self) -> Value {
-        let counts = |view: Option<&AppView>| json!({"ready": view.map_or(0, ready), "all": view.map_or(0, |it| it.app.instances)});
+        let counts = |view: Option<&AppView>| json!({"ready": view.map_or(0, AppView::ready), "all": view.map_or(0, |it| it.app.instances)});
         let change = |(view, failure): (&AppView, Option<&Failure>)| json!({"app": view.app.id, "failure": failure.map(|it| &it.message)});
         let mut json = json!({
             "name": self.name,
@@ -86,8 +86,9 @@ impl Listed {
 /// listed them.
 pub(super) async fn all(master: &Master, flag: &ServicesFlag) -> Result<(Vec<Listed>, Vec<Error>)> {
     let mut schedulers = master.frameworks().await?;
-    schedulers
-        .retain(|it| it.state != FrameworkState::Completed && problems::desk(it) == Some(SERVICES));
+    schedulers.retain(|it| {
+        it.state != FrameworkState::Completed && api::problems::desk(it) == Some(SERVICES)
+    });
     let mut answers = Vec::new();
     let is_named = flag.address().is_some_and(|it| !it.is_empty());
     if is_named || schedulers.len() == 1 {
@@ -155,7 +156,7 @@ mod tests {
                 agent_id: String::new(),
                 at_ms: failed_ms,
                 config: hosts.config,
-                is_unstarted: false,
+                ..Failure::default()
             });
             Listed {
                 name: "bank".to_owned(),

@@ -19,8 +19,6 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Subcommand;
 
-pub(super) use replica::store_state;
-
 /// Examples at the end of the help.
 const EXAMPLES: &str = "\
 Examples:

@@ -1,7 +1,6 @@
 //! `tepui actors store`: one replica of the store of a deployed program, and its HTTP port.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +8,8 @@ use std::time::Duration;
 use actors::deployment::DATA;
 use actors::member::Instance;
 use anyhow::{Context as _, Result, anyhow};
+use api::problems::StoreState;
 use entities::{Condition, Replica, ReplicaOptions, Store};
-use futures_util::future::select_ok;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
@@ -21,12 +20,10 @@ use services::instance::InstanceId;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
-use super::gateway;
 use crate::commands::daemon;
 use crate::flags;
-use crate::problems::StoreState;
 
-/// Maximum number of HTTP connections. Only the agent and `tepui status` connect.
+/// Maximum number of HTTP connections. Only the agent and the master connect.
 const CONNECTIONS_MAX: usize = 64;
 /// Maximum duration of an HTTP connection, which carries one request. Covers the wait for an election.
 const CONNECTION: Duration = Duration::from_secs(5);
@@ -138,20 +135,4 @@ pub(super) fn state_of(condition: &Condition) -> StoreState {
         Condition::MajorityLost => StoreState::MajorityLost,
         _ => StoreState::Unavailable,
     }
-}
-
-/// Returns the state of a store according to the first replica that answers. `None`: none does.
-pub(in crate::commands) async fn store_state(replicas: &[SocketAddr]) -> Option<StoreState> {
-    let ask = |address: &SocketAddr| {
-        let address = *address;
-        Box::pin(async move {
-            let (_, body) = gateway::send(address, Request::default())
-                .await
-                .map_err(drop)?;
-            serde_json::from_slice::<StoreState>(&body).map_err(drop)
-        })
-    };
-    replicas.first()?;
-    let first = tokio::time::timeout(CONNECTION, select_ok(replicas.iter().map(ask))).await;
-    Some(first.ok()?.ok()?.0)
 }

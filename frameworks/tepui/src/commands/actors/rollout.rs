@@ -165,6 +165,7 @@ pub(super) mod tests {
             complete: 0,
             failure: None,
             waits: Vec::new(),
+            reasons: Vec::new(),
             published: Vec::new(),
         }
     }
@@ -264,7 +265,7 @@ pub(super) mod tests {
                 agent_id: String::new(),
                 at_ms,
                 config,
-                is_unstarted: false,
+                ..Failure::default()
             });
             rollout.look(&view, &[], at(1))
         };

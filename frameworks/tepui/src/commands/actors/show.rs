@@ -19,7 +19,7 @@ use super::runs::{self, Program};
 use crate::client::Client;
 use crate::commands::services::ServicesFlag;
 use crate::desk::DeskFlag as _;
-use crate::{format, output, problems, table};
+use crate::{format, output, table};
 
 /// Maximum number of failed posts of one kind that are read.
 const FAILED_MAX: usize = 10_000;
@@ -93,9 +93,9 @@ pub(super) struct ScaleArgs {
 /// Connects to the scheduler of services. `None`: the master has none, so no program is deployed.
 async fn scheduler(master: &Client, flag: &ServicesFlag) -> Result<Option<Cluster>> {
     let mut frameworks = master.frameworks().await?.into_iter();
-    match frameworks
-        .any(|it| it.state != FrameworkState::Completed && problems::desk(&it) == Some(SERVICES))
-    {
+    match frameworks.any(|it| {
+        it.state != FrameworkState::Completed && api::problems::desk(&it) == Some(SERVICES)
+    }) {
         true => Cluster::connect(flag).await.map(Some),
         false => Ok(None),
     }

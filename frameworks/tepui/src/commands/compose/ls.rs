@@ -10,7 +10,7 @@ use services::path::PathId;
 use services::protocol::List;
 use services::view::AppView;
 
-use crate::commands::services::{Client, ServicesFlag, ready, url};
+use crate::commands::services::{Client, ServicesFlag, url};
 use crate::{commands, format, output, table};
 
 /// Lists the projects on the cluster.
@@ -37,7 +37,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
                 projects.entry(project).or_default().push(view);
             }
         }
-        let is_ready = |view: &&&AppView| ready(view) >= view.app.instances as usize;
+        let is_ready = |view: &&&AppView| !view.lacks_instances();
         let mut table = table::new(&["PROJECT", "SERVICES", "READY", "ADDRESS"]);
         let mut listed = Vec::new();
         for (project, services) in projects {

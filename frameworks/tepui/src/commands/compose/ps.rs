@@ -8,7 +8,7 @@ use services::view::AppView;
 
 use super::deployed;
 use super::project::ProjectFlags;
-use crate::commands::services::{Client, ServicesFlag, json_of, ready, state_of, url};
+use crate::commands::services::{Client, ServicesFlag, json_of, state_of, url};
 use crate::{commands, format, output, table};
 
 /// Lists the services of the project, with their addresses.
@@ -58,8 +58,8 @@ fn listed(apps: &[AppView]) -> String {
             .and_then(|it| it.docker.as_ref());
         table.add_row(vec![
             name.unwrap_or_else(|| view.app.id.to_string()).into(),
-            table::state(state, color),
-            format!("{}/{}", ready(view), view.app.instances).into(),
+            table::state(&state, color),
+            format!("{}/{}", view.ready(), view.app.instances).into(),
             or_nothing(docker.map(|docker| docker.image.clone())).into(),
             or_nothing(url(view)).into(),
             or_nothing(view.waits.first().cloned()).into(),

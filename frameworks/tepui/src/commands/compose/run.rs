@@ -20,7 +20,7 @@ use super::{deployed, images, secrets, up, volumes};
 use crate::client::{Client as Master, MASTER_LOST};
 use crate::commands;
 use crate::commands::run::FAILOVER;
-use crate::commands::services::{Client, ServicesFlag, ready};
+use crate::commands::services::{Client, ServicesFlag};
 use crate::desk::DeskFlag as _;
 use crate::exit;
 use crate::run::feeding::{Feeding, holding};
@@ -158,7 +158,7 @@ fn unready_needs(args: &Args, project: &Project, state: &deployed::State) -> Vec
             .views
             .iter()
             .filter(|view| view.app.id.as_str() == app);
-        views.any(|view| view.app.instances > 0 && ready(view) >= view.app.instances as usize)
+        views.any(|view| view.app.instances > 0 && !view.lacks_instances())
     };
     match needs.iter().all(is_ready) {
         true => Vec::new(),

@@ -150,6 +150,7 @@ mod tests {
                 complete: 0,
                 failure: None,
                 waits: Vec::new(),
+                reasons: Vec::new(),
                 published: Vec::new(),
             }
         };

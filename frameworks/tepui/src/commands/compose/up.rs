@@ -6,10 +6,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use api::work::Wait;
+use client::earlier;
 use libproc::env::Instant;
 use serde_json::Value;
 use services::app::App;
 use services::compose::Project;
+use services::outcome::{Observer, Outcome};
 use services::path::PathId;
 use services::protocol::{Apply, Deployments, Foresee, List, Recreate, Remove};
 use services::scheduler::{Deployed, Impossibles, LeftVolumes};
@@ -21,8 +24,7 @@ use super::users::{self, RunAsFlag};
 use super::{deployed, secrets, volumes};
 use crate::client::Client as Master;
 use crate::commands::services::{
-    ChangeFlags, Client, Observer, Outcome, ServicesFlag, closed, finish, for_submitter,
-    print_preview, ready, url,
+    ChangeFlags, Client, ServicesFlag, closed, finish_apps, for_submitter, print_preview, url,
 };
 use crate::desk::DeskFlag as _;
 use crate::{commands, exit, output};
@@ -33,12 +35,8 @@ const LOOK: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Maximum time to wait until machines listen on published ports.
 const LISTEN: Duration = Duration::from_secs(20);
-/// Part of the reason of apps whose first published port is closed.
-const CLOSED: &str = "to accept connections";
 /// Advice after [`LISTEN`] for services that never open this port.
 const UNCHECKED: &str = "if the program does not use that port, add `healthcheck: {disable: true}`";
-/// Reason of apps whose turn comes later.
-const LATER: &str = "which is deployed first";
 
 /// Starts or updates the services, and waits until they are ready or complete.
 ///
@@ -149,7 +147,14 @@ pub(in crate::commands) fn apply(
         let client = Client::new(&args.scheduler).await?;
         match start(&client, &flags, &args).await? {
             Started::Preview(code) => Ok(code),
-            Started::Deployment(started) => finish(&client, started.last, change).await,
+            Started::Deployment(started) => {
+                let apps = started
+                    .apps
+                    .iter()
+                    .filter_map(|id| id.parse().ok())
+                    .collect();
+                finish_apps(&client, started.last, apps, change).await
+            }
         }
     }))
 }
@@ -410,18 +415,11 @@ async fn wait(client: &Client, started: &Deploying) -> Result<()> {
                 printed.insert(id.to_owned());
                 continue;
             }
-            let waits = view.waits.iter().filter(|wait| !wait.contains(LATER));
-            for wait in waits.filter(|_| since.elapsed() > PATIENCE) {
-                // Without the seconds until the next attempt.
-                let wait = wait.split(", next attempt").next().unwrap_or_default();
-                let line = format!("{name:width$}  {wait}");
+            let reasons = earlier::reasons(&view.reasons, &view.waits);
+            for note in notes(&reasons, since.elapsed()) {
+                let line = format!("{name:width$}  {note}");
                 if told.insert(line.clone()) {
                     output::note(&line);
-                }
-                let advice = format!("{name:width$}  {UNCHECKED}");
-                let is_closed = wait.contains(CLOSED) && since.elapsed() > LISTEN;
-                if is_closed && told.insert(advice.clone()) {
-                    output::note(&advice);
                 }
             }
         }
@@ -431,14 +429,26 @@ async fn wait(client: &Client, started: &Deploying) -> Result<()> {
                 let ports = views.iter().filter_map(|view| view.published.first());
                 return closed(ports).map_or(Ok(()), |closed| Err(anyhow!(closed)));
             }
-            Outcome::Works | Outcome::Open => {}
-            Outcome::Fails(app, reason) => {
+            Outcome::Fails(app, reason) | Outcome::Unready(app, reason) => {
                 let name = short(app.as_str(), group);
                 bail!("{name} {reason}. `tepui compose logs {name}` prints its output")
             }
+            _ => {}
         }
         tokio::time::sleep(LOOK).await;
     }
+}
+
+/// Returns what is printed about a service that has not been ready for some time.
+fn notes(reasons: &[Wait], waited: Duration) -> Vec<&str> {
+    let shown = reasons
+        .iter()
+        .filter(|it| it.code != Wait::TURN && waited > PATIENCE);
+    let is_closed = waited > LISTEN && reasons.iter().any(|it| it.code == Wait::PORT);
+    shown
+        .map(|it| it.text.as_str())
+        .chain(is_closed.then_some(UNCHECKED))
+        .collect()
 }
 
 /// Returns the name of an app within its group.
@@ -454,7 +464,7 @@ fn state(view: &AppView, works: bool, is_late: bool) -> Option<String> {
     let is_current = view.tasks.iter().all(|task| task.config == view.config);
     let is_checked = !view.app.health_checks.is_empty();
     let text = match url(view) {
-        _ if !is_current || ready(view) < instances as usize => {
+        _ if !is_current || view.lacks_instances() => {
             return (works && is_late).then(|| "started, but not ready yet".to_owned());
         }
         _ if instances == 0 => "stopped".to_owned(),
@@ -467,4 +477,20 @@ fn state(view: &AppView, works: bool, is_late: bool) -> Option<String> {
         None => "ready, but no machine listens on its port".to_owned(),
     };
     Some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notes_follow_codes_whatever_the_texts_are() {
+        for text in ["", "/db, which is deployed first", "to accept connections"] {
+            let reasons =
+                [Wait::TURN, Wait::STARTING, Wait::PORT].map(|code| Wait::new(code, text));
+            assert_eq!(notes(&reasons, PATIENCE), [""; 0]);
+            assert_eq!(notes(&reasons[..2], 2 * LISTEN), [text]);
+            assert_eq!(notes(&reasons, 2 * LISTEN), [text, text, UNCHECKED]);
+        }
+    }
 }

@@ -10,7 +10,7 @@ use services::protocol::{Apply, Foresee};
 use services::scheduler::Impossibles;
 use text_file::definition;
 
-use super::change::{ChangeFlags, finish};
+use super::change::{ChangeFlags, finish_apps};
 use super::client::Client;
 use super::preview;
 use crate::commands::compose;
@@ -171,6 +171,7 @@ pub(super) fn apply(
         let force = flags.force;
         let json = for_submitter(&client, json).await;
         let removed = removed(&client, &json, (force, impossible), removal).await?;
+        let apps = services::group::named_apps(&json);
         let deployed = client
             .ask(Apply {
                 json,
@@ -184,7 +185,7 @@ pub(super) fn apply(
                 named_apps(&removed)
             ));
         }
-        finish(&client, deployed, flags).await
+        finish_apps(&client, deployed, apps, flags).await
     })
 }
 

@@ -5,9 +5,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use client::earlier;
 use libproc::env::Instant;
 use serde_json::json;
 use services::deployment::DeploymentId;
+use services::outcome::{Observer, Outcome, Progress, has_away, judged};
 use services::path::PathId;
 use services::protocol::{Abandon, AbandonSlot, Deployments, List, ReattachVolume, Remove};
 use services::protocol::{Restart, RollBack, Scale, Show, Undo, Volumes};
@@ -15,14 +17,11 @@ use services::scheduler::{Deployed, LeftVolumes};
 use services::version::Version;
 
 use super::client::{Client, ServicesFlag};
-use super::outcome::{Observer, Outcome, has_away, judged};
 use super::published;
 use crate::{commands, flags, output};
 
 /// Interval at which a deployment is polled.
 const LOOK: Duration = Duration::from_millis(250);
-/// What follows the reason of a failure.
-const RETRY: &str = ", next attempt in ";
 
 /// Options of all commands that change apps.
 #[derive(Debug, Clone, clap::Args)]
@@ -30,7 +29,7 @@ pub(in crate::commands) struct ChangeFlags {
     /// Change the app even if a deployment is changing it. The deployment continues with its other apps
     #[arg(long)]
     pub(in crate::commands) force: bool,
-    /// Wait until the change is done, and print what it waits for. Exits with 1 if the instances fail again and again
+    /// Wait until the change is done, and print what it waits for. Exits with 1 if the instances fail again and again, or an unchanged app is not ready
     #[arg(long)]
     wait: bool,
     /// Print the version and the deployment as JSON
@@ -218,14 +217,14 @@ pub(super) fn scale(args: &ScaleArgs) -> Result<ExitCode> {
         };
         let deployed = client.ask(scale).await?;
         if instances > 1
-            && let Ok(view) = client.ask(Show { app }).await
+            && let Ok(view) = client.ask(Show { app: app.clone() }).await
         {
             let port = view.published.first().filter(|_| view.app.keeps_data());
             if let Some(port) = port {
                 published::note_separate_data(&view.app.id, instances, port.port.number);
             }
         }
-        finish(&client, deployed, &args.change).await
+        finish_apps(&client, deployed, [app].into(), &args.change).await
     })
 }
 
@@ -295,6 +294,16 @@ pub(in crate::commands) async fn finish(
     deployed: Deployed,
     flags: &ChangeFlags,
 ) -> Result<ExitCode> {
+    finish_apps(client, deployed, BTreeSet::new(), flags).await
+}
+
+/// Like [`finish`]. The `affected` apps have to work, even if the deployment does not change them.
+pub(in crate::commands) async fn finish_apps(
+    client: &Client,
+    deployed: Deployed,
+    mut affected: BTreeSet<PathId>,
+    flags: &ChangeFlags,
+) -> Result<ExitCode> {
     let Deployed { id, version } = deployed;
     match flags.json {
         true => {
@@ -312,22 +321,34 @@ pub(in crate::commands) async fn finish(
     }
     let (mut progress, mut observer, since) =
         (Progress::default(), Observer::default(), Instant::now());
-    let mut affected = BTreeSet::new();
     loop {
         let all = client.ask_patiently(Deployments {}).await?;
         let deployment = all.into_iter().find(|deployment| deployment.id == id);
         if let Some(deployment) = &deployment {
-            let news = progress.news(id, &deployment.waits);
-            news.iter().for_each(|line| output::note(line));
+            let had_failed = progress.has_failed();
+            for (place, (app, waits)) in deployment.waits.iter().enumerate() {
+                let reasons = deployment.reasons.get(place).map_or(&[][..], |it| &it.1);
+                let news = progress.news(app, &earlier::reasons(reasons, waits));
+                news.iter().for_each(|line| output::note(line));
+            }
+            if progress.has_failed() && !had_failed {
+                output::note(&format!(
+                    "tepui: it is started again until the deployment ends. `tepui services rollback --deployment={id}` undoes \
+                     the change"
+                ));
+            }
             affected.extend(deployment.apps.iter().cloned());
         }
-        if deployment.is_none() || progress.has_failed {
+        if deployment.is_none() || progress.has_failed() {
             let group = PathId::root();
             let apps = client.ask_patiently(List { group }).await?;
-            let away = judged(&apps, version, &affected).filter(|it| has_away(it));
-            let waits = away.map(|it| (it.app.id.clone(), it.waits.clone()));
-            let news = progress.news(id, &waits.collect::<Vec<_>>());
-            news.iter().for_each(|line| output::note(line));
+            for view in judged(&apps, version, &affected) {
+                if has_away(view) || view.version < version && view.lacks_instances() {
+                    let news =
+                        progress.news(&view.app.id, &earlier::reasons(&view.reasons, &view.waits));
+                    news.iter().for_each(|line| output::note(line));
+                }
+            }
             let apps = judged(&apps, version, &affected);
             match observer.look(apps, version, deployment.is_none(), since.elapsed()) {
                 Outcome::Works => {
@@ -336,72 +357,16 @@ pub(in crate::commands) async fn finish(
                     }
                     return Ok(ExitCode::SUCCESS);
                 }
-                Outcome::Open => {}
                 Outcome::Fails(app, reason) => bail!(
                     "{app} {reason}. It is started again until you change or remove it; \
                      `tepui services rollback {app}` restores its earlier version, if it has one"
                 ),
+                Outcome::Unready(app, reason) => {
+                    bail!("{app} {reason}. See `tepui services show {app}`")
+                }
+                _ => {}
             }
         }
         tokio::time::sleep(LOOK).await;
-    }
-}
-
-/// The progress of a deployment that has been printed.
-#[derive(Default)]
-struct Progress {
-    lines: BTreeSet<String>,
-    has_failed: bool,
-}
-
-impl Progress {
-    /// Returns what has not been printed yet. An app that fails again and again is reported once for each reason.
-    fn news(&mut self, id: DeploymentId, waits: &[(PathId, Vec<String>)]) -> Vec<String> {
-        let mut news = Vec::new();
-        for (app, reasons) in waits {
-            let failed = reasons.iter().find_map(|reason| reason.split_once(RETRY));
-            let line = match failed {
-                Some((reason, _)) => format!("{app}: {reason}"),
-                None => format!("{app}: {}", reasons.join("; ")),
-            };
-            if self.lines.insert(line.clone()) {
-                news.push(line);
-            }
-            if failed.is_some() && !std::mem::replace(&mut self.has_failed, true) {
-                news.push(format!(
-                    "tepui: it is started again until the deployment ends. `tepui services rollback \
-                     --deployment={id}` undoes the change"
-                ));
-            }
-        }
-        news
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn repeated_failures_are_printed_once() {
-        let mut progress = Progress::default();
-        let mut news = |reasons: &[&str]| {
-            let reasons = reasons.iter().map(|reason| (*reason).to_owned()).collect();
-            let app: PathId = "/web".parse().unwrap();
-            progress.news("3".parse().unwrap(), &[(app, reasons)])
-        };
-        let starts = ["waits for 1 instance to start"];
-        assert_eq!(news(&starts), ["/web: waits for 1 instance to start"]);
-        assert_eq!(news(&starts), [""; 0]);
-        let failed = news(&["failed (exited with 1), next attempt in 2 s", "waits"]);
-        assert_eq!(failed[0], "/web: failed (exited with 1)");
-        assert!(failed[1].contains("rollback --deployment=3`"), "{failed:?}");
-        assert_eq!(
-            news(&["failed (exited with 1), next attempt in 1 s"]),
-            [""; 0]
-        );
-        assert_eq!(news(&starts), [""; 0]);
-        let other = news(&["failed (exited with 2), next attempt in 4 s"]);
-        assert_eq!(other, ["/web: failed (exited with 2)"]);
     }
 }

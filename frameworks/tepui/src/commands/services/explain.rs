@@ -4,7 +4,7 @@ use anyhow::Result;
 use services::protocol::Show;
 
 use super::client::{Client, ServicesFlag};
-use super::show::{ready, state_of};
+use super::show::state_of;
 use crate::client::MasterFlag;
 use crate::commands::explain::Told;
 
@@ -23,7 +23,7 @@ pub(crate) async fn explain(master: &MasterFlag, name: &str) -> Result<Told> {
         state: format!(
             "is {}, with {} of {} instances ready",
             state_of(&app).0,
-            ready(&app),
+            app.ready(),
             app.app.instances
         ),
         reasons: app.waits.iter().cloned().chain(failure).collect(),

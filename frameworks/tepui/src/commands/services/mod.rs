@@ -7,7 +7,6 @@ mod edit;
 mod events;
 mod explain;
 mod logs;
-mod outcome;
 mod preview;
 mod published;
 mod run;
@@ -20,13 +19,12 @@ use anyhow::Result;
 use clap::Subcommand;
 
 pub(super) use apply::for_submitter;
-pub(super) use change::{ChangeFlags, finish};
+pub(super) use change::{ChangeFlags, finish, finish_apps};
 pub(super) use client::{Client, ServicesFlag};
 pub(crate) use explain::explain;
-pub(super) use outcome::{Observer, Outcome};
 pub(super) use preview::print as print_preview;
 pub(super) use published::{address_of, closed, url};
-pub(super) use show::{json_of, ready, state_of};
+pub(super) use show::{json_of, state_of};
 
 /// Examples at the end of the help.
 const EXAMPLES: &str = "\

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use api::work::state;
 use libproc::env::unix_ms;
 use serde_json::{Value, json};
 use services::app::{App, HealthProtocol, NeededPort};
@@ -101,10 +102,12 @@ fn exit_code(printed: Result<Vec<AppView>>, tells: bool) -> Result<ExitCode> {
     if !tells {
         return printed.map(|_| ExitCode::SUCCESS);
     }
-    exit::of_comparison(printed.map(|apps| match apps.iter().any(lacks_instances) {
-        true => ExitCode::from(exit::DIFFERENT),
-        false => ExitCode::SUCCESS,
-    }))
+    exit::of_comparison(
+        printed.map(|apps| match apps.iter().any(AppView::lacks_instances) {
+            true => ExitCode::from(exit::DIFFERENT),
+            false => ExitCode::SUCCESS,
+        }),
+    )
 }
 
 pub(super) fn deployments(args: &DeploymentsArgs) -> Result<ExitCode> {
@@ -124,38 +127,22 @@ pub(in crate::commands) fn json_of(app: &AppView) -> Value {
     json["tasks"] = app.tasks_json();
     json["lastTaskFailure"] = app.failure_json();
     json["waits"] = json!(app.waits);
+    json["reasons"] = json!(app.reasons);
     json["state"] = json!(state_of(app).0);
-    json["ready"] = json!(ready(app));
+    json["ready"] = json!(app.ready());
     json["published"] = json!(app.published);
     json
 }
 
-/// Returns the number of instances that are ready for requests, or complete.
-pub(in crate::commands) fn ready(app: &AppView) -> usize {
-    app.tasks.iter().filter(|task| task.ready).count() + app.complete as usize
-}
-
-fn lacks_instances(app: &AppView) -> bool {
-    ready(app) < app.app.instances as usize
-}
-
-/// Returns whether instances with the current definition have failed and are missing.
-fn fails(app: &AppView) -> bool {
-    let mut failure = app.failure.iter();
-    lacks_instances(app) && failure.any(|failure| failure.config == app.config)
-}
-
-pub(in crate::commands) fn state_of(app: &AppView) -> (&'static str, StatusColor) {
-    match app {
-        it if it.deployment.is_some() && fails(it) => ("failing", StatusColor::Bad),
-        it if it.deployment.is_some() => ("deploying", StatusColor::Waiting),
-        it if it.app.instances == 0 => ("suspended", StatusColor::Over),
-        it if it.complete >= it.app.instances => ("complete", StatusColor::Over),
-        it if ready(it) == 0 => ("down", StatusColor::Bad),
-        it if lacks_instances(it) => ("degraded", StatusColor::Bad),
-        it if it.waits.is_empty() => ("running", StatusColor::Good),
-        _ => ("waiting", StatusColor::Waiting),
-    }
+pub(in crate::commands) fn state_of(app: &AppView) -> (String, StatusColor) {
+    let state = app.status().state;
+    let color = match state.as_str() {
+        state::RUNNING => StatusColor::Good,
+        state::FAILING | state::DOWN | state::DEGRADED => StatusColor::Bad,
+        state::SUSPENDED | state::COMPLETE => StatusColor::Over,
+        _ => StatusColor::Waiting,
+    };
+    (state, color)
 }
 
 fn listed(apps: &[AppView]) -> String {
@@ -164,8 +151,8 @@ fn listed(apps: &[AppView]) -> String {
         let (app, (state, color)) = (&view.app, state_of(view));
         table.add_row(vec![
             app.id.to_string().into(),
-            table::state(state, color),
-            format!("{}/{}", ready(view), app.instances).into(),
+            table::state(&state, color),
+            format!("{}/{}", view.ready(), app.instances).into(),
             app.cpus.to_string().into(),
             app.mem.to_string().into(),
             format::shortened(&command(view), COMMAND_MAX).into(),
@@ -200,7 +187,7 @@ fn shown(view: &AppView, now_ms: u64) -> String {
     let whole = app.id.reversed("-").replace('.', "-");
     let name = Some(name_of(&app.id)).filter(|name| *name != whole);
     let published = view.published.iter().map(published::described).collect();
-    let failed = view.failure.as_ref().filter(|_| ready(view) == 0);
+    let failed = view.failure.as_ref().filter(|_| view.ready() == 0);
     let has_image = app.container.as_ref().is_some_and(|it| it.docker.is_some());
     let hint = failed.and_then(|failure| hints::later(&command(view), has_image, &failure.message));
     let waiting =
@@ -209,12 +196,12 @@ fn shown(view: &AppView, now_ms: u64) -> String {
     let rows = [
         ("app", Some(app.id.to_string())),
         ("name in DNS", name),
-        ("state", Some(state_of(view).0.to_owned())),
+        ("state", Some(state_of(view).0)),
         ("command", Some(command(view))),
         ("needs", Some(app.need().to_string())),
         (
             "ready",
-            Some(format!("{} of {}", ready(view), app.instances)),
+            Some(format!("{} of {}", view.ready(), app.instances)),
         ),
         ("ports", list(published)),
         ("port for load balancers", list(balanced)),
@@ -264,7 +251,7 @@ fn tasks(view: &AppView, now_ms: u64) -> String {
         let started = task.started_ms.map(|at_ms| format::ago(now_ms, at_ms));
         table.add_row(vec![
             task.id.as_str().into(),
-            table::state(state, color),
+            table::state(&state, color),
             healthy.into(),
             task.host.as_str().into(),
             started.unwrap_or_else(|| format::NOTHING.to_owned()).into(),

@@ -237,7 +237,7 @@ const journeys = {
     await page.waitForFunction((host) => location.host !== host, {}, new URL(before).host);
     await sees('live', 'It does not answer', 'leader');
     await press('Now');
-    await sees('1 master down', 'if one more fails, there is no leader');
+    await sees('1 master down', 'no other master may fail');
   },
 
   /** Removes a machine that is lost. */

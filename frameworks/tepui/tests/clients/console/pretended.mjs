@@ -53,7 +53,7 @@ export async function pretend(files, agents, tasks) {
       return { found: id ? 1 : tasks / step, tasks: found.map((i) => taskOf(i)), agents: found.map((i) => agentOf(i % agents)) };
     },
   };
-  const facts = { cluster: 'crowd', master: { id: 'm', hostname: 'm', address: '10.0.0.1:5050', version: '0' }, masters: [], started_ms: now, missing_agents: [], agents_aside: [], taking_offers: [], waiting: [], offers: [], read_only: false };
+  const facts = { cluster: 'crowd', master: { id: 'm', hostname: 'm', address: '10.0.0.1:5050', version: '0' }, masters: [], started_ms: now, missing_agents: [], agents_aside: [], taking_offers: [], waiting: [], problems: [], offers: [], read_only: false };
   const begin = Buffer.concat([record({ type: 'SUBSCRIBED', subscribed: overview }), record({ type: 'FACTS', facts })]);
   const server = http.createServer((request, response) => {
     const { pathname, searchParams } = new URL(request.url, 'http://localhost');

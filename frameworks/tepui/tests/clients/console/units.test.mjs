@@ -4,10 +4,10 @@ import fs from 'node:fs';
 import test from 'node:test';
 import { commands } from './scripts/adding.js';
 import { agents, apply, frameworks, link, liveTasks, onChange, replaceOverview, requestTasks, runningTasks, tally, tasks } from './scripts/cluster.js';
-import { beganWith, cronStanding, itemKey, jobStanding, keyOfTask, lastRun, runsOf, separateDeployments, serviceStanding } from './scripts/items.js';
+import { beganWith, describeCron, describeJob, describeService, itemKey, keyOfTask, lastRun, runsOf } from './scripts/items.js';
 import { findIn, joined, tellsError, timeOf } from './scripts/lines.js';
-import { findProblems, readWait, summary } from './scripts/problems.js';
-import { causeIn, isPlainExit } from './scripts/states.js';
+import { findProblems, summary } from './scripts/problems.js';
+import { hasExited } from './scripts/states.js';
 import { Screen, runs } from './scripts/screen.js';
 import { ago, amounts, brief, bytes, dayOf, differences, hue, isolated, lasting, partOf, periodWords, plain, ranked, visible } from './scripts/words.js';
 
@@ -121,54 +121,26 @@ function task(id, state, ago, more = {}) {
   const statuses = [{ state: 'TASK_RUNNING', at: at - (more.ran ?? 0), message: '' }, { state, at, message: more.message ?? '' }];
   return { id, key: `f/${id}`, name: 'web', framework: 'f', agent: 'a', executor: id, role: '*', state, statuses, resources: { cpus: 1 }, ports: '', since: at, user: '', labels: '', ...more };
 }
-const context = (more = {}) => ({ now: NOW, waits: new Map(), aside: new Map(), missing: new Map(), machine: (id) => `host-${id}`, ...more });
-/** A service of `instances`, which was changed an hour ago. */
-const app = (instances, more = {}) => ({ id: '/web', instances, healthChecks: [], deployments: [], version: new Date(NOW - 60 * MIN).toISOString(), ...more });
-/** State and reason of a service. */
-const judged = (...told) => {
-  const { word, why } = serviceStanding(...told);
-  return [word, why];
-};
-
-test('service is down or degraded if it lacks instances, with the cause', () => {
-  const running = task('w.1', 'TASK_RUNNING', 30 * MIN);
-  const drained = task('w.2', 'TASK_KILLED', 10 * MIN);
-  const unhealthy = task('w.3', 'TASK_RUNNING', 10 * MIN, { healthy: false, message: 'Health check failed: 500' });
-  const waits = new Map([['/web', '1 instance waits for resources: no agent has cpus:4 free']]);
-  assert.deepEqual(judged(app(1), [running], context()), ['running', '']);
-  assert.deepEqual(judged(app(1), [drained], context({ aside: new Map([['a', 'drained']]) })), ['down', 'Its machine host-a is drained']);
-  assert.deepEqual(judged(app(2), [running, drained], context({ waits })), ['degraded', '1 instance waits for resources: no agent has cpus:4 free']);
-  assert.deepEqual(judged(app(1), [running], context({ missing: new Map([['a', NOW]]) })), ['down', 'Its machine host-a does not answer']);
-  assert.deepEqual(judged(app(3), [running], context({ missing: new Map([['b', NOW - MIN]]) })), ['degraded', '2 instances are missing, probably on machines that do not answer']);
-  assert.deepEqual(judged(app(1, { healthChecks: [{}] }), [unhealthy], context()), ['down', 'Health check failed: 500']);
-  assert.deepEqual(judged(app(0), [], context()), ['stopped', '']);
-  assert.equal(judged(app(1), [], context())[0], 'down');
+const context = (more = {}) => ({ now: NOW, wait: '', ...more });
+/** A problem as the master reports it. */
+const reported = (code, group, kind, subject, more = {}) => ({
+  code, group, kind, subject, name: subject, severity: 'problem', text: 'see the manual', framework_id: 's', since_ms: NOW, key: `${kind}/s/${subject}`, omitted: 0, ...more,
 });
 
-test('service that keeps failing is down although an instance runs at the moment', () => {
-  const failures = [1, 2, 3, 4].map((n) => task(`w.${n}`, 'TASK_FAILED', n * 5000, { ran: 1000, message: 'exited with 3' }));
-  assert.deepEqual(judged(app(1), [...failures, task('w.5', 'TASK_RUNNING', 2000)], context()), ['down', 'Exited with 3']);
-  const recovered = serviceStanding(app(1), [...failures.slice(0, 2), task('w.5', 'TASK_RUNNING', 30_000)], context());
-  assert.deepEqual([recovered.word, recovered.group, recovered.past], ['running', undefined, 'failed 2 times in the last hour']);
-  const rolledBack = app(1, { version: new Date(NOW - 3000).toISOString() });
-  assert.equal(judged(rolledBack, [...failures, task('w.5', 'TASK_RUNNING', 2000)], context())[0], 'running', 'failures of an earlier version do not count');
-  assert.equal(judged(app(1), [failures[3], task('w.5', 'TASK_RUNNING', 2000)], context())[0], 'running', 'a single failure is repaired by the restart');
-});
-
-test('failing service is not said to be missing when a machine is', () => {
-  const failures = [1, 2, 3, 4].map((n) => task(`w.${n}`, 'TASK_FAILED', n * 5000, { ran: 1000, message: 'exited with 3' }));
-  assert.deepEqual(judged(app(2), failures, context({ missing: new Map([['b', NOW - MIN]]) })), ['down', 'Exited with 3']);
-});
-
-test('ready service of a group waits for the others in its deployment', () => {
-  const deployments = [{ id: '1' }];
-  const item = (name, told, tasks, more) => ({ kind: 'service', framework: 'f', name, told, standing: serviceStanding(told, tasks, context(more)) });
-  const running = [task('w.1', 'TASK_RUNNING', 30 * MIN)];
-  const [ready, down, apart] = [item('shop/web', app(1, { deployments }), running), item('shop/db', app(1, { deployments }), []), item('other', app(1, { deployments: [{ id: '2' }] }), running)];
-  const failing = item('shop/old', app(1, { deployments }), running, { waits: new Map([['/web', 'its new version fails']]) });
-  separateDeployments([ready, down, apart, failing]);
-  assert.deepEqual([ready, down, apart, failing].map(({ standing }) => standing.word), ['deploying', 'down', 'deployment stuck', 'deployment stuck']);
-  assert.deepEqual([ready.standing.why, ready.standing.group], ['Ready. Its deployment waits for shop/db', undefined]);
+test('service has the state of its scheduler, and its reasons are chosen by their codes', () => {
+  const of = (status, more) => {
+    const { word, look, why } = describeService({ status: { ready: 0, wanted: 1, since_ms: 0, waits: [], failure: null, ...status } }, [], context(more));
+    return [word, look, why];
+  };
+  assert.deepEqual(of({ state: 'running' }), ['running', 'good', '']);
+  for (const text of ['x', 'waits for offers', 'waits for resources']) {
+    const waits = (...codes) => codes.map((code) => ({ code, text }));
+    assert.deepEqual(of({ state: 'down', waits: waits('resources', 'ending') }, { wait: 'needs 4 cpus' }), ['down', 'bad', `Needs 4 cpus; ${text}`]);
+    const failure = { text: 'exited with 3', at_ms: NOW - 30 * MIN };
+    assert.deepEqual(of({ state: 'failing', waits: waits('retry'), failure }, { problem: {} }), ['failing', 'bad', 'Exited with 3']);
+  }
+  const earlier = describeService({ instances: 1, tasksRunning: 1 }, [], context());
+  assert.deepEqual([earlier.word, earlier.look], ['unchecked', 'warn']);
 });
 
 test('tasks belong to their item by their id', () => {
@@ -177,22 +149,14 @@ test('tasks belong to their item by their id', () => {
   }
 });
 
-test('service has time to start, and a deployment without progress is stuck', () => {
-  const fresh = { version: new Date(NOW - 3000).toISOString(), deployments: [{ id: '1' }] };
-  assert.equal(judged(app(1, fresh), [], context())[0], 'starting');
-  assert.equal(judged(app(2, fresh), [task('w.1', 'TASK_RUNNING', MIN)], context())[0], 'deploying');
-  const old = app(1, { deployments: [{ id: '1' }] });
-  assert.equal(judged(old, [task('w.1', 'TASK_RUNNING', 30 * MIN)], context())[0], 'deployment stuck');
-});
-
 test('job says why it waits or has failed', () => {
   const job = { id: 3, open: 1, failed: 0, state: 'QUEUED', scheduled: new Date(NOW).toISOString() };
-  const of = (more, tasks = [], waits = []) => {
-    const { word, why } = jobStanding({ ...job, ...more }, tasks, context({ waits: new Map(waits) }));
+  const of = (more, tasks = [], wait = '') => {
+    const { word, why } = describeJob({ ...job, ...more }, tasks, context({ wait }));
     return [word, why];
   };
   assert.deepEqual(of({ reason: 'waits for job 2 to end' }), ['waiting', 'Waits for job 2 to end']);
-  assert.deepEqual(of({ array: '1-12%2', open: 12 }, [], [['3', 'waits for the limit of 2 runs at a time']]), ['waiting', 'Waits for the limit of 2 runs at a time']);
+  assert.deepEqual(of({ reason: 'waits' }, [], 'needs 4 cpus'), ['waiting', 'Needs 4 cpus']);
   assert.deepEqual(of({ open: 0, failed: 1, state: 'KILLED', outcome: 'skipped', reason: 'job 2 has not succeeded' }), ['cancelled', 'Job 2 has not succeeded']);
   assert.deepEqual(of({ open: 0, failed: 1, state: 'FINISHED' }, [task('job-3-0-0', 'TASK_FAILED', 0, { message: 'exited with 1' })]), ['failed', 'Exited with 1']);
   assert.deepEqual(of({ open: 0, failed: 1, state: 'KILLED', outcome: 'killed' }), ['killed', '']);
@@ -203,13 +167,12 @@ test('job says why it waits or has failed', () => {
 });
 
 test('cause of a failure is its last line of output', () => {
-  assert.equal(causeIn('exited with 3: pool exhausted'), 'pool exhausted');
-  assert.equal(causeIn('exited with 127 (command not found): sh: 1: x: not found'), 'sh: 1: x: not found');
-  assert.deepEqual(['Command exited with status 3', 'exited with 3: no', 'killed by SIGKILL'].map(isPlainExit), [true, false, false]);
-  const job = { id: 3, open: 0, failed: 1, state: 'FINISHED', reason: 'exited with 1', lastLine: 'KeyError: tenant' };
-  assert.equal(jobStanding(job, [], context()).why, 'KeyError: tenant');
-  const cron = { name: 'web', errorsSinceLastSuccess: 1, lastError: new Date(NOW).toISOString(), lastLine: 'No space left on device' };
-  assert.equal(cronStanding(cron, [], context()).why, 'Its last run failed: No space left on device');
+  const ended = (reason) => ({ ...task('job-3-0-0', 'TASK_FAILED', 0), statuses: [{ state: 'TASK_FAILED', reason, message: 'any text' }] });
+  const tasks = [undefined, 'REASON_COMMAND_EXECUTOR_FAILED', 'REASON_CONTAINER_LIMITATION_MEMORY'].map(ended);
+  assert.deepEqual(tasks.map(hasExited), [true, true, false]);
+  const job = { id: 3, open: 0, failed: 1, state: 'FINISHED', reason: 'any text' };
+  assert.deepEqual(tasks.map((one) => describeJob(job, [one], context()).cause), ['', '', 'any text']);
+  assert.equal(describeJob({ ...job, lastLine: 'KeyError: tenant' }, [], context()).why, 'KeyError: tenant');
 });
 
 test('failures began with a change if there were none shortly before', () => {
@@ -232,78 +195,57 @@ test('service with several instances over their memory is one row', () => {
   const item = { kind: 'service', id: '/web', name: 'web', framework: 'f', alone: true, told: {}, tasks, standing: { word: 'running', look: 'good', why: '', at: NOW } };
   const { problems } = findProblems(world({ items: [item], measured: tasks.map((one) => ({ task: one, mem: 900 })) }));
   assert.deepEqual(problems.map(({ name, href, state }) => [name, href, state]), [['web', '#/service/web', 'over its memory']]);
-  const down = { ...item, standing: { word: 'down', look: 'bad', group: 'down', why: '', at: NOW } };
-  const { problems: [only, ...more] } = findProblems(world({ items: [down], measured: [{ task: tasks[0], mem: 900 }] }));
-  assert.deepEqual([only.state, more.length], ['down', 0]);
+  const facts = withProblems(reported('service-unstable', 'degraded', 'service', '/web', { key: 'service/f//web' }));
+  const { problems: [only, ...more] } = findProblems(world({ facts, items: [item], measured: [{ task: tasks[0], mem: 900 }] }));
+  assert.deepEqual([only.state, more.length], ['unstable', 0]);
 });
 
 test('scheduled job has recovered when it has succeeded after a failure', () => {
   const times = { lastError: new Date(NOW - 20 * MIN).toISOString(), lastSuccess: new Date(NOW - 10 * MIN).toISOString() };
-  const { group, past } = cronStanding({ name: 'web', ...times, errorsSinceLastSuccess: 0 }, [], context());
-  assert.deepEqual([group, past], [undefined, 'failed, and succeeded 10 min later']);
-  assert.equal(cronStanding({ name: 'web', ...times, errorsSinceLastSuccess: 2 }, [], context()).group, 'cron');
+  assert.equal(describeCron({ name: 'web', ...times }, [], context()).past, 'failed, and succeeded 10 min later');
+  assert.equal(describeCron({ name: 'web', ...times }, [], context({ problem: reported('cron-failing') })).word, 'failing');
 });
 
-/** A healthy cluster of three masters and one framework, with changes. */
+const withProblems = (...problems) => ({ waiting: [], problems });
+/** A healthy cluster with one framework, with changes. */
 function world(more = {}) {
-  const replica = { status: 'voting', begin: 1, commit: 9, end: 9, damaged: 0, full: false };
-  const masters = ['m1', 'm2', 'm3'].map((address) => ({ name: address, address, leads: address === 'm1', replica }));
   const framework = { id: 'f', name: 'batch', connected: true, ended: null, desk: '' };
   return {
-    now: NOW, facts: { missing_agents: [], agents_aside: [], waiting: [], masters: ['m1', 'm2', 'm3'] }, masters, frameworks: [framework],
-    tasksOf: () => [], loose: () => [], tasksOn: () => [], items: [], silent: new Map(), machine: (id) => `host-${id}`, room: () => '2 CPUs', requestsOf: () => [], measured: [], dismissed: {}, muted: new Map(), ...more,
+    now: NOW, facts: withProblems(), frameworks: [framework], tasksOf: () => [], loose: () => [], items: [], machine: (id) => `host-${id}`, room: () => '2 CPUs',
+    requestsOf: () => [], measured: [], dismissed: {}, muted: new Map(), ...more,
   };
 }
 /** Title of the overview, and name and state of each problem. */
 function overview(more) {
-  const { problems, waiting } = findProblems(world(more));
-  return [summary(problems, waiting, true).title, ...problems.map(({ name, state }) => `${name} ${state}`)];
+  const { problems } = findProblems(world(more));
+  return [summary(problems, true).title, ...problems.map(({ name, state }) => `${name} ${state}`)];
 }
 
-test('all is well only if masters, machines, schedulers and work are', () => {
-  const { masters, facts, frameworks: [framework] } = world();
-  assert.deepEqual(overview({}), ['All is well']);
-  assert.equal(summary([], [], false).title, '', 'nothing is claimed before everything was checked');
-  const [dead, recovering] = [null, { ...masters[0].replica, status: 'recovering' }];
-  assert.deepEqual(overview({ masters: [masters[0], { ...masters[1], replica: dead }, masters[2]] }), ['1 master down', 'm2 down']);
-  assert.deepEqual(overview({ masters: [masters[0], { ...masters[1], replica: recovering }, masters[2]] }), ['1 master not voting', 'm2 recovering']);
-  assert.deepEqual(overview({ masters: masters.slice(0, 2) }), ['1 master down', 'm3 missing']);
-  for (const [why, title] of [['unreachable', '1 machine unreachable'], ['awaited', '1 machine awaited']]) {
-    assert.deepEqual(overview({ facts: { ...facts, missing_agents: [{ id: 'a', hostname: 'a', why }] } }), [title, `host-a ${why}`]);
-  }
-  const drain = { since_ms: 0, drained: false, mark_gone: false };
-  assert.deepEqual(overview({ facts: { ...facts, agents_aside: [{ id: 'a', drain }] } }), ['1 machine draining', 'host-a draining']);
-  assert.deepEqual(overview({ facts: { ...facts, agent_problems: [{ id: 'a', problems: [{ code: 'disk-full', text: 'the disk is full', blocks_tasks: true }] }] } }), ['1 machine needs repair', 'host-a disk full']);
-  assert.deepEqual(overview({ frameworks: [{ ...framework, desk: 'services', connected: false }] }), ['1 scheduler down', 'batch disconnected']);
-  assert.deepEqual(overview({ frameworks: [{ ...framework, desk: 'services' }], silent: new Map([['f', 'timeout']]) }), ['1 scheduler down', 'batch no answer']);
-});
-
-test('problems are ranked by impact, and recovered ones are listed apart', () => {
-  const item = (kind, id, name, standing) => ({ kind, id, name, framework: 's', alone: true, told: {}, tasks: [], standing: { why: '', at: NOW, ...standing } });
-  const items = [
-    item('job', '1', 'import', { word: 'failed', look: 'bad', group: 'job' }), item('job', '2', 'build', { word: 'failed', look: 'bad', group: 'job' }), item('job', '3', 'build', { word: 'succeeded', look: 'done' }),
-    item('service', '/b', 'b', { word: 'degraded', look: 'warn', group: 'degraded', ready: 1, wanted: 2 }), item('service', '/a', 'a', { word: 'down', look: 'bad', group: 'down', ready: 0, wanted: 1 }),
-    item('cron', 'c', 'c', { word: 'succeeded', look: 'done', past: 'failed, and succeeded 1 min later' }),
-  ];
-  const { problems, recovered, waiting } = findProblems(world({ items }));
-  assert.deepEqual(problems.map(({ name, state }) => `${name} ${state}`), ['a down, 0 of 1', 'b degraded, 1 of 2', 'import failed']);
-  assert.deepEqual(recovered.map(({ name }) => name), ['build', 'c']);
-  assert.deepEqual(summary(problems, waiting, true), { title: '1 service down', look: 'bad', rest: ['1 service degraded', '1 job failed'] });
-  const [{ key, at }] = problems.slice(-1);
-  assert.equal(findProblems(world({ items, dismissed: { [key]: at } })).problems.length, 2);
+test('problems of the master are shown by impact, also those of unknown kinds', () => {
+  const of = (...problems) => overview({ facts: withProblems(...problems) });
+  assert.deepEqual(of(), ['All is well']);
+  assert.equal(summary([], false).title, '', 'nothing is claimed before everything was checked');
+  assert.deepEqual(of(reported('agent-drained', 'note', 'machine', 'a')), ['All is well', 'a drained']);
+  assert.deepEqual(of(reported('rack-too-hot', 'new', 'rack', 'r1'), reported('master-missing', 'master', 'master', 'm2')), ['1 master down', 'm2 missing', 'r1 too hot']);
+  const lost = [1, 2, 3, 4, 5].map((n) => reported('agent-unreachable', 'machine', 'machine', `S${n}`, { key: `away/unreachable/S${n}`, omitted: n === 5 ? 10 : 0 }));
+  assert.deepEqual(of(...lost), ['15 machines unreachable', '15 machines unreachable']);
+  assert.equal(findProblems(world({ facts: withProblems(...lost) })).problems[0].key, 'away/unreachable/');
+  const items = [{ kind: 'service', id: '/a', name: 'a', framework: 's', alone: true, told: {}, tasks: [], standing: { word: 'down', ready: 0, wanted: 1 } }];
+  assert.deepEqual(overview({ items, facts: withProblems(reported('service-below-instances', 'down', 'service', '/a')) }), ['1 service down', 'a down, 0 of 1']);
 });
 
 test('equal failures are one row', () => {
-  const job = (id, name, why, ago = MIN) => ({ kind: 'job', id, name, framework: 's', alone: true, told: {}, tasks: [], standing: { word: 'failed', look: 'bad', group: 'job', why, at: NOW - ago } });
-  const rows = (items) => findProblems(world({ items })).problems.map(({ name, state, why, at }) => [name, state, why, NOW - at]);
+  const job = (id, name, why, ago = MIN, cause = why) => ({ kind: 'job', id, name, framework: 's', alone: true, told: {}, tasks: [], standing: { why, cause, at: NOW - ago } });
+  const failed = (items, more) => findProblems(world({ items, facts: withProblems(...items.map(({ id, standing }) => reported('job-failed', 'job', 'job', id, { since_ms: standing.at }))), ...more }));
+  const rows = (items) => failed(items).problems.map(({ name, state, why, at }) => [name, state, why, NOW - at]);
   assert.deepEqual(rows([job('1', 'import', 'no space'), job('2', 'import', 'timeout', 0)]), [['import', 'failed 2 times', 'timeout', 0]]);
   const many = ['c', 'a', 'b', 'd'].map((name, i) => job(String(i), name, 'no space'));
   assert.deepEqual(rows([...many, job('9', 'z', 'killed')]), [['a and 3 more', '4 failed', 'no space', MIN], ['z', 'failed', 'killed', MIN]]);
-  assert.equal(rows(['c', 'a', 'b'].map((name, i) => job(String(i), name, 'Exited with 1'))).length, 3, 'an exit code is no cause');
-  const { problems: [all], waiting } = findProblems(world({ items: many }));
-  assert.equal(summary([all], waiting, true).title, '4 jobs failed');
+  assert.equal(rows(['c', 'a', 'b'].map((name, i) => job(String(i), name, 'Exited with 1', MIN, ''))).length, 3, 'an exit code is no cause');
+  const { problems: [all] } = failed(many);
+  assert.equal(summary([all], true).title, '4 jobs failed');
   const dismissed = Object.fromEntries(all.joined.map((key) => [key, all.at]));
-  const { problems } = findProblems(world({ items: [...many, job('9', 'a', 'no space', 0)], dismissed }));
+  const { problems } = failed([...many, job('9', 'a', 'no space', 0)], { dismissed });
   assert.deepEqual(problems.map(({ name, state }) => [name, state]), [['a', 'failed']], 'a new failure does not bring back the dismissed ones');
 });
 
@@ -311,7 +253,7 @@ test('muted problem is listed apart until its time is over or it succeeds', () =
   const item = (lastSuccess) => ({ kind: 'cron', id: 'c', name: 'c', framework: 's', alone: true, told: { lastSuccess }, tasks: [], standing: { word: 'failing', look: 'bad', group: 'cron', why: '', at: NOW } });
   const rows = (until, lastSuccess) => {
     const muted = new Map([['cron/s/c', { at: NOW - 10 * MIN, until }]]);
-    const { problems, recovered } = findProblems(world({ items: [item(lastSuccess)], muted }));
+    const { problems, recovered } = findProblems(world({ items: [item(lastSuccess)], facts: withProblems(reported('cron-failing', 'cron', 'cron', 'c')), muted }));
     return [problems.length, recovered[0]?.muted];
   };
   assert.deepEqual(rows(NOW + MIN), [0, true]);
@@ -332,27 +274,13 @@ test('task that uses much more memory than it has requested is a problem', () =>
   assert.deepEqual(of(100), ['All is well']);
 });
 
-test('requested tasks wait with the reasons of the master', () => {
-  const waiting = (why) => {
-    const requestsOf = () => [{ id: '3', name: 'job 3', why }];
-    const facts = { ...world().facts, waiting: [{ framework_id: 'f', reasons: [], requests: [{ name: 'job 3' }] }] };
-    const found = findProblems(world({ frameworks: [{ id: 'f', name: 'jobs', connected: true, ended: null, desk: 'jobs' }], facts, requestsOf }));
-    return found.waiting.map(({ name, href, normal }) => [name, href, normal]);
-  };
-  assert.deepEqual(waiting('needs 4 cpus, but 3 agents are full'), [['job 3', '#/job/3', false]]);
-  assert.deepEqual(waiting('waits for job 2 to end'), [['job 3', '#/job/3', true]]);
-  assert.deepEqual(waiting('waits for offers'), [['job 3', '#/job/3', true]]);
-});
-
-test('waiting work is read from the lines of schedulers', () => {
-  assert.deepEqual(readWait('jobs', 'job 3 render and 9 like it: waits for the limit of 2 runs at a time'), { id: '3', name: 'render and 9 more', why: 'waits for the limit of 2 runs at a time' });
-  assert.deepEqual(readWait('services', '/shop/web: 1 instance waits for offers'), { id: '/shop/web', name: 'shop/web', why: '1 instance waits for offers' });
-  assert.deepEqual(readWait('', 'waits: for its input'), { id: '', name: '', why: 'waits: for its input' });
-  const waiting = (line) => overview({ frameworks: [{ id: 'f', name: 'jobs', connected: true, ended: null, desk: 'jobs' }], facts: { ...world().facts, waiting: [{ framework_id: 'f', reasons: [line] }] } })[0];
-  const idle = findProblems(world({ frameworks: [{ id: 'f', name: 'spark', since: 0, connected: true, ended: null, desk: '' }], facts: { ...world().facts, taking_offers: [{ framework_id: 'f', roles: ['*'] }] } }));
+test('waiting work is listed with the reasons of the master and of its framework', () => {
+  const facts = { waiting: [{ framework_id: 'f', reasons: ['job 4: waits'], requests: [{ name: 'job 3' }] }] };
+  const requestsOf = () => [{ id: '3', name: 'job 3', why: 'needs 4 cpus' }];
+  const { waiting } = findProblems(world({ frameworks: [{ id: 'f', name: 'jobs', connected: true, ended: null, desk: 'jobs' }], facts, requestsOf }));
+  assert.deepEqual(waiting.map(({ name, href, why }) => [name, href, why]), [['job 3', '#/job/3', 'needs 4 cpus'], ['jobs', '#/framework/f', 'job 4: waits']]);
+  const idle = findProblems(world({ frameworks: [{ id: 'f', name: 'spark', since: 0, connected: true, ended: null, desk: '' }], facts: { taking_offers: [{ framework_id: 'f', roles: ['*'] }] } }));
   assert.match(idle.waiting[0].why, /accepts offers, but runs nothing.*2 CPUs/);
-  assert.equal(waiting('job 3 a: waits for an agent with cpus:4 free'), '1 item waiting');
-  assert.equal(waiting('job 3 a: waits for the limit of 2 runs at a time'), 'All is well');
 });
 
 test('state of the cluster follows the events of the master', () => {
@@ -431,22 +359,6 @@ test('machine of a large cluster keeps its tasks when it reconnects, and slow re
   reconnect();
   assert.equal(requestsAfter(0), 3);
   apply({ type: 'SUBSCRIBED', subscribed: { get_state: { get_tasks: {}, get_frameworks: {}, get_agents: {} } } });
-});
-
-test('service of which not all tasks are known is judged by the numbers of its scheduler', () => {
-  const counted = (tasksHealthy, more = {}) => judged(app(9, { healthChecks: [{}], tasksRunning: 9, tasksStaged: 0, tasksHealthy, tasksUnhealthy: 9 - tasksHealthy, ...more }), [], context({ partial: true }));
-  assert.deepEqual(counted(9), ['running', '']);
-  assert.deepEqual(counted(8), ['degraded', '1 instance is not ready']);
-  assert.deepEqual(counted(0, { lastTaskFailure: { message: 'no room' } }), ['down', 'No room']);
-});
-
-test('complete instances of a service are not missing', () => {
-  for (const partial of [false, true]) {
-    const complete = (instances, tasksComplete) => judged(app(instances, { tasksRunning: 0, tasksStaged: 0, tasksUnhealthy: 0, tasksComplete }), [], context({ partial }));
-    assert.deepEqual(complete(1, 1), ['complete', '']);
-    assert.equal(complete(2, 1)[0], 'degraded');
-    assert.equal(complete(1, 0)[0], 'down');
-  }
 });
 
 test('direction of a name does not affect the sentence around it', () => {

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use agent::NO_IMAGE;
-use services::path::PathId;
-use services::version::Version;
-use services::view::{AppView, TaskView};
+use api::work::Wait;
+use types::Reason;
+
+use crate::path::PathId;
+use crate::version::Version;
+use crate::view::{AppView, TaskView};
 
 /// Time for which instances without health checks have to run.
 const STEADY: Duration = Duration::from_secs(2);
@@ -14,22 +16,27 @@ const STEADY: Duration = Duration::from_secs(2);
 const FAILURES: usize = 3;
 /// Time for which programs may fail during a deployment: they may need others that are still starting.
 const FAILING: Duration = Duration::from_secs(60);
+/// Duration of a failed launch that is not repeated, in milliseconds: the agent has already repeated its downloads.
+const SLOW_LAUNCH_MS: u64 = 5_000;
 /// Maximum time to observe apps after their deployment.
 const OBSERVED: Duration = Duration::from_secs(20);
 
 /// The state of a change.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::commands) enum Outcome {
+#[non_exhaustive]
+pub enum Outcome {
     /// All instances work.
     Works,
     /// This is not certain yet.
     Open,
     /// An app fails. The text says how, and why.
     Fails(PathId, String),
+    /// An app lacks instances, although none fails and no deployment changes it. The text says what it waits for.
+    Unready(PathId, String),
 }
 
-/// Returns the apps that have to work after a change: those that it defines, and the unchanged ones of its deployment.
-pub(super) fn judged<'a>(
+/// Returns the apps that have to work after a change: those that it defines, and the unchanged ones among `deployed`.
+pub fn judged<'a>(
     apps: &'a [AppView],
     version: Version,
     deployed: &'a BTreeSet<PathId>,
@@ -40,13 +47,13 @@ pub(super) fn judged<'a>(
 }
 
 /// Returns whether an app has an instance whose agent does not answer.
-pub(super) fn has_away(view: &AppView) -> bool {
+pub fn has_away(view: &AppView) -> bool {
     view.tasks.iter().any(|it| it.state == "TASK_UNREACHABLE")
 }
 
 /// Observes the apps of a change.
 #[derive(Debug, Default)]
-pub(in crate::commands) struct Observer {
+pub struct Observer {
     /// Failed instances of each app, and the time of the first failure.
     failed: BTreeMap<PathId, (BTreeSet<String>, Duration)>,
     /// Instances of each app, and the time since which they have been the same.
@@ -58,7 +65,7 @@ pub(in crate::commands) struct Observer {
 impl Observer {
     /// Adds a view of the apps of the change `version`. `now` is the time since the change, and `is_complete` tells whether
     /// its deployment has ended.
-    pub(in crate::commands) fn look<'a>(
+    pub fn look<'a>(
         &mut self,
         apps: impl IntoIterator<Item = &'a AppView>,
         version: Version,
@@ -71,34 +78,52 @@ impl Observer {
         let is_late = self
             .complete
             .is_some_and(|complete| now - complete >= OBSERVED);
-        let (mut all_work, mut is_away, mut failing) = (is_complete, false, None);
+        let (mut all_work, mut is_open, mut failing, mut unready) =
+            (is_complete, false, None, None);
         for view in apps {
+            let id = &view.app.id;
+            // An unchanged app can belong to an earlier deployment.
+            let is_complete = is_complete && view.deployment.is_none();
+            let is_late = is_late && is_complete;
             let works = self.is_steady(view, is_complete, now);
             all_work &= works;
             if works {
-                self.failed.remove(&view.app.id);
+                self.failed.remove(id);
                 continue;
             }
-            is_away |= has_away(view);
+            is_open |= !is_late || has_away(view);
+            if view.lacks_instances() {
+                let (ready, wanted, waits) =
+                    (view.ready(), view.app.instances, view.waits.join("; "));
+                let text = format!("has {ready} of {wanted} instances ready: {waits}");
+                unready.get_or_insert(Outcome::Unready(id.clone(), text));
+            }
             let failure = view.failure.as_ref().filter(|it| it.at_ms >= version.0);
             let Some(failure) = failure else { continue };
             let first = || (BTreeSet::new(), now);
-            let (ids, since) = self.failed.entry(view.app.id.clone()).or_insert_with(first);
+            let (ids, since) = self.failed.entry(id.clone()).or_insert_with(first);
             ids.insert(failure.task_id.clone());
             // Other apps do not help if a program cannot be started at all.
             let is_certain = is_complete || failure.is_unstarted || now - *since >= FAILING;
-            // Agents have repeated their requests to the registry before they report a missing image.
-            let how = match failure.message.starts_with(NO_IMAGE) {
-                true => "does not start",
-                false if ids.len() >= FAILURES && is_certain || is_late => "fails again and again",
-                false => continue,
-            };
-            failing.get_or_insert((view.app.id.clone(), format!("{how}: {}", failure.message)));
+            let is_launch = failure.reason == Some(Reason::ContainerLaunchFailed);
+            let was_slow = is_launch && failure.at_ms >= failure.launched_ms + SLOW_LAUNCH_MS;
+            if ids.len() >= FAILURES && is_certain || is_late || was_slow {
+                let how = if is_launch {
+                    "does not start"
+                } else {
+                    "fails again and again"
+                };
+                failing.get_or_insert(Outcome::Fails(
+                    id.clone(),
+                    format!("{how}: {}", failure.message),
+                ));
+            }
         }
         match failing {
-            Some((app, reason)) => Outcome::Fails(app, reason),
-            None if all_work || is_late && !is_away => Outcome::Works,
-            None => Outcome::Open,
+            Some(failing) => failing,
+            None if all_work => Outcome::Works,
+            None if is_open || !is_late => Outcome::Open,
+            None => unready.unwrap_or(Outcome::Works),
         }
     }
 
@@ -123,13 +148,38 @@ impl Observer {
     }
 }
 
+/// Selects the reasons that are printed while a command waits.
+#[derive(Debug, Default)]
+pub struct Progress {
+    printed: BTreeSet<String>,
+    has_failed: bool,
+}
+
+impl Progress {
+    /// Returns a line about an app, unless it has been returned before. An app that fails again and again is reported once
+    /// for each reason.
+    pub fn news(&mut self, app: &PathId, reasons: &[Wait]) -> Option<String> {
+        let failed = reasons.iter().find(|it| it.code == Wait::RETRY);
+        self.has_failed |= failed.is_some();
+        let shown = failed.map_or(reasons, std::slice::from_ref);
+        let texts: Vec<&str> = shown.iter().map(|it| it.text.as_str()).collect();
+        let line = format!("{app}: {}", texts.join("; "));
+        (!shown.is_empty() && self.printed.insert(line.clone())).then_some(line)
+    }
+
+    /// Returns whether an instance of any app has failed.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use services::app::read_app;
-    use services::scheduler::Failure;
 
     use super::*;
+    use crate::app::read_app;
+    use crate::scheduler::Failure;
 
     const VERSION: Version = Version(1_000);
 
@@ -168,15 +218,13 @@ mod tests {
             deployment: None,
             failure: failed.map(|id| Failure {
                 task_id: id.to_owned(),
-                state: "TASK_FAILED".to_owned(),
                 message: "exited with 1".to_owned(),
-                hostname: String::new(),
-                agent_id: String::new(),
                 at_ms: 1_500,
                 config: VERSION,
-                is_unstarted: false,
+                ..Failure::default()
             }),
             waits: Vec::new(),
+            reasons: Vec::new(),
             published: Vec::new(),
             app,
         }
@@ -219,7 +267,7 @@ mod tests {
             works(view(&["2"], Some("1"), false), &[0.1, 2.2]),
             [false, true]
         );
-        assert_eq!(works(view(&[], None, false), &[0.1, 21.0]), [false, true]);
+        assert_eq!(works(view(&[], None, false), &[0.1, 21.0]), [false, false]);
         let mut away = view(&["1"], None, true);
         (away.tasks[0].ready, away.tasks[0].state) = (false, "TASK_UNREACHABLE".to_owned());
         assert_eq!(works(away, &[0.1, 21.0]), [false, false]);
@@ -283,12 +331,63 @@ mod tests {
     }
 
     #[test]
-    fn missing_image_is_reported_at_once() {
-        let mut view = view(&[], Some("1"), true);
-        let failure = view.failure.as_mut().unwrap();
-        failure.message = format!("{NO_IMAGE}: status 404");
-        let outcome = Observer::default().look(&[view], VERSION, false, seconds(1.0));
-        let why = "does not start: Failed to provision the image: status 404".to_owned();
-        assert_eq!(outcome, Outcome::Fails("/web".parse().unwrap(), why));
+    fn launch_that_fails_slowly_is_reported_at_once() {
+        for (launched_ms, fails) in [(1_000, true), (8_000, false)] {
+            let mut view = view(&[], Some("1"), true);
+            let failure = view.failure.as_mut().unwrap();
+            failure.reason = Some(Reason::ContainerLaunchFailed);
+            (failure.launched_ms, failure.at_ms) = (launched_ms, 9_000);
+            let outcome = Observer::default().look(&[view], VERSION, false, seconds(9.0));
+            assert_eq!(matches!(outcome, Outcome::Fails(..)), fails);
+        }
+    }
+
+    #[test]
+    fn app_that_is_not_ready_never_works() {
+        let outcome = |deployment: Option<&str>| {
+            let mut views = [view(&["1"], None, true)];
+            views[0].tasks[0].ready = false;
+            views[0].deployment = deployment.map(|id| id.parse().unwrap());
+            let mut observer = Observer::default();
+            assert_eq!(
+                observer.look(&views, VERSION, true, seconds(0.1)),
+                Outcome::Open
+            );
+            observer.look(&views, VERSION, true, seconds(21.0))
+        };
+        assert!(matches!(outcome(None), Outcome::Unready(..)));
+        assert_eq!(
+            outcome(Some("3")),
+            Outcome::Open,
+            "an earlier deployment continues"
+        );
+    }
+
+    #[test]
+    fn progress_follows_codes_whatever_the_texts_are() {
+        let retry = "failed (x), next attempt in 2 s";
+        for (starts, fails) in [
+            ("waits for 1 instance to start", retry),
+            (retry, "a"),
+            ("b", ""),
+        ] {
+            let (mut progress, app) = (Progress::default(), "/web".parse().unwrap());
+            let reasons = [
+                Wait::new(Wait::STARTING, starts),
+                Wait::new(Wait::RETRY, fails),
+            ];
+            assert_eq!(
+                progress.news(&app, &reasons[..1]),
+                Some(format!("/web: {starts}"))
+            );
+            assert_eq!(progress.news(&app, &reasons[..1]), None);
+            assert!(!progress.has_failed());
+            assert_eq!(
+                progress.news(&app, &reasons),
+                Some(format!("/web: {fails}"))
+            );
+            assert_eq!(progress.news(&app, &reasons[1..]), None);
+            assert!(progress.has_failed());
+        }
     }
 }

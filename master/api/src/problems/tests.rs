@@ -1,9 +1,10 @@
-use api::master::{AgentCondition, AgentProblem, AgentState, FrameworkState, SetAside};
-use api::services::{MachinePort, OtherMachines, PortOfMachines, PortState};
-use election::MasterRole as Role;
 use types::{Attributes, FrameworkInfo, Labels, Resources};
 
 use super::*;
+use crate::ensemble::MasterRole as Role;
+use crate::master::{AgentCondition, AgentProblem, AgentState, FrameworkState, OperatorChange};
+use crate::services::{MachinePort, OtherMachines, PortOfMachines, PortState, PublishedSummary};
+use crate::work::{Failure, Wait, kind, state};
 
 const NOW_MS: u64 = 1_000_000_000;
 
@@ -33,18 +34,40 @@ fn master(port: u16, role: Role) -> MasterState {
     master
 }
 
-fn service(id: &str, ready: u64, deploying: bool) -> Service {
-    Service {
-        id: id.to_owned(),
-        ready,
-        instances: 3,
-        deploying,
-        failure: None,
-        published: Vec::new(),
+pub(super) fn service(id: &str, ready: u64, deploying: bool) -> WorkStatus {
+    let mut service = WorkStatus::of_service(id, (ready, 3), deploying, None);
+    service.since_ms = NOW_MS;
+    service
+}
+
+fn failed(id: &str, ready: u64, deploying: bool, count: u64) -> WorkStatus {
+    let failure = Failure::new("exited with 1", NOW_MS, count);
+    WorkStatus::of_service(id, (ready, 3), deploying, Some(failure))
+}
+
+fn answered(answer: Result<WorkReport, Unlisted>) -> Facts {
+    let report = SchedulerReport::new("f".parse().unwrap(), "marathon".to_owned(), answer);
+    Facts {
+        schedulers: vec![report],
+        now_ms: NOW_MS,
+        ..Facts::default()
     }
 }
 
-fn codes(facts: &Facts<'_>) -> Vec<String> {
+pub(super) fn reported(work: impl Into<Vec<WorkStatus>>) -> Facts {
+    answered(Ok(work.into().into()))
+}
+
+/// Returns the code and the group of each problem, after `!` or `-`.
+fn verdicts(facts: &Facts) -> String {
+    let verdict = |it: Problem| {
+        let mark = &lines(std::slice::from_ref(&it))[0][..1];
+        format!("{mark} {} {}", it.code, it.group)
+    };
+    Vec::from_iter(facts.problems().into_iter().map(verdict)).join(", ")
+}
+
+fn codes(facts: &Facts) -> Vec<String> {
     let problems = facts.problems().into_iter();
     problems.map(|problem| problem.code).collect()
 }
@@ -54,29 +77,103 @@ fn healthy_and_fresh_clusters_have_no_problems() {
     assert_eq!(Facts::default().problems(), []);
     let agents = [agent("a", AgentState::Active, AgentCondition::default())];
     let masters = [master(1, Role::Leads), master(2, Role::Follows)];
-    let services = [service("/web", 3, false)];
     let facts = Facts {
-        agents: &agents,
-        masters: &masters,
-        services: &services,
-        ..Facts::default()
+        agents: agents.to_vec(),
+        masters: masters.to_vec(),
+        ..reported([service("/web", 3, false)])
     };
     assert_eq!(facts.problems(), []);
 }
 
 #[test]
-fn failing_update_is_a_problem_while_the_previous_version_serves() {
-    for (deploying, count) in [(true, 1), (false, 0)] {
-        let services = [Service {
-            failure: Some("exit code 1".to_owned()),
-            ..service("/web", 3, deploying)
-        }];
-        let facts = Facts {
-            services: &services,
-            ..Facts::default()
-        };
-        assert_eq!(codes(&facts).len(), count);
+fn work_is_judged_by_its_state_and_not_by_its_texts() {
+    let late = |ready, wait: &str| WorkStatus {
+        since_ms: NOW_MS - 60_000,
+        waits: vec![Wait::new(wait, "")],
+        ..service("/web", ready, true)
+    };
+    let volume = |is_orphaned| WorkStatus::of_volume("db.1.data", "/db", "n1", is_orphaned);
+    let other = |kind, state| WorkStatus::new(kind, "7", state);
+    for (mut work, verdict) in [
+        (service("/web", 0, false), "! service-below-instances down"),
+        (
+            service("/web", 2, false),
+            "! service-below-instances degraded",
+        ),
+        (
+            service("/web", 0, true),
+            "! service-below-instances starting",
+        ),
+        (service("/web", 2, true), "- service-below-instances note"),
+        (service("/web", 3, true), ""),
+        (late(0, Wait::RESOURCES), "! service-below-instances down"),
+        (late(3, Wait::RESOURCES), "- deployment-stuck stuck"),
+        (late(3, Wait::TURN), ""),
+        (
+            failed("/web", 3, true, 1),
+            "! service-below-instances stuck",
+        ),
+        (failed("/web", 3, false, 2), ""),
+        (failed("/web", 3, false, 3), "- service-unstable degraded"),
+        (volume(false), "! volume-undecided other"),
+        (volume(true), "- volume-undecided note"),
+        (other(kind::JOB, state::FAILED), "- job-failed job"),
+        (
+            other(kind::JOB, state::CANCELLED),
+            "- job-cancelled cancelled",
+        ),
+        (other(kind::CRON, state::FAILING), "- cron-failing cron"),
+        (other("stream", "lagging"), "- work-reported other"),
+    ] {
+        for text in [
+            "",
+            "failed (x), next attempt in 2 s",
+            "/db, which is deployed first",
+        ] {
+            work.waits
+                .iter_mut()
+                .for_each(|it| it.text = text.to_owned());
+            work.failure
+                .iter_mut()
+                .for_each(|it| it.text = text.to_owned());
+            assert_eq!(verdicts(&reported([work.clone()])), verdict, "{work:?}");
+        }
     }
+    let keys = reported([service("/web", 0, false)]).problems();
+    assert_eq!(keys[0].key, "service/f//web", "mutes are stored by it");
+}
+
+#[test]
+fn scheduler_whose_work_is_unknown_never_counts_as_healthy() {
+    for (why, verdict) in [
+        (Unlisted::Late, "! scheduler-silent scheduler"),
+        (
+            Unlisted::Failed("500".to_owned()),
+            "! scheduler-error scheduler",
+        ),
+        (Unlisted::Forbidden, "- scheduler-unchecked other"),
+        (Unlisted::Unsupported, "- scheduler-unchecked other"),
+    ] {
+        assert_eq!(verdicts(&answered(Err(why))), verdict);
+    }
+    let many = reported(vec![service("/web", 3, false); 1_001]);
+    assert_eq!(verdicts(&many), "- work-omitted other");
+}
+
+#[test]
+fn tasks_that_lack_resources_for_a_minute_are_a_notice() {
+    let waiting = |age_ms, waits_for: Option<&str>| {
+        let mut request = TaskRequest::new("job 3", Resources::new(), 1);
+        (request.since_ms, request.waits_for) = (Some(NOW_MS - age_ms), waits_for.map(Into::into));
+        let requests = vec![("f".parse().unwrap(), request)];
+        verdicts(&Facts {
+            requests,
+            ..reported([])
+        })
+    };
+    assert_eq!(waiting(60_000, None), "- work-waiting waiting");
+    assert_eq!(waiting(59_000, None), "");
+    assert_eq!(waiting(60_000, Some("job 2 to end")), "");
 }
 
 #[test]
@@ -85,13 +182,21 @@ fn masters_that_will_fail_are_problems() {
     masters[0].role = Role::Leads;
     masters[1].is_cut_off = true;
     masters[2].slowest_write_ms = Some(6_200);
+    masters[3].damaged = 2;
     masters[3].certificate_expires = Some(NOW_MS / 1_000 + 3 * 86_400);
     let facts = Facts {
-        masters: &masters,
+        masters: masters.to_vec(),
+        listed_masters: (1..=5).map(|port| ([10, 0, 0, 1], port).into()).collect(),
         now_ms: NOW_MS,
         ..Facts::default()
     };
-    let expected = ["master-cut-off", "master-disk-slow", "master-certificate"];
+    let expected = [
+        "master-cut-off",
+        "master-disk-slow",
+        "master-certificate",
+        "master-log-damaged",
+        "master-not-member",
+    ];
     assert_eq!(codes(&facts), expected);
     let text = lines(&facts.problems()).join("\n");
     for part in [
@@ -130,7 +235,7 @@ fn problems_with_the_largest_impact_come_first() {
         ..AgentCondition::default()
     };
     let drained = AgentCondition {
-        set_aside: Some(SetAside {
+        set_aside: Some(OperatorChange {
             by: Some("alice".to_owned()),
             since_ms: Some(NOW_MS - 7_200_000),
         }),
@@ -149,15 +254,12 @@ fn problems_with_the_largest_impact_come_first() {
         service("/half", 1, false),
         service("/none", 0, false),
         service("/new", 1, true),
-        Service {
-            failure: Some("Command exited with status 1".to_owned()),
-            ..service("/bad", 0, true)
-        },
+        failed("/bad", 0, true, 1),
     ];
     let frameworks = [FrameworkSummary {
         info: FrameworkInfo {
             id: Some("f".parse().unwrap()),
-            labels: Labels::new().with(sdk::desk::LABEL, "cron"),
+            labels: Labels::new().with(DESK_LABEL, "cron"),
             ..FrameworkInfo::new("chronos")
         },
         pid: None,
@@ -168,18 +270,15 @@ fn problems_with_the_largest_impact_come_first() {
         registered_ms: 0,
     }];
     let facts = Facts {
-        programs: &[],
-        agents: &agents,
-        frameworks: &frameworks,
-        masters: &masters,
-        master_started_ms: 0,
-        certificate_expires: None,
-        services: &services,
-        unlisted: &[("marathon".to_owned(), Unlisted::Late)],
-        undecided: &[],
-        are_masters_unknown: false,
-        uploads: None,
-        now_ms: NOW_MS,
+        agents: agents.to_vec(),
+        frameworks: frameworks.to_vec(),
+        masters: masters.to_vec(),
+        schedulers: [
+            reported(services).schedulers,
+            answered(Err(Unlisted::Late)).schedulers,
+        ]
+        .concat(),
+        ..reported([])
     };
     let problems = facts.problems();
     let text = lines(&problems).join("\n");
@@ -219,8 +318,8 @@ fn problems_with_the_largest_impact_come_first() {
         ..frameworks[0].clone()
     };
     let replaced = Facts {
-        frameworks: &[frameworks[0].clone(), successor],
-        ..facts
+        frameworks: vec![frameworks[0].clone(), successor],
+        ..facts.clone()
     };
     let text = lines(&replaced.problems()).join("\n");
     assert!(
@@ -245,7 +344,7 @@ fn framework_that_holds_offers_is_named_once() {
     };
     let agents = ["a", "b"].map(|name| agent(name, AgentState::Active, condition.clone()));
     let facts = Facts {
-        agents: &agents,
+        agents: agents.to_vec(),
         ..Facts::default()
     };
     let problems = facts.problems();
@@ -263,11 +362,11 @@ fn lost_agent_is_no_problem_once_its_machine_has_a_new_one() {
         agent("a2", AgentState::Active, AgentCondition::default()),
     ];
     let facts = Facts {
-        agents: &agents,
+        agents: agents.to_vec(),
         ..Facts::default()
     };
     assert_eq!(facts.problems(), []);
-    let agents = &agents[..1];
+    let agents = agents[..1].to_vec();
     assert_eq!(codes(&Facts { agents, ..facts }), ["agent-unreachable"]);
 }
 
@@ -275,33 +374,16 @@ fn lost_agent_is_no_problem_once_its_machine_has_a_new_one() {
 fn many_problems_of_one_kind_are_counted() {
     let lost = agent("a", AgentState::Unreachable, AgentCondition::default());
     let facts = Facts {
-        agents: &vec![lost; 100],
+        agents: vec![lost; 2_000],
         ..Facts::default()
     };
     let lines = lines(&facts.problems());
     assert_eq!(lines.len(), PRINTED_MAX + 1);
-    assert_eq!(lines[PRINTED_MAX], "! and 95 more (agent-unreachable)");
+    assert_eq!(lines[PRINTED_MAX], "! and 1995 more (agent-unreachable)");
 }
 
 #[test]
-fn only_served_clients_count_as_no_failure() {
-    let fails = |services: &[Service], unlisted: &[(String, Unlisted)]| {
-        let facts = Facts {
-            services,
-            unlisted,
-            ..Facts::default()
-        };
-        let problems = facts.problems();
-        assert_eq!(problems.len(), 1, "{problems:?}");
-        any_failed(&problems)
-    };
-    assert!(fails(&[service("/db", 0, true)], &[]));
-    assert!(!fails(&[service("/web", 2, true)], &[]));
-
-    let unlisted = |why| [("marathon".to_owned(), why)];
-    assert!(fails(&[], &unlisted(Unlisted::Failed("500".to_owned()))));
-    assert!(!fails(&[], &unlisted(Unlisted::Forbidden)));
-
+fn closed_port_is_a_problem() {
     let machine = |state| MachinePort {
         agent_id: "S1".parse().unwrap(),
         hostname: "n1".to_owned(),
@@ -310,7 +392,7 @@ fn only_served_clients_count_as_no_failure() {
     let open = PublishedSummary {
         port: PortOfMachines {
             number: 8000,
-            protocol: api::services::Protocol::Tcp,
+            protocol: crate::services::Protocol::Tcp,
         },
         taken_by: None,
         used_by: None,
@@ -322,25 +404,10 @@ fn only_served_clients_count_as_no_failure() {
     taken.taken_by = Some("/other".to_owned());
     elsewhere.others.closed = 2;
     for port in [closed, taken, elsewhere] {
-        let web = Service {
-            published: vec![open.clone(), port],
+        let web = WorkStatus {
+            closed_ports: vec![open.clone(), port],
             ..service("/web", 3, false)
         };
-        assert!(fails(&[web], &[]));
+        assert_eq!(verdicts(&reported([web])), "! service-port-closed degraded");
     }
-}
-
-#[test]
-fn second_copy_of_the_data_of_a_service_is_a_failure() {
-    let fails = |unused: Option<&str>| {
-        let volume = serde_json::json!({"id": "db.1.data", "app": "/db", "unused": unused, "undecided": true});
-        let facts = Facts {
-            undecided: &[serde_json::from_value(volume).unwrap()],
-            ..Facts::default()
-        };
-        assert_eq!(codes(&facts), ["volume-undecided"]);
-        any_failed(&facts.problems())
-    };
-    assert!(fails(None));
-    assert!(!fails(Some("removed")));
 }

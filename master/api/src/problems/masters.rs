@@ -1,9 +1,8 @@
 //! Problems of masters.
 
-use api::certificates::expires_soon;
-use election::{MasterRole, MasterState};
-
-use super::{Facts, Problem, SYNC, Severity, clock, new};
+use super::{Facts, Problem, SYNC, Subject, clock, group};
+use crate::certificates::expires_soon;
+use crate::ensemble::{MasterRole, MasterState};
 
 /// Duration of a write to the disk of a master that is reported, in milliseconds. Usual disks need 10 ms.
 const SLOW_WRITE_MS: u64 = 1_000;
@@ -12,7 +11,7 @@ const SLOW_WRITE_MS: u64 = 1_000;
 const RENEW: &str =
     "Replace the files: `tepui certs --help`. They are read again without a restart";
 
-impl Facts<'_> {
+impl Facts {
     pub(super) fn of_masters(&self) -> Vec<Problem> {
         let votes = |master: &&MasterState| {
             matches!(master.role, MasterRole::Leads | MasterRole::Follows) && !master.disk_full
@@ -25,10 +24,26 @@ impl Facts<'_> {
             Some(spare) => format!("{spare} more may fail"),
         };
         let mut found = Vec::new();
-        for master in self.masters {
+        for master in &self.masters {
             let name = master.name();
+            let (it, key) = (
+                Subject::new("master", &name),
+                format!("master/{}", master.address),
+            );
+            if master.damaged > 0 {
+                let text = format!(
+                    "master {name} restores damaged entries of its log from the others: check its disk"
+                );
+                found.push(it.notice("master-log-damaged", group::OTHER, text));
+            }
             let mut add = |code: &str, text: String| {
-                found.push(new(code, Severity::Problem, &name, text));
+                found.push(match code {
+                    "master-missing" => it.problem(code, group::MASTER, text).with_key(key.clone()),
+                    "master-not-voting" | "master-disk-full" => {
+                        it.problem(code, group::VOTER, text).with_key(key.clone())
+                    }
+                    _ => it.problem(code, group::OTHER, text),
+                });
             };
             if master.disk_full {
                 let text = format!(
@@ -86,16 +101,35 @@ impl Facts<'_> {
                 add("master-clock", text);
             }
         }
-        if self.are_masters_unknown {
+        // The address of a member can differ from the one in --masters, so the numbers are compared first.
+        if (1..self.listed_masters.len()).contains(&count) {
+            let is_member = |address| self.masters.iter().any(|it| it.address == address);
+            for address in self.listed_masters.iter().filter(|it| !is_member(**it)) {
+                let text = format!(
+                    "master {address} is in --masters, but not a member of the log, so it does not vote: see `tepui log status`"
+                );
+                let notice = Subject::new("master", &address.to_string()).notice(
+                    "master-not-member",
+                    group::VOTER,
+                    text,
+                );
+                found.push(notice.with_key(format!("master/{address}")));
+            }
+        }
+        if count == 0 && self.listed_masters.len() > 1 {
             let text = "the other masters were not checked: upgrade the leading one, or use the secret of the cluster";
-            let text = text.to_owned();
-            found.push(new("masters-unchecked", Severity::Notice, "masters", text));
+            let it = Subject::new("master", "masters");
+            found.push(it.notice("masters-unchecked", group::OTHER, text.to_owned()));
         }
         if self.masters.is_empty()
             && let Some(time) = self.certificate(self.certificate_expires)
         {
             let text = format!("the certificate of the master {time}. {RENEW}");
-            found.push(new("master-certificate", Severity::Problem, "master", text));
+            found.push(Subject::new("master", "master").problem(
+                "master-certificate",
+                group::OTHER,
+                text,
+            ));
         }
         let rank = |problem: &Problem| match problem.code.as_str() {
             "master-disk-full" => 0,

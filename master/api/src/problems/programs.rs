@@ -1,21 +1,23 @@
 //! Problems of the stores of deployed programs.
 
 use serde::{Deserialize, Serialize};
-use services::scheduler::AbsentSlot;
 
-use super::{Facts, Problem, Severity, new};
+use super::{Facts, Problem, Subject, group};
 
 /// The state of a store, as its replicas report it over HTTP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "condition", rename_all = "kebab-case")]
-pub(crate) enum StoreState {
+#[non_exhaustive]
+pub enum StoreState {
     /// The store works. Sizes are in bytes.
     Serving {
+        /// Size of the data.
         bytes: u64,
         /// `None`: no limit.
         limit: Option<u64>,
         /// Size of the posts that wait or have failed.
         mail_bytes: u64,
+        /// True if the data or the posts are near their limit.
         is_nearly_full: bool,
     },
     /// No replica has data.
@@ -27,22 +29,9 @@ pub(crate) enum StoreState {
     Unavailable,
 }
 
-/// A deployed program that has hosts.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Program {
-    pub(crate) name: String,
-    /// Id of its group, such as `/bank`.
-    pub(crate) group: String,
-    pub(crate) replicas: u32,
-    /// Replicas whose machine is away, or has lost their volume.
-    pub(crate) absent: Vec<AbsentSlot>,
-    /// `None`: no replica has answered.
-    pub(crate) state: Option<StoreState>,
-}
-
 impl StoreState {
     /// Describes how full the store is. `None`: it does not serve.
-    pub(crate) fn usage(&self) -> Option<String> {
+    pub fn usage(&self) -> Option<String> {
         let StoreState::Serving {
             bytes,
             limit,
@@ -52,9 +41,13 @@ impl StoreState {
         else {
             return None;
         };
-        let of_limit = limit
-            .filter(|limit| *limit > 0)
-            .map(|limit| format!(" of {} ({} %)", size(limit), bytes * 100 / limit));
+        let of_limit = limit.filter(|limit| *limit > 0).map(|limit| {
+            format!(
+                " of {} ({} %)",
+                size(limit),
+                bytes.saturating_mul(100) / limit
+            )
+        });
         Some(format!(
             "{}{}, with {} of posts",
             size(bytes),
@@ -64,7 +57,7 @@ impl StoreState {
     }
 
     /// Says what is wrong with the store of a program, and what to do. `None`: nothing is.
-    pub(crate) fn trouble(&self, name: &str, group: &str) -> Option<String> {
+    pub fn trouble(&self, name: &str, group: &str) -> Option<String> {
         Some(match self {
             StoreState::Serving {
                 is_nearly_full: false,
@@ -92,52 +85,53 @@ impl StoreState {
 }
 
 fn size(bytes: u64) -> String {
-    match bytes < 1 << 20 {
-        true => format!("{} KiB", bytes.div_ceil(1 << 10)),
-        false => format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20)),
+    match bytes {
+        ..0x10_0000 => format!("{} KiB", bytes.div_ceil(1 << 10)),
+        _ => format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20)),
     }
 }
 
-impl Facts<'_> {
+impl Facts {
     pub(super) fn of_programs(&self) -> Vec<Problem> {
         let mut found = Vec::new();
-        for Program {
-            name,
-            group,
-            replicas,
-            absent,
-            state,
-        } in self.programs
-        {
+        for (scheduler, work) in self.work() {
+            let Some(store) = &work.store else { continue };
+            let (name, state) = (&store.program, scheduler.stores.get(&work.id));
+            let subject = |id| Subject {
+                name: &work.id,
+                framework_id: Some(&scheduler.framework_id),
+                ..Subject::new("store", id)
+            };
             let code = match state {
                 Some(StoreState::Serving { .. }) => "store-nearly-full",
                 Some(_) | None => "store-not-serving",
             };
-            let trouble = state.and_then(|state| state.trouble(name, group));
-            found.extend(trouble.map(|text| new(code, Severity::Problem, name, text)));
-            if state.is_none() && absent.len() < *replicas as usize {
+            let (parent, _) = work.id.rsplit_once('/').unwrap_or_default();
+            let trouble = state.and_then(|state| state.trouble(name, parent));
+            found.extend(trouble.map(|text| subject(name).problem(code, group::OTHER, text)));
+            let (absent, replicas) = (store.absent.len(), store.replicas as usize);
+            if state.is_none() && absent < replicas {
                 let text = format!(
-                    "the store of {name} was not checked, because no replica has answered this machine"
+                    "the store of {name} was not checked, because no replica has answered the master"
                 );
-                found.push(new("store-unchecked", Severity::Notice, name, text));
+                found.push(subject(name).notice("store-unchecked", group::OTHER, text));
             }
-            let effect = match absent.len() * 2 < *replicas as usize {
-                true => "on a machine without one, and copies the data from the others".to_owned(),
-                false => format!("without data. Then see `tepui actors restore {name} --help`"),
+            let effect = if absent * 2 < replicas {
+                "on a machine without one, and copies the data from the others".to_owned()
+            } else {
+                format!("without data. Then see `tepui actors restore {name} --help`")
             };
-            for AbsentSlot {
-                app,
-                slot,
-                hostname,
-                ..
-            } in absent
-            {
-                let replica = format!("{}.{slot}", app.as_str().trim_start_matches('/'));
+            for (slot, hostname) in &store.absent {
+                let replica = format!("{}.{slot}", work.id.trim_start_matches('/'));
                 let text = format!(
                     "replica {replica} waits for its data on {hostname}. If that is lost for good, `tepui services abandon {replica}` \
                      starts a new replica {effect}"
                 );
-                found.push(new("replica-absent", Severity::Problem, &replica, text));
+                let it = Subject {
+                    id: &replica,
+                    ..subject(name)
+                };
+                found.push(it.problem("replica-absent", group::OTHER, text));
             }
         }
         found
@@ -146,24 +140,21 @@ impl Facts<'_> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
+    use super::super::tests::{reported, service};
     use super::*;
+    use crate::work::Store;
 
     fn lines(replicas: u32, absent: &[u32], state: Option<StoreState>) -> Vec<String> {
-        let slot =
-            |slot| json!({"app": "/bank/store", "slot": slot, "hostname": format!("n{slot}")});
-        let programs = [Program {
-            name: "bank".to_owned(),
-            group: "/bank".to_owned(),
+        let mut work = service("/bank/store", 3, false);
+        work.store = Some(Store {
+            program: "bank".to_owned(),
             replicas,
-            absent: serde_json::from_value(absent.iter().map(slot).collect()).unwrap(),
-            state,
-        }];
-        let facts = Facts {
-            programs: &programs,
-            ..Facts::default()
-        };
+            tasks: Vec::new(),
+            absent: absent.iter().map(|it| (*it, format!("n{it}"))).collect(),
+        });
+        let mut facts = reported([work]);
+        let state = state.map(|state| ("/bank/store".to_owned(), state));
+        facts.schedulers[0].stores.extend(state);
         super::super::lines(&facts.problems())
     }
 

@@ -1,13 +1,11 @@
 //! Problems of the files that the masters store for tasks.
 
-use super::{Facts, Problem, Severity, new};
+use super::{Facts, Problem, Subject, group};
 
-impl Facts<'_> {
+impl Facts {
     /// Returns the needed uploads that no running master has, and the masters that cannot copy uploads.
     pub(super) fn of_uploads(&self) -> Vec<Problem> {
-        let Some(list) = self.uploads else {
-            return Vec::new();
-        };
+        let list = &self.uploads;
         let lost = list.uploads.iter();
         let lost = lost.filter(|it| it.copies == 0 && !it.needed_by.is_empty());
         let lost = lost.map(|it| {
@@ -17,19 +15,28 @@ impl Facts<'_> {
                  has it, or send the file again with `tepui uploads add FILE --role='{}'`",
                 upload.digest, upload.name, upload.role
             );
-            new("upload-lost", Severity::Problem, &upload.digest.to_string(), text)
+            let digest = upload.digest.to_string();
+            let it = Subject {
+                name: &upload.name,
+                ..Subject::new("upload", &digest)
+            };
+            it.problem("upload-lost", group::OTHER, text)
         });
-        let uncopied = |why: &String| new("upload-not-copied", Severity::Problem, "", why.clone());
+        let it = Subject {
+            name: "uploads",
+            ..Subject::new("upload", "")
+        };
+        let uncopied = |why: &String| it.problem("upload-not-copied", group::OTHER, why.clone());
         lost.chain(list.problems.iter().map(uncopied)).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use api::uploads::{UploadInfo, UploadList, UploadSummary};
     use types::{Role, UploadDigest};
 
     use super::*;
+    use crate::uploads::{UploadInfo, UploadList, UploadSummary};
 
     #[test]
     fn needed_upload_without_a_copy_is_a_problem() {
@@ -43,7 +50,7 @@ mod tests {
             list.uploads.push(summary);
         }
         let facts = Facts {
-            uploads: Some(&list),
+            uploads: list,
             ..Facts::default()
         };
         let lines = super::super::lines(&facts.problems());

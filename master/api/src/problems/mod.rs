@@ -1,0 +1,312 @@
+//! What is out of order in a cluster, and what to do about it. Pure.
+//!
+//! These rules are the only ones: the master applies them for `tepui status`, the console and its metrics. A new kind of
+//! problem needs a rule here, and a line in `master/src/problems.rs` if the master has to collect a new [fact](Facts).
+
+mod agents;
+mod frameworks;
+mod masters;
+mod programs;
+mod uploads;
+mod work;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+use types::{FrameworkId, TaskRequest};
+
+use crate::clock::elapsed;
+use crate::ensemble::MasterState;
+use crate::master::{AgentSummary, FrameworkSummary};
+use crate::uploads::UploadList;
+use crate::work::{DESK_LABEL, WorkReport, WorkStatus};
+
+pub use frameworks::SCHEDULER_UNCHECKED;
+pub use programs::StoreState;
+pub use work::why_closed;
+
+/// Maximum number of problems of one kind that are listed.
+const LISTED_MAX: usize = 1_000;
+/// Maximum number of problems of one kind that are printed.
+const PRINTED_MAX: usize = 5;
+/// Advice for clocks that differ.
+const SYNC: &str = "Synchronize the clocks, for example with chrony";
+
+/// A problem, or something that an operator should remember.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Problem {
+    /// Stable name for scripts.
+    pub code: String,
+    /// Whether `tepui status` fails because of it.
+    pub severity: Severity,
+    /// Id or name of what is concerned.
+    pub subject: String,
+    /// One line that says what is wrong and what to do.
+    pub text: String,
+    /// Kind of the subject: `machine`, `master`, `framework`, `upload`, or a [kind of work](crate::work::kind).
+    pub kind: String,
+    /// Name of the subject for display.
+    pub name: String,
+    /// Framework that the subject is, or belongs to. `None`: there is none.
+    pub framework_id: Option<FrameworkId>,
+    /// Start of the problem, in milliseconds since 1970. 0: unknown.
+    pub since_ms: u64,
+    /// Heading under which the console counts it.
+    pub group: String,
+    /// Id under which it is muted. The history of the cluster stores these ids.
+    pub key: String,
+    /// Number of further problems with this code that are not listed.
+    pub omitted: u64,
+}
+
+/// Whether something has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Severity {
+    /// The effect of a request by an operator, a change that is still going on, or failed work in a cluster that works.
+    Notice,
+    /// Something has failed.
+    #[serde(other)]
+    Problem,
+}
+
+/// Values of [`Problem::group`]. `GROUPS` in `console/problems.js` has their titles and their order.
+mod group {
+    pub(super) const DOWN: &str = "down";
+    pub(super) const SCHEDULER: &str = "scheduler";
+    pub(super) const MACHINE: &str = "machine";
+    pub(super) const MASTER: &str = "master";
+    pub(super) const VOTER: &str = "voter";
+    pub(super) const REPAIR: &str = "repair";
+    pub(super) const DEGRADED: &str = "degraded";
+    pub(super) const STUCK: &str = "stuck";
+    pub(super) const CRON: &str = "cron";
+    pub(super) const JOB: &str = "job";
+    pub(super) const CANCELLED: &str = "cancelled";
+    pub(super) const FRAMEWORK: &str = "framework";
+    pub(super) const AWAITED: &str = "awaited";
+    pub(super) const WAITING: &str = "waiting";
+    pub(super) const STARTING: &str = "starting";
+    pub(super) const DRAINING: &str = "draining";
+    /// Any other problem.
+    pub(super) const OTHER: &str = "other";
+    /// Needs no attention: the console lists it below "All is well".
+    pub(super) const NOTE: &str = "note";
+}
+
+/// The answer to [`GetProblems`](crate::master::GetProblems).
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ProblemList {
+    /// The problems, those with the largest impact first.
+    pub problems: Vec<Problem>,
+    /// The state of all masters. Empty if there is only one.
+    pub masters: Vec<MasterState>,
+}
+
+/// The answer of a connected scheduler to [`GetWork`](crate::work::GetWork).
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct SchedulerReport {
+    /// Id of its framework.
+    pub framework_id: FrameworkId,
+    /// Name of its framework.
+    pub name: String,
+    /// Its work, or why that is unknown.
+    pub answer: Result<WorkReport, Unlisted>,
+    /// Condition of its stores that have answered, by the id of their service.
+    pub stores: BTreeMap<String, StoreState>,
+}
+
+impl SchedulerReport {
+    /// Creates a report without stores.
+    pub fn new(
+        framework_id: FrameworkId,
+        name: String,
+        answer: Result<WorkReport, Unlisted>,
+    ) -> Self {
+        SchedulerReport {
+            framework_id,
+            name,
+            answer,
+            stores: BTreeMap::new(),
+        }
+    }
+}
+
+/// Why a connected scheduler has not listed its work.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Unlisted {
+    /// It has not answered in time.
+    Late,
+    /// The user may not see the work.
+    Forbidden,
+    /// It has an earlier version.
+    Unsupported,
+    /// The request has failed with this error.
+    Failed(String),
+}
+
+/// The state of the cluster.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Facts {
+    /// The agents. Active ones with nothing in their `condition` may be left out.
+    pub agents: Vec<AgentSummary>,
+    /// The frameworks.
+    pub frameworks: Vec<FrameworkSummary>,
+    /// Tasks that connected frameworks have requested.
+    pub requests: Vec<(FrameworkId, TaskRequest)>,
+    /// Answers of the connected schedulers that have an API.
+    pub schedulers: Vec<SchedulerReport>,
+    /// The members of the replicated log. Empty if there is only one master.
+    pub masters: Vec<MasterState>,
+    /// The addresses in `--masters`.
+    pub listed_masters: Vec<SocketAddr>,
+    /// Time when the leading master began to lead, in milliseconds since 1970.
+    pub master_started_ms: u64,
+    /// Expiration of the leader's certificate, in seconds since 1970. `None`: it has none.
+    pub certificate_expires: Option<u64>,
+    /// The uploads. Those that have a copy may be left out.
+    pub uploads: UploadList,
+    /// The present time, in milliseconds since 1970.
+    pub now_ms: u64,
+}
+
+impl Facts {
+    /// Returns the problems, those with the largest impact first.
+    pub fn problems(&self) -> Vec<Problem> {
+        let mut all = self.of_work();
+        all.extend(self.of_programs());
+        all.extend(self.of_uploads());
+        all.extend(self.of_frameworks());
+        all.extend(self.of_masters());
+        all.extend(self.of_agents());
+        all.extend(self.of_holders());
+        all.extend(self.of_requests());
+        // Each kind gets the place of its first problem.
+        let mut kinds: Vec<Vec<Problem>> = Vec::new();
+        for problem in all {
+            match kinds.iter_mut().find(|same| same[0].is_like(&problem)) {
+                Some(same) if same.len() == LISTED_MAX => same[LISTED_MAX - 1].omitted += 1,
+                Some(same) => same.push(problem),
+                None => kinds.push(vec![problem]),
+            }
+        }
+        kinds.sort_by_key(|same| same[0].severity == Severity::Notice);
+        kinds.concat()
+    }
+
+    /// Returns the problems with the state of the masters.
+    pub fn list(self) -> ProblemList {
+        ProblemList {
+            problems: self.problems(),
+            masters: self.masters,
+        }
+    }
+
+    /// Returns the work that schedulers have reported.
+    fn work(&self) -> impl Iterator<Item = (&SchedulerReport, &WorkStatus)> {
+        self.schedulers.iter().flat_map(|scheduler| {
+            let work = scheduler.answer.iter().flat_map(|report| &report.work);
+            work.map(move |work| (scheduler, work))
+        })
+    }
+}
+
+/// What a problem is about. See the fields of [`Problem`].
+struct Subject<'a> {
+    kind: &'a str,
+    id: &'a str,
+    name: &'a str,
+    framework_id: Option<&'a FrameworkId>,
+    since_ms: u64,
+}
+
+impl<'a> Subject<'a> {
+    fn new(kind: &'a str, id: &'a str) -> Subject<'a> {
+        Subject {
+            kind,
+            id,
+            name: id,
+            framework_id: None,
+            since_ms: 0,
+        }
+    }
+
+    fn problem(&self, code: &str, group: &str, text: String) -> Problem {
+        Problem {
+            code: code.to_owned(),
+            severity: Severity::Problem,
+            subject: self.id.to_owned(),
+            text,
+            kind: self.kind.to_owned(),
+            name: self.name.to_owned(),
+            framework_id: self.framework_id.cloned(),
+            since_ms: self.since_ms,
+            group: group.to_owned(),
+            key: format!("{code}/{}", self.id),
+            omitted: 0,
+        }
+    }
+
+    fn notice(&self, code: &str, group: &str, text: String) -> Problem {
+        Problem {
+            severity: Severity::Notice,
+            ..self.problem(code, group, text)
+        }
+    }
+}
+
+impl Problem {
+    fn with_key(self, key: String) -> Problem {
+        Problem { key, ..self }
+    }
+
+    fn is_like(&self, other: &Problem) -> bool {
+        self.code == other.code && self.severity == other.severity
+    }
+}
+
+/// Returns the command whose scheduler a framework is, such as `services`.
+pub fn desk(framework: &FrameworkSummary) -> Option<&str> {
+    framework.info.labels.get(DESK_LABEL)
+}
+
+/// Describes how far a clock is off, such as `5m behind`. `None`: it is right, or unknown.
+fn clock(ahead_ms: Option<i64>) -> Option<String> {
+    let ahead_ms = ahead_ms?;
+    let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
+    let distance = elapsed(ahead_ms.unsigned_abs(), 0);
+    (ahead_ms != 0).then(|| format!("{distance} {direction}"))
+}
+
+/// Returns whether something has failed.
+pub fn any_failed(problems: &[Problem]) -> bool {
+    problems.iter().any(|it| it.severity == Severity::Problem)
+}
+
+/// Formats problems, one on each line. Many of the same kind are counted instead.
+pub fn lines(problems: &[Problem]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for same in problems.chunk_by(Problem::is_like) {
+        let mark = match same[0].severity {
+            Severity::Problem => '!',
+            Severity::Notice => '-',
+        };
+        let shown = same.iter().take(PRINTED_MAX);
+        lines.extend(shown.map(|problem| format!("{mark} {}", problem.text)));
+        let others = same.iter().skip(PRINTED_MAX);
+        if let more @ 1.. = others.map(|it| 1 + it.omitted).sum::<u64>() {
+            lines.push(format!("{mark} and {more} more ({})", same[0].code));
+        }
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests;
