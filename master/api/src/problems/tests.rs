@@ -92,6 +92,8 @@ fn work_is_judged_by_its_state_and_not_by_its_texts() {
         waits: vec![Wait::new(wait, "")],
         ..service("/web", ready, true)
     };
+    let mut outdated = late(3, Wait::OUTDATED);
+    outdated.state = state::WAITING.to_owned();
     let volume = |is_orphaned| WorkStatus::of_volume("db.1.data", "/db", "n1", is_orphaned);
     let other = |kind, state| WorkStatus::new(kind, "7", state);
     for (mut work, verdict) in [
@@ -109,6 +111,7 @@ fn work_is_judged_by_its_state_and_not_by_its_texts() {
         (late(0, Wait::RESOURCES), "! service-below-instances down"),
         (late(3, Wait::RESOURCES), "- deployment-stuck stuck"),
         (late(3, Wait::TURN), ""),
+        (outdated, "- service-outdated stuck"),
         (
             failed("/web", 3, true, 1),
             "! service-below-instances stuck",

@@ -85,6 +85,13 @@ impl Facts {
                 let text = format!("instances of service {id} fail again and again. {logs}");
                 it.notice("service-unstable", group::DEGRADED, text)
             }
+            _ if work.waits.iter().any(|it| it.code == Wait::OUTDATED) => {
+                let text = format!(
+                    "instances of service {id} run an earlier version, because a deployment was stopped. `tepui services \
+                     restart {id}` replaces them"
+                );
+                it.notice("service-outdated", group::STUCK, text)
+            }
             _ => return None,
         })
     }
