@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::figures::{Figures, Key, Part};
-use crate::peers::{ECHO, FLOOR, LIBPROC, LOCAL_RIVALS, REMOTE_RIVALS, TOKIO};
+use crate::peers::{ECHO, FLOOR, LIBPROC, LOCAL_RIVALS, REMOTE_RIVALS, TOKIO, ZENOH};
 
 /// A limit, and whether it was met.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -98,6 +98,8 @@ const LIMITS: &[Limit] = &[
     remote("one-way-1024", &REMOTE_RIVALS, 1.0 / 8.0),
     remote("one-way-100", &[FLOOR], 2.0),
     remote("one-way-1024", &[FLOOR], 1.5),
+    remote("one-way-100", &[ZENOH], 0.5),
+    remote("one-way-1048576", &[ZENOH], 1.0),
     remote("ask-100", &REMOTE_RIVALS, 0.1),
     percentile(Part::P50, &[ECHO], 1.25),
     percentile(Part::P50, &REMOTE_RIVALS, 1.0),

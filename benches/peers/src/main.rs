@@ -25,7 +25,7 @@ use machines::Machines;
 use peers::{CASES, LIBPROC, MACHINE_CASES, OURS_ALONE, PATTERNS, PEERS, Peer};
 use runs::Ending;
 
-/// Measure libproc compared with tokio, actix, ractor, kameo, coerce, Erlang and CAF.
+/// Measure libproc compared with tokio, actix, ractor, kameo, coerce, zenoh, Erlang and CAF.
 ///
 /// Each round runs every peer once for each pattern, in OS processes of their own. The table
 /// contains medians over all rounds, and ratios between them.

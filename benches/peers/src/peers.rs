@@ -83,6 +83,8 @@ pub const FLOOR: &str = "floor";
 pub const ECHO: &str = "echo";
 /// Actors built from tokio tasks and channels.
 pub const TOKIO: &str = "tokio-unbounded";
+/// The fastest peer for one-way messages between OS processes.
+pub const ZENOH: &str = "zenoh";
 /// Peers that determine the limits within one OS process.
 pub const LOCAL_RIVALS: [&str; 4] = ["erlang", "caf", "ractor", "kameo"];
 /// Peers that determine the limits between two OS processes.
@@ -137,6 +139,14 @@ pub const PEERS: &[Peer] = &[
         Made::Cargo("peer-coerce-remote"),
         [50_000, 30_000, 10_000, 50_000],
     ),
+    Peer {
+        bulk: true,
+        ..remote(
+            ZENOH,
+            Made::Cargo("peer-zenoh"),
+            [2_000_000, 500_000, 20_000, 100_000],
+        )
+    },
     remote("erlang-dist", Made::Erlang, USUAL),
     remote("caf-io", Made::Caf, [100_000, 50_000, 3_000, 50_000]),
     between_machines("grpc", GRPC, false, BROKERED),
