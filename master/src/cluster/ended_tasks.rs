@@ -43,8 +43,8 @@ impl EndedTasks {
         self.trim(max);
     }
 
-    /// Adds tasks that may have ended before others, and sorts all tasks by the time of their end. Removes the oldest
-    /// ones if there are more than `max`.
+    /// Inserts tasks that may have ended before others, by the time of their end. Removes the oldest ones if there are
+    /// more than `max`.
     pub(super) fn merge(&mut self, entries: Vec<TaskEntry>, max: usize) {
         for entry in &entries {
             count(&mut self.counts, entry);

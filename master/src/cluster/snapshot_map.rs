@@ -149,15 +149,23 @@ impl<V: Record> History<V> {
         self.0.push_back(Arc::new(record));
     }
 
-    /// Adds records, and sorts all by a key, without copying any. New records precede old ones with the same key.
+    /// Inserts records into a history that is sorted by a key. New records precede old ones with the same key. Only
+    /// the records after the first new one are moved.
     pub(crate) fn merge(&mut self, records: Vec<V>, key: impl Fn(&V) -> u64) {
+        let Some(first) = records.iter().map(&key).min() else {
+            return;
+        };
+        let mut later = Vec::new();
+        while self.0.back().is_some_and(|last| key(last) >= first) {
+            later.extend(self.0.pop_back());
+        }
         let new = records.into_iter().map(|mut record| {
             record.touched();
             Arc::new(record)
         });
-        let mut all: Vec<Arc<V>> = new.chain(self.0.iter().cloned()).collect();
-        all.sort_by_key(|record| key(record));
-        self.0 = all.into_iter().collect();
+        let mut end: Vec<Arc<V>> = new.chain(later.into_iter().rev()).collect();
+        end.sort_by_key(|record| key(record));
+        self.0.extend(end);
     }
 
     /// Removes the oldest record, and returns it.
@@ -250,6 +258,26 @@ mod tests {
         history.retain(|note| note.text == "second");
         assert_eq!(history.len(), 100);
         assert!(history.iter().all(|note| note.text == "second"));
+    }
+
+    #[test]
+    fn merged_history_equals_a_sorted_list() {
+        #[derive(Debug, Clone, PartialEq)]
+        struct Numbered(u64, u64);
+        impl Record for Numbered {}
+
+        let (mut history, mut list) = (History::new(), Vec::new());
+        for round in 0..400 {
+            let key = |index: u64| round * 2 + (round * 7919 + index * 104_729) % 300;
+            let new: Vec<_> = (0..round % 5).map(|at| Numbered(key(at), round)).collect();
+            history.merge(new.clone(), |record| record.0);
+            list.splice(..0, new);
+            list.sort_by_key(|record| record.0);
+            while history.len() > 200 {
+                assert_eq!(history.pop_front().as_deref(), Some(&list.remove(0)));
+            }
+            assert!(history.iter().eq(&list), "round {round}");
+        }
     }
 
     #[test]
