@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use api::master::{GetMaster, Mastering};
-use election::{Detector, Electing, Leader, Masters, Place, WhoLeads, replica_status, who_leads};
+use election::{
+    Detector, Electing, HostPort, Leader, Masters, WhoLeads, replica_status, who_leads,
+};
 use futures_util::future::join_all;
 use libproc::{AskError, Denied, Node, Pid, Security};
 use replog::Status;
@@ -74,7 +76,7 @@ async fn masters_by(node: &Node, address: SocketAddr) -> Followed {
     if told.masters.len() < 2 {
         return Followed::One(leader);
     }
-    let masters: Vec<Place> = match node.ask_within(&leader, GetMaster {}, ANSWER).await {
+    let masters: Vec<HostPort> = match node.ask_within(&leader, GetMaster {}, ANSWER).await {
         Ok(master) if master.masters.is_empty() => return Followed::One(leader),
         // This machine may not know the names of the masters, or may only reach the address that the leader announces.
         Ok(master) => {
@@ -82,7 +84,7 @@ async fn masters_by(node: &Node, address: SocketAddr) -> Followed {
             let others = master.masters.into_iter().filter(|other| *other != known);
             std::iter::once(known)
                 .chain(others)
-                .map(Place::from)
+                .map(HostPort::from)
                 .collect()
         }
         // There is no leader, or another one takes over.
@@ -127,7 +129,7 @@ enum Reply {
     },
 }
 
-async fn reply_of(node: &Node, place: &Place) -> Reply {
+async fn reply_of(node: &Node, place: &HostPort) -> Reply {
     let Ok(address) = place.look_up().await else {
         return Reply::UnknownHost;
     };
@@ -147,7 +149,7 @@ async fn reply_of(node: &Node, place: &Place) -> Reply {
 }
 
 /// Explains why none of these masters leads, and what to do.
-async fn nobody_leads(node: &Node, places: &[Place]) -> Error {
+async fn nobody_leads(node: &Node, places: &[HostPort]) -> Error {
     let asked = places.iter().cloned().map(|place| {
         let node = node.clone();
         async move {
@@ -159,7 +161,7 @@ async fn nobody_leads(node: &Node, places: &[Place]) -> Error {
 }
 
 /// Explains these replies of all masters.
-fn explain(replies: &[(Place, Reply)]) -> Error {
+fn explain(replies: &[(HostPort, Reply)]) -> Error {
     let named = |is: fn(&Reply) -> bool| -> Vec<String> {
         let named = replies.iter().filter(|(_, reply)| is(reply));
         named.map(|(place, _)| place.to_string()).collect()
@@ -189,7 +191,8 @@ fn explain(replies: &[(Place, Reply)]) -> Error {
         Reply::Denied(why) => Some((place, *why)),
         _ => None,
     });
-    let is_new = |(_, reply): &(Place, Reply)| matches!(reply, Reply::Running { is_new: true, .. });
+    let is_new =
+        |(_, reply): &(HostPort, Reply)| matches!(reply, Reply::Running { is_new: true, .. });
     let (has_new, majority) = (replies.iter().any(is_new), replies.len() / 2 + 1);
     // The first election needs all masters.
     let required = if has_new { replies.len() } else { majority };
@@ -251,7 +254,7 @@ mod tests {
 
     #[test]
     fn missing_leader_is_explained_by_what_the_masters_reply() {
-        let places = ["a", "b", "c"].map(|name| name.parse::<Place>().unwrap());
+        let places = ["a", "b", "c"].map(|name| name.parse::<HostPort>().unwrap());
         let running = |log_lost, disk_full| Reply::Running {
             log_lost,
             disk_full,

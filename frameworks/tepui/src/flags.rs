@@ -14,8 +14,6 @@ use types::{
     Scalar,
 };
 
-use crate::client;
-
 /// Prefix of a value that is read from a file.
 pub(crate) const FILE: &str = "file://";
 /// Maximum size of such a file, in bytes.
@@ -60,7 +58,7 @@ pub(crate) fn cpus(value: &str) -> Result<Scalar, String> {
 /// Checks the address of one or several masters.
 pub(crate) fn master(value: &str) -> Result<String, String> {
     let text = text(value)?;
-    client::elected(&text).map_err(|error| error.to_string())?;
+    client::addresses::elected(&text).map_err(|error| error.to_string())?;
     Ok(text)
 }
 

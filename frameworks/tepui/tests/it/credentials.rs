@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
 
 use client::{ClusterClient, ErrorKind, Options, SchedulerClient};
 use services::protocol::Show;
@@ -34,7 +35,7 @@ const COMMANDS: [(&str, &str); 12] = [
         "there is no app /none: see `tepui services list`",
     ),
     (
-        "echo file of WHO > sent; tepui jobs run --file=sent cat sent",
+        "echo file of WHO > WHO.txt; tepui jobs run --file=WHO.txt cat WHO.txt",
         "file of WHO",
     ),
     ("tepui cron list --json", "[]"),
@@ -82,21 +83,23 @@ fn commands_and_programs_work_with_all_credentials() {
         &format!("--tls-key={}", at("certs/localhost-key.pem")),
         &format!("--tls-ca={}", at("certs/ca.pem")),
     ];
-    let with_tls = Cluster::up(&tls, &[]);
+    let mut with_tls = Cluster::up(&tls, &[]);
     let folder = place.path();
-    type_commands(&with_secret, folder, "secret", |_| {});
-    type_commands(&with_tls, folder, "certificate", |_| {});
-
     // The first master of the list never answers, like one whose machine is lost.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let masters = format!("{},{}", silent.local_addr().unwrap(), with_secret.master);
     let first_token = token(&with_secret, folder, "first");
     // Tasks of the token run as another user than root, and have to reach their sandboxes.
     fs::set_permissions(with_secret.place.path(), Permissions::from_mode(0o755)).unwrap();
-    type_commands(&with_secret, folder, "token", |shell| {
-        shell.env_remove("TEPUI_SECRET_FILE");
-        shell.env("TEPUI_TOKEN_FILE", &first_token);
-        shell.env("TEPUI_MASTER", &masters);
+    thread::scope(|scope| {
+        let with_tls = &mut with_tls; // a cluster can be lent to one thread, but not shared
+        scope.spawn(move || type_commands(with_tls, folder, "certificate", |_| {}));
+        type_commands(&with_secret, folder, "secret", |_| {});
+        type_commands(&with_secret, folder, "token", |shell| {
+            shell.env_remove("TEPUI_SECRET_FILE");
+            shell.env("TEPUI_TOKEN_FILE", &first_token);
+            shell.env("TEPUI_MASTER", &masters);
+        });
     });
 
     // One program uses both clusters, each with its own token.

@@ -18,6 +18,7 @@ const MESSAGES: &[&str] = &[
     "frameworks/services/src/scheduler/container.rs",
     "frameworks/services/src/scheduler/task.rs",
     "frameworks/tepui/src/commands/volumes.rs",
+    "frameworks/tepui/src/same_task.rs",
     "master/election/src/zookeeper.rs",
     "master/mesos-api/",
     "master/released-api/",
