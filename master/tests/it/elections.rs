@@ -259,10 +259,10 @@ fn standby_redirects_to_leader_or_returns_503() {
         assert_eq!(get(here, "/version").await.status, 200);
         for (node, leads) in [(here, "0"), (to, "1")] {
             let elected = "/metrics/snapshot?prefix=master/elected&jsonp=f";
-            let script = get(node, elected).await.text().to_owned();
+            let script = get(node, elected).await;
             let number = format!("f({{\"master/elected\":{leads}");
-            assert!(script.contains(&number), "{script}");
-            assert!(script.contains("Content-Type: text/javascript"), "{script}");
+            assert_contains!(script.text(), &number);
+            assert_contains!(script.head, "Content-Type: text/javascript");
             // A sum over all masters counts each agent once.
             let page = get(node, "/metrics").await.text().to_owned();
             assert_contains!(page, &format!("tepui_master_leader {leads}"));
