@@ -84,9 +84,9 @@ const MESSAGES: &[(&str, For, &str)] = &[
     ),
     ("SCHEDULER", Anyone, "GetFramework GetWork"),
     ("owner", Anyone, "GetOwner"),
-    ("jobs", Anyone, "Submit List Show Apps Find"),
+    ("jobs", Anyone, "Submit List Show Apps Find TaskFormat"),
     ("jobs", Owner, "Kill ReadOutput ListOutput PutApp RemoveApp"),
-    ("cron", Anyone, "List Show Outputs Upload"),
+    ("cron", Anyone, "List Show Outputs Upload TaskFormat"),
     (
         "cron",
         Owner,
