@@ -134,7 +134,7 @@ impl MasterProcess {
             .filter(|it| it.is_active() && it.stream_id.is_none());
         let schedulers = reachable.filter_map(|framework| {
             let desk = framework.info.labels.get(DESK_LABEL)?;
-            let reporter = Upid::new(&reporter_of(desk), framework.pid.as_ref()?.upid().address());
+            let reporter = Upid::new(reporter_of(desk), framework.pid.as_ref()?.upid().address());
             let reporter = Pid::assume(reporter.ok().filter(|_| framework.is_seen_by(viewer))?);
             Some((framework.id.clone(), framework.info.name.clone(), reporter))
         });

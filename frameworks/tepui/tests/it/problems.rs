@@ -42,7 +42,7 @@ fn status_console_and_metrics_have_the_same_problems() {
 
     assert_eq!(run("jobs submit -- false").code, Some(0));
     assert_eq!(
-        run("cron add nightly --schedule=@yearly false").code,
+        run("cron add nightly --retries=0 --schedule=@yearly false").code,
         Some(0)
     );
     assert_eq!(run("cron run nightly").code, Some(0));
