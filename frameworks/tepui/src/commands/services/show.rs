@@ -127,7 +127,6 @@ pub(in crate::commands) fn json_of(app: &AppView) -> Value {
     json["tasks"] = app.tasks_json();
     json["lastTaskFailure"] = app.failure_json();
     json["waits"] = json!(app.waits);
-    json["reasons"] = json!(app.reasons);
     json["state"] = json!(state_of(app).0);
     json["ready"] = json!(app.ready());
     json["published"] = json!(app.published);
