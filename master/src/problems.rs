@@ -11,7 +11,7 @@ use api::access::{Object, Permission};
 use api::authority::Requester;
 use api::ensemble::MasterState;
 use api::master::{AgentState, GetProblems};
-use api::problems::{Facts, ProblemList, SchedulerReport, StoreState, Unlisted};
+use api::problems::{AgentVersion, Facts, ProblemList, SchedulerReport, StoreState, Unlisted};
 use api::programs::{HTTP_PORT, ProgramTask};
 use api::work::{DESK_LABEL, GetWork, Reporting, reporter_of};
 use futures_util::future::{LocalBoxFuture, join_all, select_ok};
@@ -176,6 +176,7 @@ impl MasterProcess {
         let mut facts = Facts::default();
         facts.schedulers = visible.collect();
         facts.masters.clone_from(&survey.masters);
+        facts.version = Some(api::VERSION.to_owned());
         facts.listed_masters = self.options.masters.keys().copied().collect();
         facts.certificate_expires = ctx.node().security().certificate_expires();
         facts.uploads = self.uploads_without_copies(viewer);
@@ -195,6 +196,11 @@ impl Examination {
         facts.frameworks = snapshot.framework_summaries();
         let ordinary = snapshot.ordinary_agents(&self.held);
         facts.agents = snapshot.agent_summaries(&self.held, |id| !ordinary.contains(id));
+        let agents = snapshot.cluster.agents();
+        facts.agent_versions = agents
+            .filter(|it| it.connected && it.version != api::VERSION)
+            .map(|it| AgentVersion::new(&it.id, &it.info.hostname, &it.version))
+            .collect();
         for framework in snapshot.cluster.frameworks().filter(|it| it.is_active()) {
             let requests = framework.requests.iter().flat_map(|all| all.iter());
             facts

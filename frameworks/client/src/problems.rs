@@ -61,6 +61,7 @@ impl ClusterClient {
         (facts.agents, facts.frameworks) = (self.agents().await?, self.frameworks().await?);
         let (masters, schedulers) = tokio::join!(self.masters(), self.services(&facts.frameworks));
         (facts.masters, facts.schedulers) = (masters.unwrap_or_default(), schedulers?);
+        facts.version = Some(master.info.version);
         (facts.listed_masters, facts.certificate_expires) =
             (master.masters, master.certificate_expires);
         (facts.master_started_ms, facts.now_ms) = (master.started_ms, libproc::env::unix_ms());

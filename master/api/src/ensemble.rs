@@ -27,6 +27,9 @@ pub struct MasterState {
     /// Number of entries of its log that are damaged, and have yet to be restored from the others.
     #[serde(default)]
     pub damaged: u64,
+    /// Version of its software. `None`: unknown.
+    #[serde(default)]
+    pub version: Option<String>,
 }
 
 impl MasterState {
@@ -42,6 +45,7 @@ impl MasterState {
             slowest_write_ms: None,
             certificate_expires: None,
             damaged: 0,
+            version: None,
         }
     }
 

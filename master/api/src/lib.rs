@@ -51,6 +51,8 @@ pub const MASTER: &str = "master";
 pub const AGENT: &str = "agent";
 /// Version of this software, as `X.Y.Z`.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// Version of the releases whose standby masters and schedulers do not report theirs.
+pub const UNREPORTED_VERSION: &str = "0.1.0";
 /// Default port of a master.
 pub const MASTER_PORT: u16 = 5050;
 /// Default port of an agent.

@@ -39,13 +39,20 @@ pub struct WorkReport {
     pub work: Vec<WorkStatus>,
     /// Number of further entries.
     pub omitted: u64,
+    /// The [version](crate::VERSION) with which the scheduler was built. `None`: unknown.
+    #[serde(default)]
+    pub version: Option<String>,
 }
 
 impl From<Vec<WorkStatus>> for WorkReport {
     fn from(mut work: Vec<WorkStatus>) -> WorkReport {
         let omitted = work.len().saturating_sub(WORK_MAX) as u64;
         work.truncate(WORK_MAX);
-        WorkReport { work, omitted }
+        WorkReport {
+            work,
+            omitted,
+            version: Some(crate::VERSION.to_owned()),
+        }
     }
 }
 

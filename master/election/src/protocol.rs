@@ -25,6 +25,9 @@ pub struct Leadership {
     /// Names of all masters, as in their common list. Empty without such a list.
     #[serde(default)]
     pub masters: Vec<String>,
+    /// Version of the master that replied. `None`: [`api::UNREPORTED_VERSION`].
+    #[serde(default)]
+    pub version: Option<String>,
 }
 
 protocol! {

@@ -57,6 +57,10 @@ async fn ask_all(node: &Node, leader: SocketAddr) -> Vec<MasterState> {
             state.clock_ahead_ms = clocks.map(|(own, leader)| clock::ahead_ms(own, leader));
             state.is_cut_off = role == MasterRole::Follows
                 && is_cut_off(&node, address, replica.as_ref(), chosen).await;
+            state.version = said.as_ref().map(|said| {
+                let version = said.version.as_deref();
+                version.unwrap_or(api::UNREPORTED_VERSION).to_owned()
+            });
             state.certificate_expires = said.and_then(|said| said.certificate_expires);
             if let Some(replica) = replica {
                 (state.disk_full, state.damaged) = (replica.full, replica.damaged.len() as u64);

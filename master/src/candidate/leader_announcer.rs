@@ -50,6 +50,7 @@ impl Handler<WhoLeads> for LeaderAnnouncer {
             clock_ms,
             certificate_expires: ctx.node().security().certificate_expires(),
             masters: self.masters.clone(),
+            version: Some(api::VERSION.to_owned()),
         })
     }
 }

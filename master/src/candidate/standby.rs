@@ -108,6 +108,7 @@ impl Handler<WhoLeads> for Standby {
             clock_ms,
             certificate_expires: ctx.node().security().certificate_expires(),
             masters: Vec::new(),
+            version: Some(api::VERSION.to_owned()),
         })
     }
 }

@@ -378,7 +378,7 @@ impl World {
         let register = master::Register {
             info,
             agent: agent.pid.clone(),
-            version: "1.0.0".into(),
+            version: api::VERSION.into(),
         };
         agent.say(&self.master, register);
     }
@@ -400,7 +400,7 @@ impl World {
                 ..agent_info()
             },
             agent: agent.pid.clone(),
-            version: "1.0.0".into(),
+            version: api::VERSION.into(),
             frameworks: report.frameworks,
             executors: report.executors,
             tasks: report.tasks,

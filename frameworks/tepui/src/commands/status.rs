@@ -42,7 +42,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         let client = Client::new(&args.master).await?;
         let master = client.ask(GetMaster {}).await?;
         let list = client.problems().await?;
-        let (problems, masters, now_ms) = (list.problems, list.masters, unix_ms());
+        let (mut problems, masters, now_ms) = (list.problems, list.masters, unix_ms());
+        problems.extend(problems::other_version(&master.info));
         let code = match problems::any_failed(&problems) {
             true => ExitCode::from(exit::OUT_OF_ORDER),
             false => ExitCode::SUCCESS,

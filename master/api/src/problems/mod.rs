@@ -8,6 +8,7 @@ mod frameworks;
 mod masters;
 mod programs;
 mod uploads;
+mod versions;
 mod work;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use crate::work::{DESK_LABEL, WorkReport, WorkStatus};
 
 pub use frameworks::SCHEDULER_UNCHECKED;
 pub use programs::StoreState;
+pub use versions::{AgentVersion, other_version};
 pub use work::why_closed;
 
 /// Maximum number of problems of one kind that are listed.
@@ -157,6 +159,8 @@ pub enum Unlisted {
 pub struct Facts {
     /// The agents. Active ones with nothing in their `condition` may be left out.
     pub agents: Vec<AgentSummary>,
+    /// The connected agents. Those with the version of the leading master may be left out.
+    pub agent_versions: Vec<AgentVersion>,
     /// The frameworks.
     pub frameworks: Vec<FrameworkSummary>,
     /// Tasks that connected frameworks have requested.
@@ -167,6 +171,8 @@ pub struct Facts {
     pub masters: Vec<MasterState>,
     /// The addresses in `--masters`.
     pub listed_masters: Vec<SocketAddr>,
+    /// Version of the leading master. `None`: versions are not compared.
+    pub version: Option<String>,
     /// Time when the leading master began to lead, in milliseconds since 1970.
     pub master_started_ms: u64,
     /// Expiration of the leader's certificate, in seconds since 1970. `None`: it has none.
@@ -188,6 +194,7 @@ impl Facts {
         all.extend(self.of_agents());
         all.extend(self.of_holders());
         all.extend(self.of_requests());
+        all.extend(self.of_versions());
         // Each kind gets the place of its first problem.
         let mut kinds: Vec<Vec<Problem>> = Vec::new();
         for problem in all {
