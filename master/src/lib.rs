@@ -97,6 +97,7 @@ use state::State;
 use state::remote::Serving;
 
 pub use candidate::{Stand, master_of, stand};
+pub use http::openapi;
 pub use options::Options;
 pub use registrar::RecoveryError;
 pub use registry::{uploads_in, with_history};

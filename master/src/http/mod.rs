@@ -29,6 +29,7 @@
 //! | [`v0`] | endpoints from before the v1 API |
 //! | [`api_error`] | error responses |
 //! | [`files`] | files, such as the log |
+//! | [`openapi`] | declarations of the endpoints that Apache Mesos does not have |
 //! | [`gate`] | authentication |
 
 mod accept;
@@ -42,6 +43,7 @@ pub(crate) mod gate;
 mod holdings;
 mod machines;
 mod messages;
+mod openapi;
 mod operator;
 mod page;
 mod problems;
@@ -65,37 +67,22 @@ use libproc::prelude::*;
 
 pub(crate) use console::Pages;
 pub(crate) use console::usage_history::UsageHistory;
+pub use openapi::openapi;
 pub(crate) use page::PageWriter;
 pub(crate) use stream::Streams;
 pub(crate) use watching::Watchers;
 
 use crate::pages;
 use crate::process::MasterProcess;
+use openapi::Endpoints;
 
 /// Adds all routes of the master.
 pub(crate) fn routes(routes: &mut Routes<MasterProcess>) {
     routes.any("api/v1", operator::serve);
     routes.any("api/v1/scheduler", scheduler::serve);
-    routes.get("metrics", |master, request, ctx| {
-        master.gated(
-            request,
-            Realm::MasterReadOnly,
-            |master, request| match gate::check_page(&master.client(&request), "/metrics/snapshot")
-            {
-                Ok(()) => pages::metrics(master, request, ctx),
-                Err(refused) => refused.into(),
-            },
-        )
-    });
-    routes.get("metrics/targets", targets::serve);
-    routes.get("explain", explain::serve);
-    routes.get("problems", problems::serve);
-    routes.post("messages", messages::serve);
-    secrets::routes(routes);
     v0::routes(routes);
     files::routes(routes);
-    console::routes(routes);
-    proxy::routes(routes);
+    extensions(&mut Endpoints::new(Some(routes)));
     routes.any("", |master, request, ctx| {
         if let Some(page) = console::page(master, &request, ctx.node().security()) {
             return page;
@@ -104,4 +91,74 @@ pub(crate) fn routes(routes: &mut Routes<MasterProcess>) {
             http::Response::from(v0::not_found(&request))
         })
     });
+}
+
+/// Declares the endpoints that Apache Mesos does not have.
+fn extensions(api: &mut Endpoints<'_>) {
+    api.tag("Cluster");
+    api.get(
+        "/problems",
+        problems::serve,
+        "What is out of order, as in `tepui status`",
+    )
+    .json("ProblemList");
+    api.get(
+        "/explain",
+        explain::serve,
+        "Why tasks wait. Without parameters: all that wait",
+    )
+    .text(
+        "name",
+        "Name of a request such as `job 42`, of a framework, or of a task",
+    )
+    .text("framework_id", "Only this framework")
+    .text("task_id", "Only this task")
+    .json("ExplanationList")
+    .error(400, "An id is invalid")
+    .error(404, "Nothing has this name or id");
+    api.get(
+        "/metrics/targets",
+        targets::serve,
+        "All masters, agents and schedulers, for the service discovery of Prometheus",
+    )
+    .json("TargetList");
+    api.get(
+        "/master/metrics",
+        counters,
+        "Numbers of agents, frameworks, offers and tasks, and counters",
+    )
+    .json("Counters");
+    api.tag("Secrets");
+    secrets::endpoints(api);
+    api.tag("Node");
+    openapi::endpoints(api);
+    api.tag("Forwarding");
+    api.post(
+        "/messages/{name}",
+        messages::serve,
+        "Sends a message to the master, and returns its reply",
+    )
+    .needs("name", "Name of the message, such as `GetMaster`")
+    .body(http::MESSAGE)
+    .returns(http::MESSAGE)
+    .error(400, "The message cannot be decoded")
+    .error(404, "Clients cannot send this message");
+    proxy::endpoints(api);
+    api.tag("Console");
+    console::endpoints(api);
+}
+
+fn counters(
+    master: &mut MasterProcess,
+    request: http::Request,
+    ctx: &mut Context<MasterProcess>,
+) -> http::Response {
+    master.gated(
+        request,
+        Realm::MasterReadOnly,
+        |master, request| match gate::check_page(&master.client(&request), "/metrics/snapshot") {
+            Ok(()) => pages::metrics(master, request, ctx),
+            Err(refused) => refused.into(),
+        },
+    )
 }

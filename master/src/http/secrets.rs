@@ -2,11 +2,12 @@
 
 use api::authentication::Realm;
 use api::secrets::SecretValue;
-use libproc::http::{Answer, Method, Request, Response, Routes};
+use libproc::http::{Answer, Method, Request, Response};
 use libproc::prelude::Context;
 use mesos_api::target::parts;
 
 use super::api_error::{ApiError, only};
+use super::openapi::Endpoints;
 use super::operator::later;
 use super::v0::json;
 use crate::audit::Action;
@@ -16,17 +17,39 @@ use crate::process::MasterProcess;
 /// First component of the path.
 const PATH: &str = "secrets";
 
-/// Adds the route.
-pub(super) fn routes(routes: &mut Routes<MasterProcess>) {
-    let route = routes.any(PATH, |master, request, ctx| {
-        let answer = serve(master, &request, ctx);
-        master.debug_check_invariants();
-        answer.unwrap_or_else(|error| Response::from(error).into())
-    });
-    route.help(
+pub(super) fn endpoints(api: &mut Endpoints<'_>) {
+    const NAME: &str = "Name of the secret, such as `shop/key`";
+    const NOT_STORED: &str =
+        "The master has no key for secrets, or the cluster has no authentication";
+    api.any(
+        "/secrets",
+        |master, request, ctx| {
+            let answer = serve(master, &request, ctx);
+            master.debug_check_invariants();
+            answer.unwrap_or_else(|error| Response::from(error).into())
+        },
         "GET lists secrets without their values; PUT /secrets/NAME sets the value to the body of the \
          request; DELETE /secrets/NAME removes it",
     );
+    api.describe("get", "/secrets", "The secrets, without their values")
+        .json("SecretList")
+        .error(409, NOT_STORED);
+    api.describe(
+        "put",
+        "/secrets/{name}",
+        "Sets a secret to the body of the request",
+    )
+    .needs("name", NAME)
+    .body("application/octet-stream")
+    .error(
+        400,
+        "The name is invalid, or the value is empty or too long",
+    )
+    .error(409, NOT_STORED);
+    api.describe("delete", "/secrets/{name}", "Removes a secret")
+        .needs("name", NAME)
+        .error(400, "The name is invalid")
+        .error(404, "The secret does not exist");
 }
 
 fn serve(

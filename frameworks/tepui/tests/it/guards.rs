@@ -110,7 +110,7 @@ const OPEN_ROUTES: &[(&str, &str)] = &[
     (
         "master",
         "api/v1/scheduler metrics metrics/targets maintenance/status state state-summary slaves frameworks tasks roles \
-         flags version metrics/snapshot health redirect files/debug explain problems console/events console/facts console/ended console/changes console/course \
+         flags version metrics/snapshot health redirect files/debug explain problems openapi console/events console/facts console/ended console/changes console/course \
          console/overview console/tasks console/machines console/masters console/survey console/rights messages /",
     ),
     (

@@ -1,18 +1,4 @@
 //! The console: the master's web page. Its files are embedded in the program.
-//!
-//! | path | content |
-//! | --- | --- |
-//! | `console/events` | SUBSCRIBE events, and the [`facts`] that they do not have |
-//! | `console/ended` | [ended tasks](ended) of a framework or an agent, which the first event lacks |
-//! | `console/overview` | the sums over a large cluster, and [what needs attention](overview) |
-//! | `console/tasks`, `console/machines` | [other parts](found) of a large cluster |
-//! | `console/changes` | the [history](changes) of the cluster |
-//! | `console/course` | use of the cluster during the last [day](usage_history) |
-//! | `console/masters`, `console/survey` | all [masters], and the state of their logs |
-//! | `console/rights` | what the client [may do](super::rights) |
-//! | `console/kill` | kills a task |
-//! | `console/mute` | hides an alert for [a time](mute) |
-//! | `console/terminal` | a [shell](super::terminal) in the container of a task |
 
 mod changes;
 mod ended;
@@ -26,12 +12,13 @@ mod texts;
 pub(crate) mod usage_history;
 
 use api::authentication::Realm;
-use libproc::http::{Request, Respond as _, Response, Routes, StatusCode};
+use libproc::http::{Request, Respond as _, Response, StatusCode};
 use libproc::prelude::Context;
 use mesos_api::target::parameter;
 use types::{FrameworkId, TaskId};
 
 use super::api_error::ApiError;
+use super::openapi::Endpoints;
 use crate::audit::Action;
 use crate::from_scheduler::KilledBy;
 use crate::process::MasterProcess;
@@ -39,22 +26,114 @@ use crate::process::MasterProcess;
 pub(crate) use facts::Pages;
 pub(super) use files::{is_public, page};
 
-/// Adds the routes for the data of the console. Its files are served for paths without a route.
-pub(super) fn routes(routes: &mut Routes<MasterProcess>) {
-    routes.get("console/events", facts::events);
-    routes.get("console/facts", facts::facts);
-    routes.get("console/ended", ended::serve);
-    routes.get("console/overview", overview::serve);
-    routes.get("console/tasks", found::tasks);
-    routes.get("console/machines", found::machines);
-    routes.get("console/changes", changes::serve);
-    routes.get("console/course", usage_history::serve);
-    routes.get("console/masters", masters::serve);
-    routes.get("console/survey", masters::survey);
-    routes.get("console/rights", super::rights::serve);
-    routes.get("console/terminal", super::terminal::serve);
-    routes.post("console/kill", kill);
-    routes.post("console/mute", mute::serve);
+/// Declares the endpoints for the data of the console. Its files are served for paths without a route.
+pub(super) fn endpoints(api: &mut Endpoints<'_>) {
+    const DATA: &str = "ConsoleData";
+    const WHOLE: &str = "Number of tasks up to which the whole cluster is sent";
+    const FRAMEWORK: &str = "Id of the framework";
+    const AGENT: &str = "Id of the agent";
+    const TASK: &str = "Id of the task";
+    api.get(
+        "/console/events",
+        facts::events,
+        "A stream of the events of SUBSCRIBE and of facts, in RecordIO",
+    )
+    .number("tasks", WHOLE)
+    .returns("application/json");
+    api.get(
+        "/console/facts",
+        facts::facts,
+        "The facts that the events of SUBSCRIBE lack",
+    )
+    .json(DATA);
+    api.get(
+        "/console/ended",
+        ended::serve,
+        "Ended tasks of a framework or an agent",
+    )
+    .text("framework", FRAMEWORK)
+    .text("agent", AGENT)
+    .json(DATA);
+    api.get(
+        "/console/overview",
+        overview::serve,
+        "The sums over a large cluster, and what needs attention",
+    )
+    .number("tasks", WHOLE)
+    .json(DATA);
+    api.get(
+        "/console/tasks",
+        found::tasks,
+        "Tasks that match all parameters, and their agents",
+    )
+    .text("framework", FRAMEWORK)
+    .text("agent", AGENT)
+    .text("text", "Text to search for")
+    .json(DATA);
+    api.get("/console/machines", found::machines, "Machines, by name")
+        .text("text", "Text to search for")
+        .text("order", "`fullest`: the most used ones first")
+        .json(DATA);
+    api.get(
+        "/console/changes",
+        changes::serve,
+        "The history of the cluster, oldest change first",
+    )
+    .number("after", "Only changes after the one with this number")
+    .json(DATA);
+    api.get(
+        "/console/course",
+        usage_history::serve,
+        "Use of the cluster during the last day",
+    )
+    .json(DATA);
+    api.get(
+        "/console/masters",
+        masters::serve,
+        "All masters, and the state of their logs",
+    )
+    .json(DATA);
+    api.get(
+        "/console/survey",
+        masters::survey,
+        "The state of all masters, as in `/problems`",
+    )
+    .json(DATA);
+    api.get(
+        "/console/rights",
+        super::rights::serve,
+        "What the client may do",
+    )
+    .json(DATA);
+    api.get(
+        "/console/terminal",
+        super::terminal::serve,
+        "A shell in the container of a task, with the subprotocol `tepui.terminal`",
+    )
+    .needs("framework", FRAMEWORK)
+    .needs("task", TASK)
+    .number("columns", "Width of the terminal")
+    .number("rows", "Height of the terminal")
+    .web_socket()
+    .error(404, "No running task has this id");
+    api.post("/console/kill", kill, "Kills a task")
+        .needs("framework", FRAMEWORK)
+        .needs("task", TASK)
+        .returns("text/plain")
+        .error(404, "The task is unknown");
+    api.post(
+        "/console/mute",
+        mute::serve,
+        "Hides an alert from all consoles",
+    )
+    .needs("alert", "The `key` of a problem")
+    .needs("name", "Name of the alert in the history")
+    .number(
+        "minutes",
+        "Duration, at most 31 days. 0 shows it again (default: until the work succeeds)",
+    )
+    .returns("text/plain")
+    .error(400, "A parameter is invalid");
 }
 
 /// `POST /console/kill?framework=ID&task=ID`

@@ -12,7 +12,7 @@ use api::authority::{AGENT, APPLIES_RULES, CHECKS_CLIENTS, Right};
 use api::error_code::NOT_CONNECTED;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use libproc::http::{Answer, Body, Method, Request, Response, Routes, StatusCode, header};
+use libproc::http::{Answer, Body, MESSAGE, Method, Request, Response, StatusCode, header};
 use libproc::prelude::{Context, Later};
 use mesos_api::target::{parameter, parts};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
@@ -21,6 +21,7 @@ use types::{AgentId, FrameworkId};
 
 use super::api_error::{ApiError, ApiResult, only};
 use super::gate::check_page;
+use super::openapi::Endpoints;
 use crate::audit::Action;
 use crate::cluster::Agent;
 use crate::process::MasterProcess;
@@ -78,19 +79,85 @@ struct ProxyRequest {
 
 type ProxyResult = Result<ProxyRequest, ApiError>;
 
-pub(super) fn routes(routes: &mut Routes<MasterProcess>) {
-    routes.any("agents", |master, request, ctx| {
-        if let Ok((agent, SESSION)) = below(&request, "/agents/") {
-            let opened = master.open_session(&request, &agent, ctx);
-            return opened.unwrap_or_else(Response::from).into();
+pub(super) fn endpoints(api: &mut Endpoints<'_>) {
+    const AGENT_ID: &str = "Id of the agent, or its address as `ip:port`";
+    const UNKNOWN: &str = "The receiver is not connected, or the master does not forward this path";
+    const SILENT: &str = "The receiver does not answer";
+    api.any(
+        "/agents",
+        serve_agent,
+        "Forwards /agents/ID/PAGE to an agent",
+    );
+    let pages = OF_AGENTS.join("`, `");
+    api.describe(
+        "get",
+        "/agents/{agent}/{page}",
+        "Returns a page of an agent. The query is passed on",
+    )
+    .needs("agent", AGENT_ID)
+    .needs(
+        "page",
+        &format!("One of `{pages}`. Slashes are not encoded"),
+    )
+    .returns("*/*")
+    .error(404, UNKNOWN)
+    .error(502, SILENT);
+    api.describe(
+        "post",
+        "/agents/{agent}/messages/{name}",
+        "Sends a message to an agent, and returns its reply",
+    )
+    .needs("agent", AGENT_ID)
+    .needs("name", "Name of the message, such as `GetAgent`")
+    .body(MESSAGE)
+    .returns(MESSAGE)
+    .error(404, UNKNOWN)
+    .error(502, SILENT);
+    api.describe(
+        "get",
+        "/agents/{agent}/session",
+        "A session of `tepui exec` or `attach`, with the subprotocol `tepui.session`",
+    )
+    .needs("agent", AGENT_ID)
+    .web_socket()
+    .error(404, UNKNOWN);
+    api.any(
+        "/schedulers",
+        |master, request, ctx| serve(master.proxy_to_scheduler(&request, ctx), ctx),
+        "Forwards /schedulers/ID/PATH to a scheduler",
+    );
+    let paths = OF_SCHEDULERS.join("`, `");
+    for method in ["get", "post", "put", "patch", "delete"] {
+        let operation = api.describe(
+            method,
+            "/schedulers/{framework}/{path}",
+            "Forwards a request to the API of a scheduler",
+        );
+        operation
+            .needs("framework", "Id of the framework")
+            .needs(
+                "path",
+                &format!("Path that begins with one of `{paths}`. Slashes are not encoded"),
+            )
+            .returns("*/*")
+            .error(404, UNKNOWN)
+            .error(502, SILENT);
+        if !["get", "delete"].contains(&method) {
+            operation.body("*/*");
         }
-        let proxied = master.proxy_to_agent(&request, ctx);
-        serve(proxied, ctx)
-    });
-    routes.any("schedulers", |master, request, ctx| {
-        let proxied = master.proxy_to_scheduler(&request, ctx);
-        serve(proxied, ctx)
-    });
+    }
+}
+
+fn serve_agent(
+    master: &mut MasterProcess,
+    request: Request,
+    ctx: &mut Context<MasterProcess>,
+) -> Answer {
+    if let Ok((agent, SESSION)) = below(&request, "/agents/") {
+        let opened = master.open_session(&request, &agent, ctx);
+        return opened.unwrap_or_else(Response::from).into();
+    }
+    serve(master.proxy_to_agent(&request, ctx), ctx)
 }
 
 fn serve(proxied: ProxyResult, ctx: &mut Context<MasterProcess>) -> Answer {

@@ -16,6 +16,7 @@ mod long_pages;
 mod machines;
 mod maintenance;
 mod mutations;
+mod openapi;
 mod operators;
 mod origins;
 mod pages;
