@@ -107,6 +107,9 @@ fn scrub(value: &mut Value, address: SocketAddr) {
                 let passing = name.contains("time") && name != "failover_timeout";
                 if passing && !name.contains("timeout") {
                     *value = json!("TIME");
+                } else if name == "tepui_version" {
+                    assert_eq!(*value, api::VERSION);
+                    *value = json!("VERSION");
                 } else if name == "port" || name == "uuid" || name.contains("uuid") {
                     *value = json!("RANDOM");
                 } else {
