@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::process::ExitCode;
+use std::sync::OnceLock;
 
 use anyhow::Result;
 use clap::builder::Resettable;
@@ -26,11 +27,25 @@ First steps:
   tepui run -- echo hello     # in another terminal: runs a command on it
 ";
 
+/// The version with its commit. Empty if the commit is unknown.
+static VERSION: OnceLock<String> = OnceLock::new();
+
+/// Sets the commit that `--version` prints.
+pub(crate) fn set_commit(commit: Option<&str>) {
+    if let Some(commit) = commit {
+        VERSION.get_or_init(|| format!("{} ({commit})", api::VERSION));
+    }
+}
+
+fn version() -> &'static str {
+    VERSION.get().map_or(api::VERSION, String::as_str)
+}
+
 /// A cluster manager: runs commands, services and jobs on many machines.
 #[derive(Debug, Parser)]
 #[command(
     name = "tepui",
-    version,
+    version = version(),
     propagate_version = true,
     max_term_width = 100,
     arg_required_else_help = true,

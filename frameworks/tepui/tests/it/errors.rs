@@ -117,9 +117,14 @@ fn help_and_version_are_available() {
         help.text()
     );
     let version = place.run(&["--version"]);
-    assert_eq!(
-        version.text(),
-        format!("tepui {}\n", env!("CARGO_PKG_VERSION"))
-    );
+    let mut git = std::process::Command::new("git");
+    git.args(["--git-dir=../../.git", "rev-parse", "HEAD"]);
+    let commit = match git.output() {
+        Ok(git) if git.status.success() => {
+            format!(" ({})", String::from_utf8_lossy(&git.stdout[..8]))
+        }
+        _ => String::new(),
+    };
+    assert_eq!(version.text(), format!("tepui {}{commit}\n", api::VERSION));
     assert!(place.run(&["completions", "bash"]).text().contains("tepui"));
 }

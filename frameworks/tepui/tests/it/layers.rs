@@ -30,7 +30,7 @@ const MESSAGES: &[&str] = &[
 /// Returns the modules that each module imports, without those that only its tests use.
 fn modules() -> BTreeMap<String, BTreeSet<String>> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let main = fs::read_to_string(root.join("main.rs")).unwrap();
+    let main = fs::read_to_string(root.join("lib.rs")).unwrap();
     let (mut modules, mut is_test) = (BTreeMap::new(), false);
     for line in main.lines() {
         if let Some(name) = line.strip_prefix("mod ").filter(|_| !is_test) {
