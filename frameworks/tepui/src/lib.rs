@@ -36,6 +36,8 @@ mod output;
 #[cfg(test)]
 mod package;
 mod published;
+#[cfg(test)]
+mod reference;
 mod rights;
 mod run;
 #[cfg(test)]
