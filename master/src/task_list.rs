@@ -86,7 +86,7 @@ fn selected<'c>(
     entries
 }
 
-/// Returns the key by which tasks are sorted. Tasks that ended before the master started have no sequence.
+/// Returns the key by which tasks are sorted. Tasks that agents have reported can have the same sequence.
 fn place(entry: &TaskEntry) -> (u64, &FrameworkId, &TaskId) {
     (
         entry.sequence,

@@ -630,7 +630,7 @@ pub struct TaskSummary {
     pub hostname: String,
     /// Address of its agent. `None`: unknown.
     pub agent: Option<Pid<Agenting>>,
-    /// Number that grows with each task. 0 for tasks that ended before the master started.
+    /// Position in the order in which tasks started. Tasks from before a failover can have the same one.
     #[serde(default)]
     pub sequence: u64,
 }

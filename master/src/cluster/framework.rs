@@ -20,6 +20,9 @@ use super::workload::{ServiceMembers, Sums, Workload};
 use super::{Form, Record, Rendered};
 use crate::status::Word;
 
+/// Later than any time in milliseconds, and small enough for the numbers of JavaScript.
+pub(super) const FIRST_SEQUENCE: u64 = 1 << 48;
+
 /// Offer constraints of a framework.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct OfferTerms {
@@ -67,7 +70,8 @@ impl Record for Framework {}
 #[derive(Debug, Clone)]
 pub(crate) struct TaskEntry {
     pub(crate) task: Task,
-    /// Position in the order in which the master learned of tasks.
+    /// Position in the order of starts. Tasks that this master has launched count up from [`FIRST_SEQUENCE`]. Those that
+    /// agents report have the time of their first status, in milliseconds since 1970.
     pub(crate) sequence: u64,
     /// Since when its agent is unreachable.
     pub(crate) unreachable_since_ms: Option<u64>,
@@ -86,6 +90,13 @@ impl TaskEntry {
             unreachable_since_ms: None,
             rendered: Rendered::default(),
         }
+    }
+
+    /// Creates the entry of a task that an agent reports.
+    pub(super) fn reported(task: Task) -> Self {
+        let started_ms = task.statuses.first().map(|first| first.timestamp_ms);
+        let sequence = started_ms.map_or(FIRST_SEQUENCE, |ms| ms.min(FIRST_SEQUENCE));
+        Self::new(task, sequence)
     }
 
     /// Returns the time of the last status, in milliseconds since 1970.

@@ -141,7 +141,7 @@ impl ClusterState {
             removed: FormerAgents::default(),
             agent_at: OrdMap::new(),
             framework_at: OrdMap::new(),
-            sequence: 0,
+            sequence: framework::FIRST_SEQUENCE,
             limits,
         }
     }

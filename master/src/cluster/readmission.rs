@@ -32,7 +32,7 @@ impl Report {
         for mut task in tasks {
             let surplus = task.statuses.len().saturating_sub(MAX_STATUSES);
             task.statuses.drain(..surplus);
-            entries.push(Arc::new(TaskEntry::new(task, 0)));
+            entries.push(Arc::new(TaskEntry::reported(task)));
         }
         Report {
             frameworks,
@@ -66,8 +66,6 @@ pub(crate) struct Readmission {
 /// Tasks of a report while they are merged.
 struct Intake {
     at_ms: u64,
-    /// Position of the last task in the order in which the master learned of tasks.
-    sequence: u64,
     /// Tasks that were merged. `None`: no known task can be missing.
     reported: Option<BTreeSet<TaskOf>>,
     /// Resources of these tasks. `None`: they have to be summed up from the state afterwards.
@@ -87,7 +85,7 @@ enum Adopted {
 
 impl Intake {
     /// Merges a reported task into its framework.
-    fn add(&mut self, framework: &mut Framework, mut entry: Arc<TaskEntry>) {
+    fn add(&mut self, framework: &mut Framework, entry: Arc<TaskEntry>) {
         let task = &entry.task;
         let of = TaskOf::from(task);
         let alive = !task.state.is_terminal();
@@ -112,8 +110,6 @@ impl Intake {
         if let Some(charges) = self.charges.as_mut().filter(|_| alive) {
             Charge::add(charges, task);
         }
-        self.sequence += 1;
-        Arc::make_mut(&mut entry).sequence = self.sequence;
         let result = &mut self.result;
         match adopt_task(framework, entry) {
             Adopted::New => {
@@ -179,7 +175,6 @@ impl ClusterState {
         let is_new = self.agents[id].tasks.is_empty();
         let mut intake = Intake {
             at_ms,
-            sequence: self.sequence,
             reported: (!is_new).then(BTreeSet::new),
             charges: is_new.then(Vec::new),
             added: Vec::with_capacity(report.tasks.len()),
@@ -197,7 +192,6 @@ impl ClusterState {
                 }
             }
         }
-        self.sequence = intake.sequence;
         let Intake {
             reported,
             charges,
@@ -231,7 +225,7 @@ impl ClusterState {
         for task in ended {
             if task.agent_id == *id && task.state.is_terminal() {
                 let entries = by_framework.entry(task.framework_id.clone()).or_default();
-                entries.push(TaskEntry::new(task, 0)); // before all tasks that the master has seen
+                entries.push(TaskEntry::reported(task));
             }
         }
         let kept = self.limits.completed_tasks;

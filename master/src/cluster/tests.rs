@@ -178,6 +178,31 @@ fn readmit(cluster: &mut ClusterState, agent: u8, seed: u8) {
     cluster.readmit(&id, report, 1);
 }
 
+#[test]
+fn reported_tasks_are_ordered_by_start_and_precede_launched_ones() {
+    let mut cluster = cluster();
+    add_agent(&mut cluster, 0, 0);
+    let started = |n, at_ms, state| {
+        let mut task = task(0, 0, n, state);
+        let id = task.task_id.clone();
+        task.remember(&TaskStatus::new(id, state, Source::Executor, at_ms));
+        task
+    };
+    let running = [(0, 30), (1, 10)].map(|(n, at_ms)| started(n, at_ms, TaskState::Running));
+    cluster.readmit(&agent_id(0), Report::new(vec![], vec![], running.into()), 1);
+    let ended = [(2, 40), (3, 20)].map(|(n, at_ms)| started(n, at_ms, TaskState::Finished));
+    cluster.recall(&agent_id(0), ended.into());
+    let framework = cluster.framework(&framework_id(0)).unwrap();
+    let mut entries: Vec<_> = framework
+        .tasks()
+        .chain(framework.completed_tasks())
+        .collect();
+    entries.sort_by_key(|entry| entry.sequence);
+    let ids: Vec<_> = entries.iter().map(|it| it.task.task_id.as_str()).collect();
+    assert_eq!(ids, ["t1", "t3", "t0", "t2"]);
+    assert!(entries.iter().all(|it| it.sequence < cluster.sequence));
+}
+
 /// Applies one event, which follows from four numbers.
 fn happen(cluster: &mut ClusterState, (what, a, b, c): (u8, u8, u8, u8), number: usize) {
     let (agent, framework) = (agent_id(a), framework_id(b));
