@@ -87,7 +87,8 @@ fn bytes_each<T>(
     make: impl AsyncFn(&Node, u64, &Countdown) -> Vec<T>,
 ) -> io::Result<f64> {
     cold(load, async |node, load| {
-        let count = load.of(PROCESSES);
+        // Fewer processes would fit into memory that the heap has already.
+        let count = load.of(PROCESSES).max(PROCESSES);
         let (countdown, finished) = Countdown::new(count);
         let before = resident_bytes();
         let made = make(node, count, &countdown).await;

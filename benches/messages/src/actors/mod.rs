@@ -190,15 +190,15 @@ pub struct Args {
     /// Number of rounds, each with every pattern. The report contains medians
     #[arg(long, default_value_t = 5)]
     pub rounds: usize,
-    /// Factor for the number of messages and processes
+    /// Factor for the number of messages and processes. Memory is measured with at least 100,000 processes
     #[arg(long, default_value_t = 1.0)]
     pub scale: f64,
     /// List the patterns with a description, and exit
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["json", "plot", "once"])]
     pub list: bool,
     /// Run the patterns once in this OS process, for profilers and scripts. Prints `libproc PATTERN
     /// THREADS VALUE CPU` in nanoseconds or bytes
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["plot", "rounds"])]
     pub once: bool,
     #[command(flatten)]
     #[allow(
@@ -222,6 +222,7 @@ pub fn run(args: &Args, itself: impl Fn() -> io::Result<Command>) -> anyhow::Res
         }
         return Ok(());
     }
+    args.outputs.check()?;
     let patterns = chosen(args)?;
     if args.once {
         return once(args, &patterns);
@@ -289,6 +290,14 @@ fn once(args: &Args, patterns: &[&Pattern]) -> anyhow::Result<()> {
     let mut all = Vec::new();
     for pattern in patterns {
         for &arbiters in &args.arbiters {
+            if !all.is_empty() && pattern.name.starts_with("memory") {
+                eprintln!(
+                    "skipped {} with {arbiters} threads: it would reuse memory that earlier patterns have freed. \
+                     Run it first, or without --once",
+                    pattern.name
+                );
+                continue;
+            }
             let scale = args.scale;
             let readings = (pattern.run)(Load { arbiters, scale });
             let readings = readings.with_context(|| format!("could not run {}", pattern.name))?;

@@ -25,6 +25,15 @@ pub struct Outputs {
 }
 
 impl Outputs {
+    /// Fails if one output would overwrite the other.
+    pub(crate) fn check(&self) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            self.json.is_none() || self.json != self.plot,
+            "--json and --plot name the same destination: choose two"
+        );
+        Ok(())
+    }
+
     /// Returns whether standard output is reserved for JSON.
     #[must_use]
     pub fn is_json_only(&self) -> bool {

@@ -31,6 +31,8 @@ use sink::Bare;
 
 /// Maximum number of rounds.
 const ROUNDS_MAX: usize = 1000;
+/// Default number of requests per second in `paced`.
+const RATE: u64 = 10_000;
 /// Maximum number of requests per second that one thread can send on schedule.
 const RATE_MAX: u64 = 200_000;
 
@@ -47,7 +49,7 @@ pub struct Args {
     pub cases: Vec<String>,
     /// Requests per second in `paced`, sent without waiting for responses. Latencies count from
     /// when requests were due, which corrects for coordinated omission
-    #[arg(long, value_name = "PER SECOND", default_value_t = 10_000)]
+    #[arg(long, value_name = "PER SECOND", default_value_t = RATE)]
     pub rate: u64,
     /// Number of rounds, each with every case. The report contains medians
     #[arg(long, default_value_t = 5)]
@@ -230,6 +232,7 @@ pub fn measure(
 /// Fails if the arguments are invalid, the server does not answer, or messages are lost.
 pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Result<()> {
     let cases = chosen(args)?;
+    args.outputs.check()?;
     let security = args.tls.load()?;
     let mut servers = Vec::new();
     if let Some(address) = &args.address {
@@ -324,6 +327,11 @@ fn chosen(args: &Args) -> anyhow::Result<Vec<Case>> {
         all.retain(has_servers);
         return Ok(all);
     }
+    let is_paced = args.cases.iter().any(|name| name == "paced");
+    ensure!(
+        is_paced || args.rate == RATE,
+        "--rate only applies to the case `paced`: add it to --cases"
+    );
     let mut cases = Vec::new();
     for name in &args.cases {
         let Some(case) = all.iter().find(|case| case.name == name) else {

@@ -1,7 +1,7 @@
 //! The client side of the benchmark between two libproc nodes.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use libproc::prelude::*;
@@ -45,7 +45,7 @@ where
 {
     libproc::run_alone(async {
         let node = Node::builder().security(security.clone());
-        let node = node.bind(&beside(address)).await?;
+        let node = node.bind(beside(address)?).await?;
         let server = Pid::<ServerInfo>::assume(Upid::new(INFO, address).map_err(io::Error::other)?);
         let answer = node.ask(&server, question).await.map_err(io::Error::other);
         node.shutdown().await;
@@ -53,13 +53,16 @@ where
     })
 }
 
-/// Returns a local address that can be reached from `address`.
-fn beside(address: SocketAddr) -> String {
-    match (address.ip().is_loopback(), address.is_ipv4()) {
-        (true, _) => SocketAddr::new(address.ip(), 0).to_string(),
-        (false, true) => "0.0.0.0:0".to_owned(),
-        (false, false) => "[::]:0".to_owned(),
-    }
+/// Returns the local address for connections to `address`. With TLS, the certificate must contain it.
+fn beside(address: SocketAddr) -> io::Result<SocketAddr> {
+    // Connecting a UDP socket sends nothing, but chooses the address.
+    let socket = UdpSocket::bind(if address.is_ipv4() {
+        "0.0.0.0:0"
+    } else {
+        "[::]:0"
+    })?;
+    socket.connect(address)?;
+    Ok(SocketAddr::new(socket.local_addr()?.ip(), 0))
 }
 
 /// Measures `case` with the nodes at `addresses`, one for each of its servers, from a new node with this number of
@@ -74,7 +77,7 @@ pub(super) fn measure(
         let node = Node::builder()
             .workers(arbiters)
             .security(security.clone())
-            .bind(&beside(addresses[0]))
+            .bind(beside(addresses[0])?)
             .await?;
         let targets = match case.kind {
             Kind::OneWay { targets } => targets,
@@ -143,7 +146,10 @@ async fn one_way(
     let came = counted(node, &all).await? - before;
     let sent = case.count * servers as u64;
     if came != sent {
-        let why = format!("only {came} of {sent} messages arrived");
+        let why = match came > sent {
+            true => "another client uses the server: run one at a time".to_owned(),
+            false => format!("only {came} of {sent} messages arrived"),
+        };
         return Err(io::Error::other(why));
     }
     let each = elapsed.as_nanos() as f64 / case.count as f64;

@@ -25,7 +25,7 @@ const CONNECTIONS_MAX: usize = 64;
 #[derive(Debug, Clone, clap::Args)]
 pub struct ServeArgs {
     /// Address to listen on, ip:port. Port 0 selects a free one. Everyone who can reach it can put
-    /// load on this machine
+    /// load on this machine. With TLS, the IP address must be one of the certificate
     #[arg(long, default_value = "127.0.0.1:5060")]
     pub bind: SocketAddr,
     /// Number of threads that run processes
@@ -68,7 +68,8 @@ pub fn serve(args: &ServeArgs) -> anyhow::Result<()> {
             .bind(&address)
             .await?;
         furnish(&node, bare);
-        output::line(format_args!("listening on {}", node.address()))?;
+        let bound = SocketAddr::new(args.bind.ip(), node.address().port());
+        output::line(format_args!("listening on {bound}"))?;
         tokio::signal::ctrl_c().await?;
         node.shutdown().await;
         Ok(())
