@@ -9,12 +9,13 @@ use std::path::Path;
 /// `mesos_api::convert` read from them.
 const MESSAGES: &[&str] = &[
     "agent/executor/src/checks/",
-    "agent/executor/src/place.rs",
+    "agent/executor/src/placement.rs",
     "agent/src/contract/",
     "frameworks/java/src/driver/",
     "frameworks/sdk/src/lib.rs",
     "frameworks/sdk/src/published_port.rs",
     "frameworks/sdk/src/task",
+    "frameworks/services/src/app/container.rs",
     "frameworks/services/src/scheduler/container.rs",
     "frameworks/services/src/scheduler/task.rs",
     "frameworks/tepui/src/commands/volumes.rs",
