@@ -258,4 +258,12 @@ mod tests {
         assert!(flaw(deep).ends_with("/groups"));
         assert!(read_any(&scheduler, "{").is_err());
     }
+
+    #[test]
+    fn named_apps_are_found_in_lists_and_groups() {
+        let named = |text| Vec::from_iter(named_apps(text).iter().map(PathId::to_string));
+        assert_eq!(named(r#"[{"id": "a"}, {"id": "/b/c"}]"#), ["/a", "/b/c"]);
+        let group = r#"{"id": "shop", "apps": [{"id": "web"}], "groups": [{"id": "db", "apps": [{"id": "pg"}]}]}"#;
+        assert_eq!(named(group), ["/shop/db/pg", "/shop/web"]);
+    }
 }
