@@ -24,8 +24,9 @@ fn status_console_and_metrics_have_the_same_problems() {
         &[],
     );
     let run = |line: &str| cluster.run(&line.split(' ').collect::<Vec<_>>());
+    let folder = tempfile::tempdir().unwrap();
     let apply = |app: Json, flags: &str| {
-        let file = cluster.place.path().join("app.json");
+        let file = folder.path().join("app.json");
         std::fs::write(&file, app.to_string()).unwrap();
         run(&format!("services apply {}{flags}", file.display()))
     };
