@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use crate::ids::{JobId, Target};
 use crate::job::App;
 use crate::protocol::{
-    Apps, Find, JOBS, JOBS_PORT, Jobbing, Kill, List, ListOutput, PutApp, RIGHTS, ReadOutput,
-    RemoveApp, Show, Submit, TaskFormat,
+    Apps, Find, GetUsage, JOBS, JOBS_PORT, Jobbing, Kill, List, ListOutput, PutApp, RIGHTS,
+    ReadOutput, RemoveApp, Show, Submit, TaskFormat, Update,
 };
-use crate::queue::Queue;
+use crate::queue::{Queue, Usage};
 use crate::view::JobView;
 use crate::{output, retz, view};
 
@@ -88,6 +88,19 @@ impl Answers<Kill> for Queue {
         let allowed = calls.check_owner(self.user_of(target.job));
         allowed.map_err(|error| error.to_string())?;
         self.kill_all(target, calls).ok_or_else(|| no_such(target))
+    }
+}
+
+impl Answers<Update> for Queue {
+    fn answer(&mut self, Update { job, change }: Update, calls: &mut Calls) -> Result<u32, String> {
+        let updated = self.update(job, &change, calls);
+        updated.map_err(|refused| refused.to_string())
+    }
+}
+
+impl Answers<GetUsage> for Queue {
+    fn answer(&mut self, message: GetUsage, calls: &mut Calls) -> Result<Vec<Usage>, String> {
+        Ok(self.usage(message.since_ms, calls.now_ms()))
     }
 }
 

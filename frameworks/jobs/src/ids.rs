@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use types::TaskId;
@@ -37,16 +38,70 @@ pub struct Target {
 )]
 pub struct BadTarget(String);
 
+/// Name of a queue, which distinguishes its tasks from those of other queues.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct QueueName(Arc<str>);
+
+/// Maximum length of the name of a queue, in bytes.
+const NAME_MAX: usize = 32;
+
+/// The text is not the name of a queue.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "invalid name of a queue: expected 1 to {NAME_MAX} letters, digits, `-` and `_`, beginning with a letter"
+)]
+#[non_exhaustive]
+pub struct BadQueueName;
+
+impl FromStr for QueueName {
+    type Err = BadQueueName;
+
+    fn from_str(text: &str) -> Result<QueueName, BadQueueName> {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+        let is_valid = text.starts_with(|c: char| c.is_ascii_alphabetic())
+            && text.len() <= NAME_MAX
+            && text.chars().all(is_plain);
+        is_valid.then(|| QueueName(text.into())).ok_or(BadQueueName)
+    }
+}
+
+impl TryFrom<String> for QueueName {
+    type Error = BadQueueName;
+
+    fn try_from(text: String) -> Result<QueueName, BadQueueName> {
+        text.parse()
+    }
+}
+
+impl From<QueueName> for String {
+    fn from(name: QueueName) -> String {
+        name.to_string()
+    }
+}
+
+impl fmt::Display for QueueName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
 impl RunId {
     /// Returns the id of the task of an attempt.
-    pub(crate) fn task_id(self, attempt: u32) -> TaskId {
+    pub(crate) fn task_id(self, queue: Option<&QueueName>, attempt: u32) -> TaskId {
         let RunId { job, place } = self;
-        TaskId::new(format!("job-{job}-{place}-{attempt}")).expect("numbers and dashes are an id")
+        let id = match queue {
+            Some(queue) => format!("{queue}-job-{job}-{place}-{attempt}"),
+            None => format!("job-{job}-{place}-{attempt}"),
+        };
+        TaskId::new(id).expect("letters, digits and dashes are an id")
     }
 
     /// Parses the id of a task. `None`: the task is not one of a job.
     pub(crate) fn of_task(task_id: &TaskId) -> Option<(RunId, u32)> {
-        let mut numbers = task_id.as_str().strip_prefix("job-")?.split('-');
+        let named = task_id.as_str().rsplit_once("-job-").map(|(_, rest)| rest);
+        let numbers = named.or_else(|| task_id.as_str().strip_prefix("job-"))?;
+        let mut numbers = numbers.split('-');
         let job = JobId(numbers.next()?.parse().ok()?);
         let place = numbers.next()?.parse().ok()?;
         let attempt = numbers.next()?.parse().ok()?;
@@ -129,7 +184,14 @@ mod tests {
             job: JobId(17),
             place: 3,
         };
-        assert_eq!(RunId::of_task(&run.task_id(2)), Some((run, 2)));
+        for queue in [None, Some("bio"), Some("job"), Some("job-1-job")] {
+            let queue: Option<QueueName> = queue.map(|name| name.parse().unwrap());
+            let task_id = run.task_id(queue.as_ref(), 2);
+            assert_eq!(RunId::of_task(&task_id), Some((run, 2)), "{task_id}");
+        }
+        for name in ["", "1a", "a/b", "a b", &"a".repeat(33)] {
+            assert_eq!(name.parse::<QueueName>(), Err(BadQueueName));
+        }
         assert_eq!(RunId::of_task(&TaskId::new("job-1-2").unwrap()), None);
         assert_eq!(RunId::of_task(&TaskId::new("other").unwrap()), None);
         assert_eq!(RunId::of_token(run.token()), run);

@@ -6,7 +6,7 @@ use sdk::attempt::{Attempts, Launched, Verdict};
 use serde::{Deserialize, Serialize};
 use types::{AgentId, Resources};
 
-use crate::ids::JobId;
+use crate::ids::{JobId, QueueName, RunId};
 use crate::queue::Submitted;
 use crate::spec::Spec;
 
@@ -242,6 +242,19 @@ impl<O> Job<O> {
         }
     }
 
+    /// Returns whether the job neither waits for other jobs nor is held.
+    pub(crate) fn may_start(&self) -> bool {
+        self.blocked == 0 && !self.spec.held
+    }
+
+    /// Returns the runs that wait, and are not in the pause before a retry.
+    pub(crate) fn queued(&self) -> impl Iterator<Item = RunId> {
+        let runs = (0..).zip(&self.runs);
+        let queued = runs.filter(|(_, run)| matches!(run.state, RunState::Queued));
+        let job = self.id;
+        queued.map(move |(place, _)| RunId { job, place })
+    }
+
     /// True if all runs have ended.
     pub fn is_over(&self) -> bool {
         self.open == 0
@@ -258,10 +271,21 @@ impl<O> Job<O> {
 pub(crate) struct JobRecord {
     pub(crate) spec: Arc<Spec>,
     pub(crate) submitted_ms: u64,
+    /// Name that the ids of its tasks begin with. `None`: they begin with `job`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) queue: Option<QueueName>,
     /// How all runs have ended whose own records do not say that they were launched or have ended. Launched ones are
     /// being killed. `None`: they wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rest: Option<Arc<Over>>,
+}
+
+impl JobRecord {
+    /// Returns the earliest [format](Spec::format) that can hold the record.
+    pub(crate) fn format(&self) -> u32 {
+        let of_name = if self.queue.is_some() { 2 } else { 1 };
+        self.spec.format().max(of_name)
+    }
 }
 
 /// An application: files and variables that several jobs share.

@@ -5,6 +5,7 @@ use libproc::protocol;
 
 use crate::ids::{JobId, Target};
 use crate::job::App;
+use crate::queue::{Change, Usage};
 use crate::spec::Spec;
 use crate::view::{JobView, Page, Query};
 
@@ -42,13 +43,17 @@ protocol! {
         /// Returns the latest [format](sdk::TaskSpec::format) of tasks that the scheduler supports. Those with format 1 do not
         /// accept this message.
         message TaskFormat {} -> Result<u32, String>;
+        /// Holds, releases or changes the waiting runs of a job. Returns their number.
+        message Update { job: JobId, change: Change } -> Result<u32, String>;
+        /// Returns what the runs of each user have held since the beginning of a day in UTC. `since_ms`: a time on that day.
+        message GetUsage { since_ms: u64 } -> Result<Vec<Usage>, String>;
     }
 }
 
 api::rights! {
     /// The purposes of the messages to a queue.
     RIGHTS of Jobbing {
-        Read: List, Show, ReadOutput, ListOutput, Apps, Find, TaskFormat;
-        Write: Submit, Kill, PutApp, RemoveApp;
+        Read: List, Show, ReadOutput, ListOutput, Apps, Find, TaskFormat, GetUsage;
+        Write: Submit, Kill, PutApp, RemoveApp, Update;
     }
 }

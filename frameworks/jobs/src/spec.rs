@@ -1,9 +1,11 @@
 //! The specification of a job: its command, resources and conditions.
 
 mod array;
+mod redirection;
 #[cfg(test)]
 mod tests;
 
+use sdk::placement::Constraint;
 use sdk::retry::Retries;
 use sdk::{BadTaskSpec, TaskSpec};
 use serde::{Deserialize, Serialize};
@@ -17,6 +19,9 @@ pub use sdk::Command;
 
 /// Priorities as `nice` has them: the lowest number runs first.
 const PRIORITIES: std::ops::RangeInclusive<i8> = -20..=19;
+
+/// Attribute of agents with the number of CPUs of their largest NUMA node.
+const NUMA_CPUS: &str = "numa_cpus";
 
 /// The specification of a job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -74,6 +79,16 @@ pub struct Spec {
     /// More files to download, with the options of the agents.
     #[serde(default)]
     pub uris: Vec<Uri>,
+    /// Absolute path of the directory in which the command starts. `None`: the sandbox, or the directory of the image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chdir: Option<String>,
+    /// File for standard output and standard error: an absolute path, or one that is relative to `chdir`. `%j` stands for the
+    /// id of the job, `%a` for the index of the run, and `%%` for `%`. `None`: the files of the sandbox.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub output: Option<String>,
+    /// True if no run starts until the job is released.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub held: bool,
 }
 
 /// A dependency on another job.
@@ -137,6 +152,17 @@ pub enum BadSpec {
         "invalid array: expected a first and a last index, such as 1-100, with at most {ARRAY_MAX} runs"
     )]
     Array,
+    /// The directory or the file for the output is invalid.
+    #[error("invalid {field}: {why}")]
+    Path {
+        /// The field of the job.
+        field: &'static str,
+        /// The problem, and what is expected.
+        why: &'static str,
+    },
+    /// An amount of a change is invalid.
+    #[error("invalid resource: {0}")]
+    Resource(String),
     /// The runs cannot be distributed.
     #[error(
         "{runs} runs cannot start together on {nodes} machines: expected an array with the same number of runs for each, \
@@ -171,7 +197,31 @@ impl Spec {
             at_once: 0,
             nodes: 0,
             uris: Vec::new(),
+            chdir: None,
+            output: None,
+            held: false,
         }
+    }
+
+    /// Returns the earliest [format](TaskSpec::format) that can hold the job. Queues with format 1 would ignore its directory,
+    /// its output and a hold.
+    pub fn format(&self) -> u32 {
+        let is_plain = self.chdir.is_none() && self.output.is_none() && !self.held;
+        self.task.format().max(if is_plain { 1 } else { 2 })
+    }
+
+    /// Requires an agent that has all CPUs of a run on one NUMA node.
+    pub fn keep_on_one_numa_node(&mut self) {
+        let cpus = self.task.need.total_cpus().as_f64().ceil();
+        let constraint = format!("{NUMA_CPUS}:AT_LEAST:{cpus}").parse::<Constraint>();
+        let constraints = &mut self.task.constraints;
+        constraints.retain(|it| it.field() != NUMA_CPUS);
+        constraints.push(constraint.expect("AT_LEAST takes any whole number"));
+    }
+
+    pub(crate) fn is_on_one_numa_node(&self) -> bool {
+        let mut constraints = self.task.constraints.iter();
+        constraints.any(|it| it.field() == NUMA_CPUS)
     }
 
     /// Returns the number of runs.
@@ -241,7 +291,8 @@ impl Spec {
     pub(crate) fn bytes(&self) -> usize {
         let files = self.files.iter().map(String::len);
         let uris = self.uris.iter().map(|file| file.value.len());
-        self.command.bytes() + self.task.bytes() + files.chain(uris).sum::<usize>()
+        let paths = self.chdir.iter().chain(&self.output).map(String::len);
+        self.command.bytes() + self.task.bytes() + files.chain(uris).chain(paths).sum::<usize>()
     }
 
     /// Returns the URIs of all files to download into the sandbox.
@@ -263,6 +314,7 @@ impl Spec {
     pub fn validate(&self) -> Result<(), BadSpec> {
         self.task.validate(&self.command)?;
         self.task.check_size(&self.command, &self.all_files())?;
+        self.validate_paths()?;
         let name = self.name.as_ref().map_or(0, String::len);
         for (what, is, most) in [
             ("the name", name, TaskSpec::NAME_MAX),

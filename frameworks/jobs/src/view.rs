@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{JobId, RunId, Target};
 use crate::job::{Job, Outcome, Run, RunState};
-use crate::queue::{Queue, Why};
+use crate::queue::{Origin as _, Queue, Why};
 use crate::spec::{Array, Spec};
 
 /// Maximum number of runs of a job that are listed.
@@ -234,7 +234,7 @@ impl Queue {
             request: request.clone().filter(|_| for_resources),
             stderr: over.and_then(|over| over.stderr.clone()),
             attempt: run.attempt,
-            task_id: place.map(|_| id.task_id(run.attempt).to_string()),
+            task_id: place.map(|_| job.origin.task_id(id, run.attempt).to_string()),
             host: place.map(|place| place.hostname.clone()),
             agent: place.map(|place| self.address(place)),
             launched_ms: active.map(|active| active.launched_ms),

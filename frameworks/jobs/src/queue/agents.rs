@@ -1,6 +1,6 @@
 //! The agents of the cluster, to decide which jobs could ever run.
 
-use api::master::AgentSummary;
+use api::master::{AgentState, AgentSummary};
 use sdk::placement::{Constraint, Need, Survey};
 use types::AgentId;
 
@@ -14,12 +14,22 @@ pub use sdk::placement::Impossible;
 #[derive(Debug, Default)]
 pub(super) struct Agents {
     all: Survey,
+    /// Agents that are deactivated, drained or unreachable. Jobs can wait for them.
+    absent: Survey,
     total: Amounts,
 }
 
 impl Agents {
     /// Replaces the agents by those that the master lists.
     pub(super) fn told(&mut self, agents: Vec<AgentSummary>) {
+        let absent = agents.iter();
+        let absent =
+            absent.filter(|it| !matches!(it.state, AgentState::Active | AgentState::Disconnected));
+        let absent = absent.map(|agent| AgentSummary {
+            state: AgentState::Active,
+            ..agent.clone()
+        });
+        self.absent = Survey::of(absent.collect());
         self.all = Survey::of(agents);
         self.total = Amounts::default();
         for resources in self.all.resources() {
@@ -35,14 +45,29 @@ impl Agents {
         self.all.is_empty()
     }
 
-    /// Checks that some agent could run a job if it did nothing else. Nothing is impossible while no agent is known.
+    /// Checks that some agent could run a job if it did nothing else. Nothing is impossible while no agent takes tasks.
     pub(super) fn check(&self, spec: &Spec) -> Result<(), Impossible> {
-        self.all.check(need(spec, &constraints(spec)))
+        let constraints = constraints(spec);
+        let need = need(spec, &constraints);
+        match self.all.check(need) {
+            Err(_) if self.absent.suitable(need) > 0 => Ok(()),
+            checked => checked,
+        }
     }
 
-    /// Returns the number of agents. `None`: none is known.
-    pub(super) fn count(&self) -> Option<usize> {
-        Some(self.all.resources().count()).filter(|count| *count > 0)
+    /// Returns the number of agents that could be one of the machines of a job. `None`: its runs start independently, or no
+    /// agent takes tasks.
+    pub(super) fn suitable_for_node(&self, spec: &Spec) -> Option<usize> {
+        if spec.nodes == 0 || self.all.is_empty() {
+            return None;
+        }
+        let (run, each) = (spec.task.request("", 1), spec.runs_per_node());
+        let need = Need {
+            resources: &run.need_of(each),
+            ports: run.ports.saturating_mul(each),
+            constraints: &run.constraints,
+        };
+        Some(self.all.suitable(need) + self.absent.suitable(need))
     }
 
     /// Returns the address of the agent of a place. It may have changed since something was launched there.

@@ -21,6 +21,7 @@ impl<O: Origin> Queue<O> {
                 ended_max: usize::MAX,
                 ..limits
             },
+            usage: None,
             ..Queue::default()
         }
     }
@@ -112,8 +113,9 @@ impl<O: Origin> Queue<O> {
         Some(job)
     }
 
-    /// Updates the list of agents.
+    /// Updates the list of agents. If the master cannot know all waiting runs, others are requested from now on.
     pub fn set_agents(&mut self, agents: Vec<AgentSummary>) {
+        self.paging.page += 1;
         self.agents.told(agents);
     }
 

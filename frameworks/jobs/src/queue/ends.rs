@@ -42,7 +42,7 @@ impl Queue {
         let launched = self.jobs.get(&id).into_iter().flat_map(|job| {
             let runs = (0..).zip(&job.runs);
             let launched = runs.filter(|(_, run)| run.active().is_some());
-            launched.map(|(place, run)| RunId { job: id, place }.task_id(run.attempt))
+            launched.map(|(place, run)| job.origin.task_id(RunId { job: id, place }, run.attempt))
         });
         for task_id in launched {
             calls.kill(&task_id);
@@ -252,15 +252,9 @@ impl<O: Origin> Queue<O> {
             return;
         };
         job.blocked = job.blocked.saturating_sub(1);
-        if job.blocked > 0 {
-            return;
+        if job.may_start() {
+            self.pending.add(&job.spec, job.queued());
         }
-        let queued = |(place, run): (usize, &crate::job::Run)| {
-            let place = place as u32;
-            matches!(run.state, RunState::Queued).then_some(RunId { job: id, place })
-        };
-        let runs: Vec<_> = job.runs.iter().enumerate().filter_map(queued).collect();
-        self.pending.add(&job.spec, runs);
     }
 
     /// Forgets the oldest ended jobs while there are too many of them, or of their runs.

@@ -6,6 +6,7 @@ use sdk::placement::Fleet;
 use sdk::{Calls, Task};
 use types::{Offer, Priority, Resources};
 
+use super::pending::{Group, KINDS_MAX};
 use super::share::Amounts;
 use super::{Origin, Queue};
 use crate::ids::RunId;
@@ -37,7 +38,12 @@ impl<O: Origin> Queue<O> {
     pub fn fill(&mut self, offer: &Offer, calls: &mut Calls) -> Launched {
         let mut left = offer.resources.clone();
         let (mut tasks, mut bytes) = (Vec::new(), 0);
-        if let Some(run) = self.requested(offer)
+        let is_for_one = offer.request.as_ref().is_some_and(|tasks| tasks.count == 1);
+        let listed = match is_for_one || self.pending.groups() > KINDS_MAX {
+            true => self.listed(),
+            false => Vec::new(),
+        };
+        if let Some(run) = self.requested(offer, &listed)
             && let Some(used) = self.room(run, offer, &left)
         {
             left -= &used;
@@ -45,7 +51,8 @@ impl<O: Origin> Queue<O> {
             tasks.extend(self.launch(run, used, offer, calls));
         }
         for urgency in self.pending.urgencies() {
-            self.fill_with(urgency, offer, &mut left, (&mut tasks, &mut bytes), calls);
+            let launched = (&mut tasks, &mut bytes);
+            self.fill_with((urgency, &listed), offer, &mut left, launched, calls);
         }
         let is_full = is_full(&tasks, bytes);
         Launched { tasks, is_full }
@@ -53,10 +60,13 @@ impl<O: Origin> Queue<O> {
 
     /// Returns the next run of the request that an offer names, if the offer is for a single run. A request stands for the
     /// equal runs of all users, whose shares may have changed since it was sent.
-    fn requested(&self, offer: &Offer) -> Option<RunId> {
+    ///
+    /// Offers for several runs go to the users by their shares: the master does not know users, and offers a whole idle cluster
+    /// for the first request.
+    fn requested(&self, offer: &Offer, listed: &[Group]) -> Option<RunId> {
         let offered = offer.request.as_ref().filter(|tasks| tasks.count == 1)?;
-        let listed = self.listed().into_iter();
-        let jobs = listed.filter_map(|(run, _)| Some((run, self.jobs.get(&run.job)?)));
+        let listed = listed.iter().map(|group| group.first);
+        let jobs = listed.filter_map(|run| Some((run, self.jobs.get(&run.job)?)));
         let jobs: Vec<_> = jobs.filter(|(_, job)| job.spec.nodes == 0).collect();
         let mut named = jobs.iter();
         let (_, named) = named.find(|(run, job)| job.origin.request(run.job) == offered.request)?;
@@ -71,7 +81,7 @@ impl<O: Origin> Queue<O> {
     /// Adds the tasks of runs with one urgency that fit the rest of an offer, and their size.
     fn fill_with(
         &mut self,
-        urgency: Priority,
+        (urgency, listed): (Priority, &[Group]),
         offer: &Offer,
         left: &mut Resources,
         (tasks, bytes): (&mut Vec<Task>, &mut usize),
@@ -95,7 +105,7 @@ impl<O: Origin> Queue<O> {
                 found = is_due.then(|| self.room(run, offer, left)).flatten();
                 found.is_some()
             };
-            let run = self.pending.next(&user, &mut misses, fits);
+            let run = self.pending.next(&user, listed, &mut misses, fits);
             let Some((run, used)) = run.zip(found) else {
                 continue; // no waiting run of this user fits
             };

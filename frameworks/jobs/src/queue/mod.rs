@@ -15,6 +15,7 @@
 //! Other schedulers can run their work with a queue of their own: see [`Queue::embedded`].
 
 mod agents;
+mod changes;
 mod embedded;
 mod ends;
 mod launch;
@@ -24,7 +25,9 @@ mod pending;
 mod ranges;
 mod recover;
 mod requests;
+mod settings;
 mod share;
+mod sizes;
 mod status;
 mod submit;
 mod task;
@@ -32,6 +35,7 @@ mod task;
 mod tests;
 mod together;
 mod updates;
+mod usage;
 mod why;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -50,16 +54,21 @@ use types::{Filters, FrameworkId, Offer, TaskId, TaskRequest};
 use self::agents::Agents;
 use self::pending::Pending;
 use self::ranges::RunSet;
+use self::requests::Paging;
 use self::share::Shares;
+use self::usage::Ledger;
 use crate::ids::{JobId, RunId, Target};
 use crate::job::{App, Job, JobRecord, Over, Place, Run, RunState};
 use crate::metrics::EndedRuns;
 use crate::spec::BadSpec;
 
 pub use agents::Impossible;
+pub use changes::Change;
 pub use launch::Launched;
 pub use origin::{Launch, Origin, Submitted};
+pub use settings::Settings;
 pub use submit::{BATCH_MAX, Refused};
+pub use usage::{USAGE_DAYS, Usage, Used};
 pub use why::Why;
 
 /// Interval at which the master is asked for its agents.
@@ -101,13 +110,17 @@ impl Default for Limits {
 #[derive(Debug)]
 pub struct Queue<O = Submitted> {
     limits: Limits,
+    settings: Settings,
     framework_id: Option<FrameworkId>,
     jobs: BTreeMap<JobId, Job<O>>,
     keys: HashMap<String, JobId>,
     apps: BTreeMap<String, App>,
     next: u64,
     pending: Pending,
+    paging: Paging,
     shares: Shares,
+    /// `None`: the queue is part of another scheduler, and records no usage.
+    usage: Option<Ledger>,
     agents: Agents,
     /// For each job that has not ended, those that depend on it.
     dependents: BTreeMap<JobId, Vec<JobId>>,
@@ -134,13 +147,16 @@ impl<O> Default for Queue<O> {
     fn default() -> Queue<O> {
         Queue {
             limits: Limits::default(),
+            settings: Settings::default(),
             framework_id: None,
             jobs: BTreeMap::new(),
             keys: HashMap::new(),
             apps: BTreeMap::new(),
             next: 0,
             pending: Pending::default(),
+            paging: Paging::default(),
             shares: Shares::default(),
+            usage: Some(Ledger::default()),
             agents: Agents::default(),
             dependents: BTreeMap::new(),
             fleets: HashMap::new(),
@@ -164,6 +180,12 @@ impl Queue {
             limits,
             ..Queue::default()
         }
+    }
+
+    /// Sets the name, the role and the time limits of the queue.
+    #[must_use]
+    pub fn with_settings(self, settings: Settings) -> Queue {
+        Queue { settings, ..self }
     }
 
     /// Returns the jobs from an id on, the oldest first.
@@ -343,7 +365,7 @@ impl Framework for Queue {
     }
 
     fn requests(&self, _: &Calls) -> Option<Vec<TaskRequest>> {
-        Some(Queue::requests(self))
+        Some(self.all_requests())
     }
 
     fn work_status(&self, calls: &Calls) -> Vec<api::work::WorkStatus> {
@@ -380,7 +402,8 @@ impl Framework for Queue {
         Some(SURVEY)
     }
 
-    fn on_agents(&mut self, agents: Vec<AgentSummary>, _: &mut Calls) {
+    fn on_agents(&mut self, agents: Vec<AgentSummary>, calls: &mut Calls) {
+        self.schedule_page(calls);
         self.agents.told(agents);
         let of_apps = self.apps.values().flat_map(|app| &app.files);
         let of_jobs = open_files(&self.jobs);

@@ -8,7 +8,7 @@ use sdk::Calls;
 use types::{Offer, TaskId};
 
 use super::{job_name, run_name};
-use crate::ids::{JobId, RunId};
+use crate::ids::{JobId, QueueName, RunId};
 use crate::job::{Job, JobRecord, Over, Run};
 use crate::spec::Spec;
 
@@ -58,12 +58,28 @@ pub struct Launch<'a> {
 }
 
 /// The origin of jobs that clients have submitted.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Submitted;
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Submitted {
+    /// Name that the queue had at the submission. `None`: it had none.
+    pub(super) queue: Option<QueueName>,
+}
+
+impl Job {
+    /// Stores the job, without its runs. `rest`: see [`JobRecord`].
+    pub(super) fn store_record(&self, rest: Option<Arc<Over>>, calls: &mut Calls) {
+        let record = JobRecord {
+            spec: self.spec.clone(),
+            submitted_ms: self.submitted_ms,
+            queue: self.origin.queue.clone(),
+            rest,
+        };
+        calls.store_in_format(job_name(self.id), record.format(), &record);
+    }
+}
 
 impl Origin for Submitted {
     fn task_id(&self, run: RunId, attempt: u32) -> TaskId {
-        run.task_id(attempt)
+        run.task_id(self.queue.as_ref(), attempt)
     }
 
     fn variables(&self, launch: &Launch<'_>) -> Vec<(&'static str, String)> {
@@ -81,12 +97,7 @@ impl Origin for Submitted {
     }
 
     fn store_rest(&self, job: &Job, over: &Arc<Over>, calls: &mut Calls) -> bool {
-        let record = JobRecord {
-            spec: job.spec.clone(),
-            submitted_ms: job.submitted_ms,
-            rest: Some(over.clone()),
-        };
-        calls.store_in_format(job_name(job.id), job.spec.task.format(), &record);
+        job.store_record(Some(over.clone()), calls);
         true
     }
 

@@ -2,18 +2,18 @@
 //! depends on the number of groups, not on the number of runs.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use types::{Priority, Resources};
 
 use super::ranges::RunSet;
+use super::sizes::{Readiness, Size, Sizes};
 use crate::ids::{JobId, RunId};
 use crate::spec::Spec;
 
-/// Maximum number of groups of a user that are tried on an offer. Later groups wait until one of
-/// these has started.
-const KINDS_MAX: usize = 256;
+/// Maximum number of groups of a user that are tried on an offer, besides those that the master knows.
+pub(super) const KINDS_MAX: usize = 256;
 
 /// Id of a group.
 pub(super) type KindId = u64;
@@ -36,6 +36,16 @@ struct Kind {
     is_together: bool,
 }
 
+/// Equal runs of one user.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Group {
+    pub(super) kind: KindId,
+    /// The oldest run.
+    pub(super) first: RunId,
+    /// Number of runs.
+    pub(super) count: usize,
+}
+
 /// All runs that wait for resources.
 #[derive(Debug, Default)]
 pub(super) struct Pending {
@@ -45,12 +55,14 @@ pub(super) struct Pending {
     users: BTreeMap<String, BTreeSet<Rank>>,
     /// Number of groups with each urgency, the most urgent first.
     urgencies: BTreeMap<Reverse<Priority>, usize>,
+    sizes: Sizes,
     count: u64,
 }
 
 #[derive(Debug)]
 struct Waiting {
     kind: Kind,
+    size: Size,
     runs: RunSet,
 }
 
@@ -69,25 +81,40 @@ impl Pending {
         self.count
     }
 
-    /// Returns the oldest run and the size of the next groups of each user, in turns: by priority, then by age.
-    pub(super) fn in_turns<'a>(
-        &self,
-        users: impl Iterator<Item = &'a str>,
-        most: usize,
-    ) -> Vec<(RunId, usize)> {
-        let ranks = users.filter_map(|user| self.users.get(user));
-        let mut ranks: Vec<_> = ranks.map(BTreeSet::iter).collect();
-        let mut groups = Vec::new();
-        while groups.len() < most && !ranks.is_empty() {
-            ranks.retain_mut(|ranks| {
-                let next = ranks.next();
-                let waiting = next.and_then(|rank| Some((rank, self.kinds.get(&rank.kind)?)));
-                groups.extend(waiting.map(|(rank, waiting)| (rank.first, waiting.runs.len())));
-                next.is_some()
-            });
-        }
-        groups.truncate(most);
-        groups
+    /// Returns the number of groups.
+    pub(super) fn groups(&self) -> usize {
+        self.kinds.len()
+    }
+
+    fn group(&self, kind: KindId) -> Option<Group> {
+        let runs = &self.kinds.get(&kind)?.runs;
+        Some(Group {
+            kind,
+            first: runs.first()?,
+            count: runs.len(),
+        })
+    }
+
+    /// Returns the groups of the users in turns. Those of one user are ordered by priority, then by age.
+    pub(super) fn in_turns(&self, users: &[&str]) -> impl Iterator<Item = Group> {
+        let ranks = users.iter().filter_map(|user| self.users.get(*user));
+        let mut turns: VecDeque<_> = ranks.map(BTreeSet::iter).collect();
+        std::iter::from_fn(move || {
+            loop {
+                let mut ranks = turns.pop_front()?;
+                if let Some(rank) = ranks.next() {
+                    turns.push_back(ranks);
+                    return self.group(rank.kind);
+                }
+            }
+        })
+    }
+
+    /// Returns groups that can start, and that together [cover](super::sizes) all others that can.
+    pub(super) fn smallest(&self, readiness: impl Fn(Group) -> Readiness) -> Vec<Group> {
+        let of_kind = |kind| self.group(kind).map_or(Readiness::NotReady, &readiness);
+        let kinds = self.sizes.smallest(of_kind).into_iter();
+        kinds.filter_map(|kind| self.group(kind)).collect()
     }
 
     /// Returns the oldest run and the size of each group.
@@ -169,9 +196,10 @@ impl Pending {
         }
         self.next += 1;
         *self.urgencies.entry(kind.urgency).or_default() += 1;
-        let runs = RunSet::default();
+        let (size, runs) = (Size::of(spec), RunSet::default());
+        self.sizes.insert(&size, self.next);
         self.ids.insert(kind.clone(), self.next);
-        self.kinds.insert(self.next, Waiting { kind, runs });
+        self.kinds.insert(self.next, Waiting { kind, size, runs });
         self.next
     }
 
@@ -204,6 +232,7 @@ impl Pending {
                 }
                 if let Some(gone) = self.kinds.remove(&id) {
                     self.ids.remove(&gone.kind);
+                    self.sizes.remove(&gone.size, id);
                     if let Some(count) = self.urgencies.get_mut(&urgency) {
                         *count -= 1;
                     }
@@ -214,22 +243,30 @@ impl Pending {
     }
 
     /// Returns the next run of a user that `fits`. Only the oldest run of each group is tried, and
-    /// groups that do not fit are added to `misses`.
+    /// groups that do not fit are added to `misses`. `listed`: the groups that the master knows.
     pub(super) fn next(
         &self,
         user: &str,
+        listed: &[Group],
         misses: &mut HashSet<KindId>,
         mut fits: impl FnMut(RunId) -> bool,
     ) -> Option<RunId> {
         let ranks = self.users.get(user)?;
-        for rank in ranks.iter().take(KINDS_MAX) {
-            if misses.contains(&rank.kind) {
+        let first = ranks.iter().take(KINDS_MAX);
+        let first = first.map(|rank| (rank.kind, rank.first));
+        let listed = listed.iter().filter(|_| ranks.len() > KINDS_MAX);
+        let listed = listed.filter_map(|group| {
+            let waiting = self.kinds.get(&group.kind)?;
+            (waiting.kind.user == user).then_some((group.kind, waiting.runs.first()?))
+        });
+        for (kind, run) in first.chain(listed) {
+            if misses.contains(&kind) {
                 continue;
             }
-            if fits(rank.first) {
-                return Some(rank.first);
+            if fits(run) {
+                return Some(run);
             }
-            misses.insert(rank.kind);
+            misses.insert(kind);
         }
         None
     }

@@ -7,6 +7,7 @@ use sdk::{Calls, Kept, TaskSpec};
 use types::Attributes;
 
 use super::share::Amounts;
+use super::usage::Ledger;
 use super::{Job, JobId, JobRecord, Origin, Queue, Run, RunId, RunState, Submitted};
 use crate::job::{App, Outcome};
 use crate::spec::JobRef;
@@ -20,13 +21,17 @@ impl Queue {
         for (_, app) in kept.take_all::<App>("app/")? {
             self.apps.insert(app.id.clone(), app);
         }
+        self.usage = Some(Ledger::restore(&mut kept)?);
         self.next = kept.take("next")?.unwrap_or(0);
         let mut jobs = BTreeMap::new();
         for (name, record) in kept.take_all_up_to::<JobRecord, { TaskSpec::FORMAT }>("job/")? {
             let Some(id) = number(&name).map(JobId) else {
                 continue;
             };
-            let job = Job::new(id, record.spec, Submitted, record.submitted_ms);
+            let origin = Submitted {
+                queue: record.queue,
+            };
+            let job = Job::new(id, record.spec, origin, record.submitted_ms);
             jobs.insert(id, (job, record.rest));
         }
         let mut leftovers = Vec::new();

@@ -2,20 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use sdk::Calls;
 use sdk::desk::Action;
 
 use super::agents::Impossible;
-use super::{Origin, Queue, Submitted, job_name};
-use crate::ids::{JobId, RunId};
-use crate::job::{Job, JobRecord};
+use super::{Origin, Queue, Submitted};
+use crate::ids::JobId;
+use crate::job::Job;
 use crate::spec::{BadSpec, JobRef, On, Spec};
 
 /// Maximum number of jobs of a submission.
 pub const BATCH_MAX: usize = 10_000;
 
-/// The reason why a submission is rejected.
+/// The reason why a submission or a change is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refused {
@@ -53,25 +54,50 @@ pub enum Refused {
     Impossible(#[from] Impossible),
     /// There are not enough machines.
     #[error(
-        "the job needs {nodes} machines, and the cluster has {agents}: choose a smaller --nodes, or add agents"
+        "the job needs {nodes} machines, and the cluster has {agents} that could run its part: choose a smaller --nodes, ask for less \
+         on each, or add agents"
     )]
     Machines {
         /// Number of machines that the job needs.
         nodes: u32,
-        /// Number of agents.
+        /// Number of agents that are large enough for the runs of one machine, and match the constraints.
         agents: usize,
     },
     /// The client may not run tasks as the user that the job names.
     #[error(transparent)]
     NotAllowed(#[from] sdk::NotAllowed),
     /// The queue has its maximum number of runs.
-    #[error("the queue has {open} runs that have not ended: the maximum is {most}")]
+    #[error(
+        "the submission has {more} runs, and the queue has {open} that have not ended: the maximum is {most} together. Submit \
+         fewer at a time"
+    )]
     Full {
+        /// Number of runs of the submission.
+        more: u64,
         /// Number of runs that have not ended.
         open: u64,
         /// The maximum number.
         most: u64,
     },
+    /// The time limit is above the maximum of the queue.
+    #[error(
+        "the time limit of {} s is above the maximum of the queue: set --timeout={}s or less",
+        .wanted.as_secs_f64(), .most.as_secs_f64()
+    )]
+    Timeout {
+        /// The time limit of the job.
+        wanted: Duration,
+        /// The maximum.
+        most: Duration,
+    },
+    /// The job to change does not exist.
+    #[error("there is no job {0}, or it ended too long ago")]
+    Unknown(JobId),
+    /// All runs of the job to change are launched or have ended.
+    #[error(
+        "no run of job {0} waits, and launched runs cannot be changed: kill the job, and submit it again"
+    )]
+    NothingWaits(JobId),
 }
 
 /// Returns what to do about a dependency that does not exist. Its name may end with an invalid result, such as `17:ok`.
@@ -105,6 +131,7 @@ impl Queue {
         calls.audit([Action::work("submit_job", &name)]);
         for spec in &mut specs {
             self.settle_user(spec, calls)?;
+            spec.task.timeout = self.settings.timeout(spec.task.timeout)?;
             let of_app = self
                 .apps
                 .get(&spec.app)
@@ -160,6 +187,17 @@ impl Queue {
         }
     }
 
+    /// Checks that a job is valid, and that the cluster could run it.
+    pub(super) fn check_job(&self, spec: &Spec) -> Result<(), Refused> {
+        spec.validate()?;
+        self.agents.check(spec)?;
+        let nodes = spec.nodes;
+        match self.agents.suitable_for_node(spec) {
+            Some(agents) if agents < nodes as usize => Err(Refused::Machines { nodes, agents }),
+            _ => Ok(()),
+        }
+    }
+
     fn check(&self, specs: &[Spec]) -> Result<Vec<Vec<Dependency>>, Refused> {
         if specs.is_empty() || specs.len() > BATCH_MAX {
             return Err(Refused::Count);
@@ -167,13 +205,7 @@ impl Queue {
         let mut keys = BTreeMap::new();
         let mut more = 0;
         for (place, spec) in specs.iter().enumerate() {
-            spec.validate()?;
-            self.agents.check(spec)?;
-            let agents = self.agents.count();
-            if let Some(agents) = agents.filter(|agents| *agents < spec.nodes as usize) {
-                let nodes = spec.nodes;
-                return Err(Refused::Machines { nodes, agents });
-            }
+            self.check_job(spec)?;
             if spec.app != "default" && !self.apps.contains_key(&spec.app) {
                 return Err(Refused::NoSuchApp(spec.app.clone()));
             }
@@ -189,7 +221,7 @@ impl Queue {
         }
         let (open, most) = (self.open, self.limits.open_max);
         if open + more > most {
-            return Err(Refused::Full { open, most });
+            return Err(Refused::Full { more, open, most });
         }
         let of_spec = |spec: &Spec| {
             let find = |after: &crate::spec::After| self.find(&after.job, after.on, &keys);
@@ -225,15 +257,12 @@ impl Queue {
         self.next += 1;
         let id = JobId(self.next);
         self.uploads.add(spec.file_uris());
-        let spec = Arc::new(spec);
-        let record = JobRecord {
-            spec: spec.clone(),
-            submitted_ms: calls.now_ms(),
-            rest: None,
+        let origin = Submitted {
+            queue: self.settings.name.clone(),
         };
-        calls.store_in_format(job_name(id), spec.task.format(), &record);
+        let job = Job::new(id, Arc::new(spec), origin, calls.now_ms());
+        job.store_record(None, calls);
         calls.store("next", &self.next);
-        let job = Job::new(id, spec, Submitted, record.submitted_ms);
         self.insert(job, before.iter().copied());
         id
     }
@@ -253,13 +282,8 @@ impl<O: Origin> Queue<O> {
             self.keys.insert(key.clone(), id);
         }
         self.open += u64::from(job.open);
-        let (spec, blocked) = (job.spec.clone(), job.blocked);
-        let queued = job.runs.iter().enumerate().filter_map(|(place, run)| {
-            let place = place as u32;
-            matches!(run.state, crate::job::RunState::Queued).then_some(RunId { job: id, place })
-        });
-        if blocked == 0 {
-            self.pending.add(&spec, queued);
+        if job.may_start() {
+            self.pending.add(&job.spec, job.queued());
         }
         self.jobs.insert(id, job);
     }

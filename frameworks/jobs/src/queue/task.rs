@@ -33,7 +33,8 @@ impl<O: Origin> Queue<O> {
         let files: Vec<_> = files.chain(spec.all_files()).collect();
         let in_app = app.map(|app| task_in_app(&spec.task, app));
         let described = in_app.as_ref().unwrap_or(&spec.task);
-        let task = described.task(&spec.command, &files, used);
+        let redirected = spec.redirected(&spec.command, id, attempt);
+        let task = described.task(redirected.as_ref().unwrap_or(&spec.command), &files, used);
         let task = task.id(task_id).name(spec.title());
         let variables = variables.into_iter();
         Some(variables.fold(task, |task, (name, value)| task.env(name, value)))

@@ -1,6 +1,8 @@
 //! Tests of the queue in a simulated cluster, where everything can fail.
 
+mod changed;
 mod ended;
+mod listed;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -356,7 +358,11 @@ fn full_queue_rejects_jobs() {
         ..shell("true")
     };
     queue.submit(vec![array], &mut calls).unwrap();
-    let full = Refused::Full { open: 10, most: 10 };
+    let full = Refused::Full {
+        more: 1,
+        open: 10,
+        most: 10,
+    };
     assert_eq!(queue.submit(vec![shell("true")], &mut calls), Err(full));
 }
 

@@ -17,6 +17,8 @@ use crate::job::{Job, Others, Outcome, Run, RunState};
 const HOSTS: &str = "TEPUI_JOB_HOSTS";
 /// Variable with the number of the machine that a run is on, from 0.
 const NODE: &str = "TEPUI_JOB_NODE";
+/// Variable with the first port of the first run, if the job has ports. Other runs can connect to it.
+const PORT: &str = "TEPUI_JOB_PORT";
 /// Reason for the end of runs that were killed because of another one.
 const OTHERS_FAILED: &str = "another run of the job has not succeeded";
 
@@ -69,13 +71,19 @@ impl<O: Origin> Queue<O> {
             let hosts = machines.iter().filter_map(|it| offers.get(it.offer));
             let hosts: Vec<&str> = hosts.map(|offer| offer.hostname.as_str()).collect();
             let hosts = hosts.join(",");
+            let first = machines.first().and_then(|machine| machine.runs.first());
+            let port = first.and_then(|(_, used)| used.total_ports().numbers().next());
             for (node, machine) in machines.into_iter().enumerate() {
                 let Some(offer) = offers.get(machine.offer) else {
                     continue;
                 };
                 let tasks = machine.runs.into_iter().filter_map(|(run, used)| {
                     let task = self.launch(run, used, offer, calls)?;
-                    Some(task.env(HOSTS, &hosts).env(NODE, node.to_string()))
+                    let task = task.env(HOSTS, &hosts).env(NODE, node.to_string());
+                    Some(
+                        port.iter()
+                            .fold(task, |task, it| task.env(PORT, it.to_string())),
+                    )
                 });
                 started.insert(machine.offer, tasks.collect());
             }
@@ -91,9 +99,7 @@ impl<O: Origin> Queue<O> {
         taken: &BTreeMap<usize, Vec<Task>>,
     ) -> Option<Vec<MachineRuns>> {
         let job = self.jobs.get(&id)?;
-        let runs = (0..).zip(&job.runs);
-        let runs = runs.filter(|(_, run)| matches!(run.state, RunState::Queued));
-        let runs: Vec<RunId> = runs.map(|(place, _)| RunId { job: id, place }).collect();
+        let runs: Vec<RunId> = job.queued().collect();
         if runs.len() != job.open as usize {
             return None;
         }
@@ -263,6 +269,27 @@ mod tests {
         let env = &tasks[3].command.as_ref().unwrap().environment.0;
         assert_eq!((env[HOSTS].as_str(), env[NODE].as_str()), ("n1,n2", "1"));
         assert_eq!(Queue::requests(&queue), []);
+    }
+
+    #[test]
+    fn all_runs_get_the_port_of_the_first() {
+        let (mut queue, mut calls) = (Queue::new(Limits::default()), Calls::default());
+        let mut spec = Spec::new(Command::Shell("train".to_owned()));
+        (spec.array, spec.nodes, spec.task.ports) = (Some(Array { first: 0, last: 1 }), 2, 1);
+        queue.submit(vec![spec.clone()], &mut calls).unwrap();
+        let with_port = |port| {
+            offer(
+                &format!("a{port}"),
+                spec.task.need.clone().ports(port..=port),
+            )
+        };
+        queue.on_offers(vec![with_port(7_000), with_port(8_000)], &mut calls);
+        let calls = calls.take();
+        let ports = calls.iter().flat_map(Call::tasks).map(|task| {
+            let env = &task.command.as_ref().unwrap().environment.0;
+            (env["PORT0"].as_str(), env[PORT].as_str())
+        });
+        assert!(ports.eq([("7000", "7000"), ("8000", "7000")]));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use sdk::attempt::{Next, Observed, Rules, Verdict};
 use sdk::{Calls, FailedTask, TaskUpdate};
 
 use super::leftovers::NEXT_PART;
+use super::requests::NEXT_PAGE;
 use super::{Origin, Queue};
 use crate::ids::RunId;
 use crate::job::{Others, Run, RunState};
@@ -51,6 +52,7 @@ impl<O: Origin> Queue<O> {
 
     /// Does what follows from the end of an attempt.
     fn follow(&mut self, id: RunId, next: Next, calls: &mut Calls) {
+        self.record_usage(id, calls);
         let wait = match next {
             Next::Over {
                 verdict,
@@ -82,10 +84,13 @@ impl<O: Origin> Queue<O> {
         self.end_others(id, Others::StartAgain, calls);
     }
 
-    /// Handles a timer: a retry is due, an agent has been unreachable for too long, or further records can be deleted.
+    /// Handles a timer: a retry is due, an agent has been unreachable for too long, further records can be deleted, or
+    /// other requests are due.
     pub fn woken(&mut self, token: u64, calls: &mut Calls) {
-        if token == NEXT_PART {
-            return self.delete_part(calls);
+        match token {
+            NEXT_PART => return self.delete_part(calls),
+            NEXT_PAGE => return self.turn_page(calls),
+            _ => {}
         }
         let id = RunId::of_token(token);
         let (now_ms, patience) = (calls.steady_ms(), self.limits.patience);
@@ -146,7 +151,7 @@ impl<O: Origin> Queue<O> {
     }
 
     pub(super) fn queue(&mut self, id: RunId) {
-        if let Some(job) = self.jobs.get(&id.job).filter(|job| job.blocked == 0) {
+        if let Some(job) = self.jobs.get(&id.job).filter(|job| job.may_start()) {
             self.pending.add(&job.spec, [id]);
         }
     }

@@ -14,6 +14,8 @@ const BEFORE_MAX: usize = 10_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Why {
+    /// A user has held its job, which has this id.
+    Held(JobId),
     /// These jobs have to end first.
     Jobs(Vec<JobId>),
     /// An attempt failed. The next one begins at this time, in milliseconds since 1970.
@@ -36,6 +38,7 @@ pub enum Why {
 impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Why::Held(job) => write!(f, "is held until `tepui jobs release {job}`"),
             Why::Jobs(jobs) => {
                 let jobs: Vec<String> = jobs.iter().map(ToString::to_string).collect();
                 match jobs.as_slice() {
@@ -70,6 +73,7 @@ impl<O: Origin> Queue<O> {
         let job = self.jobs.get(&id.job)?;
         match &job.runs.get(id.place as usize)?.state {
             RunState::Active(_) | RunState::Over(_) => return None,
+            _ if job.spec.held => return Some(Why::Held(job.id)),
             RunState::Retrying(until_ms) => {
                 let failure = self.failures.get(&id).cloned();
                 return Some(failure.map_or(Why::Retry(*until_ms), Why::Failed));

@@ -146,6 +146,16 @@ impl Survey {
         self.all.values().map(|agent| &agent.resources)
     }
 
+    /// Returns the number of agents that could run a task if they were idle. Constraints that compare tasks do not count.
+    pub fn suitable(&self, need: Need<'_>) -> usize {
+        let is_suitable = |agent: &&Offer| {
+            let mut of_agent = need.testable_constraints().filter(|it| it.is_of_agent());
+            has(&agent.resources, need, &agent.role)
+                && of_agent.all(|it| it.fits(agent, &Siblings::default()))
+        };
+        self.all.values().filter(is_suitable).count()
+    }
+
     /// Returns how many of `count` tasks would find a place without one agent, if all others were idle. Only
     /// constraints limit the number of tasks on an agent.
     pub fn placeable(&self, need: Need<'_>, count: u32, without: &AgentId) -> u32 {

@@ -1,0 +1,96 @@
+//! Changes of jobs that wait: holding and releasing them, and their priority, time limit and resources.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sdk::Calls;
+use sdk::desk::Action;
+use serde::{Deserialize, Serialize};
+use types::{Resource, ResourceName, Scalar};
+
+use super::{Queue, Refused};
+use crate::ids::JobId;
+use crate::spec::{BadSpec, Spec};
+
+/// A change of the waiting runs of a job. `None`: the value is kept.
+///
+/// A queue refuses fields that it does not know, so they are only written when they are set.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Change {
+    /// Whether the runs must not start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held: Option<bool>,
+    /// Priority among the jobs of the user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub priority: Option<i8>,
+    /// Time limit of each attempt.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<Duration>,
+    /// Amounts of each run. Other resources are kept.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub amounts: Vec<(ResourceName, Scalar)>,
+}
+
+impl Change {
+    fn apply(&self, spec: &mut Spec) -> Result<(), BadSpec> {
+        spec.held = self.held.unwrap_or(spec.held);
+        spec.priority = self.priority.unwrap_or(spec.priority);
+        spec.task.timeout = self.timeout.or(spec.task.timeout);
+        for (name, amount) in &self.amounts {
+            let mut need = spec.task.need.filter(|it| it.name != *name);
+            let inserted = need.insert(Resource::scalar(name.clone(), *amount));
+            inserted.map_err(|error| BadSpec::Resource(error.to_string()))?;
+            spec.task.need = need;
+            if *name == ResourceName::CPUS && spec.is_on_one_numa_node() {
+                spec.keep_on_one_numa_node();
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Queue {
+    /// Changes the runs of a job that wait, and later attempts of the launched ones. Returns the number of waiting runs.
+    ///
+    /// # Errors
+    /// Fails if no run waits, the client may not change the job, or the changed job would be rejected at its submission.
+    pub fn update(
+        &mut self,
+        id: JobId,
+        change: &Change,
+        calls: &mut Calls,
+    ) -> Result<u32, Refused> {
+        let action = match change.held {
+            Some(true) => "hold_job",
+            Some(false) => "release_job",
+            None => "update_job",
+        };
+        let job = self.jobs.get(&id).ok_or(Refused::Unknown(id))?;
+        calls.audit([Action::change(action, id).labelled(job.spec.title())]);
+        calls.check_owner(self.user_of(id))?;
+        let waiting = job.open - job.active;
+        if waiting == 0 {
+            return Err(Refused::NothingWaits(id));
+        }
+        let mut spec = Spec::clone(&job.spec);
+        change.apply(&mut spec)?;
+        if change.timeout.is_some() {
+            self.settings.timeout(change.timeout)?;
+        }
+        // A job can be held even if the agents that could run it have been removed.
+        match change.amounts.is_empty() {
+            true => spec.validate()?,
+            false => self.check_job(&spec)?,
+        }
+        let job = self.jobs.get_mut(&id).ok_or(Refused::Unknown(id))?;
+        self.pending.remove_job(&job.spec, id);
+        job.spec = Arc::new(spec);
+        if job.may_start() {
+            self.pending.add(&job.spec, job.queued());
+        }
+        job.store_record(None, calls); // a job with waiting runs has not been killed as a whole
+        Ok(waiting)
+    }
+}

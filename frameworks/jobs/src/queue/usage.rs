@@ -1,0 +1,182 @@
+//! The resources that runs have held, summed by day, role and user. The sums do not affect the order of runs.
+
+use std::collections::BTreeMap;
+
+use libproc::__private::fnv1a;
+use sdk::{Calls, Kept};
+use serde::{Deserialize, Serialize};
+use types::{Resources, Role};
+
+use super::{Origin, Queue};
+use crate::ids::RunId;
+
+/// Number of days for which sums are kept.
+pub const USAGE_DAYS: u64 = 400;
+const DAY_MS: u64 = 86_400_000;
+/// Beginning of the names of stored sums.
+const PREFIX: &str = "usage/";
+
+/// Resources that runs have held, multiplied by the time.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Used {
+    /// Number of attempts that have started.
+    pub attempts: u64,
+    /// CPUs times hours.
+    pub cpu_hours: f64,
+    /// GiB of memory times hours.
+    pub mem_gib_hours: f64,
+    /// GPUs times hours.
+    pub gpu_hours: f64,
+}
+
+impl std::ops::AddAssign for Used {
+    fn add_assign(&mut self, other: Used) {
+        self.attempts += other.attempts;
+        self.cpu_hours += other.cpu_hours;
+        self.mem_gib_hours += other.mem_gib_hours;
+        self.gpu_hours += other.gpu_hours;
+    }
+}
+
+/// What the runs of one user have held in one role.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Usage {
+    /// The role of the queue.
+    pub role: Role,
+    /// The user of the jobs.
+    pub user: String,
+    /// The sums.
+    pub used: Used,
+}
+
+/// Days since 1970 in UTC, role and user.
+type Key = (u64, Role, String);
+
+/// A stored sum.
+#[derive(Serialize, Deserialize)]
+struct Record {
+    key: Key,
+    used: Used,
+}
+
+/// The sums of the attempts that have ended.
+#[derive(Debug, Default)]
+pub(super) struct Ledger(BTreeMap<Key, Used>);
+
+impl Ledger {
+    pub(super) fn restore(kept: &mut Kept) -> Result<Ledger, state::Error> {
+        let mut sums = BTreeMap::new();
+        for (_, record) in kept.take_all_up_to::<Record, 1>(PREFIX)? {
+            sums.insert(record.key, record.used);
+        }
+        Ok(Ledger(sums))
+    }
+
+    /// Adds to a sum, and deletes those that are too old by its day.
+    fn add(&mut self, key: Key, more: Used, calls: &mut Calls) {
+        while let Some(oldest) = self.0.first_entry()
+            && oldest.key().0 + USAGE_DAYS < key.0
+        {
+            calls.expunge(name(&oldest.remove_entry().0));
+        }
+        let used = self.0.entry(key.clone()).or_default();
+        *used += more;
+        calls.store(name(&key), &Record { key, used: *used });
+    }
+}
+
+/// Returns the name under which a sum is stored. Roles and users can contain characters that names cannot.
+fn name((day, role, user): &Key) -> String {
+    let hash = fnv1a(&format!("{role}\0{user}"));
+    format!("{PREFIX}{day:06}/{hash:016x}")
+}
+
+/// Divides an attempt among the days on which it ran.
+fn by_day(held: &Resources, started_ms: u64, ended_ms: u64) -> impl Iterator<Item = (u64, Used)> {
+    let ended_ms = ended_ms.max(started_ms); // the clock may have been set back
+    let (first, last) = (started_ms / DAY_MS, ended_ms / DAY_MS);
+    (first.max(last.saturating_sub(USAGE_DAYS))..=last).map(move |day| {
+        let time_ms = ended_ms.min((day + 1) * DAY_MS) - started_ms.max(day * DAY_MS);
+        let hours = time_ms as f64 / 3_600_000.0;
+        let used = Used {
+            attempts: (day == first).into(),
+            cpu_hours: held.total_cpus().as_f64() * hours,
+            mem_gib_hours: held.total_mem_mib().as_f64() / 1024.0 * hours,
+            gpu_hours: held.total_gpus().as_f64() * hours,
+        };
+        (day, used)
+    })
+}
+
+impl<O: Origin> Queue<O> {
+    /// Adds the launched attempt at a run, which ends now, to the sums.
+    pub(super) fn record_usage(&mut self, id: RunId, calls: &mut Calls) {
+        let (Some(ledger), Some(job)) = (&mut self.usage, self.jobs.get(&id.job)) else {
+            return;
+        };
+        let active = job.runs.get(id.place as usize).and_then(|run| run.active());
+        let Some((active, started_ms)) = active.and_then(|it| Some((it, it.started_ms?))) else {
+            return;
+        };
+        for (day, used) in by_day(&active.used, started_ms, calls.now_ms()) {
+            let key = (day, self.settings.role.clone(), job.spec.user.clone());
+            ledger.add(key, used, calls);
+        }
+    }
+}
+
+impl Queue {
+    /// Returns what runs have held from the beginning of the day of `since_ms` until now, with those that are running.
+    pub fn usage(&self, since_ms: u64, now_ms: u64) -> Vec<Usage> {
+        let mut sums: BTreeMap<(&Role, &str), Used> = BTreeMap::new();
+        let mut add = |day, role, user, used| {
+            if day >= since_ms / DAY_MS {
+                *sums.entry((role, user)).or_default() += used;
+            }
+        };
+        for ((day, role, user), used) in self.usage.iter().flat_map(|ledger| &ledger.0) {
+            add(*day, role, user.as_str(), *used);
+        }
+        for job in self.jobs.values().filter(|job| job.active > 0) {
+            let active = job.runs.iter().filter_map(|run| run.active());
+            let started = active.filter_map(|it| Some((&it.used, it.started_ms?)));
+            for (day, used) in started.flat_map(|(held, at_ms)| by_day(held, at_ms, now_ms)) {
+                add(day, &self.settings.role, job.spec.user.as_str(), used);
+            }
+        }
+        let usage = |((role, user), used): ((&Role, &str), Used)| Usage {
+            role: role.clone(),
+            user: user.to_owned(),
+            used,
+        };
+        sums.into_iter().map(usage).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attempt_is_divided_among_its_days() {
+        let held = Resources::new().cpus(2.0).mem_mib(512);
+        let days = by_day(&held, 10 * DAY_MS - 3_600_000, 11 * DAY_MS + 1_800_000);
+        let days = days.map(|(day, it)| (day, it.attempts, it.cpu_hours, it.mem_gib_hours));
+        assert!(days.eq([(9, 1, 2.0, 0.5), (10, 0, 48.0, 12.0), (11, 0, 1.0, 0.25)]));
+        let backwards: Vec<_> = by_day(&held, DAY_MS, 5).collect();
+        assert_eq!((backwards.len(), backwards[0].1.cpu_hours), (1, 0.0));
+    }
+
+    #[test]
+    fn old_sums_are_deleted() {
+        let (mut ledger, mut calls) = (Ledger::default(), Calls::default());
+        for day in [1, 2, 2 + USAGE_DAYS] {
+            let key = (day, Role::any(), "ann".to_owned());
+            ledger.add(key, Used::default(), &mut calls);
+        }
+        assert!(ledger.0.keys().map(|key| key.0).eq([2, 2 + USAGE_DAYS]));
+    }
+}
