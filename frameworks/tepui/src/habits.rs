@@ -302,7 +302,7 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
         "--cpus=4 reserves four CPUs for each run",
     ),
     (
-        &["jobs submit", "jobs run"],
+        &["jobs submit", "jobs run", "jobs update"],
         &["-t", "--time"],
         "--timeout=1h30m limits the time of each attempt",
     ),

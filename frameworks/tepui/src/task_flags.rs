@@ -321,6 +321,14 @@ impl TaskFlags {
             let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
             match text.parse::<u32>() {
                 Ok(count @ ..=COUNT_MAX) => ports.extend((0..count).map(|_| None)),
+                _ if text
+                    .parse::<u128>()
+                    .is_ok_and(|number| number > u16::MAX.into()) =>
+                {
+                    bail!(
+                        "--ports={text}: expected a number of ports up to {COUNT_MAX}, or names such as http,admin"
+                    )
+                }
                 _ if text.is_empty() || !text.chars().all(plain) => {
                     bail!("--ports={text}: expected a number of ports, or names such as http,admin")
                 }
@@ -340,7 +348,7 @@ pub(crate) async fn check_format(
     format: u32,
     ask: impl Future<Output = Result<u32, client::Error>>,
 ) -> Result<()> {
-    let why = "could not use the options for the container and for stopping";
+    let why = "could not use the options for the container, for stopping, or --chdir, --output and --hold";
     if format > 1 && ask.await.context(why)? < format {
         bail!("{why}: the scheduler has an earlier version. Upgrade it");
     }

@@ -55,12 +55,16 @@ impl Snapshot {
         }
     }
 
-    /// Answers a query for everything that waits, if nothing has been requested: some frameworks only say why they wait.
+    /// Answers a query for everything that waits, if nothing has been requested: some frameworks only say why they wait,
+    /// and others had waiting tasks when they were disconnected.
     fn nothing_waits(&self, query: &ExplainQuery, offers: &OfferCounts) -> Vec<Explanation> {
         let frameworks = self.cluster.frameworks().filter(|it| is_meant(it, query));
-        let waiting = frameworks.filter(|it| query.framework_id.is_some() || !it.waits.is_empty());
-        let waiting = waiting.filter(|it| it.requests.is_none());
-        waiting
+        let waits = |it: &&Framework| match &it.requests {
+            Some(last) => !it.is_active() && last.iter().any(|request| request.count > 0),
+            None => query.framework_id.is_some() || !it.waits.is_empty(),
+        };
+        frameworks
+            .filter(waits)
             .map(|it| self.explain_framework(it, offers))
             .collect()
     }
@@ -126,14 +130,22 @@ impl Snapshot {
         let first = tasks
             .first()
             .and_then(|task| task.labels.get(REQUEST_LABEL));
+        let is_unknown = tasks.iter().any(|task| {
+            let framework = self.cluster.framework(&task.framework_id);
+            framework.is_some_and(|framework| !framework.is_active())
+        });
+        let summary = match is_unknown {
+            true => "its scheduler is not connected, so it is unknown whether tasks wait",
+            false => "none of its tasks waits",
+        };
         Explanation {
             name: first.unwrap_or_default().to_owned(),
             running,
             state: format!(
-                "none of its tasks waits. Of {all}, {}.",
+                "{summary}. Of {all}, {}.",
                 joined(&states.collect::<Vec<_>>())
             ),
-            summary: "none of its tasks waits".to_owned(),
+            summary: summary.to_owned(),
             ..explained
         }
     }

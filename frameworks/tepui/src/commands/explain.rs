@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use ::cron::timetable::Timetable;
+use ::jobs::ids::Target;
 use ::jobs::queue::Queue;
 use ::services::scheduler::ServiceScheduler;
 use anyhow::{Result, anyhow};
@@ -10,7 +11,7 @@ use api::explain::{ExplainQuery, Explanation, Reason};
 use api::master::{Explain, FrameworkState};
 use sdk::desk::{LABEL, Served};
 use serde_json::json;
-use types::is_request_named;
+use types::{FrameworkId, is_request_named};
 
 use super::{cron, jobs, services};
 use crate::client::{Client, MasterFlag};
@@ -83,7 +84,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     super::alone(async {
         let client = Client::new(&args.master).await?;
         client.settled().await?;
-        let mut found = ask(&client, args.name.clone()).await?;
+        let mut found = ask(&client, &args.master, args.name.clone()).await?;
         let waits = |found: &Result<Vec<Explanation>, String>| {
             let mut found = found.iter().flatten();
             found.any(|explanation| explanation.waiting > 0)
@@ -93,7 +94,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             && let Some(told) = Box::pin(ask_schedulers(&client, &args.master, name)).await
         {
             let shared = match &told.request {
-                Some(request) => ask(&client, Some(request.clone())).await?,
+                Some(request) => ask(&client, &args.master, Some(request.clone())).await?,
                 None => Ok(Vec::new()),
             };
             found = match waits(&shared) {
@@ -121,9 +122,30 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     })
 }
 
-async fn ask(client: &Client, name: Option<String>) -> Result<Result<Vec<Explanation>, String>> {
+/// Returns the user's queue, if a name is that of a job and several queues number their jobs. `None`: any framework can be meant.
+async fn own_queue(client: &Client, master: &MasterFlag, name: &str) -> Option<FrameworkId> {
+    let number = name.strip_prefix("job ").unwrap_or(name);
+    number.parse::<Target>().ok()?;
+    let frameworks = client.frameworks().await.ok()?;
+    let mut queues = frameworks.iter().filter(|it| {
+        it.state != FrameworkState::Completed && it.info.labels.get(LABEL) == Some(Queue::ID)
+    });
+    queues.nth(1)?;
+    jobs::framework(master).await
+}
+
+async fn ask(
+    client: &Client,
+    master: &MasterFlag,
+    name: Option<String>,
+) -> Result<Result<Vec<Explanation>, String>> {
+    let framework_id = match &name {
+        Some(name) => Box::pin(own_queue(client, master, name)).await,
+        None => None,
+    };
     let query = ExplainQuery {
         name,
+        framework_id,
         ..ExplainQuery::default()
     };
     match client.ask(Explain { query }).await {

@@ -14,6 +14,8 @@ pub(crate) const NAME: &str = "script";
 const SCRIPT_MAX: u64 = 100 << 10;
 /// Beginning of the line that runs a script with its interpreter.
 const WRITE: &str = "cat > .script <<";
+/// Precedes that line if the job starts in another directory.
+const ENTER_SANDBOX: &str = r#"cd "$MESOS_SANDBOX" && "#;
 /// Beginnings of comments from which other schedulers read options.
 const DIRECTIVES: &[&str] = &["#SBATCH", "#PBS", "#BSUB"];
 
@@ -34,6 +36,29 @@ pub(crate) fn job_command(task: &TaskFlags, words: &[String]) -> Result<Command>
         _ => None,
     };
     Ok(script.map_or_else(|| command_words::command(words, has_image), Command::Shell))
+}
+
+/// Like [`job_command`], for a job that starts in a directory of the user. It finds the files there, and its script must not be
+/// written there.
+pub(crate) fn command_in_shared_directory(task: &TaskFlags, words: &[String]) -> Result<Command> {
+    if !words.is_empty() {
+        return Ok(command_words::command(words, task.image.is_some()));
+    }
+    Ok(match job_command(task, words)? {
+        Command::Shell(line) if line.starts_with(WRITE) => Command::Shell(in_sandbox(&line)),
+        command => command,
+    })
+}
+
+/// Makes a [`line`] write its script to the sandbox, wherever it starts.
+fn in_sandbox(line: &str) -> String {
+    let run = "&& exec ./.script";
+    let moved = line.replacen(
+        run,
+        r#"&& cd "$OLDPWD" && exec "$MESOS_SANDBOX/.script""#,
+        1,
+    );
+    format!("{ENTER_SANDBOX}{moved}")
 }
 
 /// Reads a script from standard input, and returns it as a line for `sh -c`.
@@ -82,7 +107,8 @@ fn directive(script: &str) -> Option<&'static str> {
 
 /// Returns the name of a job that runs a script with the interpreter of its first line. `None`: the job runs another command.
 pub(crate) fn title(command: &Command) -> Option<String> {
-    matches!(command, Command::Shell(line) if line.starts_with(WRITE)).then(|| NAME.to_owned())
+    let writes = |line: &str| line.trim_start_matches(ENTER_SANDBOX).starts_with(WRITE);
+    matches!(command, Command::Shell(line) if writes(line)).then(|| NAME.to_owned())
 }
 
 /// Returns the script, or a line that writes it to a file and runs the interpreter that its first

@@ -80,7 +80,8 @@ impl Feeding {
             copying::upload(&sandbox, file, b"").await?;
         }
         if work.command == holding() && work.wanted != work.command {
-            return self.connect(work, &sandbox).await.map(Some);
+            let connected = self.connect(&work.wanted, work.uses_entrypoint, &sandbox);
+            return connected.await.map(Some);
         }
         let writer = match self.input {
             true => r#"exec cat > "$tepui_pipe""#,
@@ -108,10 +109,15 @@ impl Feeding {
         Ok(None)
     }
 
-    /// Runs the command beside the task.
-    async fn connect(&self, work: &Work, sandbox: &Sandbox) -> Result<ExitCode> {
-        let mut command = work.wanted.clone();
-        if let (Command::Image(words), true) = (&work.wanted, work.uses_entrypoint) {
+    /// Runs a command beside the task. `uses_entrypoint`: arguments for the image follow its entrypoint.
+    pub(crate) async fn connect(
+        &self,
+        wanted: &Command,
+        uses_entrypoint: bool,
+        sandbox: &Sandbox,
+    ) -> Result<ExitCode> {
+        let mut command = wanted.clone();
+        if let (Command::Image(words), true) = (wanted, uses_entrypoint) {
             // Without an entrypoint, the agent would pass the words to the program of the image.
             match image_of(sandbox).await {
                 Some(image) => command = Command::Argv([image.entrypoint, words.clone()].concat()),
@@ -156,7 +162,7 @@ fn words_of(command: &Command) -> Vec<String> {
 }
 
 /// Starts a process beside a task.
-async fn beside(
+pub(crate) async fn beside(
     sandbox: &Sandbox,
     command: CommandInfo,
     terminal: Option<Window>,

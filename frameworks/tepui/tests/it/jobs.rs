@@ -79,6 +79,52 @@ fn job_result_is_available_after_its_end() {
 }
 
 #[test]
+fn held_script_runs_in_the_directory_of_its_submission() {
+    let queue = Queue::start(&["--agents=1", "--agent-resources=cpus:2;mem:512"]);
+    let typed = |line: &str| {
+        let mut command = queue.cluster.shell(queue.path(), line);
+        command.env("TEPUI_JOBS", &queue.address);
+        command.env("TEPUI_JOBS_CHDIR", ".");
+        finish(command)
+    };
+    let script = r"printf '#!/bin/sh\ncat data; echo wrong >&2'";
+    let done = typed(&format!(
+        "echo here > data; {script} | tepui jobs submit --hold --output=out-%j"
+    ));
+    assert_eq!(done.text(), "1\n", "{}", done.stderr);
+    assert_contains!(queue.succeed(&["show", "1"]), "tepui jobs release 1");
+    queue.succeed(&["update", "1", "--cpus=2"]);
+    queue.succeed(&["release", "1"]);
+    queue.succeed(&["wait", "1"]);
+    let output = std::fs::read_to_string(queue.path().join("out-1")).unwrap();
+    assert_eq!(output, "here\nwrong\n");
+    assert!(!queue.path().join(".script").exists());
+
+    let done = typed("echo typed | tepui jobs run -i 'cat data -; exit 3'");
+    assert_eq!(done.text(), "here\ntyped\n", "{}", done.stderr);
+    assert_eq!(done.code, Some(3));
+    let usage = queue.run(&["usage", "--by=role", "--all", "--json"]).json();
+    assert_eq!(
+        (&usage[0]["role"], &usage[0]["attempts"]),
+        (&json!("*"), &json!(2))
+    );
+
+    let address = format!("--jobs={}", queue.address);
+    let line = "echo started; sleep 1000";
+    let run = queue
+        .cluster
+        .start_program(&["jobs", "run", &address, line]);
+    eventually("the job has started", || {
+        queue.run(&["logs", "3"]).text() == "started\n"
+    });
+    run.end_by(Signal::SIGINT);
+    assert_eq!(
+        queue.run(&["show", "3", "--json"]).json()["outcome"],
+        "killed"
+    );
+}
+
+#[test]
 fn impossible_jobs_are_rejected_and_waiting_jobs_give_a_reason() {
     let queue = Queue::start(&["--agents=1", "--agent-resources=cpus:2;mem:512"]);
     // The queue accepts every job until it has learned which agents exist.

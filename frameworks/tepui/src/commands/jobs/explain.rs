@@ -5,12 +5,19 @@ use jobs::ids::Target;
 use jobs::job::Outcome;
 use jobs::protocol::Show;
 use jobs::view::{JobView, Phase};
+use types::FrameworkId;
 
 use super::client::{Client, JobsFlag};
 use super::named::NamedJob;
 use super::show::read_failure;
 use crate::client::MasterFlag;
 use crate::commands::explain::Told;
+
+/// Returns the framework of the user's queue. `None`: it is unknown.
+pub(crate) async fn framework(master: &MasterFlag) -> Option<FrameworkId> {
+    let client = Client::new(&JobsFlag::of(master)).await.ok()?;
+    client.framework().await
+}
 
 /// Asks the queue what a job waits for, or how it has ended.
 ///

@@ -75,7 +75,9 @@ fn job(given: Value) -> Result<Spec> {
         let known = known.as_object().into_iter().flat_map(Map::keys);
         let resources = RESOURCES.iter().map(|(name, ..)| *name);
         let fields = known.map(String::as_str).chain(resources);
-        let mut fields: Vec<&str> = fields.chain(["nodes", "options", "urgency"]).collect();
+        let mut fields: Vec<&str> = fields
+            .chain(["chdir", "held", "nodes", "options", "output", "urgency"])
+            .collect();
         fields.sort_unstable();
         fields.dedup();
         bail!(
@@ -91,6 +93,8 @@ fn spelled_out(mut fields: Map<String, Value>) -> Result<Map<String, Value>> {
     let is_default = |name: &str, value: &Value| match name {
         "urgency" => value == "normal",
         "nodes" => value == 0,
+        "held" => value == false,
+        "chdir" | "output" => value.is_null(),
         "options" => *value == json!({}),
         _ => false,
     };

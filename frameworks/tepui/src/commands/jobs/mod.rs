@@ -1,14 +1,18 @@
 //! `tepui jobs`: the job queue and its clients.
 
 mod apps;
+mod change;
 mod client;
 mod explain;
 mod file;
+mod interactive;
 mod named;
 mod output;
+mod run;
 mod show;
 mod start;
 mod submit;
+mod usage;
 mod user;
 
 use std::process::ExitCode;
@@ -16,7 +20,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Subcommand;
 
-pub(crate) use explain::explain;
+pub(crate) use explain::{explain, framework};
 
 /// Examples at the end of the help.
 const EXAMPLES: &str = "\
@@ -46,7 +50,7 @@ pub(crate) struct Args {
 enum Command {
     Start(start::Args),
     Submit(Box<submit::Args>),
-    Run(Box<submit::RunArgs>),
+    Run(Box<run::Args>),
     #[command(alias = "ls")]
     List(show::ListArgs),
     #[command(visible_alias = "get-job", aliases = ["status", "inspect", "describe"])]
@@ -57,6 +61,12 @@ enum Command {
     #[command(aliases = ["stop", "cancel"])]
     Kill(show::KillArgs),
     Wait(show::WaitArgs),
+    /// Keeps the waiting runs of jobs from starting, until they are released.
+    Hold(change::Jobs),
+    /// Lets the runs of held jobs start.
+    Release(change::Jobs),
+    Update(change::UpdateArgs),
+    Usage(usage::Args),
     Apps(apps::Args),
 }
 
@@ -84,7 +94,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
     match args.command {
         Command::Start(args) => start::run(&args),
         Command::Submit(args) => submit::run(&args),
-        Command::Run(args) => submit::run_and_wait(&args),
+        Command::Run(args) => run::run(&args),
         Command::List(args) => show::list(&args),
         Command::Show(args) => show::show(&args),
         Command::Logs(args) => output::logs(&args),
@@ -92,6 +102,10 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
         Command::ListFiles(args) => output::list_files(&args),
         Command::Kill(args) => show::kill(&args),
         Command::Wait(args) => show::wait(&args),
+        Command::Hold(args) => change::hold(&args, true),
+        Command::Release(args) => change::hold(&args, false),
+        Command::Update(args) => change::update(&args),
+        Command::Usage(args) => usage::run(&args),
         Command::Apps(args) => apps::run(&args),
     }
 }

@@ -288,7 +288,7 @@ fn hint(job: &JobView, run: &RunView) -> Option<String> {
     if run.state == Phase::Queued {
         return hints::waiting_for_gpus(&spec.task.need, "jobs");
     }
-    let has_files = !spec.files.is_empty() || spec.task.image.is_some();
+    let has_files = !spec.files.is_empty() || spec.task.image.is_some() || spec.chdir.is_some();
     let said = run.stderr.as_deref().filter(|_| !has_files)?;
     let line = spec.command.line();
     let command = job_files::typed(&line);
@@ -313,10 +313,7 @@ fn listed(jobs: &[JobView], now_ms: u64) -> String {
             job.id.to_string().into(),
             job.spec.title().into(),
             job.spec.user.as_str().into(),
-            table::state(
-                word(job.state, job.failed, job.outcome),
-                color(job.state, job.failed),
-            ),
+            table::state(job_word(job), color(job.state, job.failed)),
             job.runs.to_string().into(),
             job.open.to_string().into(),
             job.failed.to_string().into(),
@@ -333,7 +330,7 @@ fn shown(job: &JobView, now_ms: u64) -> String {
         ("name", spec.title()),
         ("command", job_files::typed(&spec.command.line()).to_owned()),
         ("user", spec.user.clone()),
-        ("state", word(job.state, job.failed, job.outcome)),
+        ("state", job_word(job)),
         ("needs", spec.task.need.to_string()),
         ("submitted", format::ago(now_ms, job.submitted_ms)),
     ];
@@ -352,6 +349,18 @@ fn shown(job: &JobView, now_ms: u64) -> String {
             (!constraints.is_empty()).then(|| constraints.join(", ")),
         ),
         ("array", spec.indices()),
+        (
+            "priority",
+            (spec.priority != 0).then(|| spec.priority.to_string()),
+        ),
+        (
+            "time limit",
+            spec.task
+                .timeout
+                .map(|it| format!("{} s", it.as_secs_f64())),
+        ),
+        ("directory", spec.chdir.clone()),
+        ("output", spec.output.clone()),
         ("machines", (spec.nodes > 0).then(|| spec.nodes.to_string())),
     ];
     rows.extend(
@@ -467,6 +476,14 @@ impl State {
 /// Returns the number of attempts that have begun.
 fn tries(run: &RunView) -> u32 {
     run.attempt + u32::from(run.task_id.is_some())
+}
+
+/// Returns the word for the state of a job.
+fn job_word(job: &JobView) -> String {
+    match job.state {
+        Phase::Queued if job.spec.held => "held".to_owned(),
+        state => word(state, job.failed, job.outcome),
+    }
 }
 
 /// Returns the word for a state. `failed`: the number of failed runs. `outcome`: how the job or run ended.

@@ -1,22 +1,21 @@
-//! `tepui jobs submit` and `run`: submits jobs to the queue.
+//! `tepui jobs submit`: submits jobs to the queue.
 
 use std::num::NonZero;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
-use jobs::ids::{JobId, Target};
+use anyhow::{Context as _, Result, bail};
+use jobs::ids::JobId;
 use jobs::protocol::{Apps, Submit, TaskFormat};
-use jobs::spec::{After, Array, Indices, Spec};
+use jobs::spec::{ARRAY_MAX, After, Array, Command, Indices, Spec};
 use sdk::uploads::Content;
 
 use super::client::{Client, JobsFlag};
+use super::file;
 use super::user::user_or_default;
-use super::{file, output as streams, show};
 use crate::commands::script;
 use crate::job_files::JobFiles;
-use crate::output::OutputError;
 use crate::task_flags::{TaskFlags, check_format};
 use crate::{commands, flags, output};
 
@@ -43,22 +42,12 @@ pub(super) struct Args {
     /// File with a job or a list of jobs, in JSON or YAML. All of them are submitted, or none
     #[arg(long, value_name = "FILE", conflicts_with = "command")]
     from: Option<PathBuf>,
+    /// Do not start before `tepui jobs release`
+    #[arg(long)]
+    hold: bool,
     /// Print the numbers of the jobs as JSON
     #[arg(long)]
     json: bool,
-    #[command(flatten)]
-    jobs: JobsFlag,
-    /// Command to run: a line for `sh -c`, or a program and its arguments [default: the script on standard
-    /// input, or else the program of the image]
-    #[arg(trailing_var_arg = true, value_name = "COMMAND")]
-    command: Vec<String>,
-}
-
-/// Submits a job to the queue, prints its output while it runs, and exits with its exit code.
-#[derive(Debug, clap::Args)]
-pub(super) struct RunArgs {
-    #[command(flatten)]
-    job: JobFlags,
     #[command(flatten)]
     jobs: JobsFlag,
     /// Command to run: a line for `sh -c`, or a program and its arguments [default: the script on standard
@@ -75,15 +64,15 @@ pub(super) struct RunArgs {
 #[command(mut_arg("run_as", |arg| {
     arg.help("Operating system user to run as [default: the user of its application, or else you]")
 }))]
-struct JobFlags {
+pub(super) struct JobFlags {
     #[command(flatten)]
-    task: TaskFlags,
+    pub(super) task: TaskFlags,
     /// Take all CPUs of a run from one NUMA node. Only on agents that isolate `cgroups/cpuset`
     #[arg(long)]
     numa: bool,
     /// Name to show in lists [default: the beginning of the command]
     #[arg(long)]
-    name: Option<String>,
+    pub(super) name: Option<String>,
     /// Unique name that other jobs can depend on
     #[arg(long)]
     key: Option<String>,
@@ -117,12 +106,20 @@ struct JobFlags {
     /// Pause before the first retry. It doubles with each retry
     #[arg(long, value_name = "DURATION", default_value = "1secs", value_parser = flags::duration)]
     retry_wait: Duration,
-    /// Time limit for each attempt [default: none]
+    /// Time limit for each attempt [default: that of the queue, or none]
     #[arg(long, value_name = "DURATION", value_parser = flags::duration)]
     timeout: Option<Duration>,
     /// Do not repeat an attempt that is lost with its agent
     #[arg(long)]
     at_most_once: bool,
+    /// Directory in which the command starts, such as `.` on a file system that the agents share. Empty for the default
+    /// [default: the sandbox of the run, or the directory of the image]
+    #[arg(long, short = 'D', value_name = "DIR", env = "TEPUI_JOBS_CHDIR")]
+    chdir: Option<String>,
+    /// File on the agents for standard output and standard error, relative to --chdir or else to this directory. %j is the
+    /// number of the job, and %a the index of the run [default: files in the sandbox, which `tepui jobs logs` prints]
+    #[arg(long, short, value_name = "FILE")]
+    output: Option<String>,
 }
 
 impl Args {
@@ -134,13 +131,20 @@ impl Args {
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
-    let (specs, upload) = match &args.from {
-        Some(path) => (file::read(path)?, None),
+    let (mut specs, upload) = match &args.from {
+        Some(path) => {
+            let mut specs = file::read(path)?;
+            specs
+                .iter_mut()
+                .try_for_each(|spec| args.job.set_paths(spec))?;
+            (specs, None)
+        }
         None => {
             let (spec, upload) = args.job.spec(&args.command)?;
             (vec![spec], upload)
         }
     };
+    specs.iter_mut().for_each(|spec| spec.held |= args.hold);
     commands::alone(async {
         let client = Client::new(&args.jobs).await?;
         let ids = submit(&client, specs, upload).await?;
@@ -154,45 +158,13 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     })
 }
 
-pub(super) fn run_and_wait(args: &RunArgs) -> Result<ExitCode> {
-    let (spec, upload) = args.job.spec(&args.command)?;
-    let single = spec.array.is_none();
-    commands::alone(async {
-        let client = Client::new(&args.jobs).await?;
-        let ids = submit(&client, vec![spec], upload).await?;
-        let Some(job) = ids.first().copied() else {
-            bail!("the queue did not accept the job");
-        };
-        let target = Target { job, index: None };
-        // A closed stdout ends the command. With other errors, it waits for the end of the job.
-        let print = async |path: &str, write: fn(&[u8]) -> Result<()>| {
-            let printed = match single {
-                true => streams::follow(&client, target, path, write).await,
-                false => streams::follow_array(&client, target, path, write).await,
-            };
-            match printed {
-                Err(error) if error.is::<OutputError>() && path == sdk::STDOUT => Err(error),
-                Err(error) if error.is::<OutputError>() => Ok(Ok(())),
-                printed => Ok(printed),
-            }
-        };
-        let (out, err) = tokio::try_join!(
-            print(sdk::STDOUT, output::bytes),
-            print(sdk::STDERR, output::error_bytes)
-        )?;
-        out.and(err)?;
-        let ended = show::ended(&client, target).await?;
-        show::say_why(&ended);
-        Ok(show::code_of(&ended))
-    })
-}
-
-async fn submit(
+/// Submits jobs, after the upload that they need.
+pub(super) async fn submit(
     client: &Client,
     mut jobs: Vec<Spec>,
     upload: Option<Content>,
 ) -> Result<Vec<JobId>> {
-    let format = jobs.iter().map(|job| job.task.format()).max();
+    let format = jobs.iter().map(Spec::format).max();
     check_format(format.unwrap_or(1), client.ask(TaskFormat {})).await?;
     if let Some(content) = &upload {
         crate::desk::upload(client, content, <[_]>::first).await?;
@@ -210,22 +182,53 @@ async fn submit(
 
 impl JobFlags {
     /// Returns the job, and the upload that it needs.
-    fn spec(&self, words: &[String]) -> Result<(Spec, Option<Content>)> {
+    pub(super) fn spec(&self, words: &[String]) -> Result<(Spec, Option<Content>)> {
+        self.spec_of(match self.chdir() {
+            Some(_) => script::command_in_shared_directory(&self.task, words)?,
+            None => script::job_command(&self.task, words)?,
+        })
+    }
+
+    fn chdir(&self) -> Option<&str> {
+        self.chdir.as_deref().filter(|path| !path.is_empty())
+    }
+
+    /// Sets the directory and the output of a job that has none, and makes relative paths start at the directory of this program.
+    fn set_paths(&self, spec: &mut Spec) -> Result<()> {
+        let chdir = spec.chdir.as_deref().or(self.chdir());
+        spec.chdir = chdir.map(|path| absolute(path, "%")).transpose()?;
+        spec.output = match spec.output.take().or_else(|| self.output.clone()) {
+            Some(path) if spec.chdir.is_none() && !path.is_empty() => Some(absolute(&path, "%%")?),
+            other => other,
+        };
+        Ok(())
+    }
+
+    /// Like [`spec`](JobFlags::spec), for a command that has been read.
+    pub(super) fn spec_of(&self, command: Command) -> Result<(Spec, Option<Content>)> {
         let mut task = self.task.spec()?;
-        let command = script::job_command(&self.task, words)?;
         let files = JobFiles::of(&self.task, &command)?;
+        if self.chdir().is_some() && (files.changes_command() || files.upload.is_some()) {
+            bail!(
+                "--file copies files into the sandbox, but with --chdir or TEPUI_JOBS_CHDIR the command starts elsewhere: leave \
+                 out --file, or pass an empty --chdir="
+            );
+        }
+        let each = self.task.per_agent().map_or(1, NonZero::get);
+        if let Some(nodes) = self
+            .nodes
+            .filter(|it| it.get().saturating_mul(each) > ARRAY_MAX)
+        {
+            bail!(
+                "--nodes={nodes} with {each} on each machine: a job has at most {ARRAY_MAX} runs"
+            );
+        }
         let of_command = || Spec::new(command.clone()).title();
         let title = script::title(&command).or_else(|| files.changes_command().then(of_command));
         task.env.extend(files.variable());
         task.timeout = self.timeout;
-        if self.numa {
-            let cpus = self.task.cpus.as_f64().ceil();
-            task.constraints
-                .push(format!("numa_cpus:AT_LEAST:{cpus}").parse()?);
-        }
         let together = self.nodes.map(|nodes| {
-            let each = self.task.per_agent().map_or(1, NonZero::get);
-            let runs = nodes.get().saturating_mul(each);
+            let runs = nodes.get() * each;
             (
                 nodes.get(),
                 Array {
@@ -256,7 +259,23 @@ impl JobFlags {
         spec.files = files.uris;
         spec.retries.most = self.retries;
         spec.retries.first = self.retry_wait;
+        if self.numa {
+            spec.keep_on_one_numa_node();
+        }
+        self.set_paths(&mut spec)?;
         spec.validate()?;
         Ok((spec, files.upload))
     }
+}
+
+/// Joins a relative path to the directory of this program. `percent` replaces each `%` of that directory.
+fn absolute(path: &str, percent: &str) -> Result<String> {
+    if path.starts_with('/') {
+        return Ok(path.to_owned());
+    }
+    let failed = || format!("could not make {path} an absolute path: name it in full");
+    let here = std::env::current_dir().with_context(failed)?;
+    let here = here.to_str().with_context(failed)?.replace('%', percent);
+    let joined: PathBuf = PathBuf::from(here).join(path).components().collect();
+    Ok(joined.to_string_lossy().into_owned())
 }
