@@ -84,8 +84,16 @@ const MESSAGES: &[(&str, For, &str)] = &[
     ),
     ("SCHEDULER", Anyone, "GetFramework GetWork"),
     ("owner", Anyone, "GetOwner"),
-    ("jobs", Anyone, "Submit List Show Apps Find TaskFormat"),
-    ("jobs", Owner, "Kill ReadOutput ListOutput PutApp RemoveApp"),
+    (
+        "jobs",
+        Anyone,
+        "Submit List Show Apps Find TaskFormat GetUsage",
+    ),
+    (
+        "jobs",
+        Owner,
+        "Kill ReadOutput ListOutput PutApp RemoveApp Update",
+    ),
     ("cron", Anyone, "List Show Outputs Upload TaskFormat"),
     (
         "cron",
