@@ -68,8 +68,7 @@ fn serve(
         },
     )?;
     if !changes {
-        let client = master.client(request);
-        let secrets = master.secrets().summaries(&master.cluster, &client);
+        let secrets = master.secrets().summaries(&master.client(request));
         return Ok(json(request, &secrets.map_err(ChangeError::Secret)?)?.into());
     }
     let path = parts(request.uri().path()).unwrap_or_default();

@@ -77,8 +77,7 @@ impl Handler<FetchSecrets> for MasterProcess {
 impl Handler<GetSecrets> for MasterProcess {
     type Result = Reply<Result<Vec<SecretSummary>, String>>;
     fn handle(&mut self, _: GetSecrets, ctx: &mut Context<Self>) -> Self::Result {
-        let (secrets, viewer) = (self.secrets(), self.requester(ctx));
-        let summaries = secrets.summaries(&self.cluster, &viewer);
+        let summaries = self.secrets().summaries(&self.requester(ctx));
         Reply(summaries.map_err(|error| error.to_string()))
     }
 }
@@ -126,7 +125,11 @@ impl Handler<ReencryptSecrets> for MasterProcess {
 
 impl MasterProcess {
     pub(crate) fn secrets(&self) -> Secrets<'_> {
-        Secrets::new(&self.options.secrets, self.registrar.registry())
+        Secrets {
+            storage: &self.options.secrets,
+            registry: self.registrar.registry(),
+            cluster: &self.cluster,
+        }
     }
 
     pub(crate) fn store_secrets(&mut self, planned: Planned, done: Done, ctx: &mut Context<Self>) {

@@ -119,13 +119,11 @@ type Planned = Result<Operation, SecretError>;
 pub(crate) struct Secrets<'a> {
     storage: &'a SecretStorage,
     registry: &'a Registry,
+    /// Tasks, which use the secrets.
+    cluster: &'a ClusterState,
 }
 
 impl<'a> Secrets<'a> {
-    pub(crate) fn new(storage: &'a SecretStorage, registry: &'a Registry) -> Self {
-        Secrets { storage, registry }
-    }
-
     /// Returns the values of secrets for a task.
     fn for_task(
         self,
@@ -210,10 +208,10 @@ impl<'a> Secrets<'a> {
     /// Returns the operation that removes a secret. Tasks that have started keep its value.
     pub(crate) fn remove(self, name: &str) -> Planned {
         let name: SecretName = name.parse()?;
-        match self.registry.secrets().contains_key(&name) {
-            true => Ok(Operation::RemoveSecret(name)),
-            false => Err(SecretError::Unknown(name)),
+        if !self.registry.secrets().contains_key(&name) {
+            return Err(SecretError::Unknown(name));
         }
+        Ok(Operation::RemoveSecret(name))
     }
 
     /// Returns the operation that encrypts all secrets under the first key, so that the other keys are no longer needed.
@@ -235,17 +233,13 @@ impl<'a> Secrets<'a> {
     }
 
     /// Returns the secrets without their values, sorted by name.
-    pub(crate) fn summaries(
-        self,
-        cluster: &ClusterState,
-        viewer: &Requester,
-    ) -> Result<Vec<SecretSummary>, SecretError> {
+    pub(crate) fn summaries(self, viewer: &Requester) -> Result<Vec<SecretSummary>, SecretError> {
         let secrets = self.registry.secrets();
         if secrets.is_empty() {
             self.storage.keys()?; // explains why there are none
         }
         let mut users: BTreeMap<String, Vec<TaskId>> = BTreeMap::new();
-        let frameworks = cluster.frameworks().filter(|_| !secrets.is_empty());
+        let frameworks = self.cluster.frameworks().filter(|_| !secrets.is_empty());
         let tasks = frameworks.flat_map(|framework| {
             let tasks = framework.tasks();
             tasks.filter(move |entry| viewer.sees_task(&framework.info, &entry.task))
