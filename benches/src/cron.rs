@@ -4,12 +4,10 @@
 //! run is reported by its agent, on the same machine and so with the same clock.
 
 use std::fmt;
-use std::io::{BufRead as _, BufReader};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use cron::protocol::{Add, CRON, Show, Timing};
 use cron::schedule::timestamp;
 use cron::spec::{Spec, When};
@@ -21,6 +19,7 @@ use types::Resources;
 
 use crate::measure::latency::Latency;
 use crate::measure::output;
+use crate::scheduler::Scheduler;
 use crate::tasks::cluster::Cluster;
 
 /// Resources of the agent: enough that no run has to wait.
@@ -67,7 +66,7 @@ struct Report {
 /// Fails if the cluster or the scheduler does not start, or if a run does not succeed.
 pub fn run(tepui: &Path, args: &Args) -> anyhow::Result<()> {
     let cluster = Cluster::start_with(tepui, 1, RESOURCES)?;
-    let timetable = Program::start(tepui, cluster.master())?;
+    let timetable = Scheduler::start(tepui, "cron", cluster.master())?;
     let report = libproc::run_alone(async { Ok(measure(&timetable, args).await) })??;
     match args.json {
         true => output::line(serde_json::to_string_pretty(&report)?)?,
@@ -76,7 +75,7 @@ pub fn run(tepui: &Path, args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn measure(timetable: &Program, args: &Args) -> anyhow::Result<Report> {
+async fn measure(timetable: &Scheduler, args: &Args) -> anyhow::Result<Report> {
     let node = Node::builder().workers(1).bind("127.0.0.1:0").await?;
     let address = timetable.address.parse()?;
     let desk: Pid<Timing> = Pid::assume(Upid::new(CRON, address)?);
@@ -136,53 +135,6 @@ async fn measure(timetable: &Program, args: &Args) -> anyhow::Result<Report> {
         missed,
         limit_ms: LIMIT_MS,
     })
-}
-
-/// A running cron scheduler and its state file.
-struct Program {
-    child: Child,
-    address: String,
-    state: PathBuf,
-}
-
-impl Program {
-    fn start(tepui: &Path, master: &str) -> anyhow::Result<Program> {
-        let state = std::env::temp_dir().join(format!("tepui-bench-cron-{}", std::process::id()));
-        let mut command = Command::new(tepui);
-        command.args(["cron", "start", "--port=0", "--master", master, "--state"]);
-        command
-            .arg(&state)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped());
-        let mut child = command
-            .spawn()
-            .context("could not start the cron scheduler")?;
-        let output = child
-            .stdout
-            .take()
-            .context("its standard output is a pipe")?;
-        let mut line = String::new();
-        BufReader::new(output).read_line(&mut line)?;
-        let Some((_, address)) = line.trim().split_once('@') else {
-            bail!("the cron scheduler did not start: {:?}", child.wait()?);
-        };
-        let address = address.to_owned();
-        Ok(Program {
-            child,
-            address,
-            state,
-        })
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        let pid = self.child.id().to_string();
-        let _ = Command::new("kill").args(["-INT", &pid]).status();
-        let _ = self.child.wait();
-        // The temporary state file is no longer needed.
-        let _ = std::fs::remove_file(&self.state);
-    }
 }
 
 impl fmt::Display for Report {

@@ -14,6 +14,7 @@ pub mod forwarding;
 pub mod jobs;
 pub mod log;
 pub mod masters;
+mod scheduler;
 pub mod services;
 pub mod spawn;
 pub mod tasks;

@@ -17,6 +17,7 @@ use types::TaskState;
 
 use super::megabytes;
 use super::sleepers::Sleepers;
+use crate::tasks::cluster::children;
 
 /// Maximum time for each operation.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -243,16 +244,4 @@ impl Drop for Daemons {
         let _ = self.master.wait();
         let _ = fs::remove_dir_all(&self.place);
     }
-}
-
-fn children(pid: u32) -> anyhow::Result<Vec<u32>> {
-    let mut children = Vec::new();
-    for task in fs::read_dir(format!("/proc/{pid}/task"))? {
-        let text = fs::read_to_string(task?.path().join("children"))?;
-        let pids = text
-            .split_whitespace()
-            .filter_map(|pid| pid.parse::<u32>().ok());
-        children.extend(pids);
-    }
-    Ok(children)
 }

@@ -2,16 +2,16 @@
 //! wait.
 
 use std::fmt;
-use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::ensure;
 use serde::Serialize;
 
 use super::Args;
 use crate::measure::reading::median;
+use crate::scheduler::Scheduler;
 use crate::tasks::bare;
 use crate::tasks::cluster::Cluster;
 
@@ -37,8 +37,7 @@ pub(super) struct Rate {
 
 pub(super) fn measure(tepui: &Path, args: &Args) -> anyhow::Result<Rate> {
     let cluster = Cluster::start_with(tepui, AGENTS, RESOURCES)?;
-    let state = std::env::temp_dir().join(format!("tepui-bench-jobs-{}", std::process::id()));
-    let queue = Queue::start(tepui, cluster.master(), &state)?;
+    let queue = Queue(Scheduler::start(tepui, "jobs", cluster.master())?);
     let (mut bare, mut two, mut rates) = (Vec::new(), Vec::new(), Vec::new());
     let (mut shares, mut shares_two) = (Vec::new(), Vec::new());
     for round in 0..args.rounds.max(1) {
@@ -54,9 +53,6 @@ pub(super) fn measure(tepui: &Path, args: &Args) -> anyhow::Result<Rate> {
         two.push(both);
         rates.push(rate);
     }
-    drop(queue);
-    // The temporary state file is no longer needed.
-    drop(std::fs::remove_file(&state));
     Ok(Rate {
         bare_per_second: median(bare),
         bare_two_per_second: median(two),
@@ -67,31 +63,9 @@ pub(super) fn measure(tepui: &Path, args: &Args) -> anyhow::Result<Rate> {
 }
 
 /// A running job queue.
-struct Queue {
-    child: Child,
-    address: String,
-}
+struct Queue(Scheduler);
 
 impl Queue {
-    fn start(tepui: &Path, master: &str, state: &Path) -> anyhow::Result<Queue> {
-        let mut command = Command::new(tepui);
-        let state = format!("--state={}", state.display());
-        command.args(["jobs", "start", "--port=0", "--master", master, &state]);
-        command.stdin(Stdio::null()).stdout(Stdio::piped());
-        let mut child = command.spawn().context("could not start the queue")?;
-        let output = child
-            .stdout
-            .take()
-            .context("its standard output is a pipe")?;
-        let mut line = String::new();
-        BufReader::new(output).read_line(&mut line)?;
-        let Some((_, address)) = line.trim().split_once('@') else {
-            bail!("the queue did not start: {:?}", child.wait()?);
-        };
-        let address = address.to_owned();
-        Ok(Queue { child, address })
-    }
-
     fn jobs_per_second(&self, tepui: &Path, args: &Args) -> anyhow::Result<f64> {
         let count = args.jobs.max(1);
         let file = std::env::temp_dir().join(format!("tepui-bench-flow-{}", std::process::id()));
@@ -129,19 +103,11 @@ impl Queue {
         command
             .arg("jobs")
             .args(words)
-            .args(["--jobs", &self.address]);
+            .args(["--jobs", &self.0.address]);
         let done = command.stdin(Stdio::null()).output()?;
         let errors = String::from_utf8_lossy(&done.stderr);
         ensure!(done.status.success(), "tepui jobs {words:?}: {errors}");
         Ok(done.stdout)
-    }
-}
-
-impl Drop for Queue {
-    fn drop(&mut self) {
-        let pid = self.child.id().to_string();
-        let _ = Command::new("kill").args(["-INT", &pid]).status();
-        let _ = self.child.wait();
     }
 }
 

@@ -148,7 +148,7 @@ fn signal(name: &str, pid: u32) -> anyhow::Result<()> {
     }
 }
 
-fn children(pid: u32) -> anyhow::Result<Vec<u32>> {
+pub(crate) fn children(pid: u32) -> anyhow::Result<Vec<u32>> {
     let mut children = Vec::new();
     for task in fs::read_dir(format!("/proc/{pid}/task"))? {
         let text = fs::read_to_string(task?.path().join("children"))?;
