@@ -48,6 +48,7 @@ mod nested;
 mod network;
 mod options;
 mod platform;
+mod process_table;
 mod published_ports;
 mod reconfiguration;
 mod recovery;

@@ -161,22 +161,8 @@ fn leader_of(pid: u32, table: &BTreeMap<u32, Line>, leaders: &BTreeSet<u32>) -> 
 }
 
 fn scan() -> io::Result<BTreeMap<u32, Line>> {
-    let mut table = BTreeMap::new();
-    for entry in fs::read_dir("/proc")? {
-        let name = entry?.file_name();
-        let Some(pid) = name.to_str().and_then(|name| name.parse::<u32>().ok()) else {
-            continue;
-        };
-        // Exited meanwhile, or hidden from this user.
-        let Ok(stat) = fs::read(format!("/proc/{pid}/stat")) else {
-            continue;
-        };
-        // The kernel truncates names to 15 bytes, possibly within a character.
-        if let Some(line) = parse(&String::from_utf8_lossy(&stat)) {
-            table.insert(pid, line);
-        }
-    }
-    Ok(table)
+    let lines = crate::process_table::read(|pid, stat| Some((pid, parse(stat)?)))?;
+    Ok(lines.into_iter().collect())
 }
 
 /// Parses `/proc/<pid>/stat`, see proc(5). The name of the program in parentheses may contain any

@@ -20,23 +20,7 @@ pub(super) struct Process {
 
 /// Reads the process table without zombies. Processes that start or exit meanwhile may be missing.
 pub(super) fn scan() -> io::Result<Vec<Process>> {
-    let mut processes = Vec::new();
-    for entry in fs::read_dir("/proc")? {
-        let name = entry?.file_name();
-        let Some(pid) = name.to_str().and_then(|name| name.parse().ok()) else {
-            continue;
-        };
-        // Exited meanwhile, or hidden from this user.
-        let Ok(stat) = fs::read(format!("/proc/{pid}/stat")) else {
-            continue;
-        };
-        // The kernel truncates names to 15 bytes, possibly within a character.
-        processes.extend(parse_stat(
-            Pid::from_raw(pid),
-            &String::from_utf8_lossy(&stat),
-        ));
-    }
-    Ok(processes)
+    crate::process_table::read(|pid, stat| parse_stat(Pid::from_raw(pid), stat))
 }
 
 /// Returns the processes that are in `roots`, belong to the session of one of them, or descend from

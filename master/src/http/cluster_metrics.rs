@@ -69,7 +69,7 @@ const USUAL: [(TaskState, Reason); 8] = [
 ];
 
 /// Final states of tasks.
-const ENDED: [TaskState; 8] = [
+pub(super) const ENDED: [TaskState; 8] = [
     TaskState::Finished,
     TaskState::Failed,
     TaskState::Killed,

@@ -10,6 +10,7 @@ use types::{ResourceName, Resources, Scalar, Source, TaskState};
 use super::task;
 use crate::allocator_process::{Allocating, GetRoles};
 use crate::framework_metrics::EventCounts;
+use crate::http::cluster_metrics::ENDED;
 use crate::http::page::{LOOK, Page};
 use crate::metrics::Metrics;
 use crate::operation_metrics::OperationCounts;
@@ -34,18 +35,6 @@ const GAUGES: [TaskState; 5] = [
     TaskState::Running,
     TaskState::Killing,
     TaskState::Unreachable,
-];
-
-/// States with the number of tasks that have ended in them.
-const COUNTERS: [TaskState; 8] = [
-    TaskState::Finished,
-    TaskState::Failed,
-    TaskState::Killed,
-    TaskState::Error,
-    TaskState::Lost,
-    TaskState::Dropped,
-    TaskState::Gone,
-    TaskState::GoneByOperator,
 ];
 
 /// Metrics that count messages, and the names of the messages in [`Metrics::messages_received`].
@@ -243,7 +232,7 @@ impl Metering {
         for (state, count) in living {
             put(&metric(state), count as f64);
         }
-        for state in COUNTERS {
+        for state in ENDED {
             let ended = self.counters.tasks_ended.get(&state.to_string());
             put(&metric(state), ended.copied().unwrap_or(0) as f64);
         }
