@@ -137,6 +137,11 @@ impl Rig {
         rig
     }
 
+    fn launch(&self, id: &str) {
+        let (task, role) = (task(id), Default::default());
+        self.node.tell(&self.executor, Launch { task, role });
+    }
+
     async fn update(&mut self) -> TaskStatus {
         let ExecutorUpdate {
             framework_id,
@@ -209,20 +214,8 @@ fn update_is_resent_until_acknowledged() {
         drop(rig);
         rig = Rig::registered(Echo::default()).await;
         rig.agent.expect::<ToFramework>().await;
-        rig.node.tell(
-            &rig.executor,
-            Launch {
-                task: task("t"),
-                role: Default::default(),
-            },
-        );
-        rig.node.tell(
-            &rig.executor,
-            Launch {
-                task: task("u"),
-                role: Default::default(),
-            },
-        );
+        rig.launch("t");
+        rig.launch("u");
         let (first, second) = (rig.update().await, rig.update().await);
         assert_eq!(
             (first.task_id.as_str(), second.task_id.as_str()),
@@ -264,13 +257,7 @@ fn messages_and_kills_reach_the_executor() {
             },
         );
         assert_eq!(rig.agent.expect::<ToFramework>().await.data, b"words");
-        rig.node.tell(
-            &rig.executor,
-            Launch {
-                task: task("t"),
-                role: Default::default(),
-            },
-        );
+        rig.launch("t");
         let running = rig.update().await;
         rig.acknowledge(&running);
         let task_id = running.task_id;
@@ -290,26 +277,14 @@ fn executor_exits_after_its_last_acknowledgement() {
     paused(async {
         let mut rig = Rig::registered(Echo::default()).await;
         rig.agent.expect::<ToFramework>().await;
-        rig.node.tell(
-            &rig.executor,
-            Launch {
-                task: task("t"),
-                role: Default::default(),
-            },
-        );
+        rig.launch("t");
         let running = rig.update().await;
         rig.acknowledge(&running);
         rig.node.tell(&rig.executor, Shutdown {});
         let killed = rig.update().await;
         assert_eq!(killed.state, TaskState::Killed);
         // An executor that is shutting down receives no further tasks.
-        rig.node.tell(
-            &rig.executor,
-            Launch {
-                task: task("u"),
-                role: Default::default(),
-            },
-        );
+        rig.launch("u");
         let exited = rig.node.exit_of(rig.executor.upid());
         rig.acknowledge(&killed);
         let left = Instant::now();

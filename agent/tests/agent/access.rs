@@ -2,7 +2,7 @@
 
 use agent::Options;
 use api::access::{Acls, Grant, Level, Mode, Rules};
-use api::agent::{GetAgent, RunTask, SetAccess};
+use api::agent::{RunTask, SetAccess};
 use api::authentication::{Authentication, Realm};
 use serde_json::{Value, json};
 use test_rig::http::Message;
@@ -78,7 +78,7 @@ async fn shared(rules: Rules) -> Rig {
         launched.succeed(7);
     }
     // The answer shows that the agent has processed everything.
-    rig.node.ask(&rig.agent, GetAgent {}).await.unwrap();
+    rig.report().await;
     rig
 }
 

@@ -120,7 +120,7 @@ fn executor_credentials_outlive_the_agent_and_its_secret() {
         restarted.await.unwrap();
         rig.admit().await;
         // The reply shows that the registration was processed.
-        rig.node.ask(&rig.agent, GetAgent {}).await.unwrap();
+        rig.report().await;
         let credentials = rig.node.daemon().delegate("some container").unwrap();
         let executor = node(Security::delegated(credentials).unwrap()).await;
         rig.node.security().replace(&secret(2)).unwrap();

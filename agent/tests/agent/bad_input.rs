@@ -208,7 +208,7 @@ fn oversized_and_truncated_bodies_are_rejected() {
     real(async {
         let mut rig = Rig::registered().await;
         let (_executor, _events) = rig.subscribed(&["a"]).await;
-        let before = rig.node.ask(&rig.agent, GetAgent {}).await.unwrap();
+        let before = rig.report().await;
         for door in DOORS {
             let head = format!("POST {door} HTTP/1.1\r\nHost: a\r\nContent-Type: {JSON}\r\n");
             let framing = [
@@ -236,6 +236,6 @@ fn oversized_and_truncated_bodies_are_rejected() {
                 .await
                 .unwrap();
         }
-        assert_eq!(rig.node.ask(&rig.agent, GetAgent {}).await.unwrap(), before);
+        assert_eq!(rig.report().await, before);
     });
 }

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use agent::launcher::{Destroy, ExitStatus};
-use api::agent::{GetAgent, ShutdownExecutor, Stop, ToExecutor};
+use api::agent::{ShutdownExecutor, Stop, ToExecutor};
 use api::executor::Exit;
 use api::master::{ExecutorExited, ToFramework, UpdateStatus};
 use mesos_api::Message as _;
@@ -290,7 +290,7 @@ fn dead_executor_fails_its_tasks_and_closes_its_stream() {
         let exited: ExecutorExited = rig.master.expect().await;
         assert_eq!(exited.exit, Exit::Signal(9));
         rig.acknowledge(&failed.status);
-        rig.node.ask(&rig.agent, GetAgent {}).await.unwrap();
+        rig.report().await;
         let answer = rig.post(&update("a", "TASK_RUNNING", UUID[0])).await;
         assert_eq!(
             (answer.status, answer.text()),
@@ -356,7 +356,7 @@ fn slow_executor_gets_all_events() {
         for number in 0..30 {
             rig.run(heavy(number));
         }
-        rig.node.ask(&rig.agent, GetAgent {}).await.unwrap();
+        rig.report().await;
         for number in 0..30 {
             let launch = events.event().await;
             assert_eq!(

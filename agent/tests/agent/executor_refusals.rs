@@ -1,7 +1,6 @@
 //! Tests of invalid calls to the executor API: unknown executors, invalid fields and corrupted
 //! bodies.
 
-use api::agent::GetAgent;
 use api::executor::Registered;
 use mesos_api::Message as _;
 use rand::rngs::StdRng;
@@ -154,7 +153,7 @@ fn corrupted_calls_are_rejected_without_effect() {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut rig = Rig::registered().await;
         let (_executor, _events) = rig.subscribed(&["a"]).await;
-        let before = rig.node.ask(&rig.agent, GetAgent {}).await.unwrap();
+        let before = rig.report().await;
         let calls = [
             subscribe(json!({"unacknowledged_updates": []})),
             update("a", "TASK_RUNNING", UUID[0]),
@@ -176,7 +175,7 @@ fn corrupted_calls_are_rejected_without_effect() {
             if status >= 400 {
                 refused += 1;
                 assert!(status < 500 || status == 501, "{status} for {body:?}");
-                let after = rig.node.ask(&rig.agent, GetAgent {}).await.unwrap();
+                let after = rig.report().await;
                 if after.tasks[0].state == TaskState::Staging {
                     assert_eq!(after, before, "{body:?}");
                 }

@@ -66,16 +66,8 @@ fn killed_queued_task_never_reaches_its_executor() {
         launched.succeed(7);
         rig.register(&executor);
         executor.probe.expect::<Registered>().await;
-        assert_eq!(
-            executor
-                .probe
-                .expect::<Launch>()
-                .await
-                .task
-                .task_id
-                .as_str(),
-            "b"
-        );
+        let launch = executor.probe.expect::<Launch>().await;
+        assert_eq!(launch.task.task_id.as_str(), "b");
     });
 }
 

@@ -165,15 +165,7 @@ fn single_task_group_is_launched_as_a_task() {
             executor: Some(theirs()),
             ..custom("b")
         });
-        assert_eq!(
-            executor
-                .probe
-                .expect::<Launch>()
-                .await
-                .task
-                .task_id
-                .as_str(),
-            "b"
-        );
+        let launch = executor.probe.expect::<Launch>().await;
+        assert_eq!(launch.task.task_id.as_str(), "b");
     });
 }

@@ -2,7 +2,7 @@
 
 use agent::checkpoints::Store;
 use agent::launcher::{ExitStatus, LauncherEvent, Survivors};
-use api::agent::{GetAgent, RunGroup};
+use api::agent::RunGroup;
 use api::master::Reregister;
 use libproc::sim;
 use rand::rngs::StdRng;
@@ -207,14 +207,12 @@ fn containers_killed_at_any_stage_leave_nothing_in_the_state_of_the_agent() {
         for seed in sim::seeds(SEEDS) {
             println!("seed {seed}"); // shown if the test fails
             live_and_die(&mut rig, seed).await;
-            let report = rig.node.ask(&rig.agent, GetAgent {}).await.unwrap();
+            let report = rig.report().await;
             assert_eq!(report.used, Resources::new());
             assert_eq!((report.tasks, report.unacknowledged), (vec![], vec![]));
             assert_eq!(report.awaited, 0);
         }
-        rig.restart(&store, &Survivors::new(), |options| options)
-            .await
-            .unwrap();
+        rig.restart_unchanged(&store, &Survivors::new()).await;
         let report = rig.master.await_one::<Reregister>().await.message;
         assert_eq!((report.tasks, report.executors), (vec![], vec![]));
         assert_eq!(report.frameworks, vec![]);

@@ -45,10 +45,7 @@ impl Rig {
                 rig.acknowledge(&status);
             }
         }
-        rig.node
-            .ask(&rig.agent, api::agent::GetAgent {})
-            .await
-            .unwrap();
+        rig.report().await;
         (rig, executor)
     }
 }
@@ -136,8 +133,7 @@ fn framework_without_executors_is_completed() {
             framework_id: crate::mastered::framework_id(),
         };
         rig.node.tell(&rig.agent, shutdown);
-        let look = api::agent::GetAgent {};
-        rig.node.ask(&rig.agent, look).await.unwrap();
+        rig.report().await;
         let state = rig.get("/state").await.ok_json();
         assert_eq!(state["frameworks"], json!([]));
         let executor = &state["completed_frameworks"][0]["completed_executors"][0];
@@ -430,11 +426,7 @@ fn corrupted_requests_are_answered_without_effect() {
         println!("seed {seed}");
         let mut rng = StdRng::seed_from_u64(seed);
         let (rig, _executor) = Rig::busy().await;
-        let before = rig
-            .node
-            .ask(&rig.agent, api::agent::GetAgent {})
-            .await
-            .unwrap();
+        let before = rig.report().await;
         let path = "/frameworks/F1/executors/e/runs/latest/out";
         let calls = [
             json!({"type": "GET_STATE"}),
@@ -483,11 +475,7 @@ fn corrupted_requests_are_answered_without_effect() {
             let status = Ask::get(&target).status(rig.node.address()).await;
             assert!(status < 500, "{status} for {target}");
         }
-        let after = rig
-            .node
-            .ask(&rig.agent, api::agent::GetAgent {})
-            .await
-            .unwrap();
+        let after = rig.report().await;
         assert_eq!(after, before);
     });
 }

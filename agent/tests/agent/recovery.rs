@@ -3,7 +3,7 @@
 use agent::checkpoints::Store;
 use agent::launcher::{Destroy, ExitStatus, Survivors};
 use agent::{AgentError, ForwarderOptions, Options, ServiceRange};
-use api::agent::{GetAgent, Refused, Reregistered};
+use api::agent::{Refused, Reregistered};
 use api::executor::{Launch, Reconnect, Registered};
 use api::master::{Register, Reregister};
 use serde_json::json;
@@ -58,9 +58,7 @@ fn restarted_agent_adopts_tasks_and_resends_updates() {
         let mut rig = Rig::lasting(&store).await;
         let mut executor = rig.running("t").await;
         let told = rig.update().await;
-        rig.restart(&store, &alive(&executor), |options| options)
-            .await
-            .unwrap();
+        rig.restart_unchanged(&store, &alive(&executor)).await;
         executor.probe.expect::<Reconnect>().await;
         assert_eq!(ids(&rig.taken_back().await), [("t", TaskState::Running)]);
         assert_eq!(rig.update().await, told);
@@ -69,9 +67,7 @@ fn restarted_agent_adopts_tasks_and_resends_updates() {
         executor.probe.expect::<Registered>().await;
         // The restarted agent does not repeat acknowledged updates, and accepts new ones.
         rig.settle().await;
-        rig.restart(&store, &alive(&executor), |options| options)
-            .await
-            .unwrap();
+        rig.restart_unchanged(&store, &alive(&executor)).await;
         executor.probe.expect::<Reconnect>().await;
         rig.taken_back().await;
         rig.register_with(&executor, &["t"]);
@@ -90,9 +86,7 @@ fn executor_that_does_not_reconnect_is_destroyed() {
         let told = rig.update().await;
         rig.acknowledge(&told);
         rig.settle().await;
-        rig.restart(&store, &alive(&executor), |options| options)
-            .await
-            .unwrap();
+        rig.restart_unchanged(&store, &alive(&executor)).await;
         rig.taken_back().await;
         rig.expect_destroyed(&executor).await;
         rig.exited(&executor, ExitStatus::Signaled(9));
@@ -194,9 +188,7 @@ fn undelivered_task_is_dropped_but_a_queued_one_is_delivered() {
         rig.acknowledge(&told);
         rig.run_lasting(custom("never"));
         executor.probe.expect::<Launch>().await; // this message is lost
-        rig.restart(&store, &alive(&executor), |options| options)
-            .await
-            .unwrap();
+        rig.restart_unchanged(&store, &alive(&executor)).await;
         rig.taken_back().await;
         executor.probe.expect::<Reconnect>().await;
         rig.register_with(&executor, &["t"]);
@@ -215,23 +207,13 @@ fn undelivered_task_is_dropped_but_a_queued_one_is_delivered() {
         let (launched, mut executor) = rig.launched().await;
         launched.succeed(7);
         rig.settle().await;
-        rig.restart(&store, &alive(&executor), |options| options)
-            .await
-            .unwrap();
+        rig.restart_unchanged(&store, &alive(&executor)).await;
         rig.taken_back().await;
         rig.register(&executor);
         executor.probe.expect::<Registered>().await;
         for task in ["waits", "too"] {
-            assert_eq!(
-                executor
-                    .probe
-                    .expect::<Launch>()
-                    .await
-                    .task
-                    .task_id
-                    .as_str(),
-                task
-            );
+            let launch = executor.probe.expect::<Launch>().await;
+            assert_eq!(launch.task.task_id.as_str(), task);
         }
     });
 }
@@ -249,9 +231,7 @@ fn executors_without_checkpointing_are_not_recovered() {
         let survivors = Survivors::from([("stranger".to_owned(), 9)]);
         let mut former =
             std::mem::replace(&mut rig.destroyed, tokio::sync::mpsc::unbounded_channel().1);
-        rig.restart(&store, &survivors, |options| options)
-            .await
-            .unwrap();
+        rig.restart_unchanged(&store, &survivors).await;
         assert_eq!(
             former.recv().await,
             Some((executor.container_id.to_string(), left))
@@ -305,9 +285,7 @@ fn http_executor_resubscribes_with_unacknowledged_updates() {
         let mut events = rig.subscribe(&subscribe(json!({}))).await;
         assert_eq!(events.event().await["type"], "SUBSCRIBED");
         assert_eq!(events.event().await["type"], "LAUNCH");
-        rig.restart(&store, &alive(&executor), |options| options)
-            .await
-            .unwrap();
+        rig.restart_unchanged(&store, &alive(&executor)).await;
         rig.taken_back().await;
         let task = json!({
             "name": "t", "task_id": {"value": "t"}, "agent_id": {"value": "S1"},
@@ -317,7 +295,7 @@ fn http_executor_resubscribes_with_unacknowledged_updates() {
         });
         // Messages for the executor are queued until it has reconnected.
         rig.run_lasting(custom("u"));
-        rig.node.ask(&rig.agent, GetAgent {}).await.unwrap();
+        rig.report().await;
         let mut events = rig.subscribe(&subscribe(known)).await;
         assert_eq!(events.event().await["type"], "SUBSCRIBED");
         assert_eq!(events.event().await["type"], "ACKNOWLEDGED");
@@ -376,7 +354,7 @@ fn names_of_services_are_removed_from_a_file_that_is_not_used_any_more() {
             rig.restart(&store, &Survivors::new(), with_forwarder)
                 .await
                 .unwrap();
-            rig.node.ask(&rig.agent, GetAgent {}).await.unwrap();
+            rig.report().await;
             let found = [&first, &second].map(|file| std::fs::read_to_string(file).unwrap());
             assert!(found.iter().all(|text| text.contains("localhost")));
             assert_eq!(found.map(|text| text.contains("web.tepui")), left);

@@ -9,7 +9,7 @@ use agent::launcher::{
     Destroy, ExitStatus, Launch, LaunchError, LaunchRequest, LauncherEvent, Launching, Survivors,
 };
 use agent::{AgentError, Options};
-use api::agent::{ExecutorUpdate, GetAgent, RegisterExecutor};
+use api::agent::{AgentReport, ExecutorUpdate, GetAgent, RegisterExecutor};
 use api::executor::Executing;
 use api::master::{Mastering, Register};
 use libproc::{Node, Probe};
@@ -120,13 +120,22 @@ impl Rig {
     pub(crate) async fn lasting(store: &Store) -> Rig {
         let mut rig = Rig::start().await;
         rig.master.expect::<Register>().await;
-        rig.restart(store, &Survivors::new(), |options| options)
-            .await
-            .unwrap();
+        rig.restart_unchanged(store, &Survivors::new()).await;
         rig.admit().await;
         // The reply shows that the registration was processed.
-        rig.node.ask(&rig.agent, GetAgent {}).await.unwrap();
+        rig.report().await;
         rig
+    }
+
+    /// Returns the agent's report, after it has processed all earlier messages of the test.
+    pub(crate) async fn report(&self) -> AgentReport {
+        self.node.ask(&self.agent, GetAgent {}).await.unwrap()
+    }
+
+    /// Like [`restart`](Rig::restart), with the usual options. Panics if the agent does not start.
+    pub(crate) async fn restart_unchanged(&mut self, store: &Store, survivors: &Survivors) {
+        let restarted = self.restart(store, survivors, |options| options);
+        restarted.await.unwrap();
     }
 
     /// Stops the agent without notice and starts another one, which finds these containers.

@@ -32,16 +32,22 @@ pub(crate) fn save(archives: &Path) -> bool {
     true
 }
 
+/// Runs `test` with an agent that has the image `tools:1`, if this machine can build it.
+fn with_image(test: impl AsyncFnOnce(&mut Cluster)) {
+    with_agent(ISOLATION, async |cluster: &mut Cluster| {
+        if save(&cluster.archives()) {
+            test(cluster).await;
+        }
+    });
+}
+
 pub(crate) fn within(image: &str, task: TaskInfo) -> TaskInfo {
     let opaque = in_image(image);
     TaskInfo { opaque, ..task }
 }
 
 pub(crate) fn task_gets_files_and_program_of_its_image() {
-    with_agent(ISOLATION, async |cluster: &mut Cluster| {
-        if !save(&cluster.archives()) {
-            return;
-        }
+    with_image(async |cluster: &mut Cluster| {
         let line = "cat /greeting; pwd; echo $GREETING $PATH; echo kept > $MESOS_SANDBOX/file";
         assert_finished(&cluster.end_of(within("tools:1", shell("a", line))).await);
         let said = cluster.read("a", "stdout");
@@ -78,10 +84,7 @@ pub(crate) fn words(id: &str, shell: bool, arguments: &[&str]) -> TaskInfo {
 }
 
 pub(crate) fn arguments_follow_the_entrypoint_of_an_image() {
-    with_agent(ISOLATION, async |cluster: &mut Cluster| {
-        if !save(&cluster.archives()) {
-            return;
-        }
+    with_image(async |cluster: &mut Cluster| {
         let mesos = json!({"type": "MESOS", "docker": {"image": "tools:1"}});
         let docker = json!({"type": "DOCKER", "docker": {"image": "tools:1"}});
         for (id, container, task, said) in [
@@ -107,10 +110,7 @@ pub(crate) fn arguments_follow_the_entrypoint_of_an_image() {
 }
 
 pub(crate) fn tasks_of_a_group_have_their_own_images_and_volumes() {
-    with_agent(ISOLATION, async |cluster: &mut Cluster| {
-        if !save(&cluster.archives()) {
-            return;
-        }
+    with_image(async |cluster: &mut Cluster| {
         let shared = |image: Value| {
             let source = json!({"type": "SANDBOX_PATH", "sandbox_path": {"type": "PARENT", "path": "common"}});
             let volume = json!({"mode": "RW", "container_path": "/mnt/common", "source": source});
@@ -150,10 +150,7 @@ pub(crate) fn tasks_of_a_group_have_their_own_images_and_volumes() {
 }
 
 pub(crate) fn image_cannot_redefine_users_of_the_host() {
-    with_agent(ISOLATION, async |cluster: &mut Cluster| {
-        if !save(&cluster.archives()) {
-            return;
-        }
+    with_image(async |cluster: &mut Cluster| {
         let as_nobody = |id: &str| {
             let command = CommandInfo {
                 user: Some("nobody".to_owned()),
@@ -206,10 +203,7 @@ async fn exec_on(
 }
 
 pub(crate) fn nested_command_runs_in_the_image_of_its_task() {
-    with_agent(ISOLATION, async |cluster: &mut Cluster| {
-        if !save(&cluster.archives()) {
-            return;
-        }
+    with_image(async |cluster: &mut Cluster| {
         nested_command_runs_in("tools:1", cluster).await;
         let endless = "while :; do sleep 1; done";
         let tasks = vec![
@@ -247,10 +241,7 @@ pub(crate) async fn nested_command_runs_in(image: &str, cluster: &mut Cluster) {
 }
 
 pub(crate) fn nested_command_has_a_user_and_a_terminal_of_the_image() {
-    with_agent(ISOLATION, async |cluster: &mut Cluster| {
-        if !save(&cluster.archives()) {
-            return;
-        }
+    with_image(async |cluster: &mut Cluster| {
         let endless = shell("host", "while :; do sleep 1; done");
         cluster.run(within("tools:1", endless));
         assert_eq!(cluster.next_update().await.state, TaskState::Running);
@@ -270,10 +261,7 @@ pub(crate) fn nested_command_has_a_user_and_a_terminal_of_the_image() {
 }
 
 pub(crate) fn stop_signal_of_the_image_ends_its_task() {
-    with_agent(ISOLATION, async |cluster: &mut Cluster| {
-        if !save(&cluster.archives()) {
-            return;
-        }
+    with_image(async |cluster: &mut Cluster| {
         let line = "trap 'echo interrupted; exit 0' INT; echo ready; while :; do sleep 0.1; done";
         cluster.run(within("tools:1", shell("a", line)));
         assert_eq!(cluster.next_update().await.state, TaskState::Running);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use mesos_api as v1;
 use types::{CommandInfo, Reason, TaskInfo, TaskState};
 
-use crate::rig::{ISOLATION, assert_finished, pause, shell, with_agent, with_volumes};
+use crate::rig::{ISOLATION, assert_finished, host_volume, pause, shell, with_agent, with_volumes};
 
 pub(crate) fn task_sees_only_its_own_processes() {
     with_agent(ISOLATION, async |cluster| {
@@ -126,13 +126,7 @@ pub(crate) fn task_cannot_see_secrets_or_other_sandboxes() {
         let name = cluster.secret.file_name().unwrap().to_string_lossy();
         let name = name.into_owned();
         for mode in [v1::VolumeMode::Ro, v1::VolumeMode::Rw] {
-            let volume = v1::Volume {
-                mode,
-                container_path: "there".to_owned(),
-                host_path: Some(above.clone()),
-                image: None,
-                source: None,
-            };
+            let volume = host_volume("there", above.clone(), mode);
             let id = format!("volume-{mode:?}").to_lowercase();
             let task = shell(&id, &format!("wc -c < there/{name}"));
             assert_finished(&cluster.end_of(with_volumes(task, vec![volume])).await);
@@ -146,13 +140,7 @@ pub(crate) fn replaced_secret_stays_hidden_in_running_containers() {
         let secret = cluster.secret.display().to_string();
         let above = cluster.secret.parent().unwrap().display().to_string();
         let name = cluster.secret.file_name().unwrap().to_string_lossy();
-        let volume = v1::Volume {
-            mode: v1::VolumeMode::Rw,
-            container_path: "there".to_owned(),
-            host_path: Some(above),
-            image: None,
-            source: None,
-        };
+        let volume = host_volume("there", above, v1::VolumeMode::Rw);
         // The task ends when it can see neither file.
         let line = format!(
             "until [ -e replaced ]; do sleep 0.02; done; \
@@ -189,17 +177,10 @@ pub(crate) fn task_sees_its_volumes() {
     with_agent(ISOLATION, async |cluster| {
         let outside = tempfile::tempdir().unwrap();
         std::fs::write(outside.path().join("word"), "hello\n").unwrap();
-        let volume = |container_path: &str, host_path: String, mode| mesos_api::Volume {
-            mode,
-            container_path: container_path.to_owned(),
-            host_path: Some(host_path),
-            image: None,
-            source: None,
-        };
         let path = outside.path().display().to_string();
         let volumes = vec![
-            volume("data", path.clone(), mesos_api::VolumeMode::Rw),
-            volume("fixed", path, mesos_api::VolumeMode::Ro),
+            host_volume("data", path.clone(), mesos_api::VolumeMode::Rw),
+            host_volume("fixed", path, mesos_api::VolumeMode::Ro),
         ];
         let line = "cat data/word; echo changed > data/word; echo no > fixed/word || echo refused";
         let task = crate::rig::with_volumes(shell("reader", line), volumes);
@@ -214,13 +195,8 @@ pub(crate) fn missing_source_of_a_volume_is_named_with_the_remedy() {
     with_agent(ISOLATION, async |cluster| {
         let outside = tempfile::tempdir().unwrap();
         let missing = outside.path().join("data").display().to_string();
-        let volume = |host_path: &str| mesos_api::Volume {
-            mode: mesos_api::VolumeMode::Rw,
-            container_path: "data".to_owned(),
-            host_path: Some(host_path.to_owned()),
-            image: None,
-            source: None,
-        };
+        let volume =
+            |host_path: &str| host_volume("data", host_path.to_owned(), mesos_api::VolumeMode::Rw);
         let hidden = cluster.work_dir.join("slaves/secret").display().to_string();
         for (id, path, remedy) in [
             ("missing", &missing, format!("`mkdir -p {missing}`")),

@@ -237,3 +237,18 @@ pub(crate) fn with_volumes(task: TaskInfo, volumes: Vec<v1::Volume>) -> TaskInfo
     }));
     message.try_into().unwrap()
 }
+
+/// Returns a volume that mounts a path of the host in the container.
+pub(crate) fn host_volume(
+    container_path: &str,
+    host_path: String,
+    mode: mesos_api::VolumeMode,
+) -> mesos_api::Volume {
+    mesos_api::Volume {
+        mode,
+        container_path: container_path.to_owned(),
+        host_path: Some(host_path),
+        image: None,
+        source: None,
+    }
+}

@@ -13,7 +13,7 @@ use crate::first::{save_shell, scripted};
 use crate::images::{nested_command_runs_in, save, within};
 use crate::on_request::default_options;
 use crate::own_networks;
-use crate::rig::{assert_finished, shell, with_containers, with_volumes};
+use crate::rig::{assert_finished, host_volume, shell, with_containers, with_volumes};
 use crate::saved;
 
 /// The argument with which this program runs the tests of an ordinary user.
@@ -53,12 +53,8 @@ pub(crate) fn run_as_user() {
         let me = geteuid();
         let outside = tempfile::tempdir().unwrap();
         fs::write(outside.path().join("word"), "hello\n").unwrap();
-        let volume = |container_path: &str, mode| v1::Volume {
-            mode,
-            container_path: container_path.to_owned(),
-            host_path: Some(outside.path().display().to_string()),
-            image: None,
-            source: None,
+        let volume = |container_path: &str, mode| {
+            host_volume(container_path, outside.path().display().to_string(), mode)
         };
         let volumes = vec![
             volume("data", v1::VolumeMode::Rw),

@@ -50,34 +50,14 @@ fn random_bytes_do_not_harm_the_node() {
 
 /// Greets like a node and sends `frames`. Returns the received bytes when the connection ends.
 async fn greet_and_send(node: &Node, frames: &[u8]) -> Vec<u8> {
-    #[derive(serde::Serialize)]
-    struct Hello {
-        version: u16,
-        address: std::net::SocketAddr,
-        incarnation: u64,
-        to: std::net::SocketAddr,
-    }
     let address = "127.0.0.1:9".parse().expect("a valid address");
-    let hello = Hello {
-        version: 2,
-        address,
-        incarnation: 1,
-        to: node.address(),
-    };
-    let hello = rmp_serde::to_vec_named(&hello).expect("encoding succeeds");
+    let hello = raw::hello(address, 1, node.address());
     let mut stream = TcpStream::connect(node.address())
         .await
         .expect("the port is open");
-    stream
-        .write_all(b"\x00tepui\r\n")
-        .await
-        .expect("reading succeeds");
-    stream
-        .write_all(&(hello.len() as u32).to_le_bytes())
-        .await
-        .expect("reading succeeds");
-    stream.write_all(&hello).await.expect("reading succeeds");
-    stream.write_all(frames).await.expect("reading succeeds");
+    for part in [raw::PREFACE, &hello, frames] {
+        stream.write_all(part).await.expect("writing succeeds");
+    }
     stream.shutdown().await.ok();
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).await.ok();

@@ -318,8 +318,8 @@ fn restart_delay_grows_and_resets() {
     });
 }
 
-#[test]
-fn placed_child_moves_when_its_node_is_lost() {
+/// Returns a simulation with two hosts that offer counters, and join the cluster of `here`.
+fn two_members() -> turmoil::Sim<'static> {
     let mut sim = simulation(1, Duration::from_secs(3600));
     for name in ["one", "two"] {
         sim.host(name, move || async move {
@@ -330,6 +330,12 @@ fn placed_child_moves_when_its_node_is_lost() {
             std::future::pending().await
         });
     }
+    sim
+}
+
+#[test]
+fn placed_child_moves_when_its_node_is_lost() {
+    let mut sim = two_members();
     sim.client("here", async move {
         let node = node_of("here").await?;
         node.cluster([])?;
@@ -441,16 +447,7 @@ fn round_robin_uses_all_members() {
 
 #[test]
 fn children_are_added_at_run_time_and_removed_when_done() {
-    let mut sim = simulation(1, Duration::from_secs(3600));
-    for name in ["one", "two"] {
-        sim.host(name, move || async move {
-            let node = node_of(name).await?;
-            node.offer::<Counter>();
-            let seed = SocketAddr::from((turmoil::lookup("here"), 5050));
-            node.cluster_with(ClusterOptions::new().seeds([seed]))?;
-            std::future::pending().await
-        });
-    }
+    let mut sim = two_members();
     sim.client("here", async move {
         let node = node_of("here").await?;
         node.cluster([])?;

@@ -269,27 +269,8 @@ fn http_clients_need_certificate_by_default() {
 
 /// First bytes of a node.
 fn hello(to: SocketAddr) -> Vec<u8> {
-    #[derive(serde::Serialize)]
-    struct Hello {
-        version: u16,
-        address: SocketAddr,
-        incarnation: u64,
-        to: SocketAddr,
-    }
     let address = SocketAddr::from(([127, 0, 0, 1], 9));
-    let hello = Hello {
-        version: 2,
-        address,
-        incarnation: 1,
-        to,
-    };
-    let body = rmp_serde::to_vec_named(&hello).expect("encoding succeeds");
-    [
-        b"\x00tepui\r\n",
-        &(body.len() as u32).to_le_bytes()[..],
-        &body,
-    ]
-    .concat()
+    [raw::PREFACE, &raw::hello(address, 1, to)].concat()
 }
 
 #[test]

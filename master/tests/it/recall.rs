@@ -3,21 +3,14 @@
 
 use std::time::Duration;
 
-use ::master::Options;
 use api::agent::TellAgain;
 use api::master::{Reconcile, ReconcileTask};
 use api::scheduler::Update;
 use state::{MemoryStorage, State};
 use types::{FrameworkId, FrameworkInfo, TaskState};
 
+use crate::registry::life;
 use crate::world::*;
-
-fn life(seed: u64) -> Options {
-    Options {
-        seed: Some(seed),
-        ..options()
-    }
-}
 
 fn again(id: &FrameworkId) -> FrameworkInfo {
     FrameworkInfo {

@@ -109,14 +109,7 @@ async fn answer_after_loss(world: &World, data: &[u8], is_replaced: bool) -> Tas
     };
     running.agent.say(&world.master, update);
     running.scheduler.skip_to::<Update>().await;
-    let Running {
-        agent,
-        agent_id,
-        mut scheduler,
-        framework_id,
-        ..
-    } = running;
-    agent.end().await;
+    let (agent_id, mut scheduler, framework_id) = running.end_agent().await;
     if is_replaced {
         world.agent("agent").await; // at the same address
     }

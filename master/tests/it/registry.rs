@@ -19,7 +19,7 @@ use crate::world::*;
 const TEN_MINUTES: Duration = Duration::from_secs(600);
 
 /// Options of a master. The seed gives each master ids of its own.
-fn life(seed: u64) -> Options {
+pub(crate) fn life(seed: u64) -> Options {
     Options {
         seed: Some(seed),
         ..options()
@@ -32,14 +32,7 @@ fn missing_agent_becomes_unreachable_and_frameworks_are_notified() {
         let state = State::new(MemoryStorage::default());
         world.master_from(&state, life(10)).await;
         let running = Running::of(&world, info_with(None, TEN_MINUTES * 6)).await;
-        let Running {
-            agent,
-            agent_id,
-            scheduler,
-            framework_id,
-            ..
-        } = running;
-        agent.end().await;
+        let (agent_id, scheduler, framework_id) = running.end_agent().await;
         scheduler.end().await;
         world.master_from(&state, life(11)).await;
         let kill = api::master::KillTask {
@@ -74,8 +67,7 @@ fn missing_agent_becomes_unreachable_and_frameworks_are_notified() {
         assert!(status.unreachable_since_ms.is_some());
         // The next master knows it, too. The agent can register again all the same.
         world.master_from(&state, life(12)).await;
-        let mut agent = AgentStand::start(&world.node, "agent", Mute::No).await;
-        world.reregister(&agent, &agent_id, Default::default());
+        let mut agent = world.returning_agent(&agent_id, Default::default()).await;
         assert_eq!(agent.expect::<Reregistered>().await.agent_id, agent_id);
     });
 }
@@ -88,8 +80,7 @@ fn agent_that_reregisters_in_time_stays() {
         let (agent, agent_id) = world.agent("agent").await;
         agent.end().await;
         world.master_from(&state, life(11)).await;
-        let mut agent = AgentStand::start(&world.node, "agent", Mute::No).await;
-        world.reregister(&agent, &agent_id, Default::default());
+        let mut agent = world.returning_agent(&agent_id, Default::default()).await;
         agent.expect::<Reregistered>().await;
         let (mut scheduler, _) = world.scheduler("framework").await;
         scheduler.skip_to::<api::scheduler::Offers>().await;
@@ -354,18 +345,10 @@ fn framework_of_previous_master_keeps_its_tasks() {
         world.master_from(&state, life(10)).await;
         let running = Running::of(&world, info_with(None, TEN_MINUTES)).await;
         let report = running.report(info_with(None, TEN_MINUTES), TaskState::Running);
-        let Running {
-            agent,
-            agent_id,
-            scheduler,
-            framework_id,
-            ..
-        } = running;
-        agent.end().await;
+        let (agent_id, scheduler, framework_id) = running.end_agent().await;
         scheduler.end().await;
         world.master_from(&state, life(11)).await;
-        let mut agent = AgentStand::start(&world.node, "agent", Mute::No).await;
-        world.reregister(&agent, &agent_id, report);
+        let mut agent = world.returning_agent(&agent_id, report).await;
         agent.expect::<Reregistered>().await;
         let mut scheduler = SchedulerStand::start(&world.node, "again", Mute::No).await;
         world.subscribe(&scheduler, info_with(Some(&framework_id), TEN_MINUTES));

@@ -21,16 +21,9 @@ fn reregistered_agent_is_offered() {
         let mut running = Running::new(&world).await;
         let report = running.report(info(), TaskState::Running);
         running.scheduler.expect::<Offers>().await;
-        let Running {
-            agent,
-            agent_id,
-            mut scheduler,
-            ..
-        } = running;
-        agent.end().await;
+        let (agent_id, mut scheduler, _) = running.end_agent().await;
         scheduler.expect::<Rescind>().await;
-        let mut agent = AgentStand::start(&world.node, "agent", Mute::No).await;
-        world.reregister(&agent, &agent_id, report);
+        let mut agent = world.returning_agent(&agent_id, report).await;
         let back = agent.expect::<Reregistered>().await;
         assert_eq!((back.agent_id, back.unknown), (agent_id, vec![]));
         let offers = scheduler.expect::<Offers>().await.offers;
@@ -135,17 +128,10 @@ fn tasks_reappear_after_partition() {
     world(|world| async move {
         let running = Running::new(&world).await;
         let report = running.report(info(), TaskState::Running);
-        let Running {
-            agent,
-            agent_id,
-            mut scheduler,
-            ..
-        } = running;
-        agent.end().await;
+        let (agent_id, mut scheduler, _) = running.end_agent().await;
         let lost = scheduler.skip_to::<Update>().await.status;
         assert_eq!(lost.state, TaskState::Unreachable);
-        let mut agent = AgentStand::start(&world.node, "agent", Mute::No).await;
-        world.reregister(&agent, &agent_id, report);
+        let mut agent = world.returning_agent(&agent_id, report).await;
         agent.expect::<Reregistered>().await;
         let back = scheduler.skip_to::<Update>().await.status;
         assert_eq!(back.state, TaskState::Running);
@@ -158,16 +144,9 @@ fn tasks_reappear_after_partition() {
 #[test]
 fn tasks_missing_after_partition_are_gone() {
     world(|world| async move {
-        let Running {
-            agent,
-            agent_id,
-            mut scheduler,
-            ..
-        } = Running::new(&world).await;
-        agent.end().await;
+        let (agent_id, mut scheduler, _) = Running::new(&world).await.end_agent().await;
         scheduler.skip_to::<Update>().await;
-        let mut agent = AgentStand::start(&world.node, "agent", Mute::No).await;
-        world.reregister(&agent, &agent_id, Report::default());
+        let mut agent = world.returning_agent(&agent_id, Report::default()).await;
         agent.expect::<Reregistered>().await;
         let status = scheduler.skip_to::<Update>().await.status;
         assert_eq!(status.state, TaskState::Gone);
@@ -236,14 +215,7 @@ fn reregistered_agent_shuts_down_completed_frameworks() {
     world(|world| async move {
         let running = Running::new(&world).await;
         let report = running.report(info(), TaskState::Running);
-        let Running {
-            agent,
-            agent_id,
-            scheduler,
-            framework_id,
-            ..
-        } = running;
-        agent.end().await;
+        let (agent_id, scheduler, framework_id) = running.end_agent().await;
         let teardown = Teardown {
             framework_id: framework_id.clone(),
         };
@@ -267,17 +239,10 @@ fn task_reported_as_ended_is_killed_when_it_reappears() {
         };
         let running = Running::of(&world, fleeting.clone()).await;
         let report = running.report(fleeting, TaskState::Running);
-        let Running {
-            agent,
-            agent_id,
-            mut scheduler,
-            ..
-        } = running;
-        agent.end().await;
+        let (agent_id, mut scheduler, _) = running.end_agent().await;
         let status = scheduler.skip_to::<Update>().await.status;
         assert_eq!(status.state, TaskState::Lost);
-        let mut agent = AgentStand::start(&world.node, "agent", Mute::No).await;
-        world.reregister(&agent, &agent_id, report);
+        let mut agent = world.returning_agent(&agent_id, report).await;
         agent.expect::<Reregistered>().await;
         assert_eq!(agent.expect::<KillTask>().await.task_id.as_str(), "t");
     });

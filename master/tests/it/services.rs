@@ -107,18 +107,10 @@ fn agents_learn_tasks_of_services_also_from_the_next_master() {
             task: launched,
         };
         let known = running.report(info, TaskState::Running);
-        let Running {
-            agent,
-            agent_id,
-            scheduler,
-            framework_id: id,
-            ..
-        } = running;
-        agent.end().await;
+        let (agent_id, scheduler, id) = running.end_agent().await;
         scheduler.end().await;
         world.master_from(&state, options()).await;
-        let mut agent = AgentStand::start(&world.node, "agent", Mute::No).await;
-        world.reregister(&agent, &agent_id, known);
+        let mut agent = world.returning_agent(&agent_id, known).await;
         agent.expect::<api::agent::Reregistered>().await;
         let (number, protocol) = (8000, Protocol::Tcp);
         let open = PortReport {

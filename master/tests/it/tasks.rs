@@ -203,16 +203,9 @@ fn kill_is_sent_when_disconnected_agent_returns() {
         let running = Running::new(&world).await;
         let report = running.report(framework_info("framework"), TaskState::Running);
         let kill = kill(&running, "t");
-        let Running {
-            agent,
-            agent_id,
-            scheduler,
-            ..
-        } = running;
-        agent.end().await;
+        let (agent_id, scheduler, _) = running.end_agent().await;
         scheduler.say(&world.master, kill);
-        let mut agent = AgentStand::start(&world.node, "agent", Mute::No).await;
-        world.reregister(&agent, &agent_id, report);
+        let mut agent = world.returning_agent(&agent_id, report).await;
         agent.expect::<agent::Reregistered>().await;
         assert_eq!(agent.expect::<KillTask>().await.task_id.as_str(), "t");
     });

@@ -383,6 +383,13 @@ impl World {
         agent.say(&self.master, register);
     }
 
+    /// Starts an agent at the usual address, and sends its request to register again.
+    pub(crate) async fn returning_agent(&self, id: &AgentId, report: Report) -> Agent {
+        let agent = AgentStand::start(&self.node, "agent", Mute::No).await;
+        self.reregister(&agent, id, report);
+        agent
+    }
+
     pub(crate) fn reregister(&self, agent: &Agent, id: &AgentId, report: Report) {
         self.reregister_with(agent, id, report, None);
     }
@@ -546,6 +553,12 @@ pub(crate) struct Running {
 }
 
 impl Running {
+    /// Ends the agent. Returns its id, the scheduler, and the id of the framework.
+    pub(crate) async fn end_agent(self) -> (AgentId, Scheduler, FrameworkId) {
+        self.agent.end().await;
+        (self.agent_id, self.scheduler, self.framework_id)
+    }
+
     pub(crate) async fn new(world: &World) -> Running {
         Running::of(world, framework_info("framework")).await
     }

@@ -144,38 +144,11 @@ fn events_of_unknown_members_are_ignored() {
     allocator.deactivate_framework(&nobody);
     allocator.suppress(&nobody, &BTreeSet::new());
     allocator.revive(&nobody, &BTreeSet::new());
-    allocator.recover(
-        &nobody,
-        &agent("a"),
-        &role("*"),
-        &resources("cpus:1"),
-        None,
-        0,
-    );
-    allocator.recover(
-        &framework("f"),
-        &unknown,
-        &role("*"),
-        &resources("cpus:1"),
-        None,
-        0,
-    );
-    allocator.recover(
-        &framework("f"),
-        &agent("a"),
-        &role("r"),
-        &resources("cpus:1"),
-        None,
-        0,
-    );
-    allocator.recover(
-        &framework("f"),
-        &agent("a"),
-        &role("*"),
-        &resources("cpus:1"),
-        None,
-        0,
-    );
+    let one = resources("cpus:1");
+    allocator.recover(&nobody, &agent("a"), &role("*"), &one, None, 0);
+    allocator.recover(&framework("f"), &unknown, &role("*"), &one, None, 0);
+    allocator.recover(&framework("f"), &agent("a"), &role("r"), &one, None, 0);
+    allocator.recover(&framework("f"), &agent("a"), &role("*"), &one, None, 0);
     assert_eq!(lines(&allocator.allocate(0)), ["f gets cpus:1 of a for *"]);
     allocator.assert_consistent();
 }

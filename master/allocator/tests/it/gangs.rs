@@ -66,20 +66,8 @@ fn fill(allocator: &mut Allocator, now_ms: u64) -> Vec<Allocation> {
         .into_iter()
         .partition(|offer| offer.framework == framework("jobs"));
     for offer in &small {
-        let rest = Allocation {
-            resources: resources("{}"),
-            ..offer.clone()
-        };
         let launched = offer.request.as_ref().unwrap().count;
-        let filters = Filters::default();
-        allocator.apply(
-            Command::UseOffer {
-                rest,
-                launched,
-                filters,
-            },
-            now_ms,
-        );
+        allocator.apply(use_all(offer, launched, Filters::default()), now_ms);
     }
     large
 }
@@ -446,14 +434,7 @@ impl Busy {
             );
             self.running
                 .extend(std::iter::repeat_n(task, tasks.count as usize));
-            let used = Command::UseOffer {
-                rest: Allocation {
-                    resources: resources("{}"),
-                    ..offer
-                },
-                launched: tasks.count,
-                filters: Filters::default(),
-            };
+            let used = use_all(&offer, tasks.count, Filters::default());
             self.allocator.apply(used, now_ms);
         }
         gang
@@ -464,16 +445,8 @@ impl Busy {
 fn launch(allocator: &mut Allocator, now_ms: u64) -> Vec<Allocation> {
     let round = allocator.allocate(now_ms);
     for offer in &round {
-        let rest = Allocation {
-            resources: resources("{}"),
-            ..offer.clone()
-        };
-        let used = Command::UseOffer {
-            rest,
-            launched: offer.request.as_ref().unwrap().count,
-            filters: Filters::default(),
-        };
-        allocator.apply(used, now_ms);
+        let launched = offer.request.as_ref().unwrap().count;
+        allocator.apply(use_all(offer, launched, Filters::default()), now_ms);
     }
     round
 }

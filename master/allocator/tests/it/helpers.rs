@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use allocator::{AgentEntry, Allocation, Allocator, FrameworkEntry, Options};
+use allocator::{AgentEntry, Allocation, Allocator, Command, FrameworkEntry, Options};
 use types::{AgentId, Filters, FrameworkId, Resources, Role};
 
 pub(crate) fn framework(name: &str) -> FrameworkId {
@@ -48,6 +48,19 @@ pub(crate) fn used(
         framework(name),
         BTreeMap::from([(role(of_role), resources(text))]),
     )])
+}
+
+/// Returns the command that launches tasks with all resources of an offer.
+pub(crate) fn use_all(offer: &Allocation, launched: u32, filters: Filters) -> Command {
+    let rest = Allocation {
+        resources: resources("{}"),
+        ..offer.clone()
+    };
+    Command::UseOffer {
+        rest,
+        launched,
+        filters,
+    }
 }
 
 /// Frees everything that was allocated in a round.

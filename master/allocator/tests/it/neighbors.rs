@@ -69,15 +69,7 @@ fn answer(allocator: &mut Allocator, offer: &Allocation, launch: bool, now_ms: u
     let launched = offer.request.as_ref().unwrap().count;
     let filters = Filters::default();
     let command = if launch {
-        let rest = Allocation {
-            resources: resources("{}"),
-            ..offer.clone()
-        };
-        Command::UseOffer {
-            rest,
-            launched,
-            filters,
-        }
+        use_all(offer, launched, filters)
     } else {
         Command::DeclineOffer(offer.clone(), filters)
     };

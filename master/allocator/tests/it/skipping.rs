@@ -44,15 +44,8 @@ fn answer(allocator: &mut Allocator, offers: &[Allocation], now_ms: u64) {
         let command = if number % 3 == 0 {
             Command::DeclineOffer(offer.clone(), filters)
         } else {
-            let rest = Allocation {
-                resources: resources("{}"),
-                ..offer.clone()
-            };
-            Command::UseOffer {
-                rest,
-                launched: offer.request.as_ref().map_or(1, |tasks| tasks.count),
-                filters,
-            }
+            let launched = offer.request.as_ref().map_or(1, |tasks| tasks.count);
+            use_all(offer, launched, filters)
         };
         allocator.apply(command, now_ms);
     }

@@ -45,6 +45,12 @@ async fn change(
     call_at(address, "/api/v1", &call).await
 }
 
+/// Lets the agent apply the next operation to its resources, and report that.
+async fn confirm(world: &World, agent: &mut Agent, agent_id: &AgentId, total: &mut Resources) {
+    let convert = agent.expect::<Convert>().await;
+    agent.say(&world.master, answer(agent_id, &convert, total));
+}
+
 #[test]
 fn operators_change_reservations_and_volumes() {
     http(|world, address| async move {
@@ -91,9 +97,7 @@ fn operators_change_reservations_and_volumes() {
             let answered = change(address, &agent_id, kind, body);
             let confirmed = async {
                 for _ in 0..if kind == "GROW_VOLUME" { 2 } else { 1 } {
-                    let convert = agent.expect::<Convert>().await;
-                    let converted = answer(&agent_id, &convert, &mut total);
-                    agent.say(&world.master, converted);
+                    confirm(&world, &mut agent, &agent_id, &mut total).await;
                 }
             };
             let (answer, ()) = tokio::join!(answered, confirmed);
@@ -106,11 +110,7 @@ fn operators_change_reservations_and_volumes() {
             let body = json!({"agent_id": {"value": agent_id}});
             let call = json!({"type": kind, kind.to_lowercase(): body, "resources": disk});
             let answered = call_at(address, "/api/v1", &call);
-            let confirmed = async {
-                let convert = agent.expect::<Convert>().await;
-                let converted = answer(&agent_id, &convert, &mut total);
-                agent.say(&world.master, converted);
-            };
+            let confirmed = confirm(&world, &mut agent, &agent_id, &mut total);
             let (answer, ()) = tokio::join!(answered, confirmed);
             assert_eq!((answer.status, answer.text()), (202, ""), "{kind}");
         }
@@ -123,11 +123,7 @@ fn operators_change_reservations_and_volumes() {
             let form = format!("slaveId={agent_id}&{field}={resources}");
             let line = format!("POST /master/{path}");
             let answered = request(address, &line, &[], form.as_bytes());
-            let confirmed = async {
-                let convert = agent.expect::<Convert>().await;
-                let converted = answer(&agent_id, &convert, &mut total);
-                agent.say(&world.master, converted);
-            };
+            let confirmed = confirm(&world, &mut agent, &agent_id, &mut total);
             let (answer, ()) = tokio::join!(answered, confirmed);
             assert_eq!((answer.status, answer.text()), (202, ""), "{path}");
         }
@@ -180,11 +176,7 @@ fn offers_are_rescinded_for_operators() {
         let body = ("resources", json!([reserved("cpus", 1.0)]));
         let answered = change(address, &agent_id, "RESERVE_RESOURCES", body);
         let mut total = with_disk().resources;
-        let confirmed = async {
-            let convert = agent.expect::<Convert>().await;
-            let converted = answer(&agent_id, &convert, &mut total);
-            agent.say(&world.master, converted);
-        };
+        let confirmed = confirm(&world, &mut agent, &agent_id, &mut total);
         let (answer, ()) = tokio::join!(answered, confirmed);
         assert_eq!(answer.status, 202, "{}", answer.text());
         scheduler.expect::<Rescind>().await;
@@ -207,11 +199,7 @@ fn limit_of_a_role_applies_to_reservations_volumes_and_open_offers() {
         let mut total = with_disk().resources;
         let mut accepted = async |kind: &str, field: &str, resource: Value| {
             let answered = change(address, &agent_id, kind, (field, json!([resource])));
-            let confirmed = async {
-                let convert = agent.expect::<Convert>().await;
-                let converted = answer(&agent_id, &convert, &mut total);
-                agent.say(&world.master, converted);
-            };
+            let confirmed = confirm(&world, &mut agent, &agent_id, &mut total);
             let (answer, ()) = tokio::join!(answered, confirmed);
             assert_eq!(answer.status, 202, "{}", answer.text());
         };

@@ -31,8 +31,8 @@ fn level(level: u32, time: Duration) -> Value {
     })
 }
 
-#[test]
-fn temporary_log_level_ends() {
+/// Returns options of a master, and the log levels that it sets.
+fn recording_levels() -> (master::Options, Arc<Mutex<Vec<Option<u32>>>>) {
     let turned: Arc<Mutex<Vec<Option<u32>>>> = Arc::default();
     let turns = turned.clone();
     let log = LogSwitch::new(move |level| {
@@ -43,6 +43,12 @@ fn temporary_log_level_ends() {
         log: Some(log),
         ..options()
     };
+    (with_log, turned)
+}
+
+#[test]
+fn temporary_log_level_ends() {
+    let (with_log, turned) = recording_levels();
     http_with(with_log, async |_, address| {
         for call_of in [level(2, HOUR), level(1, 2 * HOUR)] {
             let answer = call(address, &call_of).await;
@@ -70,16 +76,7 @@ fn temporary_log_level_ends() {
 
 #[test]
 fn log_level_can_be_set_with_get() {
-    let turned: Arc<Mutex<Vec<Option<u32>>>> = Arc::default();
-    let turns = turned.clone();
-    let log = LogSwitch::new(move |level| {
-        turns.lock().unwrap().push(level);
-        Ok(())
-    });
-    let with_log = master::Options {
-        log: Some(log),
-        ..options()
-    };
+    let (with_log, turned) = recording_levels();
     http_with(with_log, async |_, address| {
         let toggle = "/logging/toggle?level=2&duration=1hrs";
         let answer = get(address, toggle).await;

@@ -116,8 +116,11 @@ impl Scheduler {
     }
 
     async fn subscribe_as(address: SocketAddr, info: &Value, who: Option<String>) -> Scheduler {
-        let call = subscribe(info);
-        let mut events = Events::subscribe_as(address, SCHEDULER, &call, who.as_deref()).await;
+        Scheduler::subscribe_with(address, &subscribe(info), who).await
+    }
+
+    async fn subscribe_with(address: SocketAddr, call: &Value, who: Option<String>) -> Scheduler {
+        let mut events = Events::subscribe_as(address, SCHEDULER, call, who.as_deref()).await;
         let stream_id = events.headers["mesos-stream-id"].clone();
         let subscribed = events.next().await.expect("a first event");
         assert_eq!(subscribed["type"], "SUBSCRIBED", "{subscribed}");

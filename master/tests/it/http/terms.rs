@@ -23,17 +23,7 @@ fn constraints(constraint: Value) -> Value {
 async fn constrained(address: std::net::SocketAddr, asked: Value) -> Scheduler {
     let mut call = subscribe(&framework());
     call["subscribe"]["offer_constraints"] = asked;
-    let mut events = Events::subscribe(address, SCHEDULER, &call).await;
-    let stream_id = events.headers["mesos-stream-id"].clone();
-    let subscribed = events.next().await.expect("a first event");
-    assert_eq!(subscribed["type"], "SUBSCRIBED", "{subscribed}");
-    Scheduler {
-        address,
-        id: subscribed["subscribed"]["framework_id"].clone(),
-        events,
-        stream_id,
-        who: None,
-    }
+    Scheduler::subscribe_with(address, &call, None).await
 }
 
 #[test]
