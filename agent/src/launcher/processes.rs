@@ -3,7 +3,7 @@
 //! Reading the table takes milliseconds on a busy machine. It is only done after failures, when the
 //! agent or the zygote has exited.
 
-use std::{collections::BTreeSet, fs, io};
+use std::{collections::BTreeSet, io};
 
 use nix::{
     sys::signal::{Signal, kill, killpg},

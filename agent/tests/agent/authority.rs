@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use agent::checkpoints::Store;
 use agent::launcher::Survivors;
-use api::agent::{Agenting, GetAgent, RegisterExecutor};
+use api::agent::{Agenting, RegisterExecutor};
 use api::authority::{AGENT, Right};
 use libproc::Denied;
 use libproc::prelude::*;
