@@ -52,6 +52,10 @@ impl Converted {
             let mut json = app.to_json();
             json["id"] = relative(&app.id);
             json["dependencies"] = app.dependencies.iter().map(relative).collect();
+            // Scripts expect these fields even if they are empty.
+            json["secrets"] = json!(app.secrets);
+            json["container"]["portMappings"] =
+                json!(app.container.as_ref().map(|it| &it.port_mappings));
             json
         };
         let apps: Vec<Value> = self.apps.iter().map(member).collect();

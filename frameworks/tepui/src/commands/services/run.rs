@@ -126,6 +126,10 @@ fn app_with_upload(args: &Args) -> Result<(App, Option<sdk::uploads::Content>)> 
     let command = files.unpacked_by(command);
     let mut app = App::from_spec(args.app.clone(), args.instances, &spec, &command);
     task.data_volumes().for_each(|volume| app.add_data(volume));
+    if let Some(container) = &mut app.container {
+        // Earlier schedulers replace the instances if secrets do not come last, as they did.
+        container.volumes.sort_by_key(|it| it.secret.is_some());
+    }
     (app.uris, app.dependencies) = (files.uris, args.dependencies.clone());
     if app.default_port && !task.ports.is_empty() && !app.is_bridged() {
         (app.default_port, app.port_definitions) = (false, Vec::new()); // --ports=0
