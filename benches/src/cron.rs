@@ -78,7 +78,7 @@ pub fn run(tepui: &Path, args: &Args) -> anyhow::Result<()> {
 async fn measure(timetable: &Scheduler, args: &Args) -> anyhow::Result<Report> {
     let node = Node::builder().workers(1).bind("127.0.0.1:0").await?;
     let address = timetable.address.parse()?;
-    let desk: Pid<Timing> = Pid::assume(Upid::new(CRON, address)?);
+    let server: Pid<Timing> = Pid::assume(Upid::new(CRON, address)?);
     let count = args.schedules.max(1);
     let period_ms = args.period.max(1) * 1_000;
     // Leave enough time to add all schedules before the first run is due.
@@ -99,7 +99,7 @@ async fn measure(timetable: &Scheduler, args: &Args) -> anyhow::Result<Report> {
     for first in (0..count).step_by(ASKED) {
         let asked = (first..count).take(ASKED).map(|index| {
             let (job, existing) = (spec(index), Existing::Stays);
-            node.ask(&desk, Add { job, existing })
+            node.ask(&server, Add { job, existing })
         });
         for answer in asked.collect::<Vec<_>>() {
             answer.await?.map_err(|refused| anyhow!(refused))?;
@@ -114,7 +114,7 @@ async fn measure(timetable: &Scheduler, args: &Args) -> anyhow::Result<Report> {
     let (mut late, mut runs, mut missed) = (Latency::new(), 0, 0);
     for first in (0..count).step_by(ASKED) {
         let asked = (first..count).take(ASKED);
-        let asked = asked.map(|index| node.ask(&desk, Show { name: name(index) }));
+        let asked = asked.map(|index| node.ask(&server, Show { name: name(index) }));
         for answer in asked.collect::<Vec<_>>() {
             let job: JobView = answer.await?.map_err(|refused| anyhow!(refused))?;
             missed += job.progress.missed;

@@ -213,7 +213,7 @@ const LEAVE_MIN = 60;
  * @param {Agent} agent @param {import('./cluster.js').Task[]} there @returns {Promise<{id: string, instances: number}[] | null>}
  */
 async function strandedBy(agent, there) {
-  const schedulers = [...new Set(there.map((task) => task.framework))].filter((id) => frameworks.get(id)?.desk === 'services');
+  const schedulers = [...new Set(there.map((task) => task.framework))].filter((id) => frameworks.get(id)?.apiId === 'services');
   const asked = schedulers.map((id) => json(`schedulers/${encodeURIComponent(id)}/v2/agents/${encodeURIComponent(agent.id)}/stranded`));
   return Promise.all(asked).then((all) => all.flat(), () => null);
 }
@@ -223,8 +223,8 @@ export async function drain(agent) {
   if (totals) await requestTasks('agent', agent.id).done;
   const there = tally().byAgent.get(agent.id)?.tasks ?? [];
   const stranded = await strandedBy(agent, there);
-  const of = (/** @type {(desk: string) => boolean} */ is) => there.filter((task) => is(frameworks.get(task.framework)?.desk ?? ''));
-  const [served, jobs, ended] = [of((desk) => desk === 'services'), of((desk) => desk !== '' && desk !== 'services'), of((desk) => desk === '')];
+  const of = (/** @type {(apiId: string) => boolean} */ is) => there.filter((task) => is(frameworks.get(task.framework)?.apiId ?? ''));
+  const [served, jobs, ended] = [of((apiId) => apiId === 'services'), of((apiId) => apiId !== '' && apiId !== 'services'), of((apiId) => apiId === '')];
   const services = new Set(served.map(({ name }) => name)).size;
   const moved = services - (stranded?.length ?? 0);
   const moves = services && !stranded ? `${count(services, 'service')} ${services === 1 ? 'runs' : 'run'} here. Whether other machines have room is unknown: the scheduler did not say.`

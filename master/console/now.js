@@ -97,7 +97,7 @@ function examine(redraw) {
   const found = findProblems({
     now: Date.now(), facts, frameworks: [...frameworks.values()], tasksOf,
     // Until a scheduler has answered, it is unknown which tasks belong to its services and jobs.
-    loose: (id) => loose.get(id) ?? (complete || !frameworks.get(id)?.desk ? tasksOf(id) : []), items,
+    loose: (id) => loose.get(id) ?? (complete || !frameworks.get(id)?.apiId ? tasksOf(id) : []), items,
     machine: machineName, room: largestRoom, requestsOf, measured: usedMemory(redraw), dismissed: dismissed(), muted: mutedAlerts(redraw), liveTasks: totals ? liveTasks : undefined,
   });
   const { problems } = found;

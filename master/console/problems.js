@@ -167,16 +167,16 @@ function waitingItems({ now, facts, frameworks, tasksOf, items, room, requestsOf
   const said = new Set((facts?.waiting ?? []).map((one) => one.framework_id));
   const idle = (facts?.taking_offers ?? []).flatMap(({ framework_id, roles }) => {
     const framework = known.get(framework_id);
-    if (!framework || framework.desk || said.has(framework_id) || now - framework.since < IDLE_MS || liveTasks?.(framework_id) || tasksOf(framework_id).some(isLive)) return [];
+    if (!framework || framework.apiId || said.has(framework_id) || now - framework.since < IDLE_MS || liveTasks?.(framework_id) || tasksOf(framework_id).some(isLive)) return [];
     const of = roles.join() === '*' ? '' : ` for ${roles.join(', ')}`;
     return [{ key: `idle/${framework_id}`, name: framework.name, href: path('framework', framework_id), why: `accepts offers${of}, but runs nothing: it has no work, or needs more than one machine has free${liveTasks ? '' : ` (${room()})`}` }];
   });
   const waiting = (facts?.waiting ?? []).flatMap(({ framework_id, reasons }) => {
     const framework = known.get(framework_id);
-    const desk = framework?.desk ?? '';
-    if (desk === 'services') return []; // its services say so themselves
+    const apiId = framework?.apiId ?? '';
+    if (apiId === 'services') return []; // its services say so themselves
     const itemName = (/** @type {string} */ id) => items.find((item) => item.framework === framework_id && item.id === id)?.name;
-    const href = (/** @type {string} */ id) => (id && KIND_OF[desk] ? path(KIND_OF[desk], id) : path('framework', framework_id));
+    const href = (/** @type {string} */ id) => (id && KIND_OF[apiId] ? path(KIND_OF[apiId], id) : path('framework', framework_id));
     return [
       ...requestsOf(framework_id).map(({ id, name, why }) => ({ key: `${framework_id}/${name}`, name: itemName(id) ?? name, why, href: href(id) })),
       ...reasons.map((why, i) => ({ key: `${framework_id}/${i}`, name: framework?.name ?? framework_id, why, href: href('') })),

@@ -59,7 +59,7 @@ function refresh(framework, redraw) {
   const answer = answers.get(framework.id) ?? { at: 0, took: 0, waiting: false, told: null, text: '', details: new Map() };
   answers.set(framework.id, answer);
   if (answer.waiting || Date.now() - answer.at < Math.max(FRESH_MS, 20 * answer.took)) return answer;
-  const kind = KINDS[KIND_OF[framework.desk]];
+  const kind = KINDS[KIND_OF[framework.apiId]];
   const begun = Date.now();
   answer.waiting = true;
   json(at(framework.id, kind.page)).then(async (said) => {
@@ -92,7 +92,7 @@ let lately = null;
  * @param {() => void} redraw
  */
 export function allItems(redraw) {
-  for (const framework of frameworks.values()) if (framework.connected && KIND_OF[framework.desk]) refresh(framework, redraw);
+  for (const framework of frameworks.values()) if (framework.connected && KIND_OF[framework.apiId]) refresh(framework, redraw);
   refreshReasons(redraw);
   const of = tally();
   if (lately?.of !== of || Date.now() - lately.at > 500) lately = { of, at: Date.now(), all: judged() };
@@ -106,18 +106,18 @@ function judged() {
   const loose = new Map();
   const silent = new Map();
   let complete = true;
-  const desks = [...frameworks.values()].filter((one) => !one.ended).map(({ desk }) => desk);
+  const apiIds = [...frameworks.values()].filter((one) => !one.ended).map(({ apiId }) => apiId);
   const now = Date.now();
   const problems = new Map(facts?.problems?.map((one) => [one.key, one]));
   for (const framework of frameworks.values()) {
-    const kind = KIND_OF[framework.desk];
+    const kind = KIND_OF[framework.apiId];
     if (!kind || framework.ended) continue;
     const answer = answers.get(framework.id);
     if (framework.connected && answer?.problem !== undefined) silent.set(framework.id, answer.problem);
     if (framework.connected && !answer?.at) complete = false;
     if (!answer?.told) continue;
     const { id, name, describe } = KINDS[kind];
-    const alone = desks.filter((desk) => desk === framework.desk).length === 1;
+    const alone = apiIds.filter((apiId) => apiId === framework.apiId).length === 1;
     const waits = new Map(requestsOf(framework.id).map(({ id, why }) => [id, why]));
     const tasks = groupBy(tally().byFramework.get(framework.id)?.tasks ?? [], (task) => keyOfTask(kind, task));
     for (const told of answer.told) {
@@ -136,7 +136,7 @@ function judged() {
 
 /** Returns the item of a task, if its scheduler has one. @param {Task} task @param {() => void} redraw */
 export const itemOf = (task, redraw) => {
-  const kind = KIND_OF[frameworks.get(task.framework)?.desk ?? ''];
+  const kind = KIND_OF[frameworks.get(task.framework)?.apiId ?? ''];
   return kind && allItems(redraw).items.find((item) => item.framework === task.framework && itemKey(item.id) === keyOfTask(kind, task));
 };
 

@@ -164,7 +164,7 @@ export function framework([id], redraw, query) {
   document.title = framework.name;
   const { found } = requestTasks('framework', id, query.get('text') ?? '');
   const { tasks, used } = tally().byFramework.get(id) ?? { tasks: [], used: {} };
-  const mine = KIND_OF[framework.desk] ? allItems(redraw).items.filter((item) => item.framework === id) : [];
+  const mine = KIND_OF[framework.apiId] ? allItems(redraw).items.filter((item) => item.framework === id) : [];
   const former = query.has('of') && mine.find((item) => item.id === query.get('of'));
   if (former) location.replace(itemPath(former)); // an address of an earlier version
   const filter = { text: query.get('text') ?? '', which: query.get('which') ?? (mine.length ? 'live' : 'all') };

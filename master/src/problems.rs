@@ -13,7 +13,7 @@ use api::ensemble::MasterState;
 use api::master::{AgentState, GetProblems};
 use api::problems::{AgentVersion, Facts, ProblemList, SchedulerReport, StoreState, Unlisted};
 use api::programs::{HTTP_PORT, ProgramTask};
-use api::work::{DESK_LABEL, GetWork, Reporting, reporter_of};
+use api::work::{GetWork, Reporting, SERVER_LABEL, reporter_of};
 use futures_util::future::{LocalBoxFuture, join_all, select_ok};
 use http_body_util::{BodyExt as _, Limited};
 use hyper_util::rt::TokioIo;
@@ -133,8 +133,8 @@ impl MasterProcess {
             .frameworks()
             .filter(|it| it.is_active() && it.stream_id.is_none());
         let schedulers = reachable.filter_map(|framework| {
-            let desk = framework.info.labels.get(DESK_LABEL)?;
-            let reporter = Upid::new(reporter_of(desk), framework.pid.as_ref()?.upid().address());
+            let kind = framework.info.labels.get(SERVER_LABEL)?;
+            let reporter = Upid::new(reporter_of(kind), framework.pid.as_ref()?.upid().address());
             let reporter = Pid::assume(reporter.ok().filter(|_| framework.is_seen_by(viewer))?);
             Some((framework.id.clone(), framework.info.name.clone(), reporter))
         });

@@ -5,7 +5,7 @@
 use api::error_code;
 use api::work::Wait;
 use sdk::SandboxError;
-use sdk::desk::{Gone, Served};
+use sdk::server::{Gone, Served};
 
 use crate::error::ErrorKind;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::master::{FrameworkState, FrameworkSummary, GetMaster, GetProblems, PROBLEMS_WITHIN};
 use api::problems::{
-    Facts, ProblemList, SCHEDULER_UNCHECKED, SchedulerReport, Severity, Unlisted, desk,
+    Facts, ProblemList, SCHEDULER_UNCHECKED, SchedulerReport, Severity, Unlisted, scheduler_kind,
 };
 use api::work::{Failure, WorkReport, WorkStatus};
 use futures_util::future::{LocalBoxFuture, join_all};
@@ -72,7 +72,8 @@ impl ClusterClient {
     async fn services(&self, frameworks: &[FrameworkSummary]) -> Result<Vec<SchedulerReport>> {
         let operator = Operator::new(self).await?;
         let asked = frameworks.iter().filter_map(|it| {
-            let is_asked = it.state == FrameworkState::Active && desk(it) == Some("services");
+            let is_asked =
+                it.state == FrameworkState::Active && scheduler_kind(it) == Some("services");
             let id = it.info.id.clone().filter(|_| is_asked)?;
             Some(async {
                 let answer = services(&operator, &id).await;

@@ -1,7 +1,7 @@
 //! A run of a job: what it is due for, how its tasks are called, and how it is stored.
 
 use jobs::ids::{JobId, RunId};
-use jobs::job::{Active, Place, Run, RunState};
+use jobs::job::{Active, AgentAddress, Run, RunState};
 use jobs::queue::{Launch, Origin};
 use sdk::Calls;
 use serde::{Deserialize, Serialize};
@@ -156,7 +156,7 @@ impl Record {
             State::Waiting => RunState::Queued,
             State::Retrying(until_ms) => RunState::Retrying(until_ms),
             State::Active(attempt) => RunState::Active(Box::new(Active {
-                place: Place {
+                place: AgentAddress {
                     agent_id: attempt.agent_id,
                     hostname: attempt.host,
                     address: String::new(), // the master lists the addresses of its agents

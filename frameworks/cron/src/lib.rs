@@ -1,6 +1,6 @@
 //! Jobs that run on a schedule, or after other jobs. Each scheduled time has exactly one run.
 //!
-//! [`timetable::Timetable`] is the scheduler, a pure framework. [`desk`] serves it to clients:
+//! [`timetable::Timetable`] is the scheduler, a pure framework. [`server`] serves it to clients:
 //! through the protocol of `tepui cron`, and through the REST API of Chronos.
 //!
 //! ```
@@ -23,7 +23,6 @@
 
 mod chronos;
 mod crontab;
-pub mod desk;
 pub mod due;
 pub mod ids;
 pub mod import;
@@ -31,6 +30,7 @@ pub mod job;
 mod metrics;
 pub mod protocol;
 pub mod schedule;
+pub mod server;
 pub mod spec;
 pub mod timetable;
 pub mod view;

@@ -1,7 +1,7 @@
 //! Jobs as clients see them.
 
 use jobs::ids::JobId;
-use sdk::desk::FrameworkHandle;
+use sdk::server::FrameworkHandle;
 use serde::{Deserialize, Serialize};
 use types::{AgentId, FrameworkId, TaskId};
 

@@ -64,7 +64,7 @@ pub enum RunState {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Active {
     /// The agent that it runs on.
-    pub place: Place,
+    pub place: AgentAddress,
     /// Its resources, with ports.
     pub used: Resources,
     /// Time of the launch, in milliseconds since 1970.
@@ -93,7 +93,7 @@ pub enum Others {
 
 /// An agent and its address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct AgentAddress {
     /// The agent.
     pub agent_id: AgentId,
     /// Its hostname.
@@ -115,7 +115,7 @@ pub struct Over {
     /// The end of its standard error. `None`: it has not failed, or its agent did not answer.
     pub stderr: Option<String>,
     /// The agent of its last attempt.
-    pub place: Option<Place>,
+    pub place: Option<AgentAddress>,
     /// Start of its last attempt, in milliseconds since 1970.
     pub started_ms: Option<u64>,
     /// Time at which it ended, in milliseconds since 1970.

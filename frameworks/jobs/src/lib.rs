@@ -1,6 +1,6 @@
 //! A queue of jobs: commands that run when resources are free, in order, and fairly between users.
 //!
-//! [`queue::Queue`] is the scheduler, a pure framework. [`desk`] serves it to clients: through the
+//! [`queue::Queue`] is the scheduler, a pure framework. [`server`] serves it to clients: through the
 //! protocol of `tepui jobs`, and through the REST API of Retz.
 //!
 //! ```
@@ -20,7 +20,6 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
-pub mod desk;
 pub mod ids;
 pub mod job;
 mod metrics;
@@ -28,5 +27,6 @@ mod output;
 pub mod protocol;
 pub mod queue;
 mod retz;
+pub mod server;
 pub mod spec;
 pub mod view;

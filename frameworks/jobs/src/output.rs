@@ -3,13 +3,13 @@
 use api::agent::{Agenting, Chunk, FileEntry};
 use libproc::text::Chain;
 use libproc::{Pid, Upid};
-use sdk::desk::{Action, FrameworkHandle};
+use sdk::server::{Action, FrameworkHandle};
 use sdk::{Sandbox, SandboxError};
 use types::{FrameworkId, TaskId};
 
-use crate::desk::no_such;
 use crate::ids::Target;
 use crate::queue::Queue;
+use crate::server::no_such;
 use crate::view::RunView;
 
 /// Reads a part of a file of a run.

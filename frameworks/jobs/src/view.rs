@@ -1,6 +1,6 @@
 //! Jobs as clients see them.
 
-use sdk::desk::FrameworkHandle;
+use sdk::server::FrameworkHandle;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{JobId, RunId, Target};

@@ -62,7 +62,7 @@ pub trait Framework: Send + Unpin + 'static {
     }
 
     /// Returns the work that needs attention, the most important first. `tepui status`, the console and the metrics of the
-    /// master show it. Only frameworks with an [API](crate::desk) are asked, at most every two seconds for consoles.
+    /// master show it. Only frameworks with an [API](crate::server) are asked, at most every two seconds for consoles.
     fn work_status(&self, _calls: &Calls) -> Vec<WorkStatus> {
         Vec::new()
     }

@@ -81,7 +81,7 @@
 //! see [`Options::http`], or the flag `--http` of programs that use [`run`]. Its code is the same.
 //!
 //! # Clients
-//! A framework with an API of its own, for messages or HTTP requests, implements [`desk::Served`].
+//! A framework with an API of its own, for messages or HTTP requests, implements [`server::Served`].
 //!
 //! # Signals
 //! After SIGTERM or Ctrl-C, the tasks of a framework with a state continue, and its next start takes them over. Those of
@@ -108,7 +108,6 @@ mod arguments;
 pub mod attempt;
 mod calls;
 mod demand;
-pub mod desk;
 mod error;
 pub mod executable;
 mod executors;
@@ -136,6 +135,7 @@ pub mod rolling;
 mod run;
 mod sandbox;
 pub mod security;
+pub mod server;
 mod session;
 mod start;
 mod task;
@@ -176,6 +176,15 @@ pub use state::Error as StateError;
 pub use task::Task;
 pub use task_spec::{BadTaskSpec, Command, TaskOptions, TaskSpec, Volume};
 pub use types;
+
+/// Former name of [`server`].
+#[deprecated(note = "renamed to `server`")]
+pub mod desk {
+    pub use crate::server::*;
+
+    /// Former name of [`ApiServer`].
+    pub type Desk<F> = ApiServer<F>;
+}
 
 /// Common imports for frameworks.
 pub mod prelude {

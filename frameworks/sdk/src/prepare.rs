@@ -14,7 +14,6 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use types::{DEFAULT_FAILOVER_TIMEOUT, FrameworkInfo};
 
 use crate::address::MasterAddress;
-use crate::desk::Standby;
 use crate::error::{Error, ExitCode, Result};
 use crate::framework::Interrupt;
 use crate::http::HttpMaster;
@@ -23,6 +22,7 @@ use crate::leading;
 use crate::master_connection::Master;
 use crate::run::{Options, submitter};
 use crate::security::SecurityFiles;
+use crate::server::Standby;
 use crate::start::Starting;
 
 /// How long tasks continue without a framework that nobody can replace. The framework itself may be disconnected for

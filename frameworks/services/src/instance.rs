@@ -19,7 +19,7 @@ pub struct Instance {
     /// Version of the configuration that it runs.
     pub config: Version,
     /// Agent that it runs on.
-    pub place: Place,
+    pub place: AgentDetails,
     /// Ports on the agent, in the order of the app's port definitions.
     pub ports: Vec<u16>,
     /// Launch time, in milliseconds since 1970.
@@ -76,7 +76,7 @@ pub struct Health {
 
 /// An agent: its address, and the properties that constraints compare.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Place {
+pub struct AgentDetails {
     /// ID of the agent.
     pub agent_id: AgentId,
     /// Host name of the agent.
@@ -141,7 +141,7 @@ impl Health {
     }
 }
 
-impl Place {
+impl AgentDetails {
     /// Returns the IP address of the agent, if it is known.
     pub fn ip(&self) -> Option<std::net::IpAddr> {
         let address: std::net::SocketAddr = self.address.parse().ok()?;

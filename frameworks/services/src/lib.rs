@@ -1,7 +1,7 @@
 //! Keeps services running: a number of instances of each, with rolling upgrades, health checks and
 //! DNS names.
 //!
-//! [`scheduler::ServiceScheduler`] makes the decisions, as a pure framework without I/O. [`desk`]
+//! [`scheduler::ServiceScheduler`] makes the decisions, as a pure framework without I/O. [`server`]
 //! serves its clients: the protocol of `tepui services`, and Marathon's HTTP API.
 //!
 //! ```
@@ -29,7 +29,6 @@ pub mod app;
 pub mod compose;
 pub mod definition;
 pub mod deployment;
-pub mod desk;
 pub mod difference;
 pub mod dns;
 pub mod group;
@@ -41,6 +40,7 @@ pub mod outcome;
 pub mod path;
 pub mod protocol;
 pub mod scheduler;
+pub mod server;
 pub mod version;
 pub mod view;
 

@@ -14,7 +14,6 @@ mod command_words;
 mod commands;
 mod containers;
 mod copying;
-mod desk;
 mod device_flags;
 mod early_options;
 mod exit;
@@ -42,6 +41,7 @@ mod rights;
 mod run;
 #[cfg(test)]
 mod same_task;
+mod schedulers;
 mod security;
 mod setting_names;
 mod settings;

@@ -1,6 +1,6 @@
 //! The parts of `tepui run`: one command on the cluster, as one or many tasks.
 
-pub(crate) mod feeding;
+pub(crate) mod attachments;
 pub(crate) mod outcome;
 pub(crate) mod printer;
 pub(crate) mod replaced;

@@ -95,7 +95,7 @@ enum Access {
 }
 
 /// Environment variable that tells frameworks who may run tasks as which user.
-const GRANTS: &str = sdk::desk::GRANTS;
+const GRANTS: &str = sdk::server::GRANTS;
 
 impl SecurityFlags {
     /// Returns the files that tasks must not read: secrets, private keys, and the key of the

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use api::master::{
-    AgentProblem, AgentSummary, FrameworkSummary, MasterSummary, SetAside, TaskSummary,
+    AgentProblem, AgentSummary, FrameworkSummary, MasterSummary, OperatorChange, TaskSummary,
 };
 use api::problems::Problem;
 use serde::Serialize;
@@ -145,7 +145,7 @@ pub(crate) struct AgentView {
     /// Since when it is disconnected, awaited or unreachable.
     missing_since_ms: Option<u64>,
     /// Who has deactivated or drained it, and when.
-    set_aside: Option<SetAside>,
+    set_aside: Option<OperatorChange>,
     problems: Vec<AgentProblem>,
     clock_ahead_ms: Option<i64>,
 }

@@ -10,7 +10,7 @@ use types::TaskId;
 use crate::services::PublishedSummary;
 
 /// Label of a framework with the id of the process that serves its API, such as `services`.
-pub const DESK_LABEL: &str = "tepui.desk";
+pub const SERVER_LABEL: &str = "tepui.desk";
 /// Maximum number of entries in a [`WorkReport`].
 pub const WORK_MAX: usize = 1_000;
 /// Time without a failure after which work counts as stable again, in milliseconds.
@@ -26,9 +26,9 @@ protocol! {
     }
 }
 
-/// Returns the id of the process that answers [`GetWork`], on the node of a scheduler with this [`DESK_LABEL`].
-pub fn reporter_of(desk: &str) -> String {
-    format!("{desk}-work")
+/// Returns the id of the process that answers [`GetWork`], on the node of a scheduler with this [`SERVER_LABEL`].
+pub fn reporter_of(kind: &str) -> String {
+    format!("{kind}-work")
 }
 
 /// The work of a scheduler that needs attention.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use api::authentication::Realm;
+use api::work::SERVER_LABEL;
 use libproc::http::{Request, Respond as _, Response};
 use libproc::prelude::*;
 use serde::Serialize;
@@ -12,9 +13,6 @@ use serde::Serialize;
 use super::gate::check_page;
 use crate::process::MasterProcess;
 use crate::snapshot::Snapshot;
-
-/// Label of frameworks whose scheduler has a port of its own.
-const SERVED: &str = "tepui.desk";
 
 /// A process to collect metrics from.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -99,7 +97,7 @@ fn targets(
     targets.extend(agents.map(|(host, address)| Target::new("agent", Some(host), address)));
     for framework in cluster.frameworks() {
         let pid = framework.pid.as_ref();
-        if let Some(pid) = pid.filter(|_| framework.info.labels.get(SERVED).is_some()) {
+        if let Some(pid) = pid.filter(|_| framework.info.labels.get(SERVER_LABEL).is_some()) {
             let host = framework.info.hostname.as_deref();
             targets.push(Target::new("scheduler", host, pid.upid().address()));
         }

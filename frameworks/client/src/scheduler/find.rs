@@ -11,7 +11,7 @@ use futures_util::future::LocalBoxFuture;
 use libproc::env::Instant;
 use libproc::{AskError, Node};
 use sdk::KeptIn;
-use sdk::desk::{GetFramework, Identifying, Served, identity_of};
+use sdk::server::{GetFramework, Identifying, Served, identity_of};
 use tokio::time::{sleep, timeout};
 use types::{FrameworkId, Role};
 
@@ -251,7 +251,7 @@ impl Finder {
     async fn list(&self, cluster: &ClusterClient) -> Result<Vec<Listed>> {
         let mut listed = Vec::new();
         for framework in cluster.frameworks().await? {
-            if framework.info.labels.get(sdk::desk::LABEL) != Some(self.kind.id) {
+            if framework.info.labels.get(sdk::server::LABEL) != Some(self.kind.id) {
                 continue;
             }
             let address = framework.pid.map(|pid| pid.upid().address());

@@ -11,7 +11,7 @@ use std::time::Duration;
 use api::master::{FrameworkState, FrameworkSummary};
 use libproc::env::Instant;
 use libproc::{Accepts, AskError, Pid, Wire};
-use sdk::desk::{GetOwner, OWNER, Owning, Served};
+use sdk::server::{GetOwner, OWNER, Owning, Served};
 use types::FrameworkId;
 
 use self::belonging::Identity;
@@ -78,7 +78,7 @@ impl ClusterClient {
         framework: &FrameworkSummary,
     ) -> Result<Option<SchedulerClient<F>>> {
         let is_it = framework.state == FrameworkState::Active
-            && framework.info.labels.get(sdk::desk::LABEL) == Some(F::ID);
+            && framework.info.labels.get(sdk::server::LABEL) == Some(F::ID);
         let (Some(id), Some(pid), true) = (&framework.info.id, &framework.pid, is_it) else {
             return Ok(None);
         };
@@ -224,8 +224,8 @@ impl<F: Served> SchedulerClient<F> {
         T: Send + 'static,
     {
         let found = self.found();
-        let desk: Pid<F::Protocol> = pid_at(F::ID, found.address);
-        let to = (To::Scheduler(found.framework.as_ref()), &desk);
+        let server: Pid<F::Protocol> = pid_at(F::ID, found.address);
+        let to = (To::Scheduler(found.framework.as_ref()), &server);
         let who = format!("the {} at {}", F::WHAT, found.name);
         let answer = Box::pin(found.route.ask(to, &who, message, ANSWER)).await;
         let answer = answer.map_err(|error| advised(error, self.finder.kind, &found.name))?;

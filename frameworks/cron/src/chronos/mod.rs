@@ -23,11 +23,11 @@ mod words;
 
 use libproc::http::{Method, Respond as _, Response, StatusCode};
 use sdk::Calls;
-use sdk::desk::{Action, Asked, FrameworkHandle, Page, Refusal};
+use sdk::server::{Action, Asked, FrameworkHandle, Page, Refusal};
 use serde_json::{Value, json};
 
-use crate::desk::no_such;
 use crate::schedule::Schedule;
+use crate::server::no_such;
 use crate::spec::{Spec, When};
 use crate::timetable::{Existing, Refused, Timetable};
 use crate::view::JobView;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use libproc::Node;
-use sdk::desk::Served as _;
+use sdk::server::Served as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -88,7 +88,7 @@ fn run(requests: &[(&str, &str, Value, u16)], then: impl FnOnce(Vec<Value>)) {
         let timetable = Timetable::new(Limits::default());
         let info = FrameworkInfo::new(Timetable::ID);
         let handle = sdk::start(&node, master.pid(), timetable, info).unwrap();
-        sdk::desk::open(&node, handle.remote());
+        sdk::server::open(&node, handle.remote());
         let mut bodies = Vec::new();
         for (method, path, body, expected) in requests {
             let body = match body {

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use sdk::desk::{Field, FieldError, Form};
 use sdk::placement::{CONSTRAINTS_MAX, Constraint};
+use sdk::server::{Field, FieldError, Form};
 use sdk::{BRIDGE, Volume};
 use serde_json::{Map, Value, json};
 use types::{Resource, ResourceName, Resources, Scalar, Uri};
@@ -133,16 +133,16 @@ pub(super) fn spec_of(mut body: Value) -> Result<Spec, String> {
         return Err(misfits.iter().map(text).collect::<Vec<_>>().join("; "));
     }
     let job = body.as_object().ok_or("expected a job, as a JSON object")?;
-    let said = Said(job);
-    let name = said.text("name")?.ok_or("the job has no name")?;
-    let parents = said.get("parents");
-    let has_schedule = said.get("schedule").is_some();
+    let fields = Fields(job);
+    let name = fields.text("name")?.ok_or("the job has no name")?;
+    let parents = fields.get("parents");
+    let has_schedule = fields.get("schedule").is_some();
     let parents = parents.filter(|parents| !has_schedule || *parents != &json!([]));
-    let when = match (parents, said.text("schedule")?) {
-        (Some(_), None) => When::After(said.texts("parents")?),
+    let when = match (parents, fields.text("schedule")?) {
+        (Some(_), None) => When::After(fields.texts("parents")?),
         (None, Some(repeating)) => When::Schedule {
             repeating,
-            zone: said
+            zone: fields
                 .text("scheduleTimeZone")?
                 .filter(|zone| !zone.is_empty()),
         },
@@ -152,40 +152,40 @@ pub(super) fn spec_of(mut body: Value) -> Result<Spec, String> {
             zone: None,
         },
     };
-    let command = said.text("command")?.unwrap_or_default();
+    let command = fields.text("command")?.unwrap_or_default();
     let mut spec = Spec::new(name, when, command);
-    spec.shell = said.flag("shell")?.unwrap_or(true);
-    spec.arguments = said.texts("arguments")?;
-    spec.task.need = said.need(&spec.task.need)?;
-    spec.task.env = said.env()?;
-    spec.files = said.files()?;
-    if let Some(epsilon) = said.text("epsilon")?.filter(|text| !text.is_empty()) {
+    spec.shell = fields.flag("shell")?.unwrap_or(true);
+    spec.arguments = fields.texts("arguments")?;
+    spec.task.need = fields.need(&spec.task.need)?;
+    spec.task.env = fields.env()?;
+    spec.files = fields.files()?;
+    if let Some(epsilon) = fields.text("epsilon")?.filter(|text| !text.is_empty()) {
         spec.epsilon = duration(&epsilon).map_err(|error| format!("epsilon: {error}"))?;
     }
-    if let Some(retries) = said.count("retries")? {
+    if let Some(retries) = fields.count("retries")? {
         spec.retries.most = u32::try_from(retries).map_err(|_| "retries is too large")?;
     }
-    let timeout = said
+    let timeout = fields
         .count("maxCompletionTime")?
         .filter(|seconds| *seconds > 0);
     spec.task.timeout = timeout.map(Duration::from_secs);
-    spec.task.constraints = said.constraints()?;
-    spec.task.run_as = said.text("runAsUser")?.filter(|user| !user.is_empty());
-    spec.high_priority = said.flag("highPriority")?.unwrap_or_default();
-    spec.concurrent = said.flag("concurrent")?.unwrap_or_default();
-    spec.soft_error = said.flag("softError")?.unwrap_or_default();
-    spec.at_most_once = said.flag("atMostOnce")?.unwrap_or_default();
-    spec.disabled = said.flag("disabled")?.unwrap_or_default();
-    said.container(&mut spec)?;
-    if let Some(missed) = said.get("missed") {
+    spec.task.constraints = fields.constraints()?;
+    spec.task.run_as = fields.text("runAsUser")?.filter(|user| !user.is_empty());
+    spec.high_priority = fields.flag("highPriority")?.unwrap_or_default();
+    spec.concurrent = fields.flag("concurrent")?.unwrap_or_default();
+    spec.soft_error = fields.flag("softError")?.unwrap_or_default();
+    spec.at_most_once = fields.flag("atMostOnce")?.unwrap_or_default();
+    spec.disabled = fields.flag("disabled")?.unwrap_or_default();
+    fields.container(&mut spec)?;
+    if let Some(missed) = fields.get("missed") {
         let missed = serde_json::from_value(missed.clone());
         spec.missed = missed.map_err(|_| "missed: expected skip, last or all")?;
     }
     spec.about = About {
-        owner: said.text("owner")?.unwrap_or_default(),
-        owner_name: said.text("ownerName")?.unwrap_or_default(),
-        description: said.text("description")?.unwrap_or_default(),
-        data_processing: said.flag("dataProcessingJobType")?.unwrap_or_default(),
+        owner: fields.text("owner")?.unwrap_or_default(),
+        owner_name: fields.text("ownerName")?.unwrap_or_default(),
+        description: fields.text("description")?.unwrap_or_default(),
+        data_processing: fields.flag("dataProcessingJobType")?.unwrap_or_default(),
     };
     Ok(spec)
 }
@@ -294,9 +294,9 @@ fn constraint(constraint: &Constraint) -> Value {
 }
 
 /// The fields of a job, by name. Null counts as absent.
-struct Said<'a>(&'a Map<String, Value>);
+struct Fields<'a>(&'a Map<String, Value>);
 
-impl Said<'_> {
+impl Fields<'_> {
     fn get(&self, name: &str) -> Option<&Value> {
         self.0.get(name).filter(|value| !value.is_null())
     }

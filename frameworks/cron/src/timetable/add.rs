@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sdk::Calls;
-use sdk::desk::Action;
 use sdk::placement::Impossible;
+use sdk::server::Action;
 use serde::{Deserialize, Serialize};
 
 use super::{Timetable, job_name, past_name, progress_name};

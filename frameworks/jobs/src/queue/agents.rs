@@ -5,7 +5,7 @@ use sdk::placement::{Constraint, Need, Survey};
 use types::AgentId;
 
 use super::share::Amounts;
-use crate::job::Place;
+use crate::job::AgentAddress;
 use crate::spec::Spec;
 
 pub use sdk::placement::Impossible;
@@ -71,7 +71,7 @@ impl Agents {
     }
 
     /// Returns the address of the agent of a place. It may have changed since something was launched there.
-    pub(super) fn address(&self, place: &Place) -> String {
+    pub(super) fn address(&self, place: &AgentAddress) -> String {
         let address = self.all.address(&place.agent_id);
         address.unwrap_or(&place.address).to_owned()
     }

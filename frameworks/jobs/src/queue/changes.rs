@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sdk::Calls;
-use sdk::desk::Action;
+use sdk::server::Action;
 use serde::{Deserialize, Serialize};
 use types::{Resource, ResourceName, Scalar};
 

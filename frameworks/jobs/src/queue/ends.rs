@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sdk::Calls;
-use sdk::desk::Action;
+use sdk::server::Action;
 
 use super::share::Amounts;
 use super::submit::is_met;

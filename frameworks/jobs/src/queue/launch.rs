@@ -10,7 +10,7 @@ use super::pending::{Group, KINDS_MAX};
 use super::share::Amounts;
 use super::{Origin, Queue};
 use crate::ids::RunId;
-use crate::job::{Active, Place, RunState};
+use crate::job::{Active, AgentAddress, RunState};
 use crate::spec::Spec;
 
 /// Maximum number of tasks per offer, and maximum size of their commands and variables in bytes: a
@@ -152,7 +152,7 @@ impl<O: Origin> Queue<O> {
         job.active += 1;
         let run = job.runs.get_mut(id.place as usize)?;
         run.state = RunState::Active(Box::new(Active {
-            place: Place {
+            place: AgentAddress {
                 agent_id: offer.agent_id.clone(),
                 hostname: offer.hostname.clone(),
                 address: offer.agent_address.clone(),

@@ -46,8 +46,8 @@ use std::time::Duration;
 use api::master::AgentSummary;
 use libproc::security::LocalUser;
 use sdk::attempt::take_back;
-use sdk::desk::Action;
 use sdk::placement::Fleet;
+use sdk::server::Action;
 use sdk::{BadTaskSpec, Calls, FailedTask, Framework, Kept, NotAllowed, Subscribed, TaskUpdate};
 use types::{Filters, FrameworkId, Offer, TaskId, TaskRequest};
 
@@ -58,7 +58,7 @@ use self::requests::Paging;
 use self::share::Shares;
 use self::usage::Ledger;
 use crate::ids::{JobId, RunId, Target};
-use crate::job::{App, Job, JobRecord, Over, Place, Run, RunState};
+use crate::job::{AgentAddress, App, Job, JobRecord, Over, Run, RunState};
 use crate::metrics::EndedRuns;
 use crate::spec::BadSpec;
 
@@ -259,7 +259,7 @@ impl Queue {
     }
 
     /// Returns the address of the agent of a place, `ip:port`.
-    pub(crate) fn address(&self, place: &Place) -> String {
+    pub(crate) fn address(&self, place: &AgentAddress) -> String {
         self.agents.address(place)
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sdk::Calls;
-use sdk::desk::Action;
+use sdk::server::Action;
 
 use super::agents::Impossible;
 use super::{Origin, Queue, Submitted};

@@ -19,14 +19,14 @@ mod words;
 
 use api::agent::READ_MAX;
 use libproc::http::{Method, Respond as _, Response, StatusCode};
-use sdk::desk::{Action, Asked, FrameworkHandle, Page, Refusal};
+use sdk::server::{Action, Asked, FrameworkHandle, Page, Refusal};
 use sdk::{Calls, NotAllowed};
 use serde_json::{Value, json};
 
-use crate::desk::no_such;
 use crate::ids::Target;
 use crate::output;
 use crate::queue::{Queue, Refused};
+use crate::server::no_such;
 use crate::view::{self, JobView, Query};
 use words::{app_of, json_of_app, json_of_job, query_of, spec_of};
 

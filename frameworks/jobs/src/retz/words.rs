@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use sdk::TaskSpec;
-use sdk::desk::Refusal;
 use sdk::placement::Constraint;
+use sdk::server::Refusal;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use types::{Resource, ResourceName, Resources, Scalar};

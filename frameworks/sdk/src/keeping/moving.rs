@@ -11,7 +11,7 @@ use types::{FrameworkId, FrameworkInfo};
 
 use super::owner::is_same_scheduler;
 use super::{FRAMEWORK_ID, KeptIn, LIFE, OF_AUTHOR};
-use crate::desk::LABEL;
+use crate::server::LABEL;
 
 /// Variable with the leading scheduler, if several share a state. Not moved: it describes an election
 /// that is over.

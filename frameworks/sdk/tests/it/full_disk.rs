@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use api::authority::Right;
 use libproc::{Node, Pid, protocol};
 use sdk::Starting;
-use sdk::desk::{Answers, Served};
 use sdk::prelude::*;
+use sdk::server::{Answers, Served};
 use state::{Change, Entry, MemoryStorage, State, Storage, StorageError};
 use test_rig::assert_contains;
 use tokio::sync::watch;
 
-type Work<T> = Pin<Box<dyn Future<Output = Result<T, StorageError>> + Send>>;
+type Stored<T> = Pin<Box<dyn Future<Output = Result<T, StorageError>> + Send>>;
 
 /// Variables in memory, on a disk that can be full.
 #[derive(Clone)]
@@ -35,15 +35,15 @@ fn full() -> StorageError {
 }
 
 impl Storage for Disk {
-    fn get(&self, name: &str) -> Work<Option<Entry>> {
+    fn get(&self, name: &str) -> Stored<Option<Entry>> {
         self.entries.get(name)
     }
 
-    fn names(&self) -> Work<Vec<String>> {
+    fn names(&self) -> Stored<Vec<String>> {
         self.entries.names()
     }
 
-    fn commit(&self, changes: Vec<Change>) -> Work<bool> {
+    fn commit(&self, changes: Vec<Change>) -> Stored<bool> {
         let this = self.clone();
         Box::pin(async move {
             let mut is_full = this.is_full.subscribe();
@@ -55,7 +55,7 @@ impl Storage for Disk {
         })
     }
 
-    fn check_room(&self, _: usize) -> Work<()> {
+    fn check_room(&self, _: usize) -> Stored<()> {
         let room = if *self.is_full.borrow() {
             Err(full())
         } else {
@@ -127,22 +127,22 @@ fn full_disk_rejects_changes_and_answers_questions() {
         let info = FrameworkInfo::new("tally");
         let handle = sdk::start_with(&node, master.pid(), Tally(0), info, starting);
         let framework = handle.expect("it starts").remote();
-        sdk::desk::open(&node, framework.clone());
-        let desk: Pid<Tallying> = format!("tally@{}", node.address())
+        sdk::server::open(&node, framework.clone());
+        let server: Pid<Tallying> = format!("tally@{}", node.address())
             .parse()
             .expect("an address");
-        assert_eq!(node.ask(&desk, Add {}).await, Ok(Ok(1)));
+        assert_eq!(node.ask(&server, Add {}).await, Ok(Ok(1)));
 
         disk.is_full.send_replace(true);
-        let added = node.ask(&desk, Add {}).await.expect("it answers");
+        let added = node.ask(&server, Add {}).await.expect("it answers");
         let rejected = added.expect_err("a full disk takes no changes");
         assert_contains!(rejected, "is full, so nothing was changed");
         // The framework stores something by itself, which waits for room.
         framework.visit(|_, calls| calls.store("own", &1));
-        assert_eq!(node.ask(&desk, Count {}).await, Ok(Ok(1)));
+        assert_eq!(node.ask(&server, Count {}).await, Ok(Ok(1)));
 
         disk.is_full.send_replace(false);
-        assert_eq!(node.ask(&desk, Add {}).await, Ok(Ok(2)));
+        assert_eq!(node.ask(&server, Add {}).await, Ok(Ok(2)));
         node.shutdown().await;
         Ok::<_, io::Error>(())
     });

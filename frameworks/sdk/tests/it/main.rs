@@ -1,7 +1,7 @@
 //! Tests of frameworks with simulated masters.
 
-mod desk;
 mod full_disk;
 mod http;
+mod server;
 mod session;
 mod sketch;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use sdk::desk::FieldError;
+use sdk::server::FieldError;
 use serde::Serialize;
 
 use super::{App, HealthCheck, HealthProtocol};

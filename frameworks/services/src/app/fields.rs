@@ -1,7 +1,7 @@
 //! Fields of apps and groups, from Marathon's documentation. A definition with an unknown field or
 //! an unsupported feature is rejected with the path of the field.
 
-use sdk::desk::{Field, Form};
+use sdk::server::{Field, Form};
 
 use super::check::INSTANCES_MAX;
 use super::container::{BRIDGED, HOST, JOINED};

@@ -1,7 +1,7 @@
 //! Parsing of apps, and of partial updates to them.
 
-use sdk::desk::Form;
 use sdk::placement::Constraint;
+use sdk::server::Form;
 use serde_json::{Map, Value, json};
 
 use super::check::{ITEMS_MAX, TOO_LONG};

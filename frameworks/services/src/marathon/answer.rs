@@ -1,7 +1,7 @@
 //! Responses in JSON, and errors with the status codes of Marathon.
 
 use libproc::http::{Respond as _, Response, StatusCode, header};
-use sdk::desk::Refusal;
+use sdk::server::Refusal;
 use serde_json::{Value, json};
 
 use crate::app::{Flaw, Flaws};

@@ -2,7 +2,7 @@
 
 use libproc::http::{Method, StatusCode, header};
 use sdk::Calls;
-use sdk::desk::{Asked, FrameworkHandle, Page, Query, Refusal};
+use sdk::server::{Asked, FrameworkHandle, Page, Query, Refusal};
 use serde_json::{Value, json};
 
 use super::answer::{deployed, not_allowed, not_found, ok, with};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libproc::http::Response;
-use sdk::desk::{Asked, FrameworkHandle, Gone};
+use sdk::server::{Asked, FrameworkHandle, Gone};
 use serde_json::json;
 use tokio::sync::mpsc;
 

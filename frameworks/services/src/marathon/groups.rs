@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use libproc::http::{Method, StatusCode};
 use sdk::Calls;
-use sdk::desk::{Asked, FrameworkHandle, Page, Query};
+use sdk::server::{Asked, FrameworkHandle, Page, Query};
 use serde_json::{Value, json};
 
 use super::answer::{deployed, not_allowed, not_found, ok, rehearsed};

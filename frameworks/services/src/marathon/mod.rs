@@ -22,7 +22,7 @@ mod running;
 mod tasks;
 
 use libproc::http::{Method, Respond as _, Response, StatusCode};
-use sdk::desk::{Asked, FrameworkHandle, Page, Refusal};
+use sdk::server::{Asked, FrameworkHandle, Page, Refusal};
 use serde_json::json;
 
 use crate::scheduler::ServiceScheduler;

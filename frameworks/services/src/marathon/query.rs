@@ -1,6 +1,6 @@
 //! Query parameters of requests.
 
-use sdk::desk::{Query, Refusal};
+use sdk::server::{Query, Refusal};
 
 use crate::scheduler::LeftVolumes;
 

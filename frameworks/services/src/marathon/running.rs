@@ -3,7 +3,7 @@
 
 use libproc::http::{Method, Respond as _, Response, StatusCode};
 use sdk::Calls;
-use sdk::desk::{Asked, FrameworkHandle, Page};
+use sdk::server::{Asked, FrameworkHandle, Page};
 use serde_json::{Value, json};
 use types::AgentId;
 

@@ -2,7 +2,7 @@
 
 use libproc::http::{Method, StatusCode};
 use sdk::Calls;
-use sdk::desk::{Action, Asked, Form, FrameworkHandle, Page, Refusal};
+use sdk::server::{Action, Asked, Form, FrameworkHandle, Page, Refusal};
 use serde_json::{Value, json};
 
 use super::answer::{deployed, not_allowed, not_found, ok};

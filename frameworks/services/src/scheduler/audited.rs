@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sdk::desk::Action;
+use sdk::server::Action;
 
 use super::ServiceScheduler;
 use super::plan::Plan;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sdk::Calls;
-use sdk::desk::Action as Audited;
+use sdk::server::Action as Audited;
 
 use super::backoff::Backoff;
 use super::plan::Plan;

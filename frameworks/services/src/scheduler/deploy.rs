@@ -2,7 +2,7 @@
 //! targets.
 
 use sdk::Calls;
-use sdk::desk::Action as Audited;
+use sdk::server::Action as Audited;
 
 use super::plan::Plan;
 use super::service::variable;

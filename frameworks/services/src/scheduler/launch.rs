@@ -14,7 +14,7 @@ use super::service::variable;
 use super::{ServiceScheduler, peers, task};
 use crate::app::App;
 use crate::deployment::Definition;
-use crate::instance::{Health, Instance, InstanceId, Place};
+use crate::instance::{AgentDetails, Health, Instance, InstanceId};
 use crate::path::PathId;
 use crate::version::Version;
 
@@ -179,7 +179,7 @@ impl ServiceScheduler {
         let instance = Instance {
             app: app.id.clone(),
             config: batch.config,
-            place: Place {
+            place: AgentDetails {
                 agent_id: offer.agent_id.clone(),
                 hostname: offer.hostname.clone(),
                 address: offer.agent_address.clone(),
@@ -283,7 +283,7 @@ fn accepted(resources: &Resources, roles: &[String]) -> Resources {
 }
 
 /// Wraps an agent in an offer, because constraints are evaluated on offers.
-pub(super) fn as_offer(place: &Place) -> Offer {
+pub(super) fn as_offer(place: &AgentDetails) -> Offer {
     Offer {
         id: types::OfferId::new("none").expect("a plain word"),
         framework_id: types::FrameworkId::new("none").expect("a plain word"),

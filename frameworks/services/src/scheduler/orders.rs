@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sdk::Calls;
-use sdk::desk::Action;
+use sdk::server::Action;
 
 use super::backoff::Backoff;
 use super::{Change, Deployed, Refused, Service, ServiceScheduler};

@@ -31,7 +31,7 @@ use super::launch::{Batch, Room};
 use super::service::variable;
 use super::{ServiceScheduler, task};
 use crate::deployment::Definition;
-use crate::instance::{Instance, InstanceId, Place};
+use crate::instance::{AgentDetails, Instance, InstanceId};
 use crate::path::PathId;
 
 pub use home::{Fate, Home};
@@ -157,7 +157,7 @@ impl Slots {
             holdings: Resources::new(),
             free: Resources::new(),
             blocked: None,
-            place: Place {
+            place: AgentDetails {
                 agent_id: offer.agent_id.clone(),
                 hostname: offer.hostname.clone(),
                 address: offer.agent_address.clone(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::work::Wait;
 use libproc::{Pid, Upid};
-use sdk::desk::FrameworkHandle;
+use sdk::server::FrameworkHandle;
 use sdk::{Calls, STDERR, Sandbox};
 use types::TaskId;
 

@@ -352,7 +352,7 @@ mod tests {
 
     use super::*;
     use crate::app::read_app;
-    use crate::instance::{Health, Place};
+    use crate::instance::{AgentDetails, Health};
     use crate::path::PathId;
     use crate::version::Version;
 
@@ -368,7 +368,7 @@ mod tests {
         let instance = Instance {
             app: app.id.clone(),
             config: Version(1),
-            place: Place {
+            place: AgentDetails {
                 agent_id: types::AgentId::new("agent").unwrap(),
                 hostname: "host".to_owned(),
                 address: String::new(),

@@ -2,7 +2,7 @@
 
 use api::work::Wait;
 use sdk::Calls;
-use sdk::desk::FrameworkHandle;
+use sdk::server::FrameworkHandle;
 
 use super::requests::request_name;
 use super::{Service, ServiceScheduler, starting};

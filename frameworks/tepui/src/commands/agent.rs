@@ -254,7 +254,7 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
         let flags = args.security.clone();
         let mut options = options(args, master)?;
         options.tasks_outlive_agent = !child; // `tepui up` ends what its agents leave behind
-        let place = forwarder::Place {
+        let place = forwarder::Settings {
             masters: &masters,
             work_dir: &options.work_dir,
             ip: listen.ip,

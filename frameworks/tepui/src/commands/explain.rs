@@ -9,7 +9,7 @@ use ::services::scheduler::ServiceScheduler;
 use anyhow::{Result, anyhow};
 use api::explain::{ExplainQuery, Explanation, Reason};
 use api::master::{Explain, FrameworkState};
-use sdk::desk::{LABEL, Served};
+use sdk::server::{LABEL, Served};
 use serde_json::json;
 use types::{FrameworkId, is_request_named};
 

@@ -63,7 +63,7 @@ fn cluster_argument(masters: &str) -> String {
 }
 
 /// Where and how a forwarder runs.
-pub(crate) struct Place<'a> {
+pub(crate) struct Settings<'a> {
     /// Masters of the cluster, as the agent names them.
     pub(crate) masters: &'a str,
     /// Work directory of the agent.
@@ -77,7 +77,7 @@ pub(crate) struct Place<'a> {
 }
 
 /// Returns how an agent starts its forwarder.
-pub(crate) fn options(place: &Place<'_>, security: &DaemonSecurityFlags) -> ForwarderOptions {
+pub(crate) fn options(place: &Settings<'_>, security: &DaemonSecurityFlags) -> ForwarderOptions {
     let directory = place.work_dir.join(DIRECTORY);
     let listen = SocketAddr::new(place.ip, place.port);
     ForwarderOptions {

@@ -19,10 +19,10 @@ use crate::commands::script;
 use crate::file_names::{self, Writer};
 use crate::flags;
 use crate::rights::{self, ClientRights};
-use crate::run::feeding::Feeding;
+use crate::run::attachments::Attachments;
 use crate::run::printer::{Printer, Style};
-use crate::run::runner::Work;
-use crate::run::session::Session;
+use crate::run::runner::RunSpec;
+use crate::run::session::CommandRun;
 use crate::task_flags::TaskFlags;
 use crate::{command_words, exit, hints, output};
 
@@ -149,7 +149,7 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
         args.name.get_or_insert_with(|| script::NAME.to_owned());
         args.argv = false;
     }
-    let (work, feeding) = (work(&args)?, feeding(&args));
+    let (work, attachments) = (work(&args)?, attachments(&args));
     if args.task.image.is_none() {
         let has_ports = work.spec.offered_ports() > 0 || work.spec.env.contains_key("PORT0");
         hints::warn_missing_port(&args.command, has_ports);
@@ -196,8 +196,8 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
             true => client.http_master().await?.into(),
             false => client.line(),
         };
-        let session = Session::start(client, master, work, info, style)?;
-        let session = session.feeding(feeding);
+        let session = CommandRun::start(client, master, work, info, style)?;
+        let session = session.attachments(attachments);
         session.run(args.wait).await
     }));
     if let (Err(error), true) = (&ran, json) {
@@ -207,7 +207,7 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
 }
 
 /// Prints where the tasks would start.
-fn plan(args: &Args, work: &Work) -> Result<ExitCode> {
+fn plan(args: &Args, work: &RunSpec) -> Result<ExitCode> {
     let count = u32::try_from(work.instances)?;
     super::alone(async {
         let client = Client::new(&args.master).await?;
@@ -252,7 +252,7 @@ fn check_feeding(args: &Args) -> Result<()> {
     }
     // On a terminal, the command is started beside the task. Otherwise, a shell in the task starts it.
     let has_own_program = args.command.is_empty() || uses_entrypoint(args);
-    if has_own_program && !args.tty && !feeding(args).is_nothing() {
+    if has_own_program && !args.tty && !attachments(args).is_nothing() {
         return refuse(match args.command.is_empty() {
             true => "-i and --file need a command: add it after `--`, or a terminal with -t",
             false => "-i and --file need a program of the image: name it, without --entrypoint",
@@ -261,7 +261,7 @@ fn check_feeding(args: &Args) -> Result<()> {
     if args.command.is_empty() && args.tty && args.task.image.is_none() {
         return refuse("-t needs a command: add it after `--`");
     }
-    let files = feeding(args).files;
+    let files = attachments(args).files;
     for file in &files {
         if let Err(error) = std::fs::metadata(file) {
             return refuse(&format!("--file={}: {error}", file.display()));
@@ -277,9 +277,9 @@ fn check_feeding(args: &Args) -> Result<()> {
 }
 
 /// Returns the files, input and terminal of this machine that the command needs.
-fn feeding(args: &Args) -> Feeding {
+fn attachments(args: &Args) -> Attachments {
     let here = args.task.files.iter().filter(|file| !is_url(file));
-    Feeding {
+    Attachments {
         files: here.map(PathBuf::from).collect(),
         input: args.interactive,
         terminal: args.tty,
@@ -318,12 +318,12 @@ impl Args {
 
     /// Returns the tasks that the options describe.
     #[cfg(test)]
-    pub(crate) fn work(&self) -> Result<Work> {
+    pub(crate) fn work(&self) -> Result<RunSpec> {
         work(self)
     }
 }
 
-fn work(args: &Args) -> Result<Work> {
+fn work(args: &Args) -> Result<RunSpec> {
     let command = match &args.command[..] {
         words if uses_entrypoint(args) => Command::Image(words.to_vec()),
         words if let Some(Some(program)) = &args.entrypoint => {
@@ -352,10 +352,10 @@ fn work(args: &Args) -> Result<Work> {
         extract: true,
         ..Uri::default()
     };
-    Ok(Work {
+    Ok(RunSpec {
         name,
         spec,
-        command: feeding(args).awaited(command.clone()),
+        command: attachments(args).awaited(command.clone()),
         wanted: command,
         typed: (args.command.clone(), args.task.files.clone()),
         uses_entrypoint: args.entrypoint == Some(None),
@@ -405,7 +405,7 @@ mod tests {
         args: Args,
     }
 
-    fn work_of(words: &[&str]) -> Result<Work> {
+    fn work_of(words: &[&str]) -> Result<RunSpec> {
         work(&Wrapped::parse_from([&["run"], words].concat()).args)
     }
 

@@ -12,9 +12,9 @@ use types::{
     TaskState, Uri, Visibility,
 };
 
-/// The tasks to run.
+/// The tasks that one command starts.
 #[derive(Debug, Clone)]
-pub(crate) struct Work {
+pub(crate) struct RunSpec {
     /// Name of the tasks. Their ids begin with it.
     pub(crate) name: String,
     /// Description of each task.
@@ -38,7 +38,7 @@ pub(crate) struct Work {
     pub(crate) service: Option<String>,
 }
 
-impl Work {
+impl RunSpec {
     /// Returns the task id of an instance.
     ///
     /// # Panics
@@ -94,7 +94,7 @@ pub(crate) enum Event {
 
 /// The framework of `tepui run`.
 pub(crate) struct Runner {
-    work: Work,
+    work: RunSpec,
     events: UnboundedSender<Event>,
     framework_id: Option<FrameworkId>,
     /// Number of instances to launch. Reduced when the command is cancelled.
@@ -115,7 +115,7 @@ pub(crate) struct Runner {
 
 impl Runner {
     /// Creates the framework. It sends its events to `events`.
-    pub(crate) fn new(work: Work, events: UnboundedSender<Event>) -> Runner {
+    pub(crate) fn new(work: RunSpec, events: UnboundedSender<Event>) -> Runner {
         Runner {
             wanted: work.instances,
             cancelled: false,
@@ -311,7 +311,7 @@ mod tests {
 
     fn runner(instances: usize) -> (Runner, mpsc::UnboundedReceiver<Event>) {
         let (sender, receiver) = mpsc::unbounded_channel();
-        let work = Work {
+        let work = RunSpec {
             name: "job".into(),
             spec: TaskSpec {
                 need: Resources::new().cpus(1.0),

@@ -19,11 +19,11 @@ use tokio::task::{AbortHandle, JoinSet};
 use types::{AgentId, FrameworkInfo, TaskState};
 
 use crate::client::{self, Client, MASTER_LOST};
-use crate::run::feeding::{Feeding, holding};
+use crate::run::attachments::{Attachments, holding};
 use crate::run::outcome::Outcome;
 use crate::run::printer::{Printer, Style};
 use crate::run::replaced;
-use crate::run::runner::{Event, Runner, Work};
+use crate::run::runner::{Event, RunSpec, Runner};
 use crate::run::streams::{self, Stage};
 use crate::run::waiting;
 use crate::{exit, hints, output};
@@ -50,9 +50,9 @@ async fn sleep_until(deadline: Option<Instant>) {
 }
 
 /// A run of a command.
-pub(crate) struct Session {
+pub(crate) struct CommandRun {
     client: Client,
-    work: Work,
+    work: RunSpec,
     handle: Handle<Runner>,
     events: mpsc::UnboundedReceiver<Event>,
     printer: Rc<RefCell<Printer>>,
@@ -60,7 +60,7 @@ pub(crate) struct Session {
     stages: Vec<(watch::Sender<Stage>, AbortHandle)>,
     followers: JoinSet<Result<()>>,
     /// Files, input and terminal that tasks get from this machine.
-    feeding: Feeding,
+    attachments: Attachments,
     feeders: JoinSet<Result<Option<ExitCode>>>,
     outcomes: BTreeMap<usize, Outcome>,
     /// Addresses of published ports, by instance, until they are printed.
@@ -80,7 +80,7 @@ pub(crate) struct Session {
     told: String,
 }
 
-impl Session {
+impl CommandRun {
     /// Starts the framework.
     ///
     /// # Errors
@@ -88,15 +88,15 @@ impl Session {
     pub(crate) fn start(
         client: Client,
         master: Master,
-        work: Work,
+        work: RunSpec,
         info: FrameworkInfo,
         style: Style,
-    ) -> Result<Session> {
+    ) -> Result<CommandRun> {
         let (sender, events) = mpsc::unbounded_channel();
         let runner = Runner::new(work.clone(), sender);
         let handle = sdk::start_within(&client.node, master, runner, info, Some(MASTER_LOST))?;
         let printer = Rc::new(RefCell::new(Printer::new(style, work.name.clone())));
-        Ok(Session {
+        Ok(CommandRun {
             client,
             work,
             handle,
@@ -104,7 +104,7 @@ impl Session {
             printer,
             stages: Vec::new(),
             followers: JoinSet::new(),
-            feeding: Feeding::default(),
+            attachments: Attachments::default(),
             feeders: JoinSet::new(),
             outcomes: BTreeMap::new(),
             addresses: BTreeMap::new(),
@@ -120,8 +120,8 @@ impl Session {
 
     /// Sets what tasks get from this machine when they start.
     #[must_use]
-    pub(crate) fn feeding(mut self, feeding: Feeding) -> Session {
-        self.feeding = feeding;
+    pub(crate) fn attachments(mut self, attachments: Attachments) -> CommandRun {
+        self.attachments = attachments;
         self
     }
 
@@ -251,10 +251,10 @@ impl Session {
 
     /// Gives a task its files and input when it runs.
     fn feed(&mut self, sandbox: Sandbox, mut stage: watch::Receiver<Stage>) {
-        if self.feeding.is_nothing() {
+        if self.attachments.is_nothing() {
             return;
         }
-        let (feeding, work) = (self.feeding.clone(), self.work.clone());
+        let (attachments, work) = (self.attachments.clone(), self.work.clone());
         self.feeders.spawn_local(async move {
             match stage
                 .wait_for(|stage| *stage > Stage::Launched)
@@ -265,7 +265,7 @@ impl Session {
                 // The task has ended before it started. The reason is printed elsewhere.
                 Ok(Stage::Launched | Stage::Ended) | Err(_) => return Ok(None),
             }
-            let fed = feeding.feed(&work, sandbox).await;
+            let fed = attachments.feed(&work, sandbox).await;
             let refusal = fed
                 .as_ref()
                 .err()

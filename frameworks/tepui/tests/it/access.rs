@@ -13,7 +13,7 @@ use test_rig::assert_contains;
 use test_rig::http::{Connection, wait};
 
 use crate::daemons::{master, stop};
-use crate::support::{Cluster, Done, Place, Program, eventually, finish, http};
+use crate::support::{Cluster, Done, Program, TestDir, eventually, finish, http};
 use tokens::Tokens;
 
 /// Declares a test twice: with access tokens, and with ID tokens.
@@ -450,7 +450,7 @@ fn nobody_can_grant_more_than_they_have(tokens: &Tokens) {
 
 #[test]
 fn new_cluster_with_certificates_only_shows_itself_to_others() {
-    let place = Place::new();
+    let place = TestDir::new();
     let at = |name: &str| place.path().join(name).display().to_string();
     let certificates = format!("--dir={}", at("certs"));
     let made = place.run(&["certs", &certificates, "--hosts=localhost"]);

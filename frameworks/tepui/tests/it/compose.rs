@@ -10,7 +10,7 @@ use serde_json::json;
 use test_rig::images::{BUSYBOX, Layer, save};
 use test_rig::{Identity, assert_contains, ports};
 
-use crate::support::{Cluster, Done, Place, Program, eventually, finish, http};
+use crate::support::{Cluster, Done, Program, TestDir, eventually, finish, http};
 
 /// A web page that shows what a database contains, and a migration that creates it.
 const PROJECT: &str = r#"
@@ -179,7 +179,7 @@ fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
         }
     };
     let start = || {
-        let place = Place::new();
+        let place = TestDir::new();
         let mut up = place.tepui(&["up", "--agents=1", &format!("--port={port}")]);
         up.env("MESOS_DOCKER_REGISTRY", folder.path());
         up.env("XDG_DATA_HOME", folder.path());
@@ -255,7 +255,7 @@ fn up_names_the_image_that_it_waits_for() {
 
 #[test]
 fn project_without_services_is_removed_from_a_cluster_without_a_key_for_secrets() {
-    let place = Place::new();
+    let place = TestDir::new();
     let (_master, address) = place.daemon(&["master", "--ip=127.0.0.1", "--port=0"]);
     let master_flag = format!("--master={address}");
     let start = ["services", "start", "--port=0", &*master_flag];

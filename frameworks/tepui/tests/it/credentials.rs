@@ -11,7 +11,7 @@ use client::{ClusterClient, ErrorKind, Options, SchedulerClient};
 use services::protocol::Show;
 use services::scheduler::ServiceScheduler;
 
-use crate::support::{Cluster, Place, finish};
+use crate::support::{Cluster, TestDir, finish};
 
 /// Command lines, and a part of what they print. `WHO` stands for the kind of credentials.
 const COMMANDS: [(&str, &str); 12] = [
@@ -69,7 +69,7 @@ fn token(cluster: &Cluster, folder: &Path, name: &str) -> PathBuf {
 
 #[test]
 fn commands_and_programs_work_with_all_credentials() {
-    let place = Place::new();
+    let place = TestDir::new();
     let at = |name: &str| place.path().join(name).display().to_string();
     place.run(&["keygen", &at("secret")]);
     let certificates = format!("--dir={}", at("certs"));

@@ -5,14 +5,14 @@ use std::net::TcpListener;
 use nix::sys::signal::Signal;
 use serde_json::json;
 
-use crate::support::{Place, Program, eventually};
+use crate::support::{Program, TestDir, eventually};
 
-pub(crate) fn master(place: &Place, flags: &[&str]) -> (Program, String) {
+pub(crate) fn master(place: &TestDir, flags: &[&str]) -> (Program, String) {
     let words = [&["master", "--ip=127.0.0.1", "--port=0"], flags].concat();
     place.daemon(&words)
 }
 
-pub(crate) fn agent(place: &Place, master: &str, name: &str, flags: &[&str]) -> Program {
+pub(crate) fn agent(place: &TestDir, master: &str, name: &str, flags: &[&str]) -> Program {
     let work_dir = format!("--work_dir={}", place.path().join(name).display());
     let master = format!("--master={master}");
     let words = [&["agent", "--port=0", &master, &work_dir], flags].concat();
@@ -28,7 +28,7 @@ pub(crate) fn stop(program: Program) {
 
 #[test]
 fn cluster_can_be_started_by_hand() {
-    let place = Place::new();
+    let place = TestDir::new();
     let (master, address) = master(&place, &["--cluster=mine", "--hostname=head"]);
     let flags = [
         "--resources=cpus:3;mem:200",
@@ -64,7 +64,7 @@ fn cluster_can_be_started_by_hand() {
 
 #[test]
 fn flags_are_read_from_variables_and_files() {
-    let place = Place::new();
+    let place = TestDir::new();
     let file = place.path().join("attributes");
     std::fs::write(&file, "rack:from-a-file\n").unwrap();
     let (master, address) = master(&place, &[]);
@@ -89,7 +89,7 @@ fn flags_are_read_from_variables_and_files() {
 
 #[test]
 fn agent_unregisters_on_sigusr1() {
-    let place = Place::new();
+    let place = TestDir::new();
     let (master, address) = master(&place, &["--log-format=json"]);
     let agent = agent(&place, &address, "one", &[]);
     agent.error_line(|line| line.contains("registered"));
@@ -109,7 +109,7 @@ fn agent_unregisters_on_sigusr1() {
 fn occupied_port_is_reported_with_the_flag_to_change() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = format!("--port={}", taken.local_addr().unwrap().port());
-    let place = Place::new();
+    let place = TestDir::new();
     let work_dir = format!("--work-dir={}", place.path().join("x").display());
     for words in [
         vec!["master", "--ip=127.0.0.1", &port],
@@ -128,7 +128,7 @@ fn occupied_port_is_reported_with_the_flag_to_change() {
 
 #[test]
 fn daemon_under_nohup_survives_its_terminal() {
-    let place = Place::new();
+    let place = TestDir::new();
     let mut command = std::process::Command::new("nohup");
     let tepui = place.tepui(&["master", "--ip=127.0.0.1", "--port=0"]);
     command.arg(tepui.get_program()).args(tepui.get_args());
@@ -147,7 +147,7 @@ fn scheduler_without_a_leading_master_ends_at_sigterm() {
         master.set_nonblocking(true).unwrap(); // it never answers
         master.local_addr().unwrap().to_string()
     });
-    let place = Place::new();
+    let place = TestDir::new();
     let at = format!("--master={}", names.join(","));
     let start = ["services", "start", "--port=0", "--state=masters", &at];
     let program = Program::start(place.tepui(&start));

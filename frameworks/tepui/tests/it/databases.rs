@@ -14,7 +14,7 @@ use test_rig::not_tried;
 use test_rig::ports;
 use test_rig::processes;
 
-use crate::support::{Done, Place, Program, eventually, finish};
+use crate::support::{Done, Program, TestDir, eventually, finish};
 use crate::users::OTHER;
 
 /// Debian has the programs of each version in a directory below this one.
@@ -36,7 +36,7 @@ fn programs() -> Option<PathBuf> {
 
 /// A master, an agent and a scheduler of services, which can be killed and started again.
 struct Machine {
-    place: Place,
+    place: TestDir,
     /// Addresses of the master and the scheduler.
     master: String,
     services: String,
@@ -53,7 +53,7 @@ const PROGRAMS: [&str; 3] = ["master", "agent", "services"];
 
 impl Machine {
     fn start() -> Machine {
-        let place = Place::new();
+        let place = TestDir::new();
         // The server runs as another user, which has to reach its volume.
         fs::set_permissions(place.path(), Permissions::from_mode(0o755)).unwrap();
         let mut machine = Machine {
@@ -157,7 +157,7 @@ fn end(pid: i32) {
 }
 
 /// Returns a command line that finds another id of the current boot.
-fn after_reboot(place: &Place, boot_id: &Path, command: &Command) -> Command {
+fn after_reboot(place: &TestDir, boot_id: &Path, command: &Command) -> Command {
     let mut unshare = place.command("unshare");
     unshare.args(["--mount", "--propagation=private", "sh", "-c", REBOOTED]);
     unshare.arg(boot_id).arg(command.get_program());

@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use sdk::prelude::*;
 use types::{AgentId, FrameworkInfo};
 
-use crate::support::{Cluster, Place};
+use crate::support::{Cluster, TestDir};
 
 /// A framework that runs three commands, sends a message to a missing executor, kills a task, and
 /// records what it receives.
@@ -133,7 +133,7 @@ fn example_counts_words_over_http() {
 fn framework_authenticates_over_http() {
     let keys = tempfile::tempdir().unwrap();
     let key = keys.path().join("cluster.key").display().to_string();
-    assert_eq!(Place::new().run(&["keygen", &key]).code, Some(0));
+    assert_eq!(TestDir::new().run(&["keygen", &key]).code, Some(0));
     let secret = format!("--secret-file={key}");
     let cluster = Cluster::start(&["--agents=1", &secret]);
     let done = cluster.run(&["run", "--http", &secret, "--", "echo known"]);

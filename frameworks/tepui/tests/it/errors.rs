@@ -4,12 +4,12 @@ use std::net::TcpListener;
 
 use test_rig::{assert_contains, ports};
 
-use crate::support::Place;
+use crate::support::TestDir;
 
 #[test]
 fn missing_master_is_reported_with_advice() {
     let free = ports::silent_address();
-    let place = Place::new();
+    let place = TestDir::new();
     let master = format!("--master={free}");
     for words in [
         &["ps"][..],
@@ -37,7 +37,7 @@ fn missing_master_is_reported_with_advice() {
 #[test]
 fn master_is_read_from_the_environment() {
     let free = ports::silent_address();
-    let place = Place::new();
+    let place = TestDir::new();
     for variable in ["TEPUI_MASTER", "MESOS_MASTER"] {
         let mut command = place.tepui(&["status"]);
         let done = crate::support::finish({
@@ -57,7 +57,7 @@ fn foreign_service_is_not_mistaken_for_a_master() {
             drop(stream); // hangs up
         }
     });
-    let place = Place::new();
+    let place = TestDir::new();
     let done = place.run(&["status", &format!("--master={address}")]);
     assert_eq!(done.code, Some(1));
     assert_contains!(done.stderr, "no master is running");
@@ -65,7 +65,7 @@ fn foreign_service_is_not_mistaken_for_a_master() {
 
 #[test]
 fn usage_errors_exit_with_2() {
-    let place = Place::new();
+    let place = TestDir::new();
     for words in [
         &["no-such-command"][..],
         &["ps", "--no-such-flag"],
@@ -84,7 +84,7 @@ fn usage_errors_exit_with_2() {
 
 #[test]
 fn invalid_number_is_reported_with_what_is_expected() {
-    let place = Place::new();
+    let place = TestDir::new();
     for words in [
         &["run", "-n", "many", "true"][..],
         &["run", "--instances=-1", "true"],
@@ -101,7 +101,7 @@ fn invalid_number_is_reported_with_what_is_expected() {
 
 #[test]
 fn invalid_address_is_reported() {
-    let place = Place::new();
+    let place = TestDir::new();
     let done = place.run(&["status", "--master=zk://host:2181"]);
     assert_eq!(done.code, Some(1));
     assert!(done.stderr.contains("it has no path"), "{}", done.stderr);
@@ -109,7 +109,7 @@ fn invalid_address_is_reported() {
 
 #[test]
 fn help_and_version_are_available() {
-    let place = Place::new();
+    let place = TestDir::new();
     let help = place.run(&["--help"]);
     assert!(
         help.code == Some(0) && help.text().contains("Exit codes"),

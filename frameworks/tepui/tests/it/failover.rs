@@ -8,11 +8,11 @@ use serde_json::Value as Json;
 use test_rig::{PATIENCE, eventually, retry};
 
 use crate::daemons::{agent, master, stop};
-use crate::support::{Place, Program};
+use crate::support::{Program, TestDir};
 use crate::zookeeper::ZooKeeper;
 
 /// Returns the address of the leading master, once it replies.
-pub(crate) fn leader(place: &Place, masters: &str) -> String {
+pub(crate) fn leader(place: &TestDir, masters: &str) -> String {
     let at = format!("--master={masters}");
     retry("a master leads", PATIENCE, || {
         let done = place.run(&["status", "--json", &at]);
@@ -26,7 +26,7 @@ pub(crate) fn leader(place: &Place, masters: &str) -> String {
 }
 
 /// Waits until the leading master lists the task as running.
-pub(crate) fn await_running(place: &Place, masters: &str, task: &str) {
+pub(crate) fn await_running(place: &TestDir, masters: &str, task: &str) {
     let at = format!("--master={masters}");
     retry("the task runs", PATIENCE, || {
         let done = place.run(&["ps", "--json", &at]);
@@ -38,7 +38,7 @@ pub(crate) fn await_running(place: &Place, masters: &str, task: &str) {
 }
 
 fn tasks_go_on_when_the_leader_is_killed(servers: usize) {
-    let place = Place::new();
+    let place = TestDir::new();
     let Some(mut zookeeper) = ZooKeeper::start(servers, place.path()) else {
         return;
     };
@@ -103,7 +103,7 @@ fn tasks_survive_the_leading_master_and_a_zookeeper_server() {
 
 #[test]
 fn master_steps_down_when_its_zookeeper_session_expires() {
-    let place = Place::new();
+    let place = TestDir::new();
     let Some(zookeeper) = ZooKeeper::start(3, place.path()) else {
         return;
     };
@@ -126,7 +126,7 @@ fn master_steps_down_when_its_zookeeper_session_expires() {
 
 #[test]
 fn cluster_survives_an_unreliable_connection_to_zookeeper() {
-    let place = Place::new();
+    let place = TestDir::new();
     let Some(zookeeper) = ZooKeeper::start(1, place.path()) else {
         return;
     };

@@ -4,11 +4,11 @@ use nix::sys::signal::Signal;
 use serde_json::{Value as Json, json};
 
 use crate::daemons::{agent, master, stop};
-use crate::support::{Done, Place, eventually, finish, http};
+use crate::support::{Done, TestDir, eventually, finish, http};
 
 #[test]
 fn reservations_and_volumes_outlive_their_agent() {
-    let place = Place::new();
+    let place = TestDir::new();
     let (master, address) = master(&place, &[]);
     let flags = ["--resources=cpus:2;mem:200;disk:100", "--hostname=box"];
     let first = agent(&place, &address, "one", &flags);

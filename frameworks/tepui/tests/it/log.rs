@@ -11,7 +11,7 @@ use replog::{Log, Position};
 use state::{LogStorage, LogStorageOptions};
 use test_rig::{assert_contains, ports};
 
-use crate::support::{Place, Program, eventually, repeat};
+use crate::support::{Program, TestDir, eventually, repeat};
 
 /// Timeout of one attempt to append, before the next replica is tried.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -20,7 +20,7 @@ const STOPPED: Duration = Duration::from_secs(2);
 
 /// Three replicas of a log.
 struct Replicas {
-    place: Place,
+    place: TestDir,
     ports: Vec<u16>,
     programs: Vec<Option<Program>>,
 }
@@ -28,7 +28,7 @@ struct Replicas {
 impl Replicas {
     fn start() -> Replicas {
         let mut replicas = Replicas {
-            place: Place::new(),
+            place: TestDir::new(),
             ports: ports::free::<3>().into(),
             programs: vec![None, None, None],
         };
@@ -362,7 +362,7 @@ fn log_commands_refuse_to_write_to_a_state_log() {
 
 #[test]
 fn added_replica_can_be_read_immediately() {
-    let (place, ports) = (Place::new(), ports::free::<2>());
+    let (place, ports) = (TestDir::new(), ports::free::<2>());
     let replica = |count: usize| {
         let one = |number: usize| format!("{number}=127.0.0.1:{}", ports[number - 1]);
         let list: Vec<String> = (1..=count).map(one).collect();

@@ -8,11 +8,11 @@ use test_rig::{assert_contains, ports};
 
 use crate::daemons::{agent, stop};
 use crate::failover::{await_running, leader};
-use crate::support::{Cluster, Done, Place, Program, eventually, exchange, finish, http, repeat};
+use crate::support::{Cluster, Done, Program, TestDir, eventually, exchange, finish, http, repeat};
 
 /// Three masters.
 struct Masters {
-    place: Place,
+    place: TestDir,
     addresses: Vec<String>,
     flags: Vec<String>,
     programs: Vec<Option<Program>>,
@@ -30,7 +30,7 @@ impl Masters {
     /// Prepares three masters without starting them.
     fn new(flags: &[&str]) -> Masters {
         Masters {
-            place: Place::new(),
+            place: TestDir::new(),
             addresses: [(); 3].map(|()| ports::silent_address()).into(),
             flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
             programs: vec![None, None, None],
@@ -144,7 +144,7 @@ impl Masters {
 
 /// Kills a task. Masters on a busy machine may elect another leader at any time, which does not know
 /// the task until its agent has registered again.
-fn kill_task(place: &Place, masters: &str, task: &str) {
+fn kill_task(place: &TestDir, masters: &str, task: &str) {
     let at = format!("--master={masters}");
     repeat(|| place.tepui(&["kill", &at, task]));
 }
@@ -306,7 +306,7 @@ fn masters_without_a_majority_say_what_is_missing() {
     let at = format!("--master={}", masters.addresses[left]);
     let done = masters.place.run(&["status", &at]);
     assert!(done.stderr.contains("Start the others"), "{}", done.stderr);
-    let place = Place::new();
+    let place = TestDir::new();
     let work_dir = format!("--work-dir={}", place.path().join("x").display());
     let list = "--masters=127.0.0.1:7,127.0.0.1:8,127.0.0.1:9";
     for (flags, word) in [
@@ -323,7 +323,7 @@ fn masters_without_a_majority_say_what_is_missing() {
 
 #[test]
 fn unusable_work_directory_is_reported_with_advice() {
-    let place = Place::new();
+    let place = TestDir::new();
     let work_dir = place.path().join("x");
     let log = work_dir.join("log");
     let [port] = ports::free();
@@ -373,7 +373,7 @@ fn local_cluster_with_three_masters_survives_its_leader() {
 fn clients_with_a_token_find_and_follow_the_leader_of_a_cluster_with_a_secret() {
     let folder = tempfile::tempdir().unwrap();
     let at = |name: &str| folder.path().join(name);
-    let place = Place::new();
+    let place = TestDir::new();
     place.run(&["keygen", at("secret").to_str().unwrap()]);
     let secret = format!("--secret-file={}", at("secret").display());
     let cluster = Cluster::start(&["--masters=3", "--agents=1", &secret]);
@@ -453,7 +453,7 @@ fn schedulers_with_state_in_the_masters_fail_over_without_loss() {
     first.line(|line| line.starts_with("jobs@"));
     let others = [start(), start()];
     let list = masters.list();
-    let jobs = |place: &Place, words: &[&str]| -> Done {
+    let jobs = |place: &TestDir, words: &[&str]| -> Done {
         repeat(|| {
             let mut command = place.tepui(&[&["jobs"], words].concat());
             command.env("TEPUI_JOBS", "masters");

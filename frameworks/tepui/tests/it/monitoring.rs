@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 use test_rig::ports;
 
 use crate::clients::{get, program};
-use crate::support::{Place, Program, eventually, finish, http};
+use crate::support::{Program, TestDir, eventually, finish, http};
 
 /// Prefixes of all metrics of tepui.
 const PREFIXES: [&str; 3] = ["tepui_", "libproc_", "log_"];
@@ -67,7 +67,7 @@ fn configurations_in_the_manual_are_valid() {
         return;
     }
     let [secret, tasks, certificates]: [String; 3] = configurations().try_into().unwrap();
-    let place = Place::new();
+    let place = TestDir::new();
     let file = place.path().join("prometheus.yml");
     for text in [secret + &tasks, certificates] {
         std::fs::write(&file, text).unwrap();
@@ -146,7 +146,7 @@ fn metrics_in(text: &str) -> BTreeSet<String> {
 /// A cluster with a secret or certificates: a master with a replicated log, an agent and all
 /// schedulers.
 struct Secured {
-    place: Place,
+    place: TestDir,
     /// Flags with the credentials.
     flags: Vec<String>,
     master: String,
@@ -154,7 +154,7 @@ struct Secured {
 }
 
 impl Secured {
-    fn start(place: Place, flags: Vec<String>) -> Secured {
+    fn start(place: TestDir, flags: Vec<String>) -> Secured {
         let mut cluster = Secured {
             place,
             flags,
@@ -245,7 +245,7 @@ fn prometheus_finds_all_processes_of_a_cluster_with_a_secret() {
     if !has_prometheus() {
         return;
     }
-    let place = Place::new();
+    let place = TestDir::new();
     let secret = place.path().join("cluster.key").display().to_string();
     let done = place.run(&["keygen", &secret]);
     assert_eq!(done.code, Some(0), "{}", done.stderr);
@@ -266,7 +266,7 @@ fn every_named_metric_exists_in_a_running_cluster() {
     if !has_prometheus() {
         return;
     }
-    let place = Place::new();
+    let place = TestDir::new();
     let certs = place.path().join("certs").display().to_string();
     let directory = format!("--dir={certs}");
     let words = [

@@ -8,19 +8,19 @@ use serde_json::Value as Json;
 use test_rig::{PATIENCE, assert_contains, eventually, processes, retry};
 
 use crate::daemons::{master, stop};
-use crate::support::{Place, Program};
+use crate::support::{Program, TestDir};
 
 /// Number of tasks that survive the agent.
 const TASKS: usize = 200;
 /// Starts an agent with its own work directory. Returns the agent and its port.
-fn agent(place: &Place, master: &str, port: &str, flags: &[&str]) -> (Program, String) {
+fn agent(place: &TestDir, master: &str, port: &str, flags: &[&str]) -> (Program, String) {
     agent_at("127.0.0.1", place, master, port, flags, &[])
 }
 
 /// Starts an agent, and waits until it has registered and logged these texts, in any order.
 fn agent_at(
     ip: &str,
-    place: &Place,
+    place: &TestDir,
     master: &str,
     port: &str,
     flags: &[&str],
@@ -49,7 +49,7 @@ fn agent_at(
     (program, port)
 }
 
-fn agent_id(place: &Place, at: &str) -> String {
+fn agent_id(place: &TestDir, at: &str) -> String {
     let agents = place.run(&["agents", "--json", at]).json();
     let agents = agents.as_array().unwrap();
     assert_eq!(agents.len(), 1, "{agents:?}");
@@ -57,7 +57,7 @@ fn agent_id(place: &Place, at: &str) -> String {
 }
 
 /// Waits until the master lists exactly this number of running tasks.
-fn await_running(place: &Place, at: &str, tasks: usize) {
+fn await_running(place: &TestDir, at: &str, tasks: usize) {
     retry(&format!("{tasks} tasks run"), PATIENCE, || {
         let all = place.run(&["ps", "--json", at]).json();
         let all = all.as_array().unwrap().iter();
@@ -71,13 +71,13 @@ fn await_file(path: &Path) {
 }
 
 /// Returns the processes that run `sleep` with the number of seconds used by this test.
-fn sleepers(place: &Place) -> BTreeSet<i32> {
+fn sleepers(place: &TestDir) -> BTreeSet<i32> {
     let line = ["sleep".to_owned(), sleep_of(place)];
     let sleeps = |pid: &i32| processes::words(*pid) == line;
     processes::pids().filter(sleeps).collect()
 }
 
-fn sleep_of(place: &Place) -> String {
+fn sleep_of(place: &TestDir) -> String {
     let name = place.path().to_string_lossy();
     let sum: u32 = name
         .bytes()
@@ -87,7 +87,7 @@ fn sleep_of(place: &Place) -> String {
 
 #[test]
 fn tasks_survive_a_killed_agent_and_are_reported_once() {
-    let place = Place::new();
+    let place = TestDir::new();
     let (master, address) = master(&place, &[]);
     let at = format!("--master={address}");
     let (first, port) = agent(&place, &address, "0", &["--attributes=rack:one"]);
@@ -156,7 +156,7 @@ fn tasks_survive_a_killed_agent_and_are_reported_once() {
 
 #[test]
 fn executors_reconnect_to_an_agent_at_another_port_or_address() {
-    let place = Place::new();
+    let place = TestDir::new();
     let (master, address) = master(&place, &[]);
     let at = format!("--master={address}");
     let (mut agent, _) = agent(&place, &address, "0", &[]);
@@ -183,7 +183,7 @@ fn executors_reconnect_to_an_agent_at_another_port_or_address() {
 
 #[test]
 fn damaged_checkpoints_are_reported_and_can_be_discarded() {
-    let place = Place::new();
+    let place = TestDir::new();
     let (master, address) = master(&place, &[]);
     let at = format!("--master={address}");
     let (first, port) = agent(&place, &address, "0", &[]);
@@ -234,7 +234,7 @@ fn damaged_checkpoints_are_reported_and_can_be_discarded() {
 
 #[test]
 fn tasks_outside_of_containers_survive_the_change_to_containers() {
-    let place = Place::new();
+    let place = TestDir::new();
     let (master, address) = master(&place, &[]);
     let at = format!("--master={address}");
     let (first, port) = agent(&place, &address, "0", &["--containerizer=posix"]);
@@ -263,7 +263,7 @@ fn tasks_outside_of_containers_survive_the_change_to_containers() {
 
 #[test]
 fn restarted_agent_does_not_assign_a_gpu_twice() {
-    let place = Place::new();
+    let place = TestDir::new();
     let (master, address) = master(&place, &[]);
     let at = format!("--master={address}");
     let folder = place.path().join("cdi");

@@ -14,7 +14,7 @@ use test_rig::http::{Connection, Headers, Message, try_request, wait};
 use test_rig::retry;
 
 use crate::daemons::stop;
-use crate::support::{Place, Program, exchange};
+use crate::support::{Program, TestDir, exchange};
 
 const MASTERS: [u16; 3] = [5051, 5052, 5053];
 /// Maximum time for any step. Generous, because the machine may be busy.
@@ -28,11 +28,11 @@ const JSON: Headers<'_> = &[
 ];
 
 /// Runs `test`, which has this name, with a data set and its expected content.
-fn released(name: &str, set: &str, test: impl FnOnce(&Place, &Path, &Json)) {
+fn released(name: &str, set: &str, test: impl FnOnce(&TestDir, &Path, &Json)) {
     if std::env::var_os(ALONE).is_none() {
         return start_alone(name);
     }
-    let (place, data) = (Place::new(), Path::new("tests/released"));
+    let (place, data) = (TestDir::new(), Path::new("tests/released"));
     let archive = data.join(format!("{set}.tar.gz"));
     let mut unpack = Command::new("tar");
     unpack.arg("-xzf").arg(archive).arg("-C").arg(place.path());
@@ -66,17 +66,17 @@ fn start_alone(name: &str) {
 }
 
 /// Starts a daemon and waits until it prints its address.
-fn start(place: &Place, words: &[&str]) -> Program {
+fn start(place: &TestDir, words: &[&str]) -> Program {
     let program = Program::start(place.tepui(words));
     program.line(|line| line.contains('@'));
     program
 }
 
-fn start_master(place: &Place, flags: &[&str]) -> Program {
+fn start_master(place: &TestDir, flags: &[&str]) -> Program {
     start(place, &[&["master", "--ip=127.0.0.1"], flags].concat())
 }
 
-fn start_agent(place: &Place, work_dir: &Path) -> Program {
+fn start_agent(place: &TestDir, work_dir: &Path) -> Program {
     let work_dir = format!("--work-dir={}", work_dir.display());
     let mut words = vec!["agent", "--master=127.0.0.1:5050", "--ip=127.0.0.1"];
     words.extend([
@@ -190,7 +190,7 @@ fn assert_registry(port: u16, held: &Json) {
     });
 }
 
-fn single_master(place: &Place, folder: &Path, held: &Json) {
+fn single_master(place: &TestDir, folder: &Path, held: &Json) {
     let work_dir = format!("--work-dir={}", folder.display());
     let start = || start_master(place, &["--port=5050", &work_dir]);
     let master = start();
@@ -252,7 +252,7 @@ fn the_log_of_three_masters() {
 
 /// Its tasks no longer exist, because this is another machine. Their results are reported all the
 /// same.
-fn agent(place: &Place, folder: &Path, held: &Json) {
+fn agent(place: &TestDir, folder: &Path, held: &Json) {
     let master = start_master(place, &["--port=5050"]);
     let agent = start_agent(place, folder);
     let known = await_some("the agent", || {
@@ -295,7 +295,7 @@ fn the_checkpoints_of_an_agent_that_was_killed() {
 
 /// Starts a master and a framework with its state. Returns both, and the flag that selects the
 /// framework.
-fn framework(place: &Place, name: &str, port: u16, folder: &Path) -> ([Program; 2], String) {
+fn framework(place: &TestDir, name: &str, port: u16, folder: &Path) -> ([Program; 2], String) {
     let master = start_master(place, &["--port=5050"]);
     let state = format!("--state={}", folder.join(name).display());
     let listen = format!("--port={port}");
@@ -304,7 +304,7 @@ fn framework(place: &Place, name: &str, port: u16, folder: &Path) -> ([Program; 
     ([master, framework], format!("--{name}=127.0.0.1:{port}"))
 }
 
-fn new_work_dir(place: &Place) -> PathBuf {
+fn new_work_dir(place: &TestDir) -> PathBuf {
     place.path().join("work")
 }
 

@@ -7,11 +7,11 @@ use nix::unistd::Pid;
 use test_rig::ports;
 
 use crate::daemons::{agent, master, stop};
-use crate::support::{Place, Program, eventually};
+use crate::support::{Program, TestDir, eventually};
 
 #[test]
 fn a_command_that_begins_before_the_master_is_run_when_that_is_there() {
-    let place = Place::new();
+    let place = TestDir::new();
     let address = ports::silent_address();
     let early = Program::start(place.tepui(&["run", "--master", &address, "exit 7"]));
     early.error_line(|line| line.contains("no master is running") && line.contains("trying again"));
@@ -26,7 +26,7 @@ fn a_command_that_begins_before_the_master_is_run_when_that_is_there() {
 }
 
 /// Starts a master that remembers its agents.
-fn master_at(address: &str, place: &Place) -> Program {
+fn master_at(address: &str, place: &TestDir) -> Program {
     let work_dir = format!("--work-dir={}", place.path().join("master").display());
     let port = format!("--port={}", address.rsplit(':').next().unwrap());
     let words = ["master", "--ip=127.0.0.1", &port, &work_dir];
@@ -35,7 +35,7 @@ fn master_at(address: &str, place: &Place) -> Program {
 
 #[test]
 fn running_tasks_are_listed_as_soon_as_the_master_has_restarted() {
-    let place = Place::new();
+    let place = TestDir::new();
     let address = ports::silent_address();
     let first = master_at(&address, &place);
     let agent = agent(&place, &address, "one", &["--resources=cpus:1;mem:256"]);
@@ -54,7 +54,7 @@ fn running_tasks_are_listed_as_soon_as_the_master_has_restarted() {
 
 #[test]
 fn a_task_that_has_ended_is_remembered_when_the_master_starts_again() {
-    let place = Place::new();
+    let place = TestDir::new();
     let address = ports::silent_address();
     let first = master_at(&address, &place);
     let agent = agent(&place, &address, "one", &["--resources=cpus:1;mem:256"]);
@@ -87,7 +87,7 @@ fn count_on(program: &Program, mark: &str, mut last: u64, least: u64) -> u64 {
 
 #[test]
 fn followers_continue_where_they_were_when_an_agent_restarts() {
-    let place = Place::new();
+    let place = TestDir::new();
     let (master, address) = master(&place, &[]);
     let at = format!("--master={address}");
     let port = format!("--port={}", ports::free::<1>()[0]);
@@ -120,7 +120,7 @@ fn followers_continue_where_they_were_when_an_agent_restarts() {
 
 #[test]
 fn a_daemon_goes_on_when_the_reader_of_its_log_has_ended() {
-    let place = Place::new();
+    let place = TestDir::new();
     let address = ports::silent_address();
     let port = format!("--port={}", address.rsplit(':').next().unwrap());
     let mut command = place.tepui(&["master", "--ip=127.0.0.1", &port, "--log-level=debug"]);

@@ -70,7 +70,7 @@ fn secret_reaches_the_task_and_no_file() {
 
 /// Returns the digest of the value, by the same program as the tasks.
 fn digest_of_value() -> String {
-    let place = crate::support::Place::new();
+    let place = crate::support::TestDir::new();
     let mut command = place.command("sh");
     command.args(["-c", &format!("printf %s {VALUE} | sha256sum | cut -c1-64")]);
     crate::support::finish(command).text().trim().to_owned()

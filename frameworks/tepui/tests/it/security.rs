@@ -12,15 +12,15 @@ use std::time::Duration;
 use test_rig::assert_contains;
 
 use crate::daemons::{master, stop};
-use crate::support::{Cluster, Place, Program};
+use crate::support::{Cluster, Program, TestDir};
 
 /// Returns a flag whose value is a file of this place.
-fn flag(name: &str, place: &Place, file: &str) -> String {
+fn flag(name: &str, place: &TestDir, file: &str) -> String {
     format!("--{name}={}", place.path().join(file).display())
 }
 
 /// Runs a command that is denied access. Returns its error message.
-fn denied(place: &Place, words: &[&str]) -> String {
+fn denied(place: &TestDir, words: &[&str]) -> String {
     let done = place.run(words);
     let code = if words.contains(&"run") { 125 } else { 1 };
     assert_eq!(done.code, Some(code), "{}", done.text());
@@ -29,7 +29,7 @@ fn denied(place: &Place, words: &[&str]) -> String {
 
 #[test]
 fn cluster_with_a_secret_requires_it() {
-    let place = Place::new();
+    let place = TestDir::new();
     for file in ["secret", "other"] {
         let path = place.path().join(file);
         let done = place.run(&["keygen", &path.display().to_string()]);
@@ -72,7 +72,7 @@ fn mode(path: &Path) -> u32 {
 
 #[test]
 fn rejected_agent_gives_advice() {
-    let place = Place::new();
+    let place = TestDir::new();
     let secret = place.path().join("secret").display().to_string();
     place.run(&["keygen", &secret]);
     let (master, address) = master(&place, &[&format!("--secret-file={secret}")]);
@@ -88,7 +88,7 @@ fn rejected_agent_gives_advice() {
 
 #[test]
 fn token_of_the_secret_is_only_sent_to_nodes_that_know_the_secret() {
-    let place = Place::new();
+    let place = TestDir::new();
     let secret = place.path().join("secret").display().to_string();
     place.run(&["keygen", &secret]);
     let stranger = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -123,7 +123,7 @@ fn token_of_the_secret_is_only_sent_to_nodes_that_know_the_secret() {
 
 #[test]
 fn cluster_with_certificates_requires_one() {
-    let place = Place::new();
+    let place = TestDir::new();
     let dir = flag("dir", &place, "certs");
     let hosts = "--hosts=localhost,elsewhere=10.0.0.2";
     let done = place.run(&["certs", &dir, hosts, "--roaming=alice"]);

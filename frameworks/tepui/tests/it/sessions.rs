@@ -15,7 +15,7 @@ use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 use test_rig::assert_contains;
 
 use crate::daemons::{agent, master, stop};
-use crate::support::{Cluster, Place, Program, eventually};
+use crate::support::{Cluster, Program, TestDir, eventually};
 
 #[test]
 fn exec_shares_the_sandbox_and_returns_the_exit_code() {
@@ -269,7 +269,7 @@ fn followed_log_is_complete_despite_rotation() {
 
 #[test]
 fn session_ends_with_its_agent_but_the_task_survives() {
-    let place = Place::new();
+    let place = TestDir::new();
     let (master, address) = master(&place, &[]);
     let at = format!("--master={address}");
     let agent = agent(&place, &address, "work", &["--ip=127.0.0.1"]);

@@ -19,20 +19,20 @@ use crate::team::Team;
 const MARK: &str = "TEPUI_TEST_MARK";
 
 /// A directory for temporary files of a test, and the mark of its processes.
-pub(crate) struct Place {
+pub(crate) struct TestDir {
     directory: tempfile::TempDir,
     mark: String,
 }
 
-impl Place {
-    pub(crate) fn new() -> Place {
+impl TestDir {
+    pub(crate) fn new() -> TestDir {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let mark = format!(
             "{}-{}",
             std::process::id(),
             COUNT.fetch_add(1, Ordering::Relaxed)
         );
-        Place {
+        TestDir {
             directory: tempfile::tempdir().unwrap(),
             mark,
         }
@@ -126,7 +126,7 @@ pub(crate) fn repeat(command: impl Fn() -> Command) -> Done {
 
 /// A cluster started by `tepui up`. Stopped when dropped.
 pub(crate) struct Cluster {
-    pub(crate) place: Place,
+    pub(crate) place: TestDir,
     pub(crate) up: Option<Program>,
     pub(crate) master: String,
     /// The variables that `tepui up` prints for `export`.
@@ -147,14 +147,14 @@ impl Cluster {
 
     /// Starts a cluster with `tepui up`, including its schedulers.
     pub(crate) fn up(flags: &[&str], variables: &[(&str, &OsStr)]) -> Cluster {
-        let place = Place::new();
+        let place = TestDir::new();
         let mut command = place.tepui(&[&["up", "--port=0"], flags].concat());
         command.envs(variables.iter().copied());
         Cluster::of(place, command)
     }
 
     /// Starts a cluster with a command line of `tepui up`.
-    pub(crate) fn of(place: Place, command: Command) -> Cluster {
+    pub(crate) fn of(place: TestDir, command: Command) -> Cluster {
         let up = Program::start(command);
         let mut variables = BTreeMap::new();
         up.line(|line| line == "In another terminal:");

@@ -8,7 +8,7 @@ use std::thread;
 use serde_json::Value as Json;
 use test_rig::{assert_contains, ports};
 
-use crate::support::{Cluster, Place, finish};
+use crate::support::{Cluster, TestDir, finish};
 
 fn ids(view: &Json) -> Vec<&str> {
     let processes = view["processes"].as_array().unwrap();
@@ -87,7 +87,7 @@ fn top_prints_a_table_or_json() {
 
 #[test]
 fn top_rejects_an_address_without_a_node() {
-    let place = Place::new();
+    let place = TestDir::new();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let rude = thread::spawn(move || drop(listener.accept().unwrap()));

@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use test_rig::server::{listen, response, serve};
 
 use crate::daemons::stop;
-use crate::support::{Place, Program};
+use crate::support::{Program, TestDir};
 
 #[test]
 fn daemon_exports_traces_to_the_collector_of_its_environment() {
@@ -17,7 +17,7 @@ fn daemon_exports_traces_to_the_collector_of_its_environment() {
         response(200, &[], b"")
     });
 
-    let place = Place::new();
+    let place = TestDir::new();
     let mut command = place.tepui(&["master", "--ip=127.0.0.1", "--port=0"]);
     command.env("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint);
     let master = Program::start(command);

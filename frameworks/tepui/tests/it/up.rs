@@ -7,7 +7,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use test_rig::assert_contains;
 
-use crate::support::{Cluster, Place, Program, eventually, finish};
+use crate::support::{Cluster, Program, TestDir, eventually, finish};
 
 #[test]
 fn ctrl_c_stops_the_cluster_without_leftovers() {
@@ -56,7 +56,7 @@ fn stopped_cluster_ends_its_tasks() {
 
 #[test]
 fn cluster_for_a_command_returns_its_exit_code() {
-    let place = Place::new();
+    let place = TestDir::new();
     let script = "echo $TEPUI_MASTER; tepui run -- echo hello; exit 7";
     let done = place.run(&["up", "--port=0", "--agents=1", "--", script]);
     assert_eq!(done.code, Some(7), "{}", done.stderr);
@@ -69,7 +69,7 @@ fn cluster_for_a_command_returns_its_exit_code() {
 
 #[test]
 fn missing_command_exits_with_127() {
-    let place = Place::new();
+    let place = TestDir::new();
     let done = place.run(&["up", "--port=0", "--agents=1", "--", "/no/such", "thing"]);
     assert_eq!(done.code, Some(127));
     assert!(done.stderr.contains("/no/such"), "{}", done.stderr);
@@ -90,7 +90,7 @@ fn killed_tepui_up_leaves_no_processes() {
 
 #[test]
 fn cluster_ends_with_its_last_agent_and_shows_its_log() {
-    let place = Place::new();
+    let place = TestDir::new();
     let up = Program::start(place.tepui(&["up", "--port=0", "--agents=2"]));
     let kill_agent = |name: &str| {
         let line = up.line(|line| line.starts_with(name));
@@ -113,7 +113,7 @@ fn cluster_ends_with_its_last_agent_and_shows_its_log() {
 fn occupied_port_is_named() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
-    let place = Place::new();
+    let place = TestDir::new();
     let done = place.run(&["up", &format!("--port={port}")]);
     assert_eq!(done.code, Some(1));
     assert_contains!(done.stderr, &format!("port {port} of 127.0.0.1"));
@@ -123,7 +123,7 @@ fn occupied_port_is_named() {
 
 #[test]
 fn requested_work_directory_is_kept() {
-    let place = Place::new();
+    let place = TestDir::new();
     let wanted = place.path().join("mine");
     let flag = format!("--work-dir={}", wanted.display());
     let done = place.run(&["up", "--port=0", "--agents=1", &flag, "--", "true"]);
@@ -144,7 +144,7 @@ fn agents_have_the_requested_resources() {
 
 #[test]
 fn demo_counts_words_without_leftovers() {
-    let place = Place::new();
+    let place = TestDir::new();
     let done = place.run(&["demo"]);
     assert_eq!(done.code, Some(0), "{}", done.stderr);
     assert_contains!(done.text(), "equal to a single-process count");

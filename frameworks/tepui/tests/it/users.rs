@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt as _;
 use nix::unistd::{User, geteuid};
 use test_rig::{assert_contains, not_tried};
 
-use crate::support::{Cluster, Done, Place, Program, finish};
+use crate::support::{Cluster, Done, Program, TestDir, finish};
 
 /// A user other than root.
 pub(crate) const OTHER: &str = "nobody";
@@ -156,7 +156,7 @@ fn cluster_of_a_person_is_only_for_that_person() {
     let (Some(other), Ok(Some(third))) = (other(), User::from_name(THIRD)) else {
         return;
     };
-    let place = Place::new();
+    let place = TestDir::new();
     fs::set_permissions(place.path(), Permissions::from_mode(0o777)).unwrap();
     let mut up = place.tepui(&["up", "--port=0", "--agents=1"]);
     up.uid(other.uid.as_raw()).gid(other.gid.as_raw());
@@ -181,7 +181,7 @@ fn cluster_of_a_person_is_only_for_that_person() {
 #[test]
 fn agent_that_runs_all_tasks_as_root_is_only_for_root() {
     let Some(other) = other() else { return };
-    let place = Place::new();
+    let place = TestDir::new();
     fs::set_permissions(place.path(), Permissions::from_mode(0o711)).unwrap();
     let master = Program::start(place.tepui(&["master", "--ip=127.0.0.1", "--port=0"]));
     let address = master.line(|line| line.starts_with("master@"));
@@ -241,7 +241,7 @@ fn jobs_run_as_the_submitting_user() {
 
 #[test]
 fn agent_that_its_master_could_not_reach_does_not_start() {
-    let place = Place::new();
+    let place = TestDir::new();
     let Some(other) = other() else { return };
     let open = Permissions::from_mode(0o711);
     fs::set_permissions(place.path(), open).unwrap();

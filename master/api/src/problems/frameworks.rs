@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use types::FrameworkId;
 
-use super::{Facts, Problem, Subject, Unlisted, desk, group};
+use super::{Facts, Problem, Subject, Unlisted, group, scheduler_kind};
 use crate::clock::elapsed;
 use crate::master::{FrameworkState, FrameworkSummary};
 
@@ -64,14 +64,14 @@ impl Facts {
 
     fn of_missing(&self, framework: &FrameworkSummary) -> Option<Problem> {
         let (id, name) = (framework.info.id.as_ref()?, &framework.info.name);
-        let start = match desk(framework).unwrap_or_default() {
-            desk @ ("services" | "jobs" | "cron") => format!("with `tepui {desk} start`"),
+        let start = match scheduler_kind(framework).unwrap_or_default() {
+            kind @ ("services" | "jobs" | "cron") => format!("with `tepui {kind} start`"),
             _ => "again".to_owned(),
         };
         let is_successor = |other: &FrameworkSummary| {
             other.state == FrameworkState::Active
                 && other.info.name == *name
-                && desk(other) == desk(framework)
+                && scheduler_kind(other) == scheduler_kind(framework)
         };
         let remedy = if self.now_ms.saturating_sub(self.master_started_ms) < RECONNECTION_MS {
             "The master has just started: give the scheduler a minute to reconnect".to_owned()
@@ -86,7 +86,7 @@ impl Facts {
             "{name} is not connected: its tasks continue, but nothing replaces them. {remedy}"
         );
         let it = subject(id.as_str(), name, Some(id));
-        let problem = match desk(framework) {
+        let problem = match scheduler_kind(framework) {
             Some(_) => it.problem(
                 "scheduler-missing",
                 group::SCHEDULER,
@@ -130,7 +130,7 @@ impl Facts {
         let services = self
             .frameworks
             .iter()
-            .filter(|it| desk(it) == Some("services"));
+            .filter(|it| scheduler_kind(it) == Some("services"));
         let services: Vec<_> = services.filter_map(|it| it.info.id.as_ref()).collect();
         let found = self.requests.iter().filter_map(|(id, request)| {
             let since_ms = request

@@ -21,7 +21,7 @@ use crate::clock::elapsed;
 use crate::ensemble::MasterState;
 use crate::master::{AgentSummary, FrameworkSummary};
 use crate::uploads::UploadList;
-use crate::work::{DESK_LABEL, WorkReport, WorkStatus};
+use crate::work::{SERVER_LABEL, WorkReport, WorkStatus};
 
 pub use frameworks::SCHEDULER_UNCHECKED;
 pub use programs::StoreState;
@@ -280,8 +280,8 @@ impl Problem {
 }
 
 /// Returns the command whose scheduler a framework is, such as `services`.
-pub fn desk(framework: &FrameworkSummary) -> Option<&str> {
-    framework.info.labels.get(DESK_LABEL)
+pub fn scheduler_kind(framework: &FrameworkSummary) -> Option<&str> {
+    framework.info.labels.get(SERVER_LABEL)
 }
 
 /// Describes how far a clock is off, such as `5m behind`. `None`: it is right, or unknown.

@@ -262,7 +262,7 @@ fn problems_with_the_largest_impact_come_first() {
     let frameworks = [FrameworkSummary {
         info: FrameworkInfo {
             id: Some("f".parse().unwrap()),
-            labels: Labels::new().with(DESK_LABEL, "cron"),
+            labels: Labels::new().with(SERVER_LABEL, "cron"),
             ..FrameworkInfo::new("chronos")
         },
         pid: None,

@@ -1,7 +1,7 @@
 //! Users choose the volumes with which a slot starts.
 
 use sdk::Calls;
-use sdk::desk::Action;
+use sdk::server::Action;
 
 use super::obstacle::Obstacle;
 use super::{Fate, Home, Slots};

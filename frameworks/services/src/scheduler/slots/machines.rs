@@ -8,7 +8,7 @@ use types::{AgentId, Offer, Resource, Resources};
 
 use super::Home;
 use super::listing::Listing;
-use crate::instance::Place;
+use crate::instance::AgentDetails;
 use crate::path::PathId;
 use crate::scheduler::ServiceScheduler;
 use crate::scheduler::launch::as_offer;
@@ -30,13 +30,13 @@ pub(super) struct Machine {
     /// The problem because of which it takes no new tasks, if it has one.
     pub(super) blocked: Option<String>,
     /// Properties that constraints compare.
-    pub(super) place: Place,
+    pub(super) place: AgentDetails,
     /// Whether the master has listed it. Otherwise only the slots that were started since are known.
     pub(super) is_listed: bool,
 }
 
-fn place_of(agent: &AgentSummary) -> Place {
-    Place {
+fn place_of(agent: &AgentSummary) -> AgentDetails {
+    AgentDetails {
         agent_id: agent.agent_id.clone(),
         hostname: agent.hostname.clone(),
         address: String::new(),

@@ -1,7 +1,7 @@
 //! How slots give up their homes: when an app gets smaller or is removed.
 
 use sdk::Calls;
-use sdk::desk::Action;
+use sdk::server::Action;
 use types::{Resource, TaskRequest};
 
 use super::start::release;

@@ -21,7 +21,7 @@ use types::Role;
 use crate::client::{Client as Master, ip_towards};
 use crate::commands::compose;
 use crate::commands::services::{Client, ServicesFlag};
-use crate::desk::DeskFlag as _;
+use crate::schedulers::SchedulerFlag as _;
 
 /// Maximum time to wait for the replicas to elect a leader.
 const ELECTION: Duration = Duration::from_secs(15);

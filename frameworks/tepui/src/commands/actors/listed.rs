@@ -15,7 +15,7 @@ use types::Role;
 use super::deployed::counted;
 use crate::client::Client as Master;
 use crate::commands::services::{Client, ServicesFlag, url};
-use crate::desk::DeskFlag as _;
+use crate::schedulers::SchedulerFlag as _;
 use crate::table;
 
 /// A deployed program in a list.
@@ -87,7 +87,7 @@ impl Listed {
 pub(super) async fn all(master: &Master, flag: &ServicesFlag) -> Result<(Vec<Listed>, Vec<Error>)> {
     let mut schedulers = master.frameworks().await?;
     schedulers.retain(|it| {
-        it.state != FrameworkState::Completed && api::problems::desk(it) == Some(SERVICES)
+        it.state != FrameworkState::Completed && api::problems::scheduler_kind(it) == Some(SERVICES)
     });
     let mut answers = Vec::new();
     let is_named = flag.address().is_some_and(|it| !it.is_empty());

@@ -18,7 +18,7 @@ use super::room::Part;
 use super::runs::{self, Program};
 use crate::client::Client;
 use crate::commands::services::ServicesFlag;
-use crate::desk::DeskFlag as _;
+use crate::schedulers::SchedulerFlag as _;
 use crate::{format, output, table};
 
 /// Maximum number of failed posts of one kind that are read.
@@ -94,7 +94,8 @@ pub(super) struct ScaleArgs {
 async fn scheduler(master: &Client, flag: &ServicesFlag) -> Result<Option<Cluster>> {
     let mut frameworks = master.frameworks().await?.into_iter();
     match frameworks.any(|it| {
-        it.state != FrameworkState::Completed && api::problems::desk(&it) == Some(SERVICES)
+        it.state != FrameworkState::Completed
+            && api::problems::scheduler_kind(&it) == Some(SERVICES)
     }) {
         true => Cluster::connect(flag).await.map(Some),
         false => Ok(None),

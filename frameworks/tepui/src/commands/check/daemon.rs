@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{ArgMatches, FromArgMatches as _};
-use election::{Masters, Place};
+use election::{HostPort, Masters};
 use forwarder::{Holder, holder};
 use libproc::Security;
 use nix::sys::statvfs::statvfs;
@@ -124,7 +124,7 @@ impl Daemon<'_> {
 
     /// Looks up the masters that this daemon uses. Reports names that cannot be resolved, or that
     /// lead to this machine only.
-    async fn masters(&mut self) -> Vec<(Place, SocketAddr)> {
+    async fn masters(&mut self) -> Vec<(HostPort, SocketAddr)> {
         let option = if self.kind == Kind::Master {
             "masters"
         } else {
@@ -190,7 +190,7 @@ impl Daemon<'_> {
 
     /// Returns the address that the daemon announces. Reports one that it does not have, or that
     /// others cannot reach.
-    fn address(&mut self, masters: &[(Place, SocketAddr)]) -> Option<IpAddr> {
+    fn address(&mut self, masters: &[(HostPort, SocketAddr)]) -> Option<IpAddr> {
         let set: Option<IpAddr> = self.parsed("ip");
         let advertised: Option<IpAddr> = self.parsed("advertise_ip");
         let towards = masters.first().map(|(_, address)| ip_towards(*address));
@@ -201,7 +201,7 @@ impl Daemon<'_> {
             self.add(Level::Error, Some("ip"), text);
             return advertised;
         }
-        let remote = |(_, address): &(Place, SocketAddr)| !address.ip().is_loopback();
+        let remote = |(_, address): &(HostPort, SocketAddr)| !address.ip().is_loopback();
         if ip.is_loopback() && masters.iter().any(remote) {
             let text = format!(
                 "{ip} can only be reached from this machine, but there are masters on others: set \
@@ -425,7 +425,7 @@ impl Daemon<'_> {
     /// Asks the masters on other machines.
     async fn ask(
         &mut self,
-        masters: &[(Place, SocketAddr)],
+        masters: &[(HostPort, SocketAddr)],
         security: &Security,
         ip: Option<IpAddr>,
     ) {

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::CommandFactory as _;
 
-use self::report::{Finding, Level, Place, Report};
+use self::report::{Finding, Level, Report, SourceLine};
 use self::unit::Unit;
 use crate::cli::Cli;
 use crate::setting_names::{Names, no_effect};
@@ -144,7 +144,7 @@ fn units(args: &Args) -> Result<Vec<Unit>> {
 fn spelling(file: &Path, content: &text_file::settings::Content, names: &Names) -> Vec<Finding> {
     let finding = |line, text| Finding {
         level: Level::Warning,
-        place: Some(Place {
+        place: Some(SourceLine {
             file: file.to_owned(),
             line,
         }),

@@ -18,7 +18,7 @@ pub(super) enum Level {
 
 /// A line of a settings file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(super) struct Place {
+pub(super) struct SourceLine {
     pub(super) file: PathBuf,
     pub(super) line: usize,
 }
@@ -29,7 +29,7 @@ pub(super) struct Finding {
     pub(super) level: Level,
     /// Where the cause is set. `None`: not in a settings file.
     #[serde(flatten)]
-    pub(super) place: Option<Place>,
+    pub(super) place: Option<SourceLine>,
     /// Names of the affected units. Empty: all that use the file.
     pub(super) units: Vec<String>,
     pub(super) text: String,

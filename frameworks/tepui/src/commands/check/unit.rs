@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, CommandFactory as _};
 
-use super::report::{Finding, Level, Place};
+use super::report::{Finding, Level, SourceLine};
 use crate::cli::{Cli, command_path, without_variables};
 use crate::{early_options, mesos, settings};
 
@@ -52,7 +52,7 @@ const ENABLED: &str = "/etc/systemd/system/multi-user.target.wants";
 pub(super) struct Variable {
     pub(super) value: String,
     /// `None`: it is set by the unit itself.
-    pub(super) place: Option<Place>,
+    pub(super) place: Option<SourceLine>,
 }
 
 /// A daemon that has not been started.
@@ -197,7 +197,7 @@ impl Unit {
     /// Sets the variables of a settings file.
     pub(super) fn take(&mut self, file: &Path, content: &text_file::settings::Content) {
         for setting in &content.settings {
-            let place = Place {
+            let place = SourceLine {
                 file: file.to_owned(),
                 line: setting.line,
             };
@@ -216,7 +216,7 @@ impl Unit {
     }
 
     /// Returns the line that sets an option, such as `ip`.
-    pub(super) fn place_of(&self, option: &str) -> Option<Place> {
+    pub(super) fn place_of(&self, option: &str) -> Option<SourceLine> {
         let name = option.to_uppercase();
         let unit = self.name.trim_start_matches("tepui-").to_uppercase();
         let names = [
@@ -232,7 +232,7 @@ impl Unit {
     pub(super) fn finding(
         &self,
         level: Level,
-        place: Option<Place>,
+        place: Option<SourceLine>,
         text: impl Into<String>,
     ) -> Finding {
         Finding {
@@ -317,7 +317,7 @@ impl Unit {
     }
 
     /// Returns the line of the variable with which a text begins.
-    pub(super) fn place_in(&self, text: &str) -> Option<Place> {
+    pub(super) fn place_in(&self, text: &str) -> Option<SourceLine> {
         let name = text.split([' ', ':']).next()?;
         self.variables.get(name)?.place.clone()
     }
@@ -341,8 +341,8 @@ mod tests {
         unit
     }
 
-    fn place(line: usize) -> Option<Place> {
-        Some(Place {
+    fn place(line: usize) -> Option<SourceLine> {
+        Some(SourceLine {
             file: "f".into(),
             line,
         })

@@ -103,7 +103,7 @@ pub(in crate::commands) async fn role(client: &Client, master: &Master) -> Resul
 pub(super) async fn schedulers(master: &Master) -> Result<usize> {
     let frameworks = master.frameworks().await?.into_iter();
     let open = frameworks.filter(|it| it.state != FrameworkState::Completed);
-    let ours = open.filter(|it| it.info.labels.get(sdk::desk::LABEL) == Some(SERVICES));
+    let ours = open.filter(|it| it.info.labels.get(sdk::server::LABEL) == Some(SERVICES));
     Ok(ours.count())
 }
 

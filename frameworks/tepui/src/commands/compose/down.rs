@@ -15,7 +15,7 @@ use super::project::ProjectFlags;
 use super::{deployed, secrets, stop};
 use crate::client::Client as Master;
 use crate::commands::services::{Client, ServicesFlag};
-use crate::desk::DeskFlag as _;
+use crate::schedulers::SchedulerFlag as _;
 use crate::{commands, output};
 
 /// Interval at which the end of the services is checked.

@@ -16,9 +16,9 @@ use types::TaskId;
 use super::stop::name;
 use crate::client::Client as Master;
 use crate::commands::services::{Client, ServicesFlag};
-use crate::desk::DeskFlag as _;
 use crate::output;
-use crate::run::feeding::image_of;
+use crate::run::attachments::image_of;
+use crate::schedulers::SchedulerFlag as _;
 
 /// Label with the time at which `up` last asked for the newest image. A new value replaces the instances.
 const PULLED: &str = "tepui.compose.pulled";

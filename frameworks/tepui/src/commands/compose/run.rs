@@ -21,12 +21,12 @@ use crate::client::{Client as Master, MASTER_LOST};
 use crate::commands;
 use crate::commands::run::FAILOVER;
 use crate::commands::services::{Client, ServicesFlag};
-use crate::desk::DeskFlag as _;
 use crate::exit;
-use crate::run::feeding::{Feeding, holding};
+use crate::run::attachments::{Attachments, holding};
 use crate::run::printer::Style;
-use crate::run::runner::Work;
-use crate::run::session::Session;
+use crate::run::runner::RunSpec;
+use crate::run::session::CommandRun;
+use crate::schedulers::SchedulerFlag as _;
 use crate::variables::EnvFlags;
 
 /// Runs a command in a new container with the image, variables and files of a service, and exits with its exit code.
@@ -105,8 +105,8 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
         let app = apps.into_iter().next();
         let app = app.context("the file has no such service")?;
         app.validate()?;
-        let feeding = args.feeding();
-        let work = work(&args, &app, &feeding)?;
+        let attachments = args.attachments();
+        let work = work(&args, &app, &attachments)?;
         let needs = unready_needs(&args, &project, &state);
         if !needs.is_empty() && !args.no_deps {
             let options = (&args.scheduler, &args.run_as);
@@ -114,15 +114,15 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
         }
         volumes::make_directories(&converted)?;
         secrets::store(&master, &converted.files).await?;
-        start(master, role, work, feeding).await
+        start(master, role, work, attachments).await
     }))
 }
 
 impl Args {
-    fn feeding(&self) -> Feeding {
+    fn attachments(&self) -> Attachments {
         let is_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
         let terminal = is_terminal && !self.no_tty;
-        Feeding {
+        Attachments {
             files: Vec::new(),
             input: has_input(),
             terminal,
@@ -167,7 +167,7 @@ fn unready_needs(args: &Args, project: &Project, state: &deployed::State) -> Vec
 }
 
 /// Describes the task.
-fn work(args: &Args, app: &App, feeding: &Feeding) -> Result<Work> {
+fn work(args: &Args, app: &App, attachments: &Attachments) -> Result<RunSpec> {
     if let (Some(volume), false) = (app.data_volumes().first(), args.no_volumes) {
         let (service, name) = (&args.service, &volume.name);
         bail!(
@@ -193,10 +193,10 @@ fn work(args: &Args, app: &App, feeding: &Feeding) -> Result<Work> {
         }
     }
     spec.validate(&command)?;
-    Ok(Work {
+    Ok(RunSpec {
         name: format!("{}-run", args.service),
         spec,
-        command: match feeding.is_nothing() {
+        command: match attachments.is_nothing() {
             true => command.clone(),
             false => holding(),
         },
@@ -211,7 +211,12 @@ fn work(args: &Args, app: &App, feeding: &Feeding) -> Result<Work> {
 }
 
 /// Runs the task to its end.
-async fn start(client: Master, role: Role, work: Work, feeding: Feeding) -> Result<ExitCode> {
+async fn start(
+    client: Master,
+    role: Role,
+    work: RunSpec,
+    attachments: Attachments,
+) -> Result<ExitCode> {
     let mut info = FrameworkInfo::new(format!("run {}", work.name)).role(role);
     info.user = work.spec.run_as.clone().or_else(|| client.submitter());
     info.principal = client.principal();
@@ -220,8 +225,8 @@ async fn start(client: Master, role: Role, work: Work, feeding: Feeding) -> Resu
         info.capabilities.insert(FrameworkCapability::GpuResources);
     }
     let master = client.line();
-    let session = Session::start(client, master, work, info, Style::Plain)?;
-    session.feeding(feeding).run(false).await
+    let session = CommandRun::start(client, master, work, info, Style::Plain)?;
+    session.attachments(attachments).run(false).await
 }
 
 #[cfg(test)]
@@ -239,10 +244,10 @@ mod tests {
         args: Args,
     }
 
-    fn work_of(words: &[&str], app: Value) -> Result<Work> {
+    fn work_of(words: &[&str], app: Value) -> Result<RunSpec> {
         let args = Wrapped::parse_from([&["run"], words].concat()).args;
         let app = read_app(app, &PathId::root())?;
-        work(&args, &app, &Feeding::default())
+        work(&args, &app, &Attachments::default())
     }
 
     fn app(volumes: Value) -> Value {

@@ -26,7 +26,7 @@ use crate::client::Client as Master;
 use crate::commands::services::{
     ChangeFlags, Client, ServicesFlag, closed, finish_apps, for_submitter, print_preview, url,
 };
-use crate::desk::DeskFlag as _;
+use crate::schedulers::SchedulerFlag as _;
 use crate::{commands, exit, output};
 
 /// Interval at which the services are checked.

@@ -110,7 +110,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         let client = Client::new(&args.cron).await?;
         check_format(job.task.format(), client.ask(TaskFormat {})).await?;
         if let Some(content) = &upload {
-            crate::desk::upload(&client, content, <[_]>::first).await?;
+            crate::schedulers::upload(&client, content, <[_]>::first).await?;
         }
         if job.task.run_as.is_none() {
             job.task.run_as = client.submitter().await;

@@ -4,7 +4,7 @@ use client::{SchedulerClient, SchedulerOptions};
 use cron::timetable::Timetable;
 
 use crate::client::MasterFlag;
-use crate::desk::{self, DeskFlag};
+use crate::schedulers::{self, SchedulerFlag};
 
 /// The address of the cron scheduler.
 #[derive(Debug, Clone, clap::Args)]
@@ -32,11 +32,11 @@ pub(super) type Client = SchedulerClient<Timetable>;
 
 impl From<&CronFlag> for SchedulerOptions {
     fn from(flag: &CronFlag) -> SchedulerOptions {
-        desk::options(flag, "TEPUI_CRON")
+        schedulers::options(flag, "TEPUI_CRON")
     }
 }
 
-impl DeskFlag for CronFlag {
+impl SchedulerFlag for CronFlag {
     fn address(&self) -> Option<&str> {
         self.cron.as_deref()
     }

@@ -8,7 +8,7 @@ use cron::protocol::CRON_PORT;
 use cron::timetable::{Limits, Timetable};
 use sdk::KeptIn;
 
-use crate::desk::{Kept, StartFlags};
+use crate::schedulers::{Kept, StartFlags};
 use crate::{commands, flags};
 
 /// Runs the scheduler for jobs by the clock until SIGTERM or Ctrl-C.

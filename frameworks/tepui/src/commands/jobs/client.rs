@@ -4,7 +4,7 @@ use client::{SchedulerClient, SchedulerOptions};
 use jobs::queue::Queue;
 
 use crate::client::MasterFlag;
-use crate::desk::{self, DeskFlag};
+use crate::schedulers::{self, SchedulerFlag};
 
 /// The address of the job queue.
 #[derive(Debug, Clone, clap::Args)]
@@ -32,11 +32,11 @@ pub(super) type Client = SchedulerClient<Queue>;
 
 impl From<&JobsFlag> for SchedulerOptions {
     fn from(flag: &JobsFlag) -> SchedulerOptions {
-        desk::options(flag, "TEPUI_JOBS")
+        schedulers::options(flag, "TEPUI_JOBS")
     }
 }
 
-impl DeskFlag for JobsFlag {
+impl SchedulerFlag for JobsFlag {
     fn address(&self) -> Option<&str> {
         self.jobs.as_deref()
     }

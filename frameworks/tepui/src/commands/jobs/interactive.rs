@@ -22,7 +22,7 @@ use types::{CommandInfo, TaskId};
 use super::client::Client;
 use super::show;
 use super::submit::JobFlags;
-use crate::run::feeding::{Feeding, beside};
+use crate::run::attachments::{Attachments, beside};
 use crate::terminal_session::Printed;
 use crate::{command_words, exit, output};
 
@@ -121,13 +121,15 @@ impl Session {
             .spec
             .redirected(&self.command, RunId { job: id, place }, 0);
         let command = redirected.as_ref().unwrap_or(&self.command);
-        let feeding = Feeding {
+        let attachments = Attachments {
             files: Vec::new(),
             input: true,
             terminal: self.has_terminal,
         };
         let uses_entrypoint = !command.words().is_empty();
-        let code = feeding.connect(command, uses_entrypoint, &sandbox).await;
+        let code = attachments
+            .connect(command, uses_entrypoint, &sandbox)
+            .await;
         let is_code = |number: &u8| code.as_ref().is_ok_and(|it| *it == ExitCode::from(*number));
         // Without a number, the empty input closes the pipe.
         let line = (0..=u8::MAX).find(is_code).map(|it| format!("{it}\n"));

@@ -9,7 +9,7 @@ use jobs::protocol::JOBS_PORT;
 use jobs::queue::{Limits, Queue, Settings};
 use sdk::{KeptIn, TaskSpec};
 
-use crate::desk::{Kept, StartFlags};
+use crate::schedulers::{Kept, StartFlags};
 use crate::{commands, exit, flags};
 
 /// Runs a job queue until SIGTERM or Ctrl-C.

@@ -167,7 +167,7 @@ pub(super) async fn submit(
     let format = jobs.iter().map(Spec::format).max();
     check_format(format.unwrap_or(1), client.ask(TaskFormat {})).await?;
     if let Some(content) = &upload {
-        crate::desk::upload(client, content, <[_]>::first).await?;
+        crate::schedulers::upload(client, content, <[_]>::first).await?;
     }
     if let Some(user) = client.submitter().await {
         let apps = client.ask(Apps {}).await?;

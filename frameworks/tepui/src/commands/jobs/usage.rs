@@ -9,11 +9,11 @@ use api::master::FrameworkState;
 use jobs::protocol::GetUsage;
 use jobs::queue::{Queue, USAGE_DAYS, Usage, Used};
 use libproc::env::unix_ms;
-use sdk::desk::{LABEL, Served as _};
+use sdk::server::{LABEL, Served as _};
 use serde_json::json;
 
 use super::client::{Client, JobsFlag};
-use crate::desk::DeskFlag as _;
+use crate::schedulers::SchedulerFlag as _;
 use crate::{commands, exit, flags, output, table};
 
 /// Shows the resources that the jobs of each user or role have held, multiplied by their time.

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use anyhow::{Context as _, Result, bail};
-use election::{BadMasters, Ensemble, ImportedRegistry, Masters, OpenError, Place};
+use election::{BadMasters, Ensemble, HostPort, ImportedRegistry, Masters, OpenError};
 use libproc::{Node, Upid};
 use master::Stand;
 use replog::LogError;
@@ -22,7 +22,7 @@ const LOG: &str = "log";
 
 /// The masters of a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct List(Vec<Place>);
+pub(super) struct List(Vec<HostPort>);
 
 impl FromStr for List {
     type Err = String;
@@ -44,7 +44,7 @@ impl FromStr for List {
 
 impl fmt::Display for List {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let places: Vec<String> = self.0.iter().map(Place::to_string).collect();
+        let places: Vec<String> = self.0.iter().map(HostPort::to_string).collect();
         f.write_str(&places.join(","))
     }
 }
@@ -111,9 +111,9 @@ pub(super) async fn find(list: &List, listen: Listen, args: &Args) -> Result<Mem
 /// # Errors
 /// Fails if it is not in the list, or twice.
 pub(crate) fn this_one(
-    masters: &[(Place, SocketAddr)],
+    masters: &[(HostPort, SocketAddr)],
     listen: Listen,
-) -> Result<(Place, SocketAddr)> {
+) -> Result<(HostPort, SocketAddr)> {
     let ip = listen.advertise_ip.unwrap_or(listen.ip);
     let port = listen.advertise_port.unwrap_or(listen.port);
     if port == 0 {
@@ -145,7 +145,7 @@ pub(crate) fn this_one(
     }
 }
 
-fn shown(masters: &[(Place, SocketAddr)]) -> String {
+fn shown(masters: &[(HostPort, SocketAddr)]) -> String {
     let shown = masters
         .iter()
         .map(|(place, address)| match place.to_string() {
@@ -228,12 +228,12 @@ fn advice(error: &OpenError) -> &'static str {
 mod tests {
     use super::*;
 
-    fn masters(list: &[&str]) -> Vec<(Place, SocketAddr)> {
+    fn masters(list: &[&str]) -> Vec<(HostPort, SocketAddr)> {
         let master = |text: &&str| {
             let address: SocketAddr = text.parse().unwrap();
             let host = address.ip().to_string();
             let port = address.port();
-            (Place { host, port }, address)
+            (HostPort { host, port }, address)
         };
         list.iter().map(master).collect()
     }

@@ -19,7 +19,7 @@ use crate::flags;
 use crate::run::printer::Style;
 use crate::variables::EnvFlags;
 use launcher::Program as Launcher;
-use session::Session;
+use session::MpiRun;
 
 /// Time that ranks continue after this program is killed or disconnected.
 const FAILOVER: Duration = Duration::from_secs(10);
@@ -145,7 +145,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
     super::alone(async {
         let client = Client::patient(&args.master, MASTER_LOST).await?;
         session::refuse_impossible(&client, &plan, args.wait).await?;
-        let session = Session::start(client, launcher, plan, info, style)?;
+        let session = MpiRun::start(client, launcher, plan, info, style)?;
         session.run().await
     })
 }

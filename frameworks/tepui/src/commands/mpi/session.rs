@@ -62,7 +62,7 @@ pub(super) async fn refuse_impossible(client: &Client, plan: &Plan, wait: bool) 
 }
 
 /// A run of an MPI program.
-pub(super) struct Session {
+pub(super) struct MpiRun {
     client: Client,
     program: Program,
     plan: Plan,
@@ -96,7 +96,7 @@ async fn sleep_until(deadline: Option<Instant>) {
     }
 }
 
-impl Session {
+impl MpiRun {
     /// Starts the framework.
     ///
     /// # Errors
@@ -107,13 +107,13 @@ impl Session {
         plan: Plan,
         info: FrameworkInfo,
         style: Style,
-    ) -> Result<Session> {
+    ) -> Result<MpiRun> {
         let (tell, news) = mpsc::unbounded_channel();
         let gang = Gang::new(plan.clone(), env::rng().random(), tell);
         let master = client.line();
         let handle = sdk::start_within(&client.node, master, gang, info, Some(MASTER_LOST))?;
         let printer = Rc::new(RefCell::new(Printer::new(style, plan.name.clone())));
-        Ok(Session {
+        Ok(MpiRun {
             client,
             program,
             plan,

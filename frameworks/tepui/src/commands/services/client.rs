@@ -4,7 +4,7 @@ use client::{SchedulerClient, SchedulerOptions};
 use services::scheduler::ServiceScheduler;
 
 use crate::client::MasterFlag;
-use crate::desk::{self, DeskFlag};
+use crate::schedulers::{self, SchedulerFlag};
 
 /// The address of the services scheduler.
 #[derive(Debug, Clone, clap::Args)]
@@ -32,11 +32,11 @@ pub(in crate::commands) type Client = SchedulerClient<ServiceScheduler>;
 
 impl From<&ServicesFlag> for SchedulerOptions {
     fn from(flag: &ServicesFlag) -> SchedulerOptions {
-        desk::options(flag, "TEPUI_SERVICES")
+        schedulers::options(flag, "TEPUI_SERVICES")
     }
 }
 
-impl DeskFlag for ServicesFlag {
+impl SchedulerFlag for ServicesFlag {
     fn address(&self) -> Option<&str> {
         self.services.as_deref()
     }

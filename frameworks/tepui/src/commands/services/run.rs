@@ -83,7 +83,7 @@ pub(super) fn run(args: Args) -> Result<ExitCode> {
         let has_data = args.task.data_volumes().next().is_some();
         commands::alone(async {
             let client = Client::new(&args.change.services).await?;
-            let sent = crate::desk::upload(&client, content, |roles| {
+            let sent = crate::schedulers::upload(&client, content, |roles| {
                 let of_data = roles.iter().find(|role| !role.is_any());
                 let of_others = roles.iter().find(|role| role.is_any());
                 of_data.filter(|_| has_data).or(of_others).or(of_data)

@@ -9,7 +9,7 @@ use services::dns::Server;
 use services::protocol::SERVICES_PORT;
 use services::scheduler::{SLOT_ROLE, ServiceScheduler};
 
-use crate::desk::{Kept, StartFlags};
+use crate::schedulers::{Kept, StartFlags};
 use crate::{commands, flags};
 
 /// Runs the services scheduler until SIGTERM or Ctrl-C.

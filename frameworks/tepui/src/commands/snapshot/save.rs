@@ -168,11 +168,11 @@ async fn of_cluster(args: &Args) -> Result<(Snapshot, Vec<String>, Option<Origin
     let included = frameworks_with_state(&entries);
     let frameworks = client.frameworks().await?;
     let others = frameworks.iter().filter_map(|framework| {
-        let desk = framework.info.labels.get(sdk::desk::LABEL)?;
+        let server = framework.info.labels.get(sdk::server::LABEL)?;
         let is_missing = framework.state == FrameworkState::Active
             && !included.contains(framework.info.id.as_ref()?);
         let place = framework.pid.as_ref()?.upid().address();
-        is_missing.then(|| format!("{desk} at {place}"))
+        is_missing.then(|| format!("{server} at {place}"))
     });
     let missing = others.collect();
     let source = format!("master {address}");

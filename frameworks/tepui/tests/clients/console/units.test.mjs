@@ -209,7 +209,7 @@ test('scheduled job has recovered when it has succeeded after a failure', () => 
 const withProblems = (...problems) => ({ waiting: [], problems });
 /** A healthy cluster with one framework, with changes. */
 function world(more = {}) {
-  const framework = { id: 'f', name: 'batch', connected: true, ended: null, desk: '' };
+  const framework = { id: 'f', name: 'batch', connected: true, ended: null, apiId: '' };
   return {
     now: NOW, facts: withProblems(), frameworks: [framework], tasksOf: () => [], loose: () => [], items: [], machine: (id) => `host-${id}`, room: () => '2 CPUs',
     requestsOf: () => [], measured: [], dismissed: {}, muted: new Map(), ...more,
@@ -277,9 +277,9 @@ test('task that uses much more memory than it has requested is a problem', () =>
 test('waiting work is listed with the reasons of the master and of its framework', () => {
   const facts = { waiting: [{ framework_id: 'f', reasons: ['job 4: waits'], requests: [{ name: 'job 3' }] }] };
   const requestsOf = () => [{ id: '3', name: 'job 3', why: 'needs 4 cpus' }];
-  const { waiting } = findProblems(world({ frameworks: [{ id: 'f', name: 'jobs', connected: true, ended: null, desk: 'jobs' }], facts, requestsOf }));
+  const { waiting } = findProblems(world({ frameworks: [{ id: 'f', name: 'jobs', connected: true, ended: null, apiId: 'jobs' }], facts, requestsOf }));
   assert.deepEqual(waiting.map(({ name, href, why }) => [name, href, why]), [['job 3', '#/job/3', 'needs 4 cpus'], ['jobs', '#/framework/f', 'job 4: waits']]);
-  const idle = findProblems(world({ frameworks: [{ id: 'f', name: 'spark', since: 0, connected: true, ended: null, desk: '' }], facts: { taking_offers: [{ framework_id: 'f', roles: ['*'] }] } }));
+  const idle = findProblems(world({ frameworks: [{ id: 'f', name: 'spark', since: 0, connected: true, ended: null, apiId: '' }], facts: { taking_offers: [{ framework_id: 'f', roles: ['*'] }] } }));
   assert.match(idle.waiting[0].why, /accepts offers, but runs nothing.*2 CPUs/);
 });
 

@@ -30,7 +30,7 @@ pub(crate) struct Orders {
 }
 
 /// A work item, and the result it must end with.
-struct Work {
+struct Item {
     script: &'static str,
     end: (TaskState, i32),
     attempts: u32,
@@ -59,7 +59,7 @@ const WORKS: [(&str, (TaskState, i32)); 5] = [
 /// The framework.
 pub(crate) struct Retrying {
     orders: Orders,
-    works: Vec<Work>,
+    works: Vec<Item>,
     /// Tasks that have not ended as far as known, with the number of their work item.
     living: BTreeMap<String, usize>,
     journal: Journal,
@@ -74,7 +74,7 @@ impl Retrying {
         let past = Reader(orders.journal.clone());
         let work = |number: usize| {
             let (script, end) = WORKS[number % WORKS.len()];
-            Work {
+            Item {
                 script,
                 end,
                 attempts: 0,

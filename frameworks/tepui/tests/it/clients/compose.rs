@@ -9,7 +9,7 @@ use serde_json::json;
 use test_rig::not_tried;
 
 use super::{WORK, once, place, program, script, succeed};
-use crate::support::{Place, finish_within};
+use crate::support::{TestDir, finish_within};
 
 /// The package of conda-forge, and the version that is compared.
 const DOCKER_COMPOSE: &str = "docker-compose=5.5.1";
@@ -45,7 +45,7 @@ fn compare(words: &[&str], count: u64) {
     let Some(docker_compose) = super::get(DOCKER_COMPOSE, install) else {
         return;
     };
-    let place = Place::new();
+    let place = TestDir::new();
     let mut python = place.command("python3");
     python.arg("-B").arg(script("compose/compare.py"));
     python

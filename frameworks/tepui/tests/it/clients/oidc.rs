@@ -7,7 +7,7 @@ use test_rig::assert_contains;
 
 use super::{node, script};
 use crate::daemons::{master, stop};
-use crate::support::{Done, Place, Program, eventually, finish};
+use crate::support::{Done, Program, TestDir, eventually, finish};
 
 /// The provider and the version that is tried, from npm.
 const PROVIDER: &str = "oidc-provider@9.13.3";
@@ -17,7 +17,7 @@ fn users_of_a_provider_have_the_grants_of_their_groups() {
     let Some(library) = super::get(PROVIDER, || node::install(PROVIDER)) else {
         return;
     };
-    let place = Place::new();
+    let place = TestDir::new();
     let mut provider = place.command("node");
     provider.env("NODE_PATH", library);
     provider.arg(script("oidc_provider.mjs"));

@@ -7,7 +7,7 @@ use super::python::PYMESOS;
 use super::run;
 use crate::daemons::{agent, master, stop};
 use crate::failover::leader;
-use crate::support::{Cluster, Place, Program};
+use crate::support::{Cluster, Program, TestDir};
 use crate::zookeeper::ZooKeeper;
 
 #[test]
@@ -49,7 +49,7 @@ fn a_scheduler_on_pymesos_runs_tasks_fails_over_and_ends() {
 
 #[test]
 fn a_scheduler_on_pymesos_follows_the_leader_through_zookeeper() {
-    let place = Place::new();
+    let place = TestDir::new();
     let Some(zookeeper) = ZooKeeper::start(1, place.path()) else {
         return;
     };

@@ -16,7 +16,7 @@ use nix::unistd::Pid;
 use serde_json::json;
 
 use crate::clients::{self, get, once, program, script, succeed};
-use crate::support::{Cluster, Place, finish};
+use crate::support::{Cluster, TestDir, finish};
 
 /// Name of the browser's program in Debian.
 const BROWSER: &str = "chromium";
@@ -268,7 +268,7 @@ fn console_requires_login_with_a_secret() {
     if get("the console in a browser", install).is_none() {
         return;
     }
-    let place = Place::new();
+    let place = TestDir::new();
     let secret = place.path().join("secret").display().to_string();
     place.run(&["keygen", &secret]);
     let token = place.run(&["keygen", "--http-token", &secret]).text();

@@ -16,7 +16,7 @@ use serde_json::{Value as Json, json};
 use self::recording::{Recording, folder};
 use self::replay::{Replay, Stream};
 use crate::daemons::{master, stop};
-use crate::support::{Place, Program, eventually};
+use crate::support::{Program, TestDir, eventually};
 
 /// Port of the agent in the recordings.
 const AGENT_PORT: &str = ":5051";
@@ -35,7 +35,7 @@ impl Hosts {
 }
 
 /// Starts an agent like the one in the recordings.
-fn agent(place: &Place, master: &str) -> (Program, String) {
+fn agent(place: &TestDir, master: &str) -> (Program, String) {
     let (master, work_dir) = (
         format!("--master={master}"),
         format!("--work_dir={}", place.path().join("agent").display()),
@@ -386,7 +386,7 @@ fn long_run(hosts: &Hosts) -> Scheduler {
 
 #[test]
 fn recorded_requests_get_the_responses_of_apache_mesos() {
-    let place = Place::new();
+    let place = TestDir::new();
     let (master, address) = master(&place, &["--hostname=localhost"]);
     let (agent, agent_address) = agent(&place, &address);
     let hosts = Hosts {

@@ -17,7 +17,7 @@ use state::StorageError;
 use tokio::sync::mpsc;
 
 use super::audited::Audited;
-use super::{Desk, Served};
+use super::{ApiServer, Served};
 use crate::calls::Calls;
 use crate::start::Remote;
 
@@ -113,7 +113,7 @@ impl<T, E: From<Gone>> From<Gone> for Result<T, E> {
 pub struct FrameworkHandle<F: Served> {
     pub(super) node: Node,
     pub(super) framework: Remote<F>,
-    pub(super) desk: Local<Desk<F>>,
+    pub(super) server: Local<ApiServer<F>>,
     /// The client.
     pub(super) requester: Requester,
     /// The request, for the audit log.
@@ -125,7 +125,7 @@ impl<F: Served> Clone for FrameworkHandle<F> {
         FrameworkHandle {
             node: self.node.clone(),
             framework: self.framework.clone(),
-            desk: self.desk.clone(),
+            server: self.server.clone(),
             requester: self.requester.clone(),
             request: self.request.clone(),
         }
@@ -243,7 +243,8 @@ impl<F: Served> FrameworkHandle<F> {
     ) -> Response {
         let (listener, stream) = mpsc::channel(WAITING);
         let work = fill(listener);
-        self.desk.run(move |_, ctx| ctx.defer(work, |_, (), _| {}));
+        self.server
+            .run(move |_, ctx| ctx.defer(work, |_, (), _| {}));
         let mut response = Response::with(StatusCode::OK, content_type, Bytes::new());
         *response.body_mut() = Body::Stream(stream);
         response

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, bail};
 use client::{ClusterClient, SchedulerClient};
-use sdk::desk::{KEEPS_UPLOADS, Served};
+use sdk::server::{KEEPS_UPLOADS, Served};
 use sdk::uploads::{Content, Uploads};
 use types::{FrameworkInfo, Role};
 

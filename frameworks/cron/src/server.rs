@@ -4,7 +4,7 @@ use api::authority::Right;
 use libproc::metrics::Families;
 use libproc::prelude::*;
 use sdk::Calls;
-use sdk::desk::{Action, Answers, Asked, Desk, FrameworkHandle, Page, Refusal, Served};
+use sdk::server::{Action, Answers, ApiServer, Asked, FrameworkHandle, Page, Refusal, Served};
 use serde_json::{Value, json};
 
 use crate::protocol::{
@@ -85,7 +85,7 @@ impl Answers<List> for Timetable {
     }
 }
 
-impl Handler<Show> for Desk<Timetable> {
+impl Handler<Show> for ApiServer<Timetable> {
     type Result = Later<Result<JobView, String>>;
     fn handle(&mut self, Show { name }: Show, ctx: &mut Context<Self>) -> Self::Result {
         self.later(ctx, move |handle| async move {

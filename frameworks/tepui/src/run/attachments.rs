@@ -17,7 +17,7 @@ use sdk::Command;
 use types::CommandInfo;
 
 use crate::copying;
-use crate::run::runner::Work;
+use crate::run::runner::RunSpec;
 use crate::terminal_session::{self, InputSource, Printed, SessionKind, TerminalSession};
 
 /// Creates the pipe, unless the other process has done so. The working directory of an image often belongs to root.
@@ -39,9 +39,9 @@ pub(crate) async fn image_of(sandbox: &Sandbox) -> Option<ImageSummary> {
     serde_json::from_slice(&chunk.data).ok()
 }
 
-/// The parts of this machine that a command needs.
+/// Local files, standard input and terminal that are attached to a command on the cluster.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Feeding {
+pub(crate) struct Attachments {
     /// Files and directories to copy to the sandbox before the command starts.
     pub(crate) files: Vec<PathBuf>,
     /// True if the command reads our standard input.
@@ -50,13 +50,13 @@ pub(crate) struct Feeding {
     pub(crate) terminal: bool,
 }
 
-impl Feeding {
+impl Attachments {
     /// Returns whether the command needs nothing of this machine.
     pub(crate) fn is_nothing(&self) -> bool {
         self.files.is_empty() && !self.input && !self.terminal
     }
 
-    /// Returns a command that waits until [`feed`](Feeding::feed) is called.
+    /// Returns a command that waits until [`feed`](Attachments::feed) is called.
     pub(crate) fn awaited(&self, command: Command) -> Command {
         if self.is_nothing() {
             return command;
@@ -75,7 +75,7 @@ impl Feeding {
     ///
     /// # Errors
     /// Fails if a file cannot be copied, or no process can be started beside the task.
-    pub(crate) async fn feed(self, work: &Work, sandbox: Sandbox) -> Result<Option<ExitCode>> {
+    pub(crate) async fn feed(self, work: &RunSpec, sandbox: Sandbox) -> Result<Option<ExitCode>> {
         for file in &self.files {
             copying::upload(&sandbox, file, b"").await?;
         }
@@ -191,9 +191,9 @@ mod tests {
     #[test]
     fn command_with_input_keeps_its_arguments() {
         let directory = tempfile::tempdir().unwrap();
-        let feeding = Feeding {
+        let attachments = Attachments {
             input: true,
-            ..Feeding::default()
+            ..Attachments::default()
         };
         for (command, expected) in [
             (
@@ -209,7 +209,7 @@ mod tests {
                 "a  b|$HOME|",
             ),
         ] {
-            let awaited = feeding.awaited(command);
+            let awaited = attachments.awaited(command);
             let run = |words: &[String]| {
                 let mut run = Process::new(&words[0]);
                 run.args(&words[1..]).current_dir(&directory);

@@ -17,8 +17,8 @@ use crate::start::Remote;
 pub const GRANTS: &str = "TEPUI_ALLOW_USERS";
 
 /// Answers messages and HTTP requests for a framework. Messages that need several turns of the
-/// framework have a `Handler` of their own, which uses [`later`](Desk::later).
-pub struct Desk<F: Served> {
+/// framework have a `Handler` of their own, which uses [`later`](ApiServer::later).
+pub struct ApiServer<F: Served> {
     framework: Remote<F>,
     /// Which clients may run things as which users.
     grants: Arc<Grants>,
@@ -32,15 +32,15 @@ pub trait Answers<M: Wire>: Served {
     fn answer(&mut self, message: M, calls: &mut Calls) -> M::Result;
 }
 
-impl<F: Served> Desk<F> {
+impl<F: Served> ApiServer<F> {
     /// Creates the process for a framework.
-    pub fn new(framework: Remote<F>) -> Desk<F> {
+    pub fn new(framework: Remote<F>) -> ApiServer<F> {
         let said = std::env::var(GRANTS).unwrap_or_default();
         let grants = said.parse::<Grants>().unwrap_or_else(|error| {
             tracing::error!(%error, "{GRANTS} is invalid: clients can only run things as their own user");
             Grants::default()
         });
-        Desk {
+        ApiServer {
             framework,
             grants: Arc::new(grants),
             http_client: None,
@@ -60,7 +60,7 @@ impl<F: Served> Desk<F> {
         self.later_as(F::ID, ctx, work)
     }
 
-    /// [`later`](Desk::later) for a message with this name.
+    /// [`later`](ApiServer::later) for a message with this name.
     fn later_as<T, W>(
         &self,
         message: &str,
@@ -91,7 +91,7 @@ impl<F: Served> Desk<F> {
         let handle = FrameworkHandle {
             node: ctx.node().clone(),
             framework: self.framework.clone(),
-            desk: ctx.local(),
+            server: ctx.local(),
             requester,
             request,
         };
@@ -111,11 +111,11 @@ impl<F: Served> Desk<F> {
             (client, request)
         };
         let (answer, later) = Later::new();
-        ctx.defer(client, |desk, (client, request), ctx| {
+        ctx.defer(client, |server, (client, request), ctx| {
             let name = request.uri().path().rsplit('/').next().unwrap_or_default();
-            desk.http_client = Some(client);
-            let response = handle_message(desk, (name, request.body()), ctx);
-            desk.http_client = None;
+            server.http_client = Some(client);
+            let response = handle_message(server, (name, request.body()), ctx);
+            server.http_client = None;
             ctx.defer(response, |_, response, _| {
                 if let Some(response) = response {
                     answer.send(response);
@@ -186,13 +186,13 @@ fn snake_case(name: &str) -> String {
     words
 }
 
-impl<F: Served> Actor for Desk<F> {
+impl<F: Served> Actor for ApiServer<F> {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Context<Self>) {
         let local = ctx.local();
-        let collected = ctx.metrics().collect_from(&local, |desk, ctx, request| {
-            let framework = desk.framework.clone();
+        let collected = ctx.metrics().collect_from(&local, |server, ctx, request| {
+            let framework = server.framework.clone();
             let answering = async move {
                 let asked = framework.ask(|framework, calls| framework.metrics(calls));
                 if let Some(families) = asked.await {
@@ -205,7 +205,7 @@ impl<F: Served> Actor for Desk<F> {
     }
 }
 
-impl<F: Served> Process for Desk<F> {
+impl<F: Served> Process for ApiServer<F> {
     type Protocol = F::Protocol;
 
     fn routes(routes: &mut Routes<Self>) {
@@ -214,7 +214,7 @@ impl<F: Served> Process for Desk<F> {
     }
 }
 
-impl<F: Answers<M>, M: Wire<Result: From<Gone>>> Handler<M> for Desk<F> {
+impl<F: Answers<M>, M: Wire<Result: From<Gone>>> Handler<M> for ApiServer<F> {
     type Result = Later<M::Result>;
 
     fn handle(&mut self, message: M, ctx: &mut Context<Self>) -> Self::Result {

@@ -16,9 +16,9 @@ protocol! {
     }
 }
 
-/// Returns the id of the process that answers this, on the node of the scheduler whose API has the process `desk`.
-pub fn identity_of(desk: &str) -> String {
-    format!("{desk}-framework")
+/// Returns the id of the process that answers this, on the node of the scheduler whose API has the process `api`.
+pub fn identity_of(api: &str) -> String {
+    format!("{api}-framework")
 }
 
 /// The process that answers this.

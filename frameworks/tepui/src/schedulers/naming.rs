@@ -5,7 +5,7 @@ use client::SchedulerOptions;
 use crate::client::MasterFlag;
 
 /// Options that name a scheduler.
-pub(crate) trait DeskFlag {
+pub(crate) trait SchedulerFlag {
     /// Returns the address: host:port, or the state by which several schedulers elect a leader.
     fn address(&self) -> Option<&str>;
     /// Returns the master that the scheduler belongs to.
@@ -13,7 +13,7 @@ pub(crate) trait DeskFlag {
 }
 
 /// Returns the options for the client. `variable`: the one that can name the scheduler.
-pub(crate) fn options(flag: &impl DeskFlag, variable: &str) -> SchedulerOptions {
+pub(crate) fn options(flag: &impl SchedulerFlag, variable: &str) -> SchedulerOptions {
     let set = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let (of_scheduler, of_master) = (set(variable), set("TEPUI_MASTER"));
     let scheduler = (flag.address(), of_scheduler.as_deref());

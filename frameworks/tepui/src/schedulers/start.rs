@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use os::disk_space;
-use sdk::desk::Served;
+use sdk::server::Served;
 use sdk::{KeptIn, Options, Remote};
 use types::{DRAIN_LABEL, DRAIN_WAIT, FrameworkCapability, FrameworkInfo, Role};
 
@@ -112,7 +112,7 @@ impl StartFlags {
             // The daemon also works when stdout is closed.
             let _ = output::line(&format!("{}@{}", F::ID, node.address()));
         };
-        let code = sdk::desk::serve(framework, info, options, opened).await?;
+        let code = sdk::server::serve(framework, info, options, opened).await?;
         Ok(ExitCode::from(code.0))
     }
 }

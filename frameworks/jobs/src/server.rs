@@ -5,7 +5,7 @@ use api::authority::Right;
 use libproc::metrics::Families;
 use libproc::prelude::*;
 use sdk::Calls;
-use sdk::desk::{Action, Answers, Asked, Desk, FrameworkHandle, Page, Refusal, Served};
+use sdk::server::{Action, Answers, ApiServer, Asked, FrameworkHandle, Page, Refusal, Served};
 use serde_json::{Value, json};
 
 use crate::ids::{JobId, Target};
@@ -62,7 +62,7 @@ impl Answers<List> for Queue {
     }
 }
 
-impl Handler<Show> for Desk<Queue> {
+impl Handler<Show> for ApiServer<Queue> {
     type Result = Later<Result<JobView, String>>;
     fn handle(&mut self, Show { target, skip }: Show, ctx: &mut Context<Self>) -> Self::Result {
         self.later(ctx, move |handle| async move {
@@ -126,7 +126,7 @@ impl Answers<RemoveApp> for Queue {
     }
 }
 
-impl Handler<ReadOutput> for Desk<Queue> {
+impl Handler<ReadOutput> for ApiServer<Queue> {
     type Result = Later<Result<Chunk, String>>;
     fn handle(&mut self, message: ReadOutput, ctx: &mut Context<Self>) -> Self::Result {
         self.later(ctx, |handle| async move {
@@ -141,7 +141,7 @@ impl Handler<ReadOutput> for Desk<Queue> {
     }
 }
 
-impl Handler<ListOutput> for Desk<Queue> {
+impl Handler<ListOutput> for ApiServer<Queue> {
     type Result = Later<Result<Vec<FileEntry>, String>>;
     fn handle(&mut self, message: ListOutput, ctx: &mut Context<Self>) -> Self::Result {
         self.later(ctx, |handle| async move {

@@ -5,8 +5,8 @@
 //! after a crash.
 //!
 //! ```text
-//! message ─▶ Desk ── turn of the framework, then its store ──▶ answer
-//! request ─▶ Desk ── Served::page, which uses a FrameworkHandle ──▶ response
+//! message ─▶ ApiServer ── turn of the framework, then its store ──▶ answer
+//! request ─▶ ApiServer ── Served::page, which uses a FrameworkHandle ──▶ response
 //! ```
 //! [`serve`] runs the framework. If several schedulers share their [state](crate::Options::kept_in), one of them
 //! leads, and the others redirect HTTP clients to it.
@@ -49,7 +49,7 @@ pub type Misfit = FieldError;
 pub use form::{Field, FieldError, Form};
 pub use identity::{GetFramework, Identifying, identity_of};
 pub use owner::{GetOwner, OWNER, Owning};
-pub use process::{Answers, Desk, GRANTS};
+pub use process::{Answers, ApiServer, GRANTS};
 pub use refusal::Refusal;
 pub use serve::{KEEPS_UPLOADS, LABEL, open, run, serve};
 
@@ -61,7 +61,7 @@ pub type Page = Result<Response, Refusal>;
 /// A framework with an API.
 pub trait Served: Framework + Sized {
     /// Messages that the framework answers. It implements [`Answers`] for each.
-    type Protocol: Speak<Desk<Self>>;
+    type Protocol: Speak<ApiServer<Self>>;
     /// Id of the process that serves the API: `ID@ip:port`.
     const ID: &'static str;
     /// Default port.

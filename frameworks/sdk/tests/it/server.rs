@@ -3,8 +3,8 @@
 use libproc::http::{Respond as _, Response};
 use libproc::security::LocalUser;
 use libproc::{AskError, Node, Pid, protocol};
-use sdk::desk::{Answers, Asked, FrameworkHandle, Gone, Page, Refusal, Served};
 use sdk::prelude::*;
+use sdk::server::{Answers, Asked, FrameworkHandle, Gone, Page, Refusal, Served};
 
 /// Adds up numbers.
 struct Sum(u64);
@@ -81,13 +81,13 @@ fn messages_and_requests_run_in_the_framework_process() {
         let master = node.probe::<api::master::Mastering>("master");
         let info = FrameworkInfo::new("sum");
         let handle = sdk::start(&node, master.pid(), Sum(40), info).expect("it starts");
-        sdk::desk::open(&node, handle.remote());
+        sdk::server::open(&node, handle.remote());
 
-        let desk: Pid<Summing> = format!("sum@{}", node.address())
+        let server: Pid<Summing> = format!("sum@{}", node.address())
             .parse()
             .expect("an address");
-        assert_eq!(node.ask(&desk, Add { by: 2 }).await, Ok(Ok(42)));
-        let too_large = node.ask(&desk, Add { by: u64::MAX }).await;
+        assert_eq!(node.ask(&server, Add { by: 2 }).await, Ok(Ok(42)));
+        let too_large = node.ask(&server, Add { by: u64::MAX }).await;
         assert_eq!(too_large, Ok(Err(NotAdded::TooLarge)));
 
         let get = |path| test_rig::http::get(node.address(), path);
@@ -105,7 +105,7 @@ fn messages_and_requests_run_in_the_framework_process() {
         assert!(get("/x/y").await.text().contains("there is no /x/y"));
 
         node.terminate(handle.pid().upid());
-        let gone = node.ask(&desk, Add { by: 1 }).await;
+        let gone = node.ask(&server, Add { by: 1 }).await;
         node.shutdown().await;
         Ok::<_, std::io::Error>(gone)
     });

@@ -1,7 +1,7 @@
 //! Validation of JSON with a table of fields. Unknown fields are rejected at every depth.
 //!
 //! ```
-//! use sdk::desk::{Field, Form};
+//! use sdk::server::{Field, Form};
 //!
 //! const CHECK: &[Field] = &[("path", Form::Text), ("maxFailures", Form::Whole(100))];
 //! const APP: Form = Form::Object(&[("id", Form::Text), ("checks", Form::List(&Form::Object(CHECK)))]);

@@ -7,7 +7,7 @@ use libproc::env::unix_ms;
 use libproc::metrics::Families;
 use libproc::prelude::*;
 use sdk::Calls;
-use sdk::desk::{Answers, Asked, Desk, FrameworkHandle, Page, Refusal, Served};
+use sdk::server::{Answers, ApiServer, Asked, FrameworkHandle, Page, Refusal, Served};
 use serde_json::Value;
 
 use crate::journal::Event;
@@ -93,7 +93,7 @@ impl Answers<Foresee> for ServiceScheduler {
     }
 }
 
-impl Handler<Vacating> for Desk<ServiceScheduler> {
+impl Handler<Vacating> for ApiServer<ServiceScheduler> {
     type Result = Later<TextResult<Vec<(PathId, Vec<String>)>>>;
     fn handle(&mut self, message: Vacating, ctx: &mut Context<Self>) -> Self::Result {
         self.later(ctx, move |handle| async move {
@@ -125,7 +125,7 @@ impl Answers<Peers> for ServiceScheduler {
     }
 }
 
-impl Handler<List> for Desk<ServiceScheduler> {
+impl Handler<List> for ApiServer<ServiceScheduler> {
     type Result = Later<TextResult<Vec<AppView>>>;
     fn handle(&mut self, List { group }: List, ctx: &mut Context<Self>) -> Self::Result {
         self.later(ctx, move |handle| async move {
@@ -142,7 +142,7 @@ impl Handler<List> for Desk<ServiceScheduler> {
     }
 }
 
-impl Handler<Show> for Desk<ServiceScheduler> {
+impl Handler<Show> for ApiServer<ServiceScheduler> {
     type Result = Later<TextResult<AppView>>;
     fn handle(&mut self, Show { app }: Show, ctx: &mut Context<Self>) -> Self::Result {
         self.later(ctx, move |handle| async move {
@@ -229,7 +229,7 @@ impl Answers<ReattachVolume> for ServiceScheduler {
     }
 }
 
-impl Handler<Deployments> for Desk<ServiceScheduler> {
+impl Handler<Deployments> for ApiServer<ServiceScheduler> {
     type Result = Later<TextResult<Vec<DeploymentView>>>;
     fn handle(&mut self, _: Deployments, ctx: &mut Context<Self>) -> Self::Result {
         self.later(ctx, |handle| async move {
@@ -261,7 +261,7 @@ impl Answers<Abandon> for ServiceScheduler {
     }
 }
 
-impl Handler<Events> for Desk<ServiceScheduler> {
+impl Handler<Events> for ApiServer<ServiceScheduler> {
     type Result = Later<TextResult<(u64, Vec<Event>)>>;
     fn handle(&mut self, Events { after }: Events, ctx: &mut Context<Self>) -> Self::Result {
         self.later(ctx, |handle| async move {

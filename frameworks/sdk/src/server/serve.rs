@@ -7,14 +7,14 @@ use types::FrameworkInfo;
 use super::identity::{Identity, identity_of};
 use super::owner::{OWNER, Owner};
 use super::reporter::Reporter;
-use super::{Desk, Served};
+use super::{ApiServer, Served};
 use crate::error::{Error, Result};
 use crate::run::{Options, run_beside};
 use crate::security::{SECRET_FILE, TLS_CERT};
 use crate::start::Remote;
 
 /// Label with the id of the process that serves the API. Clients and the console find it there.
-pub const LABEL: &str = api::work::DESK_LABEL;
+pub const LABEL: &str = api::work::SERVER_LABEL;
 /// Label of frameworks that tell the masters which uploads they need. Commands check it before they upload files.
 pub const KEEPS_UPLOADS: &str = "tepui.keeps-uploads";
 
@@ -69,7 +69,7 @@ pub fn open<F: Served>(node: &Node, framework: Remote<F>) {
     }
     node.spawn(&identity_of(F::ID), Identity(framework.clone()));
     node.spawn(&api::work::reporter_of(F::ID), Reporter(framework.clone()));
-    node.spawn(F::ID, Desk::new(framework));
+    node.spawn(F::ID, ApiServer::new(framework));
     // A node needs only one of these.
     let _ = node.try_spawn(OWNER, Owner);
     node.daemon().set_front(F::ID);

@@ -4,6 +4,6 @@ mod naming;
 mod start;
 mod uploading;
 
-pub(crate) use naming::{DeskFlag, options};
+pub(crate) use naming::{SchedulerFlag, options};
 pub(crate) use start::{Kept, StartFlags};
 pub(crate) use uploading::upload;
