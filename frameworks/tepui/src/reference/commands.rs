@@ -57,7 +57,8 @@ pub(super) fn page(root: Command) -> String {
             section.rows.iter().partition(|row| shared.contains(row));
         let mut references = String::new();
         for (earlier, rows) in &described {
-            let (same, others): (Vec<&Row>, _) = own.iter().partition(|row| rows.contains(row));
+            let is_same = |row: &&Row| row.name.starts_with("--") && rows.contains(row);
+            let (same, others): (Vec<&Row>, _) = own.iter().copied().partition(is_same);
             if same.len() >= REFERRED_MIN {
                 references += &format!("\nAs in {}: {}.\n", link(earlier), names(&same));
                 own = others;
