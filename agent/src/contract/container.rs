@@ -1,6 +1,6 @@
 //! Containers, images and networks.
 
-use mesos_api::{ContainerInfo, Image, LinuxInfo, Parameter, Volume};
+use mesos_api::{ContainerInfo, ContainerOptions, Image, LinuxInfo, Parameter, Volume};
 use mesos_api::{ContainerType, ImageType, RLimitInfo, Secret, SecretType, TtyInfo};
 use nix::unistd::geteuid;
 
@@ -9,9 +9,6 @@ use super::network::{docker_network, network_name, with_other_fields};
 use super::{ContainerOwner, Decided as _, FieldError, Setting};
 use super::{refuse, refuse_without, rlimits, stored_secret, volume};
 use crate::containerizer::remedy;
-
-/// Maximum length of a host name in Linux, in bytes.
-const HOST_NAME_MAX: usize = 64;
 
 decide! {
     ContainerInfo {
@@ -118,12 +115,11 @@ fn volumes(asked: &[Volume], setting: &Setting<'_>) -> Result<(), FieldError> {
 }
 
 fn hostname(asked: &Option<String>, setting: &Setting<'_>) -> Result<(), FieldError> {
-    let is_wrong = |c: char| c.is_whitespace() || c.is_control() || c == '#';
+    if let Some(Err(why)) = asked.as_deref().map(ContainerOptions::check_hostname) {
+        return refuse(why);
+    }
     match asked {
         Some(name) if name.is_empty() => Ok(()), // the same as no host name
-        Some(name) if name.len() > HOST_NAME_MAX || name.contains(is_wrong) => refuse(format!(
-            "the host name {name:?} is invalid: use at most {HOST_NAME_MAX} bytes, without blanks or #"
-        )),
         Some(_) if setting.whose == ContainerOwner::Member => {
             refuse("tasks of a group share one host name: set it for their executor")
         }

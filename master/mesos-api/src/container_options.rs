@@ -7,6 +7,8 @@ use crate::{Capability, ContainerInfo, RLimit, RLimitType, Volume};
 
 /// Bytes in a MiB.
 const MIB: u64 = 1 << 20;
+/// Maximum length of a host name in Linux, in bytes.
+const HOST_NAME_MAX: usize = 64;
 
 /// Mount options that a directory in memory always has, or that have no effect there.
 const TMPFS_USUAL: [&str; 13] = [
@@ -111,6 +113,20 @@ impl ContainerOptions {
         Ok(all)
     }
 
+    /// Checks the host name of a container.
+    ///
+    /// # Errors
+    /// Linux or `/etc/hosts` would not accept it.
+    pub fn check_hostname(name: &str) -> Result<(), String> {
+        let is_wrong = |c: char| c.is_whitespace() || c.is_control() || c == '#';
+        match name.len() > HOST_NAME_MAX || name.contains(is_wrong) {
+            true => Err(format!(
+                "the host name {name:?} is invalid: use at most {HOST_NAME_MAX} bytes, without blanks or #"
+            )),
+            false => Ok(()),
+        }
+    }
+
     fn set(&mut self, name: &str, value: &str) -> Result<(), BadContainerOption> {
         let invalid = |why: String| BadContainerOption::Value {
             name: name.to_owned(),
@@ -129,7 +145,10 @@ impl ContainerOptions {
             }
             "cap-add" => self.added_capabilities |= mask()?,
             "cap-drop" => self.dropped_capabilities |= mask()?,
-            "hostname" => self.info.hostname = Some(value.to_owned()),
+            "hostname" => {
+                Self::check_hostname(value).map_err(invalid)?;
+                self.info.hostname = Some(value.to_owned());
+            }
             "init" => self.init = is_on()?,
             "pull" if ["always", "missing"].contains(&value) => self.pulls = value == "always",
             "pull" => return Err(wrong("always or missing")),
@@ -157,6 +176,9 @@ impl ContainerOptions {
             "ulimit" => {
                 let limit = limit(value);
                 let limit = limit.ok_or_else(|| wrong("a limit such as nofile=1024:4096"))?;
+                if limit.soft > limit.hard {
+                    return Err(wrong("a soft limit that is not above the hard one"));
+                }
                 let limits = self.info.rlimit_info.get_or_insert_default();
                 limits.rlimits.push(limit);
             }
@@ -315,6 +337,11 @@ mod tests {
             ("user", "a b"),
             ("user", "1:2:3"),
             ("ulimit", "nofile"),
+            ("ulimit", "nofile=9:1"),
+            ("ulimit", "nofile=-1:1"),
+            ("hostname", "a b"),
+            ("hostname", "a#b"),
+            ("hostname", &"a".repeat(65)),
             ("pull", "never"),
             ("ulimit", "files=7"),
             ("volume", "data:/data"),
