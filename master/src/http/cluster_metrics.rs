@@ -381,6 +381,10 @@ fn add_problems(families: &mut Families, problems: &[Problem]) {
             ("code", &*it.code),
             ("subject", &*it.subject),
             ("severity", severity),
+            (
+                "framework_id",
+                it.framework_id.as_ref().map_or("", |id| id.as_str()),
+            ),
         ]
     });
     let samples = BTreeSet::from_iter(labels)

@@ -195,6 +195,7 @@ impl Facts {
         all.extend(self.of_holders());
         all.extend(self.of_requests());
         all.extend(self.of_versions());
+        self.name_roles(&mut all);
         // Each kind gets the place of its first problem.
         let mut kinds: Vec<Vec<Problem>> = Vec::new();
         for problem in all {
@@ -206,6 +207,24 @@ impl Facts {
         }
         kinds.sort_by_key(|same| same[0].severity == Severity::Notice);
         kinds.concat()
+    }
+
+    /// Adds the role of its framework to each text, if the frameworks have different ones: teams may use the same names.
+    fn name_roles(&self, problems: &mut [Problem]) {
+        let infos = self.frameworks.iter().map(|it| &it.info);
+        let roles: std::collections::HashMap<_, _> = infos
+            .filter_map(|it| Some((it.id.as_ref()?, it.roles.iter().next()?)))
+            .collect();
+        let any = roles.values().next();
+        if roles.values().all(|role| Some(role) == any) {
+            return;
+        }
+        for problem in problems {
+            let role = problem.framework_id.as_ref().and_then(|id| roles.get(id));
+            if let Some(role) = role.filter(|role| !role.is_any()) {
+                problem.text += &format!(" (role {role})");
+            }
+        }
     }
 
     /// Returns the problems with the state of the masters.

@@ -86,6 +86,32 @@ fn healthy_and_fresh_clusters_have_no_problems() {
 }
 
 #[test]
+fn texts_name_the_role_if_there_are_several() {
+    let text = |roles: [&str; 2]| {
+        let framework = |(id, role): (&str, &str)| {
+            let mut info = FrameworkInfo::new("marathon");
+            info.id = Some(id.parse().unwrap());
+            info.roles = [role.parse().unwrap()].into();
+            FrameworkSummary {
+                info,
+                pid: None,
+                state: FrameworkState::Active,
+                used: Resources::new(),
+                offered: Resources::new(),
+                tasks: 0,
+                registered_ms: 0,
+            }
+        };
+        let mut facts = reported([service("/web", 0, false)]);
+        facts.frameworks = Vec::from_iter(["f", "g"].into_iter().zip(roles).map(framework));
+        facts.problems().remove(0).text
+    };
+    assert!(text(["shop", "data"]).ends_with("says why (role shop)"));
+    assert!(text(["shop", "shop"]).ends_with("says why"));
+    assert!(text(["*", "data"]).ends_with("says why"));
+}
+
+#[test]
 fn work_is_judged_by_its_state_and_not_by_its_texts() {
     let late = |ready, wait: &str| WorkStatus {
         since_ms: NOW_MS - 60_000,
