@@ -302,8 +302,13 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
         "--cpus=4 reserves four CPUs for each run",
     ),
     (
+        &["jobs submit", "jobs update"],
+        &["-t"],
+        "--timeout=1h30m limits the time of each attempt",
+    ),
+    (
         &["jobs submit", "jobs run", "jobs update"],
-        &["-t", "--time"],
+        &["--time"],
         "--timeout=1h30m limits the time of each attempt",
     ),
     (

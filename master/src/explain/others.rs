@@ -134,9 +134,10 @@ impl Snapshot {
             let framework = self.cluster.framework(&task.framework_id);
             framework.is_some_and(|framework| !framework.is_active())
         });
-        let summary = match is_unknown {
-            true => "its scheduler is not connected, so it is unknown whether tasks wait",
-            false => "none of its tasks waits",
+        let summary = if is_unknown {
+            "its scheduler is not connected, so it is unknown whether tasks wait"
+        } else {
+            "none of its tasks waits"
         };
         Explanation {
             name: first.unwrap_or_default().to_owned(),

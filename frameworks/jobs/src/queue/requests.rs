@@ -40,7 +40,7 @@ impl Queue {
         let (mut requests, listed) = self.requests_and_runs();
         let unlisted = self.open.saturating_sub(self.active + listed);
         if unlisted > 0 {
-            let why = "their turn, the limit of an array, a retry or a release (see `tepui jobs show JOB`)";
+            let why = "earlier runs, the limit of an array, a retry or a release (see `tepui jobs show JOB`)";
             let count = u32::try_from(unlisted).unwrap_or(u32::MAX);
             requests.push(TaskRequest {
                 waits_for: Some(why.to_owned()),

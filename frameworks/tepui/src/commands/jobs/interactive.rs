@@ -38,7 +38,8 @@ const WRITE_CODE: &str = r#"exec cat >"$MESOS_SANDBOX/.exit-code""#;
 const POLL: Duration = Duration::from_millis(200);
 /// Time after which the user is told why the job waits.
 const SILENCE: Duration = Duration::from_secs(2);
-/// Maximum time for the job to end after its command. Then it is killed: it may have been stopped and queued again.
+/// Maximum time for the job to end after its command. Then it is killed: it may have been stopped and queued again. Also
+/// the maximum time to wait after that kill.
 const END: Duration = Duration::from_secs(5);
 
 /// The options of an interactive job.
@@ -107,7 +108,8 @@ impl Session {
         }
         client.ask_patiently(Kill { target }).await?;
         ran?;
-        show::ended(client, target).await
+        let ended = timeout(END, show::ended(client, target)).await;
+        ended.with_context(|| format!("job {id} is still ending: see `tepui jobs show {id}`"))?
     }
 
     async fn connect(&self, client: &Client, job: &JobView) -> Result<()> {

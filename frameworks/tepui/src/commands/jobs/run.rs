@@ -68,6 +68,10 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         if let Some(session) = session.as_ref().filter(|_| job.open > 0) {
             job = Box::pin(session.run(&client, &job)).await?;
         }
+        if session.is_some() && job.failed > 0 {
+            // The task says why it could not start the command. Without its agent, the reason of the job remains.
+            let _ = streams::copy(&client, target, sdk::STDERR, output::error_bytes).await;
+        }
         show::say_why(&job);
         Ok(show::code_of(&job))
     })
