@@ -117,14 +117,16 @@ fn help_and_version_are_available() {
         help.text()
     );
     let version = place.run(&["--version"]);
+    // Any commit of the history, because the checkout may have changed since the build.
     let mut git = std::process::Command::new("git");
-    git.args(["--git-dir=../../.git", "rev-parse", "HEAD"]);
-    let commit = match git.output() {
-        Ok(git) if git.status.success() => {
-            format!(" ({})", String::from_utf8_lossy(&git.stdout[..8]))
-        }
-        _ => String::new(),
-    };
-    assert_eq!(version.text(), format!("tepui {}{commit}\n", api::VERSION));
+    git.args(["--git-dir=../../.git", "rev-list", "HEAD"]);
+    let commits = git.output().map(|git| git.stdout).unwrap_or_default();
+    let commits = String::from_utf8(commits).unwrap();
+    let line = |commit: &str| format!("tepui {} ({})\n", api::VERSION, &commit[..8]);
+    let text = version.text();
+    match commits.is_empty() {
+        true => assert_eq!(text, format!("tepui {}\n", api::VERSION)),
+        false => assert!(commits.lines().any(|it| line(it) == text), "{text}"),
+    }
     assert!(place.run(&["completions", "bash"]).text().contains("tepui"));
 }
