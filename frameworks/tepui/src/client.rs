@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use clap::Args;
 
-pub(crate) use ::client::addresses::{elected, followed, ip_towards, look_up_one, pid_at, resolve};
+pub(crate) use ::client::addresses::{followed, ip_towards, look_up_one, pid_at, resolve};
 pub(crate) use ::client::{ClusterClient as Client, MASTER_LOST};
 use ::client::{Options, TOKEN_FILE};
 
