@@ -119,12 +119,12 @@ impl ContainerOptions {
     /// Linux or `/etc/hosts` would not accept it.
     pub fn check_hostname(name: &str) -> Result<(), String> {
         let is_wrong = |c: char| c.is_whitespace() || c.is_control() || c == '#';
-        match name.len() > HOST_NAME_MAX || name.contains(is_wrong) {
-            true => Err(format!(
+        if name.len() > HOST_NAME_MAX || name.contains(is_wrong) {
+            return Err(format!(
                 "the host name {name:?} is invalid: use at most {HOST_NAME_MAX} bytes, without blanks or #"
-            )),
-            false => Ok(()),
+            ));
         }
+        Ok(())
     }
 
     fn set(&mut self, name: &str, value: &str) -> Result<(), BadContainerOption> {

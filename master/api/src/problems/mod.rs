@@ -213,7 +213,7 @@ impl Facts {
     fn name_roles(&self, problems: &mut [Problem]) {
         let infos = self.frameworks.iter().map(|it| &it.info);
         let roles: std::collections::HashMap<_, _> = infos
-            .filter_map(|it| Some((it.id.as_ref()?, it.roles.iter().next()?)))
+            .filter_map(|it| Some((it.id.as_ref()?, it.roles.first()?)))
             .collect();
         let any = roles.values().next();
         if roles.values().all(|role| Some(role) == any) {
