@@ -111,17 +111,22 @@ fn held_script_runs_in_the_directory_of_its_submission() {
 
     let address = format!("--jobs={}", queue.address);
     let line = "echo started; sleep 1000";
-    let run = queue
-        .cluster
-        .start_program(&["jobs", "run", &address, line]);
-    eventually("the job has started", || {
-        queue.run(&["logs", "3"]).text() == "started\n"
-    });
-    run.end_by(Signal::SIGINT);
-    assert_eq!(
-        queue.run(&["show", "3", "--json"]).json()["outcome"],
-        "killed"
-    );
+    for (job, signal, outcome) in [
+        ("3", Signal::SIGINT, json!("killed")),
+        ("4", Signal::SIGHUP, json!(null)),
+    ] {
+        let run = queue
+            .cluster
+            .start_program(&["jobs", "run", &address, line]);
+        eventually("the job has started", || {
+            queue.run(&["logs", job]).text() == "started\n"
+        });
+        run.end_by(signal);
+        assert_eq!(
+            queue.run(&["show", job, "--json"]).json()["outcome"],
+            outcome
+        );
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use jobs::ids::Target;
 use jobs::protocol::Kill;
 use jobs::view::JobView;
-use os::lifeline::Signals;
+use os::lifeline::{Asked, Signals};
 
 use super::client::{Client, JobsFlag};
 use super::interactive::{self, InteractiveFlags};
@@ -17,7 +17,7 @@ use crate::{commands, exit, output};
 
 /// Submits a job to the queue, prints its output while it runs, and exits with its exit code.
 ///
-/// Ctrl-C ends the job.
+/// Ctrl-C ends the job. After SIGTERM or SIGHUP it continues, unless it is interactive.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -61,7 +61,13 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         let mut job = tokio::select! {
             job = Box::pin(awaited) => job?,
             asked = signals.next() => {
-                cancel(&client, target, &mut signals).await?;
+                // A closed terminal or a stopped script must not destroy hours of work.
+                match session.is_some() || matches!(asked, Asked::Interrupt) {
+                    true => cancel(&client, target, &mut signals).await?,
+                    false => output::note(&format!(
+                        "tepui: job {target} continues: end it with `tepui jobs kill {target}`"
+                    )),
+                }
                 return Ok(ExitCode::from(exit::SIGNAL + asked.number()));
             }
         };
