@@ -111,10 +111,7 @@ impl Agent {
     pub(crate) fn info_for(&self, client: &Requester) -> Cow<'_, AgentInfo> {
         match client.without_hidden(&self.info.resources) {
             None => Cow::Borrowed(&self.info),
-            Some(resources) => Cow::Owned(AgentInfo {
-                resources,
-                ..self.info.clone()
-            }),
+            Some(resources) => Cow::Owned(AgentInfo { resources, ..self.info.clone() }),
         }
     }
 

@@ -196,10 +196,7 @@ impl Agent {
             errors: recovery_errors,
             begun,
         } = past;
-        let here = Home {
-            address,
-            machine: options.machine.clone(),
-        };
+        let here = Home { address, machine: options.machine.clone() };
         let identity = AgentIdentity::new(rng.random(), here, registered_at);
         let left = UnresolvedExecutors {
             awaited: recovery.awaited,
@@ -239,10 +236,7 @@ impl Agent {
             standalone: Nested::default(),
             started_ms: env::unix_ms(),
             recovery_time: begun.elapsed(),
-            counters: Counters {
-                recovery_errors,
-                ..Counters::default()
-            },
+            counters: Counters { recovery_errors, ..Counters::default() },
             page_turns: Arc::new(Semaphore::new(PAGES_AT_ONCE)),
             leader: None,
             master_name: String::new(),
@@ -336,20 +330,14 @@ impl Agent {
         let (info, agent, version) = (self.info.clone(), ctx.pid(), api::VERSION.to_owned());
         if info.id.is_none() {
             tracing::debug!(%master, "registering");
-            let message = Register {
-                info,
-                agent,
-                version,
-            };
+            let message = Register { info, agent, version };
             let asked = ctx.ask(&master, message);
             return ctx.defer(asked, Self::registration_processed);
         }
         tracing::debug!(%master, "reregistering");
         let frameworks = self.state.frameworks().map(|(_, framework)| framework);
         let living = frameworks.clone().filter(|framework| !framework.ending);
-        let executors = living
-            .clone()
-            .flat_map(|framework| self.state.executors_of(framework));
+        let executors = living.clone().flat_map(|framework| self.state.executors_of(framework));
         let running = executors.clone().filter(|executor| {
             executor.phase() != Phase::Gone && executor.info.kind != ExecutorKind::Command
         });
@@ -416,19 +404,9 @@ impl Agent {
         let Some(agent_id) = &self.info.id else {
             return; // without an id, the agent has never run a task
         };
-        for Forward {
-            framework_id,
-            status,
-            latest,
-        } in forwards
-        {
+        for Forward { framework_id, status, latest } in forwards {
             let agent_id = agent_id.clone();
-            let message = UpdateStatus {
-                agent_id,
-                framework_id,
-                status,
-                latest,
-            };
+            let message = UpdateStatus { agent_id, framework_id, status, latest };
             ctx.tell(&self.options.master, message);
         }
     }

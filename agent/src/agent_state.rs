@@ -226,9 +226,7 @@ impl AgentState {
 
     /// Returns what the agent is doing for all containers, in no particular order.
     pub(crate) fn activities(&self) -> impl Iterator<Item = &Activity> {
-        self.containers
-            .values()
-            .map(|container| &container.activity)
+        self.containers.values().map(|container| &container.activity)
     }
 
     /// Replaces the measured disk usage of all containers.
@@ -240,9 +238,7 @@ impl AgentState {
 
     /// Returns the executors of all containers that have not ended, in no particular order.
     pub(crate) fn living(&self) -> impl Iterator<Item = &Executor> {
-        self.containers
-            .values()
-            .map(|container| &*container.executor)
+        self.containers.values().map(|container| &*container.executor)
     }
 
     /// Returns the executor of a task.
@@ -254,11 +250,7 @@ impl AgentState {
     }
 
     pub(crate) fn task(&self, of: &TaskOf) -> Option<&Task> {
-        self.executor_of(of)?
-            .1
-            .tasks
-            .get(&of.task_id)
-            .map(Box::as_ref)
+        self.executor_of(of)?.1.tasks.get(&of.task_id).map(Box::as_ref)
     }
 
     /// Registers an executor, and returns the batches that were waiting for it. `None`: it was
@@ -329,10 +321,7 @@ impl AgentState {
             }
             Phase::Running if executor.over_http => {
                 let former = executor.process.replace(process);
-                Ok(Subscribed::Again(
-                    former,
-                    self.dequeue(framework_id, executor_id),
-                ))
+                Ok(Subscribed::Again(former, self.dequeue(framework_id, executor_id)))
             }
             Phase::Running => Err(NotExpected::Taken),
             Phase::Ending | Phase::Gone => Err(NotExpected::Ending),

@@ -33,10 +33,7 @@ pub(crate) fn permit<E: From<NotAllowed>>(
     checked: Result<(), NotAllowed>,
 ) -> Result<Permit, E> {
     match checked {
-        Ok(()) => Ok(Permit {
-            by: client.identity(),
-            action,
-        }),
+        Ok(()) => Ok(Permit { by: client.identity(), action }),
         Err(why) => {
             refused(client, action, &why);
             Err(why.into())
@@ -47,10 +44,7 @@ pub(crate) fn permit<E: From<NotAllowed>>(
 /// Records that a client may not carry out an action.
 pub(crate) fn refused(client: &Requester, action: Action, why: &NotAllowed) {
     let (purpose, why) = (action.purpose, Rejected::Refused(why.to_string()));
-    audit::record(
-        &Entry::new(client.identity(), PROGRAM, action, Err(why)),
-        purpose,
-    );
+    audit::record(&Entry::new(client.identity(), PROGRAM, action, Err(why)), purpose);
 }
 
 /// Records that a client has accessed something, or started a process.
@@ -131,13 +125,7 @@ mod tests {
             (action.on, action.detail)
         };
         let sandbox = "/w/slaves/S0/frameworks/F/executors/web.1/runs/r";
-        assert_eq!(
-            named(sandbox, "logs/a"),
-            ("web.1".to_owned(), Some("logs/a".to_owned()))
-        );
-        assert_eq!(
-            named("/w/containers/x", ""),
-            ("/w/containers/x".to_owned(), None)
-        );
+        assert_eq!(named(sandbox, "logs/a"), ("web.1".to_owned(), Some("logs/a".to_owned())));
+        assert_eq!(named("/w/containers/x", ""), ("/w/containers/x".to_owned(), None));
     }
 }

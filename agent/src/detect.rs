@@ -54,9 +54,7 @@ pub fn detect(work_directory: &Path) -> io::Result<Detected> {
 /// # Errors
 /// The host name is not valid UTF-8.
 pub fn hostname() -> io::Result<String> {
-    gethostname()?
-        .into_string()
-        .map_err(|_| io::Error::other("the host name is not valid UTF-8"))
+    gethostname()?.into_string().map_err(|_| io::Error::other("the host name is not valid UTF-8"))
 }
 
 /// Returns the used part of the disk with `directory`, in millionths. Space reserved for root
@@ -87,10 +85,7 @@ struct Disk {
 fn disk(directory: &Path) -> io::Result<Disk> {
     let status = statvfs(directory)?;
     let bytes = |blocks: u64| blocks.saturating_mul(status.fragment_size());
-    Ok(Disk {
-        total: bytes(status.blocks()),
-        available: bytes(status.blocks_available()),
-    })
+    Ok(Disk { total: bytes(status.blocks()), available: bytes(status.blocks_available()) })
 }
 
 /// Subtracts the part reserved for the system: `kept`, or half of the total on a small machine.
@@ -103,9 +98,7 @@ fn keep(total: u64, kept: u64) -> u64 {
 
 /// Parses the total memory from `/proc/meminfo`, in bytes.
 fn total_memory(meminfo: &str) -> Option<u64> {
-    let line = meminfo
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     Some(kib * KIB)
 }
@@ -116,20 +109,11 @@ fn cgroup_memory() -> Option<u64> {
     let limits = CGROUP_LIMITS.iter().flat_map(|(marker, mount, file)| {
         let groups = groups.lines();
         // In a container, the own group is the root of the mount, whatever its path is.
-        let group = groups
-            .filter_map(|line| Some(line.split_once(marker)?.1))
-            .next()
-            .unwrap_or("");
-        let ancestors: Vec<_> = Path::new(group.trim_start_matches('/'))
-            .ancestors()
-            .collect();
-        ancestors
-            .into_iter()
-            .map(move |group| Path::new(mount).join(group).join(file))
+        let group = groups.filter_map(|line| Some(line.split_once(marker)?.1)).next().unwrap_or("");
+        let ancestors: Vec<_> = Path::new(group.trim_start_matches('/')).ancestors().collect();
+        ancestors.into_iter().map(move |group| Path::new(mount).join(group).join(file))
     });
-    limits
-        .filter_map(|file| parse_limit(&fs::read_to_string(file).ok()?))
-        .min()
+    limits.filter_map(|file| parse_limit(&fs::read_to_string(file).ok()?)).min()
 }
 
 /// Parses a limit. `None`: unlimited, which version 1 writes as a huge number.
@@ -143,13 +127,9 @@ mod tests {
 
     #[test]
     fn part_of_the_memory_is_reserved_for_the_system() {
-        for (total, left) in [
-            (16 * 1024, 15 * 1024),
-            (2048, 1024),
-            (2047, 1023),
-            (1024, 512),
-            (0, 0),
-        ] {
+        for (total, left) in
+            [(16 * 1024, 15 * 1024), (2048, 1024), (2047, 1023), (1024, 512), (0, 0)]
+        {
             assert_eq!(keep(total, MEMORY_KEPT_MIB), left, "{total}");
         }
         assert_eq!(keep(10 * 1024, DISK_KEPT_MIB), 5 * 1024);

@@ -84,17 +84,10 @@ impl MinFreeDisk {
         let inodes = needed(part(disk.total_inodes, INODES_PPM).min(INODES_MAX));
         if free < bytes {
             let needed = bytes;
-            return Some(Shortage::Bytes {
-                free,
-                total,
-                needed,
-            });
+            return Some(Shortage::Bytes { free, total, needed });
         }
         if disk.free_inodes < inodes {
-            return Some(Shortage::Inodes {
-                free: disk.free_inodes,
-                needed: inodes,
-            });
+            return Some(Shortage::Inodes { free: disk.free_inodes, needed: inodes });
         }
         let (kind, error) = disk.error.clone()?;
         Some(Shortage::NotWritable(kind, error))
@@ -143,21 +136,14 @@ impl FullDisk {
 
 /// Returns true for errors because of missing space.
 pub(crate) fn is_full(kind: io::ErrorKind) -> bool {
-    matches!(
-        kind,
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
+    matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 impl fmt::Display for FullDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let directory = self.directory.display();
         match &self.shortage {
-            Shortage::Bytes {
-                free,
-                total,
-                needed,
-            } => {
+            Shortage::Bytes { free, total, needed } => {
                 match *free < EXHAUSTED_BYTES {
                     true => write!(f, "no space is left on the disk with {directory}")?,
                     false => write!(f, "the disk with {directory} is full")?,
@@ -252,21 +238,14 @@ mod tests {
     #[test]
     fn missing_inodes_and_failed_writes_are_reported() {
         let rule = MinFreeDisk::default();
-        let crowded = Disk {
-            total_inodes: 1_000,
-            free_inodes: 49,
-            ..disk(GB, 2 * GB)
-        };
+        let crowded = Disk { total_inodes: 1_000, free_inodes: 49, ..disk(GB, 2 * GB) };
         let full = rule.full_disk(&[disk(GB, GB), crowded], None).unwrap();
         assert!(full.to_string().contains("49 inodes are free"), "{full}");
         for (kind, code) in [
             (io::ErrorKind::QuotaExceeded, "disk-full"),
             (io::ErrorKind::ReadOnlyFilesystem, "disk-not-writable"),
         ] {
-            let broken = Disk {
-                error: Some((kind, "no".to_owned())),
-                ..disk(GB, GB)
-            };
+            let broken = Disk { error: Some((kind, "no".to_owned())), ..disk(GB, GB) };
             let full = rule.full_disk(&[broken], None).unwrap();
             assert_eq!(full.code(), code);
         }

@@ -38,9 +38,7 @@ mod tests {
 
     #[test]
     fn drain_shortens_the_kill_grace_period() {
-        let policy = |seconds| KillPolicy {
-            grace_period: Duration::from_secs(seconds),
-        };
+        let policy = |seconds| KillPolicy { grace_period: Duration::from_secs(seconds) };
         let ten = Some(Duration::from_secs(10));
         assert_eq!(shortened(Some(policy(60)), ten), Some(policy(10)));
         assert_eq!(shortened(None, ten), Some(policy(10)));

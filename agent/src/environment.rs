@@ -44,9 +44,7 @@ impl ExecutorEnvironment<'_> {
     pub(crate) fn variables(&self, base: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         let mut variables = base.clone();
         if let Some(user) = self.user {
-            PERSONAL
-                .iter()
-                .for_each(|name| drop(variables.remove(*name)));
+            PERSONAL.iter().for_each(|name| drop(variables.remove(*name)));
             variables.insert("USER".to_owned(), user.to_owned());
             variables.insert("LOGNAME".to_owned(), user.to_owned());
         }
@@ -89,14 +87,8 @@ impl ExecutorEnvironment<'_> {
             ("MESOS_AGENT_ENDPOINT", address.to_string()),
             ("MESOS_DIRECTORY", sandbox.clone()),
             ("MESOS_SANDBOX", sandbox),
-            (
-                "MESOS_CHECKPOINT",
-                u8::from(self.recovery_timeout.is_some()).to_string(),
-            ),
-            (
-                "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD",
-                types::format_duration(self.grace),
-            ),
+            ("MESOS_CHECKPOINT", u8::from(self.recovery_timeout.is_some()).to_string()),
+            ("MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD", types::format_duration(self.grace)),
             ("MESOS_HTTP_COMMAND_EXECUTOR", "0".to_owned()),
             ("LIBPROCESS_IP", address.ip().to_string()),
             ("LIBPROCESS_PORT", "0".to_owned()),
@@ -105,10 +97,7 @@ impl ExecutorEnvironment<'_> {
             let duration = types::format_duration;
             variables.extend([
                 ("MESOS_RECOVERY_TIMEOUT", duration(timeout)),
-                (
-                    "MESOS_SUBSCRIPTION_BACKOFF_MAX",
-                    duration(SUBSCRIPTION_BACKOFF_MAX),
-                ),
+                ("MESOS_SUBSCRIPTION_BACKOFF_MAX", duration(SUBSCRIPTION_BACKOFF_MAX)),
             ]);
         }
         variables
@@ -179,11 +168,7 @@ mod tests {
             ("MESOS_SUBSCRIPTION_BACKOFF_MAX", "2secs"),
         ];
         for (name, value) in expected {
-            assert_eq!(
-                variables.get(name).map(String::as_str),
-                Some(value),
-                "{name}"
-            );
+            assert_eq!(variables.get(name).map(String::as_str), Some(value), "{name}");
         }
         assert!(!variables.contains_key("HOME"));
     }

@@ -66,14 +66,8 @@ pub(crate) struct Removals {
 
 impl Garbage {
     pub(crate) fn new(delay: Duration, headroom_ppm: u32) -> Garbage {
-        let policy = Policy {
-            delay,
-            headroom_ppm,
-        };
-        Garbage {
-            collector: Collector::new(policy),
-            ..Garbage::default()
-        }
+        let policy = Policy { delay, headroom_ppm };
+        Garbage { collector: Collector::new(policy), ..Garbage::default() }
     }
 
     pub(crate) fn removals(&self) -> Removals {

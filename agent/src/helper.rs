@@ -43,10 +43,9 @@ pub(crate) enum Purpose {
 impl fmt::Display for Helper {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Helper::Fetcher(JobId {
-                number,
-                container_id,
-            }) => write!(f, "{container_id}.{number}{FETCHER}"),
+            Helper::Fetcher(JobId { number, container_id }) => {
+                write!(f, "{container_id}.{number}{FETCHER}")
+            }
             Helper::Provisioner { container_id } => write!(f, "{container_id}{PROVISIONER}"),
         }
     }
@@ -75,13 +74,8 @@ mod tests {
     fn helper_containers_are_recognized_by_id() {
         let container_id = ContainerId::new("0b6e.7").unwrap();
         let helpers = [
-            Helper::Provisioner {
-                container_id: container_id.clone(),
-            },
-            Helper::Fetcher(JobId {
-                number: 12,
-                container_id,
-            }),
+            Helper::Provisioner { container_id: container_id.clone() },
+            Helper::Fetcher(JobId { number: 12, container_id }),
         ];
         for helper in helpers {
             assert_eq!(Helper::of(&helper.to_string()), Some(helper));

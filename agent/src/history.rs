@@ -48,13 +48,9 @@ impl Completed {
 
 impl History {
     pub(crate) fn add(&mut self, id: &FrameworkId, info: &FrameworkInfo, executor: Completed) {
-        let known = self
-            .frameworks
-            .iter()
-            .position(|past| past.framework_id == *id);
-        let mut past = known
-            .and_then(|at| self.frameworks.remove(at))
-            .unwrap_or_else(|| CompletedFramework {
+        let known = self.frameworks.iter().position(|past| past.framework_id == *id);
+        let mut past =
+            known.and_then(|at| self.frameworks.remove(at)).unwrap_or_else(|| CompletedFramework {
                 framework_id: id.clone(),
                 info: info.clone(),
                 executors: VecDeque::new(),
@@ -72,10 +68,7 @@ impl History {
 
     /// Returns the executor of a task, the most recent one if there are several.
     pub(crate) fn executor_of(&self, of: &TaskOf) -> Option<&Completed> {
-        let past = self
-            .frameworks
-            .iter()
-            .find(|past| past.framework_id == of.framework_id)?;
+        let past = self.frameworks.iter().find(|past| past.framework_id == of.framework_id)?;
         let had =
             |executor: &&Completed| executor.tasks.iter().any(|task| task.task_id == of.task_id);
         past.executors.iter().rev().find(had)

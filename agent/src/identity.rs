@@ -29,9 +29,7 @@ impl MachineIds {
         let read = |path: &Path| {
             let text = fs::read_to_string(path).ok()?;
             let text = text.trim().to_lowercase();
-            let is_id = text
-                .chars()
-                .any(|digit| !matches!(digit, '0' | 'f' | ':' | '-'));
+            let is_id = text.chars().any(|digit| !matches!(digit, '0' | 'f' | ':' | '-'));
             is_id.then_some(text)
         };
         let cards = fs::read_dir("/sys/class/net").into_iter().flatten();
@@ -41,9 +39,7 @@ impl MachineIds {
         MachineIds {
             boot,
             hardware: read(Path::new("/sys/class/dmi/id/product_uuid")),
-            network_cards: physical
-                .filter_map(|card| read(&card.join("address")))
-                .collect(),
+            network_cards: physical.filter_map(|card| read(&card.join("address"))).collect(),
         }
     }
 
@@ -87,11 +83,7 @@ pub(crate) struct AgentIdentity {
 
 impl AgentIdentity {
     pub(crate) fn new(instance: u64, here: Home, registered_at: Option<Home>) -> AgentIdentity {
-        AgentIdentity {
-            instance,
-            here,
-            registered_at,
-        }
+        AgentIdentity { instance, here, registered_at }
     }
 
     /// Returns what the master has to know to verify the id of the agent.
@@ -156,10 +148,8 @@ mod tests {
 
     #[test]
     fn claim_names_the_last_registration_until_the_next_one() {
-        let home = |port, machine| Home {
-            address: SocketAddr::from(([10, 0, 0, 1], port)),
-            machine,
-        };
+        let home =
+            |port, machine| Home { address: SocketAddr::from(([10, 0, 0, 1], port)), machine };
         let before = home(5051, machine("b1", "u1", &[]));
         let here = home(5052, machine("b2", "u2", &[]));
         let mut identity = AgentIdentity::new(7, here.clone(), Some(before.clone()));

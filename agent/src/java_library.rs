@@ -16,10 +16,7 @@ pub fn java_library() -> Option<PathBuf> {
 
 fn beside(program: &Path) -> Option<PathBuf> {
     let directory = program.parent()?;
-    let places = [
-        directory.join(NAME),
-        directory.parent()?.join("lib").join(NAME),
-    ];
+    let places = [directory.join(NAME), directory.parent()?.join("lib").join(NAME)];
     places.into_iter().find(|path| path.is_file())
 }
 

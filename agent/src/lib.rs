@@ -190,16 +190,10 @@ pub fn recover(
     store: Store,
 ) -> Result<Pid<Agenting>, AgentError> {
     let begun = Instant::now();
-    let mut info = types::AgentInfo {
-        checkpoint: true,
-        volumes: true,
-        ..options.info(node.address())?
-    };
+    let mut info =
+        types::AgentInfo { checkpoint: true, volumes: true, ..options.info(node.address())? };
     let living = survivors.keys().cloned().collect();
-    options
-        .containerizer
-        .begin(&living)
-        .map_err(AgentError::Containers)?;
+    options.containerizer.begin(&living).map_err(AgentError::Containers)?;
     let mut snapshot = Snapshot::of(&store.load()?);
     for executor in &mut snapshot.executors {
         let id = executor.container_id.as_str();
@@ -209,9 +203,7 @@ pub fn recover(
     let lost = u64::from(store.was_begun_anew());
     if options.strict && !snapshot.damaged.is_empty() {
         let named = snapshot.damaged.iter().take(DAMAGED_NAMED_MAX);
-        return Err(AgentError::Damaged(
-            named.cloned().collect::<Vec<_>>().join(", "),
-        ));
+        return Err(AgentError::Damaged(named.cloned().collect::<Vec<_>>().join(", ")));
     }
     let stored = snapshot.keys();
     let damaged = snapshot.damaged.len();
@@ -323,10 +315,7 @@ fn spawn(
     events: UnboundedReceiver<LauncherEvent>,
     mut past: InitialState,
 ) -> Result<Pid<Agenting>, AgentError> {
-    let options = Options {
-        grants: options.grants.with_own_rules(),
-        ..options
-    };
+    let options = Options { grants: options.grants.with_own_rules(), ..options };
     if let Some(key) = &options.jwt_secret_key {
         past.keys.token = key.bytes().to_vec();
     }
@@ -338,24 +327,15 @@ fn spawn(
         node.daemon().guard_http(guard);
     }
     node.daemon().delegation_key(&past.keys.delegation)?;
-    node.daemon()
-        .confine_delegates(api::authority::hears_executors);
+    node.daemon().confine_delegates(api::authority::hears_executors);
     if !options.authentication.realms.is_empty() && node.security().is_none() {
         node.daemon().confine_local_users();
     }
-    let agent = Agent::new(
-        node.address(),
-        options,
-        (launch, events),
-        requires_token,
-        past,
-    )?;
+    let agent = Agent::new(node.address(), options, (launch, events), requires_token, past)?;
     let agent = node.try_spawn(api::AGENT, agent)?;
     node.daemon().confine_readers(Vec::new());
     node.daemon().set_front(api::AGENT);
-    http::LEFT
-        .iter()
-        .for_each(|page| node.daemon().leave_page(page));
+    http::LEFT.iter().for_each(|page| node.daemon().leave_page(page));
     Ok(agent)
 }
 

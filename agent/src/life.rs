@@ -69,11 +69,7 @@ pub(crate) struct Needs {
 impl Needs {
     /// Placeholder between the admission of a container and the preparation of its launch, which
     /// determines the needs. No step reads it, since both happen while one message is handled.
-    pub(crate) const UNKNOWN: Needs = Needs {
-        files: false,
-        image: false,
-        registration: true,
-    };
+    pub(crate) const UNKNOWN: Needs = Needs { files: false, image: false, registration: true };
 }
 
 /// Current step of a container.
@@ -159,31 +155,19 @@ pub(crate) struct Life {
 impl Life {
     /// Creates the state of a new container.
     pub(crate) fn new(needs: Needs) -> Life {
-        Life {
-            stage: Stage::Recording,
-            needs,
-            registered: false,
-        }
+        Life { stage: Stage::Recording, needs, registered: false }
     }
 
     /// Restores the state of a container of the previous agent.
     pub(crate) fn restored(phase: Phase, has_executor: bool) -> Life {
-        let needs = Needs {
-            files: false,
-            image: false,
-            registration: has_executor,
-        };
+        let needs = Needs { files: false, image: false, registration: has_executor };
         let stage = match phase {
             Phase::Starting => Stage::Registering,
             Phase::Running => Stage::Running,
             Phase::Ending => Stage::Ending(PendingEnd::Process),
             Phase::Gone => Stage::Gone,
         };
-        Life {
-            stage,
-            needs,
-            registered: phase == Phase::Running,
-        }
+        Life { stage, needs, registered: phase == Phase::Running }
     }
 
     /// Returns the phase.
@@ -288,11 +272,7 @@ mod tests {
 
     #[test]
     fn container_names_its_pending_operation() {
-        let mut life = Life::new(Needs {
-            files: true,
-            image: true,
-            registration: false,
-        });
+        let mut life = Life::new(Needs { files: true, image: true, registration: false });
         for (pending, next) in [
             (Some("checkpoint"), Input::Recorded),
             (Some("fetch"), Input::Ready),
@@ -417,11 +397,7 @@ mod tests {
 
     #[test]
     fn launch_runs_only_the_needed_steps() {
-        let mut life = Life::new(Needs {
-            files: true,
-            image: true,
-            registration: true,
-        });
+        let mut life = Life::new(Needs { files: true, image: true, registration: true });
         assert_eq!(life.step(Input::Recorded), Some(Output::Fetch));
         assert_eq!(life.step(Input::Ready), Some(Output::Provision));
         assert_eq!(life.step(Input::Ready), Some(Output::Launch));
@@ -433,11 +409,7 @@ mod tests {
         assert_eq!(life.step(Input::Exited), None);
         assert_eq!(life.phase(), Phase::Gone);
 
-        let mut command = Life::new(Needs {
-            files: false,
-            image: false,
-            registration: false,
-        });
+        let mut command = Life::new(Needs { files: false, image: false, registration: false });
         assert_eq!(command.step(Input::Recorded), Some(Output::Launch));
         assert_eq!(command.step(Input::Started), None);
         assert_eq!(command.phase(), Phase::Running);

@@ -134,10 +134,7 @@ impl Record {
     /// Creates the record of a container that the previous agent has started.
     pub(crate) fn left(sandbox: PathBuf, pid: u32) -> Record {
         let user = Sandbox::at(&sandbox).owner();
-        Record {
-            pid: Some(pid),
-            ..Record::new(sandbox, true, user)
-        }
+        Record { pid: Some(pid), ..Record::new(sandbox, true, user) }
     }
 
     pub(crate) fn has_ended(&self) -> bool {
@@ -238,9 +235,7 @@ impl Nested {
 
     fn subscribe(&mut self, task_id: Option<TaskId>) -> End {
         let awaited = self.awaited.entry(task_id);
-        awaited
-            .or_insert_with(|| watch::Sender::new(None))
-            .subscribe()
+        awaited.or_insert_with(|| watch::Sender::new(None)).subscribe()
     }
 }
 
@@ -269,10 +264,7 @@ mod tests {
         let nested = name("a.b.c");
         assert_eq!((nested.own(), nested.parent()), ("c", Some(name("a.b"))));
         assert_eq!(Name::of_nested("a.b.c").unwrap().outermost(), "a");
-        assert_eq!(
-            (Name::of_nested("a"), Name::of_nested("a..b")),
-            (None, None)
-        );
+        assert_eq!((Name::of_nested("a"), Name::of_nested("a..b")), (None, None));
     }
 
     #[test]

@@ -168,9 +168,7 @@ impl DeviceOptions {
     pub fn models(&self) -> BTreeSet<&str> {
         let offered = self.offered.iter();
         let devices = offered.filter_map(|offered| self.registry.get(&offered.device).ok());
-        devices
-            .filter_map(|device| device.model.as_deref())
-            .collect()
+        devices.filter_map(|device| device.model.as_deref()).collect()
     }
 }
 
@@ -401,12 +399,8 @@ pub fn fill_in_but(
     named: &[ResourceName],
     work_dir: &Path,
 ) -> Result<Resources, AgentError> {
-    let Detected {
-        cpus,
-        mem_mib,
-        disk_mib,
-        ports,
-    } = detect(work_dir).map_err(AgentError::Detect)?;
+    let Detected { cpus, mem_mib, disk_mib, ports } =
+        detect(work_dir).map_err(AgentError::Detect)?;
     let missing =
         |name| !named.contains(&name) && !resources.iter().any(|resource| resource.name == name);
     let (no_cpus, no_mem) = (missing(ResourceName::CPUS), missing(ResourceName::MEM));
@@ -434,13 +428,9 @@ fn boot_id() -> Option<String> {
 }
 
 fn inherited() -> BTreeMap<String, String> {
-    let set = INHERITED
-        .iter()
-        .filter_map(|name| Some((*name, std::env::var(name).ok()?)));
+    let set = INHERITED.iter().filter_map(|name| Some((*name, std::env::var(name).ok()?)));
     let mut variables: BTreeMap<_, _> = set.map(|(name, value)| (name.to_owned(), value)).collect();
-    variables
-        .entry("PATH".to_owned())
-        .or_insert_with(|| PATH_DEFAULT.to_owned());
+    variables.entry("PATH".to_owned()).or_insert_with(|| PATH_DEFAULT.to_owned());
     if !variables.contains_key(JAVA_LIBRARY)
         && let Some(path) = java_library().and_then(|path| path.into_os_string().into_string().ok())
     {

@@ -24,10 +24,8 @@ const DNS_PORT: u16 = 53;
 const PROTOCOLS: [forwarder::Protocol; 2] = [forwarder::Protocol::Tcp, forwarder::Protocol::Udp];
 
 /// Addresses that stand for all addresses of a machine.
-const ALL_ADDRESSES: [IpAddr; 2] = [
-    IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-    IpAddr::V6(Ipv6Addr::UNSPECIFIED),
-];
+const ALL_ADDRESSES: [IpAddr; 2] =
+    [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)];
 
 /// Returns the id of a task for forwarders.
 pub(crate) fn instance_of(of: &TaskOf) -> Arc<str> {
@@ -47,10 +45,7 @@ pub(crate) fn published(routes: &Routes, ip: IpAddr) -> Vec<Published> {
             port: port.published?,
             protocol: protocol_of(port),
             ips: ips.into_iter().collect(),
-            to: Destination::Service {
-                number,
-                port: port.port,
-            },
+            to: Destination::Service { number, port: port.port },
             within: None,
         })
     };
@@ -83,10 +78,7 @@ pub(crate) fn at_names<'a>(
             port: port.port,
             protocol: protocol_of(port),
             ips: vec![ip],
-            to: Destination::Name {
-                number,
-                port: port.port,
-            },
+            to: Destination::Name { number, port: port.port },
             within: within.cloned(),
         };
         let ports = service.info.ports.iter();
@@ -226,9 +218,9 @@ pub(crate) fn report(state: &PortOfMachine) -> Option<PortReport> {
         state: match &state.listening {
             Listening::Here => PortState::Open,
             Listening::Beside => PortState::Beside,
-            Listening::Occupied {
-                program: Some((name, pid)),
-            } => PortState::Closed(format!("used by {name} (process {pid})")),
+            Listening::Occupied { program: Some((name, pid)) } => {
+                PortState::Closed(format!("used by {name} (process {pid})"))
+            }
             Listening::Occupied { program: None } => {
                 PortState::Closed("used by a program of another user".to_owned())
             }
@@ -337,9 +329,7 @@ fn ports(
                 let ips = [Ipv4Addr::LOCALHOST.into(), ip];
                 let ips = ips.into_iter().filter(|ip| !ip.is_unspecified());
                 let ips: BTreeSet<IpAddr> = ips.collect();
-                ips.into_iter()
-                    .map(|ip| SocketAddr::new(ip, port.number))
-                    .collect()
+                ips.into_iter().map(|ip| SocketAddr::new(ip, port.number)).collect()
             }
         };
         let program = Program {
@@ -410,10 +400,7 @@ mod tests {
         assert!(running[0].ready && &*running[0].id == "f/t");
         let addresses = [Ipv4Addr::LOCALHOST.into(), IP].map(|ip| SocketAddr::new(ip, 31_000));
         let addresses = BTreeSet::from(addresses);
-        assert_eq!(
-            running[0].ports[&TCP_80].addresses,
-            addresses.into_iter().collect::<Vec<_>>()
-        );
+        assert_eq!(running[0].ports[&TCP_80].addresses, addresses.into_iter().collect::<Vec<_>>());
         task.state = TaskState::Finished;
         assert!(instances(&task).is_empty());
     }
@@ -423,17 +410,12 @@ mod tests {
         let mut task = task(Labels::new().with(SERVICE, "/web"));
         run(&mut task, None);
         let own = Ipv4Addr::new(10, 88, 0, 2).into();
-        let network = Network {
-            assigned: Some(own),
-            ..Network::default()
-        };
+        let network = Network { assigned: Some(own), ..Network::default() };
         let instances = ReadyTasks::default().instances([(&task, Some(&network))], IP);
         let program = &instances[0].ports[&TCP_80];
         assert_eq!(program.addresses, [SocketAddr::new(own, 80)]);
-        let network = Network {
-            sockets: Some(SocketServer::at("/s".into())),
-            ..Network::default()
-        };
+        let network =
+            Network { sockets: Some(SocketServer::at("/s".into())), ..Network::default() };
         let instances = ReadyTasks::default().instances([(&task, Some(&network))], IP);
         assert_eq!(instances[0].ports[&TCP_80].network, network.sockets);
     }
@@ -463,10 +445,8 @@ mod tests {
         assert_eq!(ips(&network), [all, vec![Ipv4Addr::LOCALHOST.into()]]);
 
         let ports = published_by(&network);
-        let state = |port: &Published, listening| PortOfMachine {
-            published: port.clone(),
-            listening,
-        };
+        let state =
+            |port: &Published, listening| PortOfMachine { published: port.clone(), listening };
         let mut states = vec![state(&ports[0], Listening::Here)];
         assert_eq!(opened(&ports, &states), None);
         states.push(state(&ports[1], Listening::Here));

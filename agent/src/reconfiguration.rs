@@ -54,9 +54,7 @@ pub(crate) fn with_holdings(
         .disk_mib(part(configured.total_disk_mib()));
     match (configured + &shrunk).contains(&needed) {
         true => Ok((configured - &needed) + held),
-        false => Err(Uncovered {
-            missing: (&needed - configured).to_string(),
-        }),
+        false => Err(Uncovered { missing: (&needed - configured).to_string() }),
     }
 }
 
@@ -96,11 +94,7 @@ pub(crate) fn check(
             if there.get(name) < amount {
                 let role = role.map(|role| format!("({role})")).unwrap_or_default();
                 let key = format!("resources: {name}{role}");
-                return blocked(
-                    &key,
-                    format!("at least {amount}"),
-                    there.get(name).to_string(),
-                );
+                return blocked(&key, format!("at least {amount}"), there.get(name).to_string());
             }
         }
     }
@@ -177,21 +171,13 @@ mod tests {
 
     #[test]
     fn host_name_may_follow_the_address() {
-        let named = |hostname: &str| AgentInfo {
-            hostname: hostname.to_owned(),
-            ..agent()
-        };
+        let named = |hostname: &str| AgentInfo { hostname: hostname.to_owned(), ..agent() };
         let renames = |before, now| renames((&named(before), at(1)), (&named(now), at(2)));
         assert!(renames("10.0.0.1", "10.0.0.2"));
         assert!(!renames("host", "host"));
         assert!(!renames("host", "10.0.0.2"));
-        let checked = |now| {
-            check(
-                (&named("10.0.0.1"), at(1)),
-                (&named(now), at(2)),
-                &Resources::new(),
-            )
-        };
+        let checked =
+            |now| check((&named("10.0.0.1"), at(1)), (&named(now), at(2)), &Resources::new());
         assert_eq!(checked("10.0.0.2"), Ok(()));
         assert_eq!(checked("host").unwrap_err().key, "hostname");
     }
@@ -212,10 +198,7 @@ mod tests {
         assert_eq!(ports, "resources: ports");
         assert_eq!(changed(|now| now.hostname = "other".to_owned()), "hostname");
         let used = Resources::new().cpus(2.0);
-        let now = AgentInfo {
-            resources: Resources::new().cpus(1.0),
-            ..agent()
-        };
+        let now = AgentInfo { resources: Resources::new().cpus(1.0), ..agent() };
         let error = check((&agent(), at(1)), (&now, at(1)), &used).unwrap_err();
         let expected =
             "resources: cpus must stay at least 2 while tasks of the agent are running, but is 1: ";

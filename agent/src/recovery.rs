@@ -47,12 +47,7 @@ pub(crate) struct Recovery {
 impl Recovery {
     /// Returns the state without a previous agent.
     pub(crate) fn none(total: Resources) -> Recovery {
-        decide(
-            Snapshot::default(),
-            total,
-            &Survivors::new(),
-            Machine::Running,
-        )
+        decide(Snapshot::default(), total, &Survivors::new(), Machine::Running)
     }
 
     /// Returns whether containers of a previous agent are running.
@@ -68,13 +63,7 @@ pub(crate) fn decide(
     survivors: &Survivors,
     machine: Machine,
 ) -> Recovery {
-    let Snapshot {
-        frameworks,
-        executors,
-        tasks,
-        streams,
-        ..
-    } = snapshot;
+    let Snapshot { frameworks, executors, tasks, streams, .. } = snapshot;
     let state = AgentState::restored(total, frameworks, executors, tasks);
     let mut recovery = Recovery {
         state,
@@ -175,10 +164,7 @@ impl Recovery {
             (Machine::Running, pid, _) => {
                 let sandbox = executor.sandbox.clone();
                 self.orphans.extend(pid.map(|pid| (pid, sandbox)));
-                outcome(
-                    TaskState::Gone,
-                    "The agent was restarted, and what ran under it has gone",
-                )
+                outcome(TaskState::Gone, "The agent was restarted, and what ran under it has gone")
             }
         };
         executor.outcome.get_or_insert(outcome);
@@ -187,11 +173,7 @@ impl Recovery {
 }
 
 fn outcome(state: TaskState, message: &str) -> Outcome {
-    Outcome {
-        state,
-        reason: Reason::AgentRestarted,
-        message: message.to_owned(),
-    }
+    Outcome { state, reason: Reason::AgentRestarted, message: message.to_owned() }
 }
 
 #[cfg(test)]

@@ -73,31 +73,20 @@ pub(crate) enum Due {
 impl Registration {
     pub(crate) fn new(factor: Duration, rng: StdRng) -> Registration {
         let factor_ms = u64::try_from(factor.as_millis()).unwrap_or(PAUSE_MAX_MS);
-        Registration {
-            phase: Phase::Detached,
-            factor_ms: factor_ms.clamp(1, PAUSE_MAX_MS),
-            rng,
-        }
+        Registration { phase: Phase::Detached, factor_ms: factor_ms.clamp(1, PAUSE_MAX_MS), rng }
     }
 
     /// Starts the registration, because a master is known.
     pub(crate) fn attach(&mut self, now_ms: u64) {
-        self.phase = Phase::Registering(Attempts {
-            made: 0,
-            failed: 0,
-            due_ms: now_ms,
-        });
+        self.phase = Phase::Registering(Attempts { made: 0, failed: 0, due_ms: now_ms });
     }
 
     /// Starts a registration with another master, within milliseconds so that not all agents
     /// connect at once. Returns whether the agent was registered with the previous one.
     pub(crate) fn begin_anew(&mut self, now_ms: u64) -> bool {
         let was_registered = self.is_registered();
-        let attempts = Attempts {
-            made: 0,
-            failed: 0,
-            due_ms: now_ms + self.pause(self.factor_ms / QUICK),
-        };
+        let attempts =
+            Attempts { made: 0, failed: 0, due_ms: now_ms + self.pause(self.factor_ms / QUICK) };
         self.phase = match self.phase {
             Phase::Detached | Phase::Registering(_) => Phase::Registering(attempts),
             Phase::Registered { .. } | Phase::Disconnected(_) => Phase::Disconnected(attempts),
@@ -123,11 +112,9 @@ impl Registration {
             Phase::Detached => None,
             Phase::Registering(attempts) | Phase::Disconnected(attempts) => Some(attempts.due_ms),
             Phase::Registered { doubted: true, .. } => None,
-            Phase::Registered {
-                silence_ms,
-                heard_ms,
-                doubted: false,
-            } => Some(heard_ms.saturating_add(silence_ms)),
+            Phase::Registered { silence_ms, heard_ms, doubted: false } => {
+                Some(heard_ms.saturating_add(silence_ms))
+            }
         }
     }
 
@@ -146,16 +133,8 @@ impl Registration {
                 self.phase = Phase::Disconnected(attempts.next(now_ms));
                 Due::Attempt
             }
-            Phase::Registered {
-                silence_ms,
-                heard_ms,
-                ..
-            } => {
-                self.phase = Phase::Registered {
-                    silence_ms,
-                    heard_ms,
-                    doubted: true,
-                };
+            Phase::Registered { silence_ms, heard_ms, .. } => {
+                self.phase = Phase::Registered { silence_ms, heard_ms, doubted: true };
                 Due::Doubt
             }
         }
@@ -169,14 +148,8 @@ impl Registration {
 
     /// Handles a successful registration. The master is given up after a silence of `silence`.
     pub(crate) fn registered(&mut self, silence: Duration, now_ms: u64) {
-        let silence_ms = u64::try_from(silence.as_millis())
-            .unwrap_or(u64::MAX)
-            .max(1);
-        self.phase = Phase::Registered {
-            silence_ms,
-            heard_ms: now_ms,
-            doubted: false,
-        };
+        let silence_ms = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX).max(1);
+        self.phase = Phase::Registered { silence_ms, heard_ms: now_ms, doubted: false };
     }
 
     /// Handles that the master has processed the registration, or cannot be reached. The registration is repeated after
@@ -191,10 +164,7 @@ impl Registration {
 
     /// Notes that a message of the master was handled.
     pub(crate) fn heard(&mut self, now_ms: u64) {
-        if let Phase::Registered {
-            heard_ms, doubted, ..
-        } = &mut self.phase
-        {
+        if let Phase::Registered { heard_ms, doubted, .. } = &mut self.phase {
             (*heard_ms, *doubted) = (now_ms, false);
         }
     }
@@ -206,11 +176,7 @@ impl Registration {
             Phase::Detached => false,
             Phase::Registered { .. } => {
                 let due_ms = now_ms + self.pause(self.factor_ms / QUICK);
-                self.phase = Phase::Disconnected(Attempts {
-                    made: 0,
-                    failed: 0,
-                    due_ms,
-                });
+                self.phase = Phase::Disconnected(Attempts { made: 0, failed: 0, due_ms });
                 true
             }
             Phase::Registering(attempts) => {
@@ -227,11 +193,7 @@ impl Registration {
     fn failed(&mut self, attempts: Attempts, now_ms: u64) -> Attempts {
         let longest_ms = doubled(self.factor_ms.div_ceil(QUICK), attempts.failed);
         let due_ms = attempts.due_ms.min(now_ms + self.pause(longest_ms));
-        Attempts {
-            failed: attempts.failed.saturating_add(1),
-            due_ms,
-            ..attempts
-        }
+        Attempts { failed: attempts.failed.saturating_add(1), due_ms, ..attempts }
     }
 
     fn pause(&mut self, longest_ms: u64) -> u64 {
@@ -242,19 +204,13 @@ impl Registration {
 impl Attempts {
     /// Counts an attempt that begins now.
     fn next(self, now_ms: u64) -> Attempts {
-        Attempts {
-            made: self.made.saturating_add(1),
-            due_ms: now_ms + PROCESSED_MS,
-            ..self
-        }
+        Attempts { made: self.made.saturating_add(1), due_ms: now_ms + PROCESSED_MS, ..self }
     }
 }
 
 /// Returns `pause_ms` doubled `times` times, up to the maximum.
 fn doubled(pause_ms: u64, times: u32) -> u64 {
-    pause_ms
-        .saturating_mul(1 << times.min(32))
-        .min(PAUSE_MAX_MS)
+    pause_ms.saturating_mul(1 << times.min(32)).min(PAUSE_MAX_MS)
 }
 
 #[cfg(test)]
@@ -283,10 +239,7 @@ mod tests {
             registration.processed(now_ms);
             let due_ms = registration.next_due_ms().unwrap();
             let pause_ms = due_ms - now_ms;
-            assert!(
-                longest_ms / 2 <= pause_ms && pause_ms <= longest_ms,
-                "{pause_ms}"
-            );
+            assert!(longest_ms / 2 <= pause_ms && pause_ms <= longest_ms, "{pause_ms}");
             assert_eq!(registration.due(due_ms - 1), Due::Nothing);
             assert_eq!(registration.due(due_ms), Due::Attempt);
             now_ms = due_ms;

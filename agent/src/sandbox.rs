@@ -68,11 +68,7 @@ pub enum SandboxError {
 impl SandboxError {
     fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SandboxError {
         let path = path.to_path_buf();
-        move |source| SandboxError::Io {
-            action,
-            path,
-            source,
-        }
+        move |source| SandboxError::Io { action, path, source }
     }
 }
 
@@ -119,9 +115,7 @@ impl Sandbox {
 
     /// Returns the sandbox in `directory`.
     pub fn at(directory: impl Into<PathBuf>) -> Sandbox {
-        Sandbox {
-            directory: directory.into(),
-        }
+        Sandbox { directory: directory.into() }
     }
 
     /// Finds the last run of an executor on disk, also if an earlier agent started it.
@@ -152,8 +146,7 @@ impl Sandbox {
     pub(crate) fn owner(&self) -> Option<String> {
         let uid = fs::metadata(&self.directory).ok()?.uid();
         let user = User::from_uid(Uid::from_raw(uid)).ok().flatten();
-        user.filter(|user| !user.uid.is_root())
-            .map(|user| user.name)
+        user.filter(|user| !user.uid.is_root()).map(|user| user.name)
     }
 
     /// Creates the directory and its parents, and updates `latest`. Only its owner has access:
@@ -180,12 +173,8 @@ impl Sandbox {
             result => result.map_err(SandboxError::io("create", directory))?,
         }
         if let Some(owner) = owner {
-            chown(
-                directory,
-                Some(owner.uid.as_raw()),
-                Some(owner.gid.as_raw()),
-            )
-            .map_err(SandboxError::io("change the owner of", directory))?;
+            chown(directory, Some(owner.uid.as_raw()), Some(owner.gid.as_raw()))
+                .map_err(SandboxError::io("change the owner of", directory))?;
         }
         Ok(())
     }
@@ -197,19 +186,14 @@ impl Sandbox {
     /// The user does not exist, or the file exists.
     pub fn entrust(&self, secret: &[u8], user: Option<&str>) -> Result<PathBuf, SandboxError> {
         let path = self.directory.join(CREDENTIALS);
-        let made = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&path);
+        let made = File::options().write(true).create_new(true).mode(0o600).open(&path);
         let mut file = made.map_err(SandboxError::io("create", &path))?;
         if let Some(name) = user {
             let owner = find_user(name)?;
             fchown(&file, Some(owner.uid.as_raw()), Some(owner.gid.as_raw()))
                 .map_err(SandboxError::io("change the owner of", &path))?;
         }
-        file.write_all(secret)
-            .map_err(SandboxError::io("write", &path))?;
+        file.write_all(secret).map_err(SandboxError::io("write", &path))?;
         Ok(path)
     }
 
@@ -253,12 +237,7 @@ mod tests {
     use super::*;
 
     fn owner(container: &str) -> Owner<'_> {
-        Owner {
-            agent: "S1",
-            framework: "F1",
-            executor: "e",
-            container,
-        }
+        Owner { agent: "S1", framework: "F1", executor: "e", container }
     }
 
     #[test]
@@ -269,10 +248,7 @@ mod tests {
             sandbox.create(None).unwrap();
             let runs = work.path().join("slaves/S1/frameworks/F1/executors/e/runs");
             assert_eq!(sandbox.directory(), runs.join(container));
-            assert_eq!(
-                fs::read_link(runs.join("latest")).unwrap(),
-                Path::new(container)
-            );
+            assert_eq!(fs::read_link(runs.join("latest")).unwrap(), Path::new(container));
         }
     }
 

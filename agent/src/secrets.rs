@@ -56,10 +56,9 @@ pub(crate) fn add_to_launch(
             container.secrets.extend(files(used, values));
             Ok(())
         }
-        (false, ProcessPlacement::Here | ProcessPlacement::Inside(_)) => Err(format!(
-            "files with secrets require Linux containers: {}",
-            remedy()
-        )),
+        (false, ProcessPlacement::Here | ProcessPlacement::Inside(_)) => {
+            Err(format!("files with secrets require Linux containers: {}", remedy()))
+        }
     }
 }
 
@@ -112,10 +111,7 @@ fn variables<'a>(
 fn files(used: &UsedSecrets, values: &SecretValues) -> Vec<SecretFile> {
     let files = used.files.iter();
     let files = files.filter_map(|(path, name)| {
-        Some(SecretFile {
-            target: path.into(),
-            content: values.get(name)?.as_bytes().to_vec(),
-        })
+        Some(SecretFile { target: path.into(), content: values.get(name)?.as_bytes().to_vec() })
     });
     files.collect()
 }

@@ -76,12 +76,7 @@ impl Names {
         if self.count >= NAMES_MAX || !is_valid(&name) {
             return;
         }
-        if *self
-            .taken
-            .entry(name.to_ascii_lowercase())
-            .or_insert(number)
-            == number
-        {
+        if *self.taken.entry(name.to_ascii_lowercase()).or_insert(number) == number {
             let line = self.lines.entry(number).or_default();
             if !line.contains(&name) {
                 line.push(name);
@@ -102,10 +97,7 @@ pub(crate) fn lines<'a>(
     let mut all: Vec<(Relation, usize, &Service)> = Vec::new();
     for service in services {
         let (groups, _) = groups(&service.info.id);
-        let common = groups
-            .iter()
-            .zip(&own)
-            .take_while(|(one, other)| one == other);
+        let common = groups.iter().zip(&own).take_while(|(one, other)| one == other);
         let relation = relation(service, scopes.get(&service.number), viewer);
         all.push((relation, common.count(), service));
     }
@@ -119,9 +111,7 @@ pub(crate) fn lines<'a>(
             }
             let complete = within(name, &groups, DOMAIN);
             // A group named `role` must not imitate the names of another role.
-            let imitates = complete
-                .to_ascii_lowercase()
-                .ends_with(&format!(".{ROLE_DOMAIN}"));
+            let imitates = complete.to_ascii_lowercase().ends_with(&format!(".{ROLE_DOMAIN}"));
             if !imitates || *relation != Relation::Shared {
                 names.add(complete, service.number);
             }
@@ -132,11 +122,7 @@ pub(crate) fn lines<'a>(
         let Some(scope) = scopes.get(&service.number).filter(|it| !it.role.is_any()) else {
             continue;
         };
-        let path: Vec<&str> = scope
-            .role
-            .components()
-            .chain(groups(&service.info.id).0)
-            .collect();
+        let path: Vec<&str> = scope.role.components().chain(groups(&service.info.id).0).collect();
         for name in &service.info.names {
             names.add(within(name, &path, ROLE_DOMAIN), service.number);
         }
@@ -201,9 +187,7 @@ mod tests {
         let mut lines = text.lines().map(str::split_whitespace);
         lines.find_map(|mut words| {
             let address: Ipv4Addr = words.next()?.parse().ok()?;
-            words
-                .any(|word| word == name)
-                .then(|| address.to_bits() - RANGE.address(0).to_bits())
+            words.any(|word| word == name).then(|| address.to_bits() - RANGE.address(0).to_bits())
         })
     }
 
@@ -231,16 +215,8 @@ mod tests {
             (of("a", "/other"), "db.shop.tepui", Some(2)),
             (of("a", "/other"), "db.tepui", Some(1)),
         ] {
-            let viewer = Viewer {
-                framework_id: &framework,
-                role: &Role::any(),
-                app: Some(own),
-            };
-            assert_eq!(
-                found(&services, Some(viewer), name),
-                number,
-                "{name} in {own}"
-            );
+            let viewer = Viewer { framework_id: &framework, role: &Role::any(), app: Some(own) };
+            assert_eq!(found(&services, Some(viewer), name), number, "{name} in {own}");
         }
         let outside = None;
         assert_eq!(found(&services, outside, "db.blog.tepui"), Some(300));
@@ -259,9 +235,7 @@ mod tests {
             (service(7, "eu", "/web/db", &[]), "shop/eu", true),
         ];
         let scope = |role: &str, is_private| Scope::new(Role::new(role).unwrap(), is_private);
-        let scopes = all
-            .iter()
-            .map(|(it, role, is_private)| (it.number, scope(role, *is_private)));
+        let scopes = all.iter().map(|(it, role, is_private)| (it.number, scope(role, *is_private)));
         let scopes: Scopes = scopes.collect();
         let services = || all.iter().map(|(service, ..)| service);
         for (role, name, number) in [
@@ -295,16 +269,11 @@ mod tests {
 
     #[test]
     fn service_keeps_the_spellings_of_its_name() {
-        let services = [
-            service(1, "a", "/shopdb", &["ShopDB"]),
-            service(2, "a", "/other", &["SHOPDB"]),
-        ];
+        let services =
+            [service(1, "a", "/shopdb", &["ShopDB"]), service(2, "a", "/other", &["SHOPDB"])];
         let role = Role::any();
-        let viewer = Some(Viewer {
-            framework_id: &services[0].framework_id,
-            role: &role,
-            app: None,
-        });
+        let viewer =
+            Some(Viewer { framework_id: &services[0].framework_id, role: &role, app: None });
         for (name, number) in [("shopdb", Some(1)), ("ShopDB", Some(1)), ("SHOPDB", None)] {
             assert_eq!(found(&services, viewer, name), number, "{name}");
         }
@@ -320,15 +289,9 @@ mod tests {
         for framework in ["a", "b", "c"] {
             let framework = FrameworkId::new(framework).unwrap();
             for own in [None, Some("/com/web"), Some("/com/github/web")] {
-                let viewer = Viewer {
-                    framework_id: &framework,
-                    role: &Role::any(),
-                    app: own,
-                };
+                let viewer = Viewer { framework_id: &framework, role: &Role::any(), app: own };
                 let text = lines(&services, &Scopes::new(), Some(viewer), RANGE);
-                let words = text
-                    .lines()
-                    .flat_map(|line| line.split_whitespace().skip(1));
+                let words = text.lines().flat_map(|line| line.split_whitespace().skip(1));
                 let names: Vec<&str> = words.collect();
                 let is_ours = |name: &&str| !name.contains('.') || name.ends_with(".tepui");
                 assert!(names.iter().all(is_ours), "{names:?}");
@@ -342,14 +305,11 @@ mod tests {
 
     #[test]
     fn number_of_names_is_limited() {
-        let services: Vec<Service> = (1..=2_000)
-            .map(|number| service(number, "a", &format!("/s{number}"), &[]))
-            .collect();
+        let services: Vec<Service> =
+            (1..=2_000).map(|number| service(number, "a", &format!("/s{number}"), &[])).collect();
         let text = lines(&services, &Scopes::new(), None, RANGE);
         assert_eq!(
-            text.lines()
-                .flat_map(|line| line.split_whitespace().skip(1))
-                .count(),
+            text.lines().flat_map(|line| line.split_whitespace().skip(1)).count(),
             NAMES_MAX
         );
     }

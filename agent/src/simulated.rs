@@ -126,33 +126,17 @@ impl SimulatedLauncher {
         sandbox: &Path,
     ) -> Result<u32, LaunchError> {
         let start = Start::from_bytes(bytes).map_err(|error| {
-            LaunchError::Refused(format!(
-                "the parameters of the executor are invalid: {error}"
-            ))
+            LaunchError::Refused(format!("the parameters of the executor are invalid: {error}"))
         })?;
-        let Start {
-            agent,
-            framework_id,
-            executor_id,
-            container_id: id,
-            grace,
-            work,
-            ..
-        } = start;
+        let Start { agent, framework_id, executor_id, container_id: id, grace, work, .. } = start;
         let BuiltinTasks::Command(task) = work else {
             let text = "simulations do not support groups of tasks".to_owned();
             return Err(LaunchError::Refused(text));
         };
         self.use_volumes(&task, sandbox)?;
-        let crashing = Crashing {
-            simulation: self.simulation.clone(),
-            container_id: container_id.clone(),
-        };
-        let identity = Identity {
-            framework_id,
-            executor_id,
-            container_id: id,
-        };
+        let crashing =
+            Crashing { simulation: self.simulation.clone(), container_id: container_id.clone() };
+        let identity = Identity { framework_id, executor_id, container_id: id };
         let pretended = SimulatedExecutor {
             crashing,
             run: None,
@@ -173,9 +157,7 @@ impl SimulatedLauncher {
         let number = {
             let mut simulation = lock(&self.simulation);
             simulation.next_pid += 1;
-            simulation
-                .running
-                .insert(container_id.clone(), Running { upid, fate: None });
+            simulation.running.insert(container_id.clone(), Running { upid, fate: None });
             simulation.next_pid
         };
         let (simulation, events) = (self.simulation.clone(), self.events.clone());
@@ -188,11 +170,7 @@ impl SimulatedLauncher {
             };
             let status = running.and_then(|running| running.fate).unwrap_or(natural);
             // The agent may have exited.
-            let _ = events.send(LauncherEvent::Exited {
-                container_id,
-                pid: number,
-                status,
-            });
+            let _ = events.send(LauncherEvent::Exited { container_id, pid: number, status });
         });
         number
     }
@@ -243,20 +221,14 @@ enum Step {
 }
 
 fn steps(line: &str) -> Vec<Step> {
-    line.split(';')
-        .flat_map(|part| part.split("&&"))
-        .map(step)
-        .collect()
+    line.split(';').flat_map(|part| part.split("&&")).map(step).collect()
 }
 
 fn step(text: &str) -> Step {
     let words: Vec<_> = text.split_whitespace().collect();
     match words.as_slice() {
         ["sleep", seconds] => {
-            let seconds = seconds
-                .parse()
-                .ok()
-                .and_then(|s| Duration::try_from_secs_f64(s).ok());
+            let seconds = seconds.parse().ok().and_then(|s| Duration::try_from_secs_f64(s).ok());
             Step::Sleep(seconds.unwrap_or_default())
         }
         ["exit", code] => Step::Exit(code.parse().unwrap_or(2)),
@@ -292,11 +264,7 @@ struct Run {
 
 impl Drop for Run {
     fn drop(&mut self) {
-        (self.watch)(Happening::Ended(
-            &self.framework_id,
-            &self.task_id,
-            self.code,
-        ));
+        (self.watch)(Happening::Ended(&self.framework_id, &self.task_id, self.code));
     }
 }
 
@@ -336,11 +304,7 @@ impl SimulatedExecutor {
         let (task_id, data) = (run.task_id.clone(), std::mem::take(&mut run.data));
         drop(run);
         let message = format!("Command exited with status {code}");
-        let state = if code == 0 {
-            TaskState::Finished
-        } else {
-            TaskState::Failed
-        };
+        let state = if code == 0 { TaskState::Finished } else { TaskState::Failed };
         let mut status = calls.status(&task_id, state);
         status.data = data;
         if code == 0 {
@@ -401,10 +365,7 @@ mod tests {
         let second = Step::Sleep(Duration::from_secs(1));
         assert_eq!(steps("sleep 1"), [second]);
         assert_eq!(steps("sleep 1; exit 3"), [second, Step::Exit(3)]);
-        assert_eq!(
-            steps("sleep 1 && false && crash"),
-            [second, Step::Exit(1), Step::Crash]
-        );
+        assert_eq!(steps("sleep 1 && false && crash"), [second, Step::Exit(1), Step::Crash]);
         assert_eq!(steps("sleep -1"), [Step::Sleep(Duration::ZERO)]);
         assert_eq!(steps(""), [Step::Sleep(Duration::ZERO)]);
     }

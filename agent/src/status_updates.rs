@@ -83,9 +83,7 @@ impl StatusUpdates {
         now_ms: u64,
     ) -> (Taken, Option<Forward>) {
         let stream = self.streams.entry(of.clone()).or_default();
-        let update_id = status
-            .update_id
-            .expect("the caller gives every update an id");
+        let update_id = status.update_id.expect("the caller gives every update an id");
         if stream.seen.contains(&update_id) {
             return (Taken::Duplicate, None);
         }
@@ -104,10 +102,7 @@ impl StatusUpdates {
         stream.ended = status.state.is_terminal();
         stream.pending.push_back(status);
         let first = stream.pending.len() == 1;
-        (
-            Taken::Fresh,
-            first.then(|| self.send(of, RETRY_MIN_MS, now_ms)).flatten(),
-        )
+        (Taken::Fresh, first.then(|| self.send(of, RETRY_MIN_MS, now_ms)).flatten())
     }
 
     /// Restores streams from their records. Nothing is sent until a master is connected.
@@ -122,10 +117,7 @@ impl StatusUpdates {
             };
             (record.of, stream)
         });
-        StatusUpdates {
-            streams: streams.collect(),
-            ..StatusUpdates::default()
-        }
+        StatusUpdates { streams: streams.collect(), ..StatusUpdates::default() }
     }
 
     /// Returns the keys of changed streams, and resets them.
@@ -146,9 +138,7 @@ impl StatusUpdates {
 
     /// Returns whether an update was accepted before, so that it only has to be acknowledged again.
     pub(crate) fn is_known(&self, of: &TaskOf, update_id: UpdateId) -> bool {
-        self.streams
-            .get(of)
-            .is_some_and(|stream| stream.seen.contains(&update_id))
+        self.streams.get(of).is_some_and(|stream| stream.seen.contains(&update_id))
     }
 
     /// Returns whether a task has pending updates.
@@ -174,10 +164,7 @@ impl StatusUpdates {
         }
         if status.state.is_terminal() {
             self.streams.remove(of);
-            return Some(Acknowledged {
-                ended: true,
-                next: None,
-            });
+            return Some(Acknowledged { ended: true, next: None });
         }
         let next = self.send(of, RETRY_MIN_MS, now_ms);
         Some(Acknowledged { ended: false, next })
@@ -208,15 +195,9 @@ impl StatusUpdates {
     pub(crate) fn resume(&mut self, now_ms: u64) -> Vec<Forward> {
         self.pause(); // resets the times for the previous master
         self.sending = true;
-        let waiting = self
-            .streams
-            .iter()
-            .filter(|(_, stream)| !stream.pending.is_empty());
+        let waiting = self.streams.iter().filter(|(_, stream)| !stream.pending.is_empty());
         let waiting: Vec<_> = waiting.map(|(of, _)| of.clone()).collect();
-        waiting
-            .iter()
-            .filter_map(|of| self.send(of, RETRY_MIN_MS, now_ms))
-            .collect()
+        waiting.iter().filter_map(|of| self.send(of, RETRY_MIN_MS, now_ms)).collect()
     }
 
     /// Returns the first pending update of each task of a framework that has reconnected.
@@ -264,11 +245,7 @@ impl StatusUpdates {
             .filter(|(_, stream)| self.sending && stream.ended && stream.pending.len() > 1);
         let ends = streams.filter_map(|(of, stream)| {
             let status = stream.pending.back()?.clone();
-            Some(Forward {
-                framework_id: of.framework_id.clone(),
-                latest: status.state,
-                status,
-            })
+            Some(Forward { framework_id: of.framework_id.clone(), latest: status.state, status })
         });
         ends.collect()
     }
@@ -276,9 +253,8 @@ impl StatusUpdates {
     /// Drops all updates of a framework that has ended.
     pub(crate) fn forget_framework(&mut self, framework_id: &FrameworkId) {
         let streams = std::mem::take(&mut self.streams);
-        let (gone, rest): (BTreeMap<_, _>, BTreeMap<_, _>) = streams
-            .into_iter()
-            .partition(|(of, _)| of.framework_id == *framework_id);
+        let (gone, rest): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            streams.into_iter().partition(|(of, _)| of.framework_id == *framework_id);
         self.streams = rest;
         self.changed.extend(gone.into_keys().map(Key::Stream));
         self.due.retain(|(_, of)| of.framework_id != *framework_id);
@@ -294,11 +270,7 @@ impl StatusUpdates {
         let due_ms = now_ms.saturating_add(pause_ms);
         (stream.pause_ms, stream.due_ms) = (pause_ms, Some(due_ms));
         self.due.insert((due_ms, of.clone()));
-        Some(Forward {
-            framework_id: of.framework_id.clone(),
-            status,
-            latest,
-        })
+        Some(Forward { framework_id: of.framework_id.clone(), status, latest })
     }
 }
 

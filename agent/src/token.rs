@@ -33,10 +33,7 @@ impl ExecutorKeys {
             true => libproc::env::rng().random::<[u8; 32]>().to_vec(),
             false => key,
         };
-        ExecutorKeys {
-            token: or_random(token),
-            delegation: or_random(delegation),
-        }
+        ExecutorKeys { token: or_random(token), delegation: or_random(delegation) }
     }
 }
 
@@ -99,11 +96,7 @@ mod tests {
     use super::*;
 
     fn claims() -> Claims {
-        Claims {
-            fid: "f".into(),
-            eid: "e".into(),
-            cid: "c".into(),
-        }
+        Claims { fid: "f".into(), eid: "e".into(), cid: "c".into() }
     }
 
     #[test]

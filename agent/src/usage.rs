@@ -66,10 +66,7 @@ pub(crate) fn measure(leaders: &BTreeSet<u32>) -> io::Result<BTreeMap<u32, Usage
         Ok(Some(value)) => u64::try_from(value).unwrap_or(1),
         Ok(None) | Err(_) => 1,
     };
-    let (page_bytes, ticks) = (
-        constant(SysconfVar::PAGE_SIZE),
-        constant(SysconfVar::CLK_TCK),
-    );
+    let (page_bytes, ticks) = (constant(SysconfVar::PAGE_SIZE), constant(SysconfVar::CLK_TCK));
     let table = scan()?;
     let own_network = network("self");
     let mut usage = BTreeMap::<u32, Usage>::new();
@@ -102,8 +99,7 @@ fn disk(pid: u32) -> (u64, u64) {
     let text = fs::read_to_string(format!("/proc/{pid}/io")).unwrap_or_default();
     let number = |name| {
         let line = text.lines().find_map(|line| line.strip_prefix(name));
-        line.and_then(|number| number.trim().parse().ok())
-            .unwrap_or(0)
+        line.and_then(|number| number.trim().parse().ok()).unwrap_or(0)
     };
     (number("read_bytes:"), number("write_bytes:"))
 }
@@ -126,17 +122,14 @@ fn sum_of_interfaces(text: &str) -> Traffic {
         let Some((name, numbers)) = line.split_once(':') else {
             continue;
         };
-        let numbers: Vec<u64> = numbers
-            .split_whitespace()
-            .map_while(|number| number.parse().ok())
-            .collect();
+        let numbers: Vec<u64> =
+            numbers.split_whitespace().map_while(|number| number.parse().ok()).collect();
         if name.trim() == "lo" || numbers.len() < 16 {
             continue;
         }
-        for (direction, numbers) in [
-            (&mut sum.received, &numbers[..8]),
-            (&mut sum.sent, &numbers[8..]),
-        ] {
+        for (direction, numbers) in
+            [(&mut sum.received, &numbers[..8]), (&mut sum.sent, &numbers[8..])]
+        {
             direction.bytes += numbers[0];
             direction.packets += numbers[1];
             direction.errors += numbers[2];
@@ -190,14 +183,8 @@ mod tests {
     fn process_name_may_contain_any_character() {
         let stat = "42 (a) S 7 (b) R 1 41 40 0 -1 4194304 9 8 7 6 100 50 20 10 20 0 3 0 999 \
                     123456 77 18446744073709551615";
-        let expected = Line {
-            parent: 1,
-            session: 40,
-            user: 120,
-            system: 60,
-            threads: 3,
-            rss_pages: 77,
-        };
+        let expected =
+            Line { parent: 1, session: 40, user: 120, system: 60, threads: 3, rss_pages: 77 };
         assert_eq!(parse(stat), Some(expected));
         for bad in ["", "42 (a", "42 (a) S", "42 (a) S x 41 40"] {
             assert_eq!(parse(bad), None);
@@ -236,16 +223,10 @@ mod tests {
                 lo: 900 9 9 9 0 0 0 0 900 9 9 9 0 0 0 0\n  \
               eth0: 100 10 3 4 0 0 0 0 200 20 5 6 0 0 0 0\n  \
               eth1:1 1 0 0 0 0 0 0 2 2 0 0 0 0 0 0\n";
-        let direction = |bytes, packets, errors, dropped| Direction {
-            bytes,
-            packets,
-            errors,
-            dropped,
-        };
-        let expected = Traffic {
-            received: direction(101, 11, 3, 4),
-            sent: direction(202, 22, 5, 6),
-        };
+        let direction =
+            |bytes, packets, errors, dropped| Direction { bytes, packets, errors, dropped };
+        let expected =
+            Traffic { received: direction(101, 11, 3, 4), sent: direction(202, 22, 5, 6) };
         assert_eq!(sum_of_interfaces(text), expected);
         assert_eq!(sum_of_interfaces(""), Traffic::default());
     }

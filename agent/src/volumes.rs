@@ -101,10 +101,7 @@ pub fn volume_directories(resources: &Resources, work_dir: &Path) -> BTreeSet<Pa
 impl Volumes {
     /// Returns the volumes of an agent with this work directory.
     pub(crate) fn of(work_dir: &Path) -> Volumes {
-        Volumes {
-            work_dir: work_dir.to_owned(),
-            undeleted: Undeleted::default(),
-        }
+        Volumes { work_dir: work_dir.to_owned(), undeleted: Undeleted::default() }
     }
 
     /// Returns the directory with all volumes on the disk of a resource.
@@ -139,9 +136,8 @@ impl Volumes {
         holding: &Holding,
         user: Option<&str>,
     ) -> Result<Option<PathBuf>, VolumeError> {
-        let Some((volume, directory)) = holding
-            .volume()
-            .and_then(|volume| Some((volume, self.directory(volume)?)))
+        let Some((volume, directory)) =
+            holding.volume().and_then(|volume| Some((volume, self.directory(volume)?)))
         else {
             return Ok(None);
         };
@@ -164,10 +160,8 @@ impl Volumes {
         let roles = volumes.join("roles");
         for above in [&*volumes, &roles, directory.parent().unwrap_or(&roles)] {
             let open = fs::Permissions::from_mode(0o755);
-            fs::set_permissions(above, open).map_err(|source| VolumeError::Make {
-                id: id.clone(),
-                source,
-            })?;
+            fs::set_permissions(above, open)
+                .map_err(|source| VolumeError::Make { id: id.clone(), source })?;
         }
         limit(volume, &directory);
         Ok(Some(directory))
@@ -195,10 +189,7 @@ impl Volumes {
         if let Some(directory) = label.parent() {
             fs::create_dir_all(directory)?;
         }
-        let made = Holding {
-            files: VolumeFiles::Present(None),
-            ..holding.clone()
-        };
+        let made = Holding { files: VolumeFiles::Present(None), ..holding.clone() };
         fs::write(label, serde_json::to_vec_pretty(&made)?)
     }
 
@@ -257,12 +248,7 @@ impl Volumes {
             undeleted.all().insert(from, error.to_string());
             return Err(error);
         }
-        Ok(Some(Discarded {
-            from,
-            to,
-            label,
-            undeleted,
-        }))
+        Ok(Some(Discarded { from, to, label, undeleted }))
     }
 
     /// Returns the directories of volumes that still exist because their deletion failed, with the reasons.
@@ -393,20 +379,11 @@ mod tests {
         let mut data = holding("data");
         assert_eq!(volumes.examine(&data), VolumeFiles::Unused);
         let directory = volumes.prepare(&data, None).unwrap().unwrap();
-        assert_eq!(
-            directory,
-            work_dir.path().join("volumes/roles/shop db/data")
-        );
+        assert_eq!(directory, work_dir.path().join("volumes/roles/shop db/data"));
         fs::write(directory.join("file"), "content").unwrap();
         data.files = VolumeFiles::Present(None);
-        assert_eq!(
-            volumes.prepare(&data, None).unwrap(),
-            Some(directory.clone())
-        );
-        assert!(matches!(
-            volumes.examine(&data),
-            VolumeFiles::Present(Some(_))
-        ));
+        assert_eq!(volumes.prepare(&data, None).unwrap(), Some(directory.clone()));
+        assert!(matches!(volumes.examine(&data), VolumeFiles::Present(Some(_))));
         let elsewhere = work_dir.path().join("elsewhere");
         fs::rename(&directory, &elsewhere).unwrap();
         assert_eq!(volumes.examine(&data), VolumeFiles::Missing);
@@ -431,11 +408,7 @@ mod tests {
             let discarded = volumes.discard(holding.volume().unwrap(), number);
             discarded.unwrap().unwrap()
         };
-        let (deleted, _, _) = (
-            discard(&all[2], 1),
-            discard(&all[0], 2),
-            discard(&all[1], 3),
-        );
+        let (deleted, _, _) = (discard(&all[2], 1), discard(&all[0], 2), discard(&all[1], 3));
         assert!(directories.iter().all(|directory| !directory.exists()));
         deleted.remove_label();
         deleted.delete();
@@ -443,10 +416,7 @@ mod tests {
         let left = |trash: &Path| fs::read_dir(trash).unwrap().count();
         assert_eq!(left(&trash), 2, "only those of the others");
         // The agent exits before it has recorded the removal of the first one.
-        let kept = Holding {
-            files: VolumeFiles::Present(None),
-            ..all[0].clone()
-        };
+        let kept = Holding { files: VolumeFiles::Present(None), ..all[0].clone() };
         volumes.empty_trash(&[kept], &Resources::new());
         assert!(directories[0].join("file").exists() && !directories[1].exists());
         assert_eq!(volumes.labelled().len(), 1);
@@ -490,20 +460,14 @@ mod tests {
         let discarded = volumes.discard(path.volume().unwrap(), 1).unwrap();
         assert!(disk.path().join("volumes/trash").exists());
         drop(discarded);
-        let used = Holding {
-            files: VolumeFiles::Present(None),
-            ..path.clone()
-        };
+        let used = Holding { files: VolumeFiles::Present(None), ..path.clone() };
         volumes.empty_trash(std::slice::from_ref(&used), &used.resources);
         assert!(directory.exists(), "its removal was not recorded");
         // A disk that is not mounted never gets files.
         let mount = on(DiskSourceKind::Mount, disk.path());
         let missing = volumes.prepare(&mount, None).unwrap_err().to_string();
         assert!(missing.contains("is missing: mount it at"), "{missing}");
-        let used = Holding {
-            files: VolumeFiles::Present(None),
-            ..mount
-        };
+        let used = Holding { files: VolumeFiles::Present(None), ..mount };
         assert_eq!(volumes.examine(&used), VolumeFiles::Missing);
         let proc = on(DiskSourceKind::Mount, Path::new("/proc"));
         assert_eq!(volumes.missing_disk(proc.volume().unwrap()), None);

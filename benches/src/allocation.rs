@@ -71,10 +71,7 @@ pub fn run(args: &Args) -> io::Result<()> {
     let flags = args;
     let mut lines = Vec::new();
     let size = |agents: usize, frameworks: usize| {
-        (
-            flags.agents.unwrap_or(agents).max(1),
-            flags.frameworks.unwrap_or(frameworks).max(1),
-        )
+        (flags.agents.unwrap_or(agents).max(1), flags.frameworks.unwrap_or(frameworks).max(1))
     };
     for _ in 0..flags.repeat.max(1) {
         suppress_offers(size(10_000, 1_000), &mut lines);
@@ -87,11 +84,7 @@ pub fn run(args: &Args) -> io::Result<()> {
         quotas::sort_clients(size(10_000, 1_000), &mut lines);
         quotas::calculate((10_000, 100), &mut lines);
     }
-    if flags.json {
-        print_json(&lines)
-    } else {
-        print_table(&lines)
-    }
+    if flags.json { print_json(&lines) } else { print_table(&lines) }
 }
 
 /// Before each cycle another fifth of the frameworks is suppressed, and all offers are returned
@@ -104,12 +97,7 @@ fn suppress_offers((agents, frameworks): (usize, usize), lines: &mut Vec<Line>) 
     let (took, ()) = time(|| add_agents(&mut allocator, agents, &ids, &total, &used));
     record("add agents", took, 0, "");
     let (took, mut round) = time(|| allocator.allocate_all(0));
-    record(
-        "round, none suppressed",
-        took,
-        round.len(),
-        "355-441 (10000x1000)",
-    );
+    record("round, none suppressed", took, round.len(), "355-441 (10000x1000)");
     let per_cycle = frameworks.div_ceil(SUPPRESS_CYCLES);
     let cycles = ids.chunks(per_cycle);
     let last = cycles.len() - 1;
@@ -121,12 +109,7 @@ fn suppress_offers((agents, frameworks): (usize, usize), lines: &mut Vec<Line>) 
         record("recover all", took, round.len(), "");
         let (took, offered) = time(|| allocator.allocate_all(0));
         if cycle == last {
-            record(
-                "round, all suppressed",
-                took,
-                offered.len(),
-                "54 (10000x1000)",
-            );
+            record("round, all suppressed", took, offered.len(), "54 (10000x1000)");
         } else {
             record("round", took, offered.len(), "355-441 (10000x1000)");
         }
@@ -177,11 +160,7 @@ fn add_and_update((agents, frameworks): (usize, usize), lines: &mut Vec<Line>) {
     record("add agents, with rounds", took, offers, "650 (10000x200)");
     let mut more = total;
     let cpus = Resource::scalar(ResourceName::CPUS, Scalar::from_units(10));
-    more.insert(Resource {
-        revocable: true,
-        ..cpus
-    })
-    .expect("cpus may be revocable");
+    more.insert(Resource { revocable: true, ..cpus }).expect("cpus may be revocable");
     let ids: Vec<AgentId> = (0..agents).map(agent_id).collect();
     let (took, offers) = time(|| {
         let mut offers = 0;
@@ -193,12 +172,7 @@ fn add_and_update((agents, frameworks): (usize, usize), lines: &mut Vec<Line>) {
         }
         offers
     });
-    record(
-        "update agents, with rounds",
-        took,
-        offers,
-        "409 (10000x200)",
-    );
+    record("update agents, with rounds", took, offers, "409 (10000x200)");
 }
 
 /// Whether frameworks say what they need.
@@ -239,14 +213,7 @@ fn multi_framework((agents, frameworks): (usize, usize), demand: Demand, lines: 
     let waiting = ids.into_iter().enumerate().map(|(number, id)| {
         let (tasks, per_offer, need) = kind(number);
         let need = parse(need);
-        (
-            id,
-            Waiting {
-                tasks,
-                per_offer,
-                need,
-            },
-        )
+        (id, Waiting { tasks, per_offer, need })
     });
     let mut waiting: BTreeMap<FrameworkId, Waiting> = waiting.collect();
     if demand == Demand::Requested {
@@ -260,15 +227,11 @@ fn multi_framework((agents, frameworks): (usize, usize), demand: Demand, lines: 
         while waiting.values().any(|waiting| waiting.tasks > 0) {
             let round = allocator.allocate_all(0);
             (rounds, offers) = (rounds + 1, offers + round.len());
-            round
-                .into_iter()
-                .for_each(|offer| answer(&mut allocator, &mut waiting, offer));
+            round.into_iter().for_each(|offer| answer(&mut allocator, &mut waiting, offer));
         }
     });
     recorder(BENCHMARK, agents, frameworks, lines)(step, took, offers, "");
-    let line = lines
-        .iter_mut()
-        .find(|line| (line.benchmark, line.step) == (BENCHMARK, step));
+    let line = lines.iter_mut().find(|line| (line.benchmark, line.step) == (BENCHMARK, step));
     line.expect("it was recorded").rounds = rounds;
 }
 
@@ -278,9 +241,7 @@ fn answer(
     waiting: &mut BTreeMap<FrameworkId, Waiting>,
     offer: Allocation,
 ) {
-    let waiting = waiting
-        .get_mut(&offer.framework)
-        .expect("frameworks are not removed");
+    let waiting = waiting.get_mut(&offer.framework).expect("frameworks are not removed");
     let per_offer = match &offer.request {
         Some(tasks) => tasks.count, // only room for these was offered
         None => waiting.per_offer,
@@ -295,11 +256,7 @@ fn answer(
     let filters = Filters::NONE;
     let command = match launched {
         0 => Command::DeclineOffer(rest, filters),
-        _ => Command::UseOffer {
-            rest,
-            launched,
-            filters,
-        },
+        _ => Command::UseOffer { rest, launched, filters },
     };
     allocator.apply(command, 0);
 }
@@ -315,10 +272,7 @@ fn add_frameworks(
     for id in &ids {
         let capabilities = capabilities.iter().copied().collect();
         let entry = FrameworkEntry::new(id.clone(), [Role::any()]);
-        allocator.add_framework(FrameworkEntry {
-            capabilities,
-            ..entry
-        });
+        allocator.add_framework(FrameworkEntry { capabilities, ..entry });
     }
     ids
 }
@@ -338,10 +292,7 @@ fn add_agents(
 fn agent(i: usize, frameworks: &[FrameworkId], total: &Resources, used: &Resources) -> AgentEntry {
     let by_role = BTreeMap::from([(Role::any(), used.clone())]);
     let used = BTreeMap::from([(frameworks[i % frameworks.len()].clone(), by_role)]);
-    AgentEntry {
-        used,
-        ..AgentEntry::new(agent_id(i), total.clone())
-    }
+    AgentEntry { used, ..AgentEntry::new(agent_id(i), total.clone()) }
 }
 
 fn agent_id(i: usize) -> AgentId {
@@ -350,15 +301,9 @@ fn agent_id(i: usize) -> AgentId {
 
 /// Returns the resources of an agent with 1,000 ports, of which 16 ranges are in use.
 fn busy_agent(used: &str) -> (Resources, Resources) {
-    let ranges = (0..16u64).map(|i| Range {
-        begin: 31_000 + i * 60,
-        end: 31_030 + i * 60,
-    });
+    let ranges = (0..16u64).map(|i| Range { begin: 31_000 + i * 60, end: 31_030 + i * 60 });
     let ports = Ranges::try_from(ranges.collect::<Vec<_>>()).expect("valid ranges");
-    (
-        parse("cpus:24;mem:4096;disk:4096;ports:[31000-32000]"),
-        parse(used).ports(ports),
-    )
+    (parse("cpus:24;mem:4096;disk:4096;ports:[31000-32000]"), parse(used).ports(ports))
 }
 
 fn parse(text: &str) -> Resources {
@@ -366,14 +311,7 @@ fn parse(text: &str) -> Resources {
 }
 
 fn recover(allocator: &mut Allocator, round: &[Allocation], filters: Option<Filters>, now_ms: u64) {
-    for Allocation {
-        framework,
-        role,
-        agent,
-        resources,
-        ..
-    } in round
-    {
+    for Allocation { framework, role, agent, resources, .. } in round {
         allocator.recover(framework, agent, role, resources, filters, now_ms);
     }
 }
@@ -392,9 +330,7 @@ fn recorder(
     lines: &mut Vec<Line>,
 ) -> impl FnMut(&'static str, Duration, usize, &'static str) {
     move |step, took, offers, mesos| {
-        let found = lines
-            .iter()
-            .position(|line| line.benchmark == benchmark && line.step == step);
+        let found = lines.iter().position(|line| line.benchmark == benchmark && line.step == step);
         let i = found.unwrap_or_else(|| {
             let times_ns = Histogram::new_with_max(MAX_NS, 3).expect("valid bounds");
             lines.push(Line {

@@ -140,14 +140,7 @@ async fn measure(timetable: &Scheduler, args: &Args) -> anyhow::Result<Report> {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = |quantile| self.late.at(quantile) as f64 / 1e6;
-        let Report {
-            schedules,
-            runs,
-            runs_per_second,
-            missed,
-            limit_ms,
-            ..
-        } = self;
+        let Report { schedules, runs, runs_per_second, missed, limit_ms, .. } = self;
         writeln!(
             f,
             "{schedules} schedules, {runs} runs, {runs_per_second:.0} per second, {missed} missed"

@@ -30,11 +30,7 @@ impl Scheduler {
             bail!("the {kind} scheduler did not start: {:?}", child.wait()?);
         };
         let address = address.to_owned();
-        Ok(Scheduler {
-            child,
-            address,
-            state,
-        })
+        Ok(Scheduler { child, address, state })
     }
 }
 

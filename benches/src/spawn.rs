@@ -143,22 +143,14 @@ async fn until(
         }
         anyhow::Ok(())
     });
-    waited
-        .await
-        .with_context(|| format!("timed out waiting until {what}"))?
+    waited.await.with_context(|| format!("timed out waiting until {what}"))?
 }
 
 fn print(args: &Args, report: &Report) -> anyhow::Result<()> {
     if args.json {
         return Ok(output::line(serde_json::to_string_pretty(report)?)?);
     }
-    let Report {
-        actors,
-        hosts,
-        spawn_seconds,
-        slowest_seconds,
-        ask_seconds,
-    } = report;
+    let Report { actors, hosts, spawn_seconds, slowest_seconds, ask_seconds } = report;
     output::line(format_args!(
         "{actors} actors over {hosts} hosts run after {spawn_seconds:.3} s, {slowest_seconds:.3} s at \
          worst (limit 1 s for 10,000 over 3)\n\

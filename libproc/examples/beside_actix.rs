@@ -114,21 +114,12 @@ fn main() -> std::io::Result<()> {
         let node = Node::bind("127.0.0.1:0").await?;
         let display = Display { shown: 0 }.start();
         let tenths = 200;
-        let thermometer = node.spawn(
-            "thermometer",
-            Thermometer {
-                tenths,
-                display: display.clone(),
-            },
-        );
+        let thermometer =
+            node.spawn("thermometer", Thermometer { tenths, display: display.clone() });
         for by in [5, -12] {
             node.tell(&thermometer, Warm { by });
         }
-        let heat = Heat {
-            node: node.clone(),
-            thermometer,
-            by: 30,
-        };
+        let heat = Heat { node: node.clone(), thermometer, by: 30 };
         display.send(heat).await.map_err(std::io::Error::other)?;
         let shown = display.send(Shown).await.map_err(std::io::Error::other)?;
         println!("{shown} values were shown");

@@ -55,28 +55,19 @@ async fn deposit(world: World, careful: bool) -> u64 {
     let mut balance = 0;
     for number in 1..=3 {
         if number == 2 {
-            println!(
-                "{:>6.1} s  the way back from the bank is cut",
-                seconds(&world)
-            );
+            println!("{:>6.1} s  the way back from the bank is cut", seconds(&world));
             world.partition_one_way("bank", "client");
         }
         loop {
             let deposit = Deposit { number, amount: 10 };
             match node.ask(&bank, deposit).await {
                 Ok(answer) => {
-                    println!(
-                        "{:>6.1} s  deposit {number}: balance {answer}",
-                        seconds(&world)
-                    );
+                    println!("{:>6.1} s  deposit {number}: balance {answer}", seconds(&world));
                     balance = answer;
                     break;
                 }
                 Err(error) => {
-                    println!(
-                        "{:>6.1} s  deposit {number}: {error}; again",
-                        seconds(&world)
-                    );
+                    println!("{:>6.1} s  deposit {number}: {error}; again", seconds(&world));
                     world.repair("bank", "client");
                 }
             }

@@ -111,10 +111,7 @@ async fn add_up() -> std::io::Result<()> {
         println!("{adder} adds {area:.12}");
         pi += area;
     }
-    println!(
-        "{} processes on {NODES} nodes say that pi is {pi:.10}",
-        adders.len()
-    );
+    println!("{} processes on {NODES} nodes say that pi is {pi:.10}", adders.len());
     node.shutdown().await;
     for mut child in children {
         drop(child.stdin.take());

@@ -131,10 +131,8 @@ async fn serve() -> std::io::Result<()> {
 
 /// Starts the server and reads the address that it prints.
 fn start_server() -> std::io::Result<(Child, Pid<Storing>)> {
-    let mut server = Command::new(std::env::current_exe()?)
-        .arg("serve")
-        .stdout(Stdio::piped())
-        .spawn()?;
+    let mut server =
+        Command::new(std::env::current_exe()?).arg("serve").stdout(Stdio::piped()).spawn()?;
     let output = server.stdout.take();
     let output = output.ok_or_else(|| std::io::Error::other("the server has no output"))?;
     let mut line = String::new();
@@ -155,12 +153,7 @@ async fn talk() -> std::io::Result<()> {
     let (mut server, store) = start_server()?;
     println!("client: the store runs in process {}", server.id());
     let node = Node::bind("127.0.0.1:0").await?;
-    let watcher = node.spawn(
-        "watcher",
-        Watcher {
-            store: store.clone(),
-        },
-    );
+    let watcher = node.spawn("watcher", Watcher { store: store.clone() });
     let watching = node.exit_of(&watcher);
     // Addresses can be sent in messages.
     let keys = node.ask(&store, Watch { watcher }).await;

@@ -71,12 +71,7 @@ fn main() -> std::io::Result<()> {
         here.members_when(|members| members.len() == 2).await;
 
         let workers = start_workers(&here)?;
-        let start = |limit| {
-            (
-                limit,
-                tokio::spawn(count(here.clone(), workers.clone(), limit)),
-            )
-        };
+        let start = |limit| (limit, tokio::spawn(count(here.clone(), workers.clone(), limit)));
         let jobs: Vec<_> = (1000..=1010).map(start).collect();
         for (limit, job) in jobs {
             println!("there are {} primes below {limit}", job.await??);

@@ -1,9 +1,5 @@
 //! A node for fuzzing, and the checks after each connection to it.
-#![allow(
-    missing_docs,
-    unreachable_pub,
-    reason = "shared by a test and a fuzz target"
-)]
+#![allow(missing_docs, unreachable_pub, reason = "shared by a test and a fuzz target")]
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -107,12 +103,7 @@ pub fn hello(address: SocketAddr, incarnation: u64) -> Vec<u8> {
         incarnation: u64,
         to: SocketAddr,
     }
-    let hello = Hello {
-        version: 2,
-        address,
-        incarnation,
-        to: HERE,
-    };
+    let hello = Hello { version: 2, address, incarnation, to: HERE };
     let body = rmp_serde::to_vec_named(&hello).expect("encoding succeeds");
     [&(body.len() as u32).to_le_bytes()[..], &body].concat()
 }
@@ -149,10 +140,7 @@ pub async fn converse(node: &Node, subject: &Pid<Fuzzed>, bytes: &[u8], piece: u
         check_frames(&heard);
     }
     let total = node.ask(subject, Add { by: 0 }).await;
-    assert!(
-        total.is_ok(),
-        "the process lives, and is not full: {total:?}"
-    );
+    assert!(total.is_ok(), "the process lives, and is not full: {total:?}");
 }
 
 /// Checks that the node sent a greeting followed by valid frames.
@@ -165,10 +153,7 @@ fn check_frames(heard: &[u8]) {
             return; // the last frame is incomplete
         };
         let kind = body.first().copied().unwrap_or(0);
-        assert!(
-            greeting || (1..=15).contains(&kind),
-            "a frame of the kind {kind}"
-        );
+        assert!(greeting || (1..=15).contains(&kind), "a frame of the kind {kind}");
         greeting = false;
         rest = &after[length..];
     }

@@ -73,10 +73,7 @@ impl Node {
         id: &str,
         actor: Addr<A>,
     ) -> Result<Pid<P>, SpawnError> {
-        let adapter = Adapter {
-            actor: actor.clone(),
-            speaks: PhantomData::<fn() -> P>,
-        };
+        let adapter = Adapter { actor: actor.clone(), speaks: PhantomData::<fn() -> P> };
         let upid = self.install(Some(id), P::KIND, None, |_| adapter)?;
         let (node, address) = (self.clone(), upid.clone());
         self.on_worker(move || {

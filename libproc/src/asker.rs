@@ -45,15 +45,9 @@ pub(crate) enum Asker {
     /// [`Node::deliver`].
     Receipt(oneshot::Sender<Outcome>),
     /// An `async` handler. Its process handles nothing else until there is an answer.
-    Handler {
-        sender: oneshot::Sender<Outcome>,
-        wait: WaitId,
-    },
+    Handler { sender: oneshot::Sender<Outcome>, wait: WaitId },
     /// An `async` handler that only waits until the message is handled.
-    HandlerReceipt {
-        sender: oneshot::Sender<Outcome>,
-        wait: WaitId,
-    },
+    HandlerReceipt { sender: oneshot::Sender<Outcome>, wait: WaitId },
     /// A process or task on another node.
     Peer(PeerReply),
     /// A process of the same node that was compiled with another version of the protocol.
@@ -221,11 +215,7 @@ pub struct Owed {
 
 impl Owed {
     pub(crate) fn new(node: Node, reply: ReplyTo) -> Owed {
-        Owed {
-            node,
-            reply: Some(reply),
-            is_awaited: false,
-        }
+        Owed { node, reply: Some(reply), is_awaited: false }
     }
 
     /// Like [`new`](Owed::new), for an answer that a draining node waits for.

@@ -54,9 +54,7 @@ impl Daemon<'_> {
     /// If the label is longer than 255 bytes, or the credentials of this node are themselves
     /// delegated.
     pub fn delegate(&self, label: &str) -> Result<Delegation, SecurityError> {
-        self.0
-            .delegations()
-            .delegate(self.0.security(), self.0.address(), label)
+        self.0.delegations().delegate(self.0.security(), self.0.address(), label)
     }
 
     /// Sets the key from which [delegated](Daemon::delegate) credentials are derived, so that they
@@ -194,11 +192,7 @@ impl NodeBuilder {
         let listener = listen_at(&address).await?;
         let bound = listener.local_addr()?;
         let address = self.advertise.unwrap_or_else(|| reachable(bound));
-        let mut inner = Inner::new(
-            address,
-            u64::from_ne_bytes(env::secure_random()),
-            self.limits,
-        );
+        let mut inner = Inner::new(address, u64::from_ne_bytes(env::secure_random()), self.limits);
         inner.security = self.security;
         inner.local_users = self.local_users;
         inner.pending_connections = PendingConnections::new(self.pending_connections);

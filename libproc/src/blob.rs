@@ -56,10 +56,7 @@ impl Blob {
     fn short(bytes: &[u8]) -> Blob {
         let mut copy = [0; COPIED];
         copy[..bytes.len()].copy_from_slice(bytes);
-        Blob {
-            buffer: Some(Arc::new(Buffer::Short(copy))),
-            place: bytes.len() as u64,
-        }
+        Blob { buffer: Some(Arc::new(Buffer::Short(copy))), place: bytes.len() as u64 }
     }
 
     fn range(&self) -> std::ops::Range<usize> {
@@ -211,10 +208,7 @@ pub(crate) fn share(arrived: &Bytes) -> impl Drop + use<> {
             ARRIVED.take();
         }
     }
-    ARRIVED.set(Arrived {
-        bytes: arrived.clone(),
-        buffer: None,
-    });
+    ARRIVED.set(Arrived { bytes: arrived.clone(), buffer: None });
     Shared
 }
 
@@ -234,10 +228,7 @@ fn part(bytes: &[u8]) -> Blob {
             return Blob::from(bytes.to_vec());
         }
         let buffer = buffer.get_or_insert_with(|| Arc::new(Buffer::Read(all.clone())));
-        Blob {
-            buffer: Some(buffer.clone()),
-            place: (start as u64) << 32 | bytes.len() as u64,
-        }
+        Blob { buffer: Some(buffer.clone()), place: (start as u64) << 32 | bytes.len() as u64 }
     })
 }
 
@@ -275,10 +266,7 @@ mod tests {
         assert_eq!(*blob, bytes);
         assert_eq!(rmp_serde::to_vec(&blob).expect("encoding succeeds"), body);
         let text = serde_json::to_string(&blob).expect("encoding succeeds");
-        assert_eq!(
-            serde_json::from_str::<Blob>(&text).expect("decoding succeeds"),
-            blob
-        );
+        assert_eq!(serde_json::from_str::<Blob>(&text).expect("decoding succeeds"), blob);
         assert!(serde_json::from_str::<Blob>("[256]").is_err());
     }
 }

@@ -357,12 +357,7 @@ mod tests {
 
     #[test]
     fn deep_nesting_is_rejected_without_stack_overflow() {
-        let openings: [&[u8]; 4] = [
-            &[0x91],
-            &[0x81, 0xa2, b'I', b'n'],
-            &[0xdc, 0, 1],
-            &[0x92, 1],
-        ];
+        let openings: [&[u8]; 4] = [&[0x91], &[0x81, 0xa2, b'I', b'n'], &[0xdc, 0, 1], &[0x92, 1]];
         for opening in openings {
             let body = opening.repeat(100_000);
             assert!(decode::<Nest>(&body).is_err());
@@ -497,11 +492,7 @@ mod tests {
         let found = |body: &[u8]| decode::<Renamed>(body).ok();
         assert_eq!(found(&[0x92, 1, 2]), renamed(1, 2));
         assert_eq!(found(&[0x91, 1]), renamed(1, 0), "of an older version");
-        assert_eq!(
-            found(&[0x95, 1, 2, 3, 4, 5]),
-            renamed(1, 2),
-            "of a later one"
-        );
+        assert_eq!(found(&[0x95, 1, 2, 3, 4, 5]), renamed(1, 2), "of a later one");
         assert_eq!(found(&[0x90]), None);
         let time = std::time::Duration::new(7, 8);
         let body = rmp_serde::to_vec(&time).expect("encoding succeeds");
@@ -528,10 +519,7 @@ mod tests {
     fn wrong_type_is_rejected_with_expected_type() {
         let body = rmp_serde::to_vec(&"text").expect("encoding succeeds");
         let error = decode::<u64>(&body).expect_err("a string is not a number");
-        assert_eq!(
-            error.to_string(),
-            "invalid type: string \"text\", expected u64"
-        );
+        assert_eq!(error.to_string(), "invalid type: string \"text\", expected u64");
         assert!(decode::<Vec<u8>>(&[0xc1]).is_err());
         assert!(decode::<(u8, u8)>(&[0x93, 1, 2, 3]).is_err());
     }

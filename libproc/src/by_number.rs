@@ -56,12 +56,7 @@ mod tests {
             // A map selects a place by the lowest bits, and compares the highest seven first.
             let places: HashSet<u64> = hashes().map(|hash| hash % 256).collect();
             let marks: HashSet<u64> = hashes().map(|hash| hash >> 57).collect();
-            assert!(
-                places.len() > 80 && marks.len() > 64,
-                "{}, {}",
-                places.len(),
-                marks.len()
-            );
+            assert!(places.len() > 80 && marks.len() > 64, "{}, {}", places.len(), marks.len());
         }
     }
 }

@@ -11,10 +11,7 @@ use crate::process::Process;
 pub(crate) fn closure<A: Process>(
     run: impl FnOnce(&mut A, &mut Context<A>) + Send + 'static,
 ) -> Box<dyn Callback> {
-    Box::new(Closure {
-        run,
-        of: PhantomData,
-    })
+    Box::new(Closure { run, of: PhantomData })
 }
 
 struct Closure<A, F> {

@@ -103,10 +103,7 @@ impl DeadLetters {
         let log_from = &self.log_from[reason as usize];
         let due = log_from.load(Relaxed);
         let next = uptime_s + LOG_EVERY_S;
-        uptime_s >= due
-            && log_from
-                .compare_exchange(due, next, Relaxed, Relaxed)
-                .is_ok()
+        uptime_s >= due && log_from.compare_exchange(due, next, Relaxed, Relaxed).is_ok()
     }
 
     pub(crate) fn count(&self, reason: DeadReason) -> u64 {

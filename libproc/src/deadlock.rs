@@ -111,8 +111,7 @@ impl Node {
     fn extended(&self, search: &Search, steps: &[Step], last: usize) -> Search {
         let mut next = search.clone();
         let here = path(steps, last).into_iter();
-        next.path
-            .extend(here.map(|WaitId(at, number)| (self.upid_at(at), number)));
+        next.path.extend(here.map(|WaitId(at, number)| (self.upid_at(at), number)));
         next
     }
 

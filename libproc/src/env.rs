@@ -35,17 +35,12 @@ impl SteadyClock {
     #[must_use]
     pub fn start() -> SteadyClock {
         let started = Instant::now();
-        let ahead = started
-            .into_std()
-            .saturating_duration_since(std::time::Instant::now());
+        let ahead = started.into_std().saturating_duration_since(std::time::Instant::now());
         let ahead = match crate::net::in_simulation() {
             true => Duration::ZERO, // its system time is simulated, too
             false => ahead,
         };
-        SteadyClock {
-            started,
-            started_ms: unix_ms() + ahead.as_millis() as u64,
-        }
+        SteadyClock { started, started_ms: unix_ms() + ahead.as_millis() as u64 }
     }
 
     /// Returns the time in milliseconds since 1970, ignoring changes of the system time since the
@@ -63,9 +58,7 @@ fn since_epoch() -> Duration {
     if let Some(since_epoch) = turmoil::since_epoch() {
         return since_epoch;
     }
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// Iterates over a hash map or set. In a simulation the items are sorted by `key`, so that a replay
@@ -143,9 +136,7 @@ pub fn seed(seed: u64) {
 #[cfg(feature = "sim")]
 fn step(next: &'static std::thread::LocalKey<std::cell::Cell<Option<u64>>>) -> Option<u64> {
     let seed = next.get()?;
-    next.set(Some(
-        seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1),
-    ));
+    next.set(Some(seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1)));
     Some(seed)
 }
 

@@ -62,18 +62,9 @@ impl<P: MessageTable> Envelope<P> {
             None => Envelope::Tell { from, message },
             Some(ReplyTo(Asker::Process { at, number })) => {
                 std::mem::forget(reply); // holds nothing to drop
-                Envelope::LocalAsk {
-                    from,
-                    message,
-                    at,
-                    number,
-                }
+                Envelope::LocalAsk { from, message, at, number }
             }
-            Some(reply) => Envelope::Ask {
-                from,
-                message,
-                reply,
-            },
+            Some(reply) => Envelope::Ask { from, message, reply },
         }
     }
 
@@ -84,29 +75,17 @@ impl<P: MessageTable> Envelope<P> {
         message: P::Messages,
         reply: Option<ReplyTo>,
     ) -> Envelope<P> {
-        Envelope::Traced(Box::new(Traced {
-            context,
-            from,
-            message,
-            reply,
-        }))
+        Envelope::Traced(Box::new(Traced { context, from, message, reply }))
     }
 
     /// Takes the message out. Returns system messages as `Err`.
     pub(crate) fn open(self) -> Result<Opened<P>, System> {
         match self {
             Envelope::Tell { from, message } => Ok((from, message, None)),
-            Envelope::LocalAsk {
-                from,
-                message,
-                at,
-                number,
-            } => Ok((from, message, Some(ReplyTo(Asker::Process { at, number })))),
-            Envelope::Ask {
-                from,
-                message,
-                reply,
-            } => Ok((from, message, Some(reply))),
+            Envelope::LocalAsk { from, message, at, number } => {
+                Ok((from, message, Some(ReplyTo(Asker::Process { at, number }))))
+            }
+            Envelope::Ask { from, message, reply } => Ok((from, message, Some(reply))),
             Envelope::Traced(traced) => Ok((traced.from, traced.message, traced.reply)),
             Envelope::System(message) => Err(message),
         }

@@ -84,10 +84,7 @@ impl Watcher {
     pub(crate) fn tell(self, node: &Node, upid: &Upid, reason: &ExitReason) {
         match self {
             Watcher::Process(at) => {
-                let exited = Exited {
-                    upid: upid.clone(),
-                    reason: reason.clone(),
-                };
+                let exited = Exited { upid: upid.clone(), reason: reason.clone() };
                 node.send_system(at, System::Exited(Box::new(exited)));
             }
             Watcher::Peer(watch) => watch.tell(upid, reason),

@@ -164,10 +164,7 @@ impl<P: MessageTable> MessageQueue<P> {
     /// Creates a queue with room for one message, which is all that most idle processes ever need
     /// at a time.
     pub(crate) fn for_one() -> MessageQueue<P> {
-        MessageQueue {
-            envelopes: Ring::with_capacity(1),
-            spare: None,
-        }
+        MessageQueue { envelopes: Ring::with_capacity(1), spare: None }
     }
 
     /// Takes the empty spare queue, or creates one.
@@ -235,10 +232,7 @@ impl<P: MessageTable> MessageQueue<P> {
 
     #[inline]
     fn bytes(&self) -> usize {
-        let spare = self
-            .spare
-            .as_ref()
-            .map_or(0, |spare| spare.envelopes.capacity());
+        let spare = self.spare.as_ref().map_or(0, |spare| spare.envelopes.capacity());
         (self.envelopes.capacity() + spare) * size_of::<Envelope<P>>()
     }
 }
@@ -260,8 +254,7 @@ impl<P: MessageTable> AnyQueue for MessageQueue<P> {
     }
 
     fn answer(&mut self, number: u64, outcome: Outcome) {
-        self.envelopes
-            .push_with(|| Envelope::System(System::Reply { number, outcome }));
+        self.envelopes.push_with(|| Envelope::System(System::Reply { number, outcome }));
     }
 
     fn append(&mut self, from: &mut dyn AnyQueue, most: usize) {
@@ -337,11 +330,7 @@ impl<P: MessageTable> AnyQueue for MessageQueue<P> {
     }
 
     fn waiting(&self, most: usize) -> Vec<&'static str> {
-        self.envelopes
-            .iter()
-            .take(most)
-            .map(Envelope::name)
-            .collect()
+        self.envelopes.iter().take(most).map(Envelope::name).collect()
     }
 }
 

@@ -18,10 +18,7 @@ pub(crate) async fn look_up(text: String) -> io::Result<Vec<SocketAddr>> {
     }
     let found: Vec<_> = tokio::net::lookup_host(text).await?.collect();
     match found.is_empty() {
-        true => Err(io::Error::new(
-            io::ErrorKind::NotFound,
-            "the name has no address",
-        )),
+        true => Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address")),
         false => Ok(found),
     }
 }

@@ -114,9 +114,7 @@ impl Listener {
             let listener = turmoil::net::TcpListener::bind(any).await?;
             return Ok(Listener::Sim(listener, address.ip()));
         }
-        tokio::net::TcpListener::bind(address)
-            .await
-            .map(Listener::Real)
+        tokio::net::TcpListener::bind(address).await.map(Listener::Real)
     }
 
     pub(crate) fn unregister(self) -> io::Result<Unregistered> {
@@ -168,10 +166,7 @@ impl Stream {
     ) -> io::Result<Stream> {
         let name = ServerName::IpAddress(ip.into());
         let opening = BytesMut::new();
-        let rewound = Rewound {
-            opening,
-            stream: self,
-        };
+        let rewound = Rewound { opening, stream: self };
         let stream = TlsConnector::from(config).connect(name, rewound).await?;
         Ok(Stream::Tls(Box::new(TlsStream::Client(stream))))
     }
@@ -184,14 +179,8 @@ impl Stream {
         config: Arc<ServerConfig>,
         opening: BytesMut,
     ) -> Result<Stream, (io::Error, Stream)> {
-        let rewound = Rewound {
-            opening,
-            stream: self,
-        };
-        let accepted = TlsAcceptor::from(config)
-            .accept(rewound)
-            .into_fallible()
-            .await;
+        let rewound = Rewound { opening, stream: self };
+        let accepted = TlsAcceptor::from(config).accept(rewound).into_fallible().await;
         let stream = accepted.map_err(|(error, rewound)| (error, rewound.stream))?;
         Ok(Stream::Tls(Box::new(TlsStream::Server(stream))))
     }
@@ -247,10 +236,7 @@ impl Stream {
         match self {
             Stream::Real(stream) => {
                 let (read, write) = stream.into_split();
-                (
-                    ReadHalf::Real(read),
-                    WriteHalf::Real(Direct(Arc::new(write))),
-                )
+                (ReadHalf::Real(read), WriteHalf::Real(Direct(Arc::new(write))))
             }
             #[cfg(feature = "sim")]
             Stream::Sim(stream) => {

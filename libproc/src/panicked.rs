@@ -105,10 +105,7 @@ mod tests {
         };
         let mut kept = PanickedMessages::default();
         (0..2 * MESSAGES_MAX as u64).for_each(|at_ms| kept.push(message(at_ms, 7)));
-        assert_eq!(
-            (kept.latest.len(), kept.bytes),
-            (MESSAGES_MAX, 7 * MESSAGES_MAX)
-        );
+        assert_eq!((kept.latest.len(), kept.bytes), (MESSAGES_MAX, 7 * MESSAGES_MAX));
         assert_eq!(kept.latest[0].at_ms, MESSAGES_MAX as u64);
         kept.push(message(7, BYTES_MAX));
         assert_eq!(kept.latest.len(), 1);

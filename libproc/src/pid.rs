@@ -56,11 +56,7 @@ impl Home {
 
     /// Creates the home of a node at the other end of a connection.
     pub(crate) fn of_caller(address: SocketAddr, caller: Caller) -> Arc<Home> {
-        Arc::new(Home {
-            address,
-            is_node: false,
-            caller,
-        })
+        Arc::new(Home { address, is_node: false, caller })
     }
 }
 
@@ -200,10 +196,7 @@ impl fmt::Display for InvalidUpid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = &self.text;
         match self.flaw {
-            Flaw::Form => write!(
-                f,
-                "`{text}` is not a process address of the form id@ip:port"
-            ),
+            Flaw::Form => write!(f, "`{text}` is not a process address of the form id@ip:port"),
             Flaw::HostName => write!(
                 f,
                 "`{text}` contains a host name instead of an IP address: resolve it with `Pid::look_up`"
@@ -302,10 +295,7 @@ impl<P> Pid<P> {
     /// Needed only for addresses that were received as text. If the assumption is wrong, messages
     /// become dead letters.
     pub fn assume(upid: Upid) -> Pid<P> {
-        Pid {
-            upid,
-            speaks: PhantomData,
-        }
+        Pid { upid, speaks: PhantomData }
     }
 
     /// Returns the untyped address.
@@ -393,25 +383,14 @@ mod tests {
     #[test]
     fn address_round_trips_as_text() {
         for text in ["counter@10.0.0.1:5050", "slave(1)@[::1]:5051"] {
-            assert_eq!(
-                text.parse::<Upid>().map(|upid| upid.to_string()),
-                Ok(text.to_owned())
-            );
+            assert_eq!(text.parse::<Upid>().map(|upid| upid.to_string()), Ok(text.to_owned()));
         }
     }
 
     #[test]
     fn invalid_address_is_rejected() {
         let long = format!("{}@1.2.3.4:5", "x".repeat(ID_MAX + 1));
-        for text in [
-            "",
-            "@1.2.3.4:5",
-            "a@",
-            "a@host:1",
-            "a b@1.2.3.4:5",
-            "a/b@1.2.3.4:5",
-            &long,
-        ] {
+        for text in ["", "@1.2.3.4:5", "a@", "a@host:1", "a b@1.2.3.4:5", "a/b@1.2.3.4:5", &long] {
             assert!(text.parse::<Upid>().is_err(), "{text}");
         }
     }

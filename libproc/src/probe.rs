@@ -56,9 +56,7 @@ impl<M: Wire> Received<M> {
 
     /// Makes an ask fail as if the process had dropped the request.
     pub fn fail(self) {
-        self.reply
-            .into_iter()
-            .for_each(|reply| reply.fail(AskError::Lost));
+        self.reply.into_iter().for_each(|reply| reply.fail(AskError::Lost));
     }
 }
 
@@ -102,11 +100,7 @@ impl Node {
         };
         let settled = self.install(Some(id), P::KIND, None, recorder);
         let upid = settled.unwrap_or_else(|error| panic!("could not start a probe: {error}"));
-        Probe {
-            node: self.clone(),
-            pid: Pid::assume(upid),
-            received,
-        }
+        Probe { node: self.clone(), pid: Pid::assume(upid), received }
     }
 }
 
@@ -170,10 +164,7 @@ impl<P: MessageTable> Probe<P> {
     pub async fn expect_nothing(&mut self, within: Duration) {
         if let Ok(Some(recorded)) = tokio::time::timeout(within, self.received.recv()).await {
             let name = P::name_of(&recorded.message);
-            panic!(
-                "{}: an unexpected {name} from {:?}",
-                self.pid, recorded.from
-            );
+            panic!("{}: an unexpected {name} from {:?}", self.pid, recorded.from);
         }
     }
 
@@ -212,11 +203,7 @@ impl<P: MessageTable> Recorder<P> {
         let take = move |message, reply| {
             let from = sender.clone();
             // The probe may have been dropped.
-            let _ = tape.send(Recorded {
-                from,
-                message,
-                reply,
-            });
+            let _ = tape.send(Recorded { from, message, reply });
         };
         #[cfg(feature = "sim")]
         return crate::sim::filter_for_probe::<P>(

@@ -80,11 +80,7 @@ impl<T> Later<T> {
     #[must_use]
     pub fn new() -> (Answer<T>, Later<T>) {
         let (sender, answer) = oneshot::channel();
-        let later = Later {
-            answer,
-            guard: None,
-            is_handling: false,
-        };
+        let later = Later { answer, guard: None, is_handling: false };
         (Answer(Some(sender)), later)
     }
 
@@ -103,10 +99,7 @@ impl<T> Later<T> {
     #[must_use]
     pub fn handling(self) -> Later<T> {
         let is_handling = true;
-        Later {
-            is_handling,
-            ..self
-        }
+        Later { is_handling, ..self }
     }
 
     /// Keeps `changes` until the answer was sent or is lost, so that its owner can count the answers

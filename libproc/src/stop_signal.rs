@@ -60,19 +60,11 @@ pub async fn stop_signal() {
     };
     let mut listener = Listener(Some(signals));
     poll_fn(|cx| {
-        let Some(Signals {
-            terminate,
-            interrupt,
-        }) = &mut listener.0
-        else {
+        let Some(Signals { terminate, interrupt }) = &mut listener.0 else {
             return Poll::Pending;
         };
         let is_ready = terminate.poll_recv(cx).is_ready() || interrupt.poll_recv(cx).is_ready();
-        if is_ready {
-            Poll::Ready(())
-        } else {
-            Poll::Pending
-        }
+        if is_ready { Poll::Ready(()) } else { Poll::Pending }
     })
     .await;
 }
@@ -95,9 +87,7 @@ mod tests {
             assert!(!has_arrived().await);
             let mut other = signal(SignalKind::terminate())?;
             let own = std::process::id().to_string();
-            std::process::Command::new("kill")
-                .args(["-TERM", &own])
-                .status()?;
+            std::process::Command::new("kill").args(["-TERM", &own]).status()?;
             other.recv().await;
             // Tokio wakes the listeners of a signal one after the other.
             tokio::time::timeout(Duration::from_secs(60), stop_signal()).await?;

@@ -41,10 +41,7 @@ impl Handle {
 
     #[inline]
     pub(crate) fn unpack(packed: u64) -> Option<Handle> {
-        let handle = Handle {
-            index: packed as u32,
-            generation: (packed >> 32) as u32,
-        };
+        let handle = Handle { index: packed as u32, generation: (packed >> 32) as u32 };
         (handle.generation > 0).then_some(handle)
     }
 }

@@ -42,10 +42,7 @@ pub struct Tags {
 
 impl Tags {
     /// The tags of an ordinary ask.
-    pub const NONE: Tags = Tags {
-        request: None,
-        continues: false,
-    };
+    pub const NONE: Tags = Tags { request: None, continues: false };
 }
 
 /// Returns the tags of the ask that is being handled. Only the first call of its handler returns them.

@@ -83,10 +83,8 @@ pub fn decode(bytes: &[u8]) -> Result<String, NoText> {
 /// assert_eq!(libproc::text::unmarked(vec![0, 0xFF, 0xFE]), [0, 0xFF, 0xFE]);
 /// ```
 pub fn unmarked(bytes: Vec<u8>) -> Vec<u8> {
-    let marked = matches!(
-        bytes.as_slice(),
-        [0xEF, 0xBB, 0xBF, ..] | [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..]
-    );
+    let marked =
+        matches!(bytes.as_slice(), [0xEF, 0xBB, 0xBF, ..] | [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..]);
     match decode(&bytes) {
         Ok(text) if marked => {
             drop(Zeroizing::new(bytes));
@@ -150,13 +148,7 @@ mod tests {
     #[test]
     fn invalid_text_is_rejected_with_line_number() {
         let latin = decode(b"rack:r1\nsite:Z\xFCrich\n").expect_err("it is Latin-1");
-        assert_eq!(
-            latin,
-            NoText::Line {
-                line: 2,
-                byte: 0xFC
-            }
-        );
+        assert_eq!(latin, NoText::Line { line: 2, byte: 0xFC });
         assert!(latin.to_string().contains("line 2"), "{latin}");
         assert_eq!(decode(b"\xFF\xFEa"), Err(NoText::Wide));
         assert_eq!(decode(b"\xFF\xFE\0\0a\0\0\0"), Err(NoText::Wide));

@@ -123,20 +123,12 @@ impl TraceContext {
         let (trace_id, rest) = bytes.split_first_chunk::<16>()?;
         let (span_id, flags) = rest.split_first_chunk::<8>()?;
         let flags = *flags.first()?;
-        TraceContext::checked(
-            u128::from_be_bytes(*trace_id),
-            u64::from_be_bytes(*span_id),
-            flags,
-        )
+        TraceContext::checked(u128::from_be_bytes(*trace_id), u64::from_be_bytes(*span_id), flags)
     }
 
     fn checked(trace_id: u128, span_id: u64, flags: u8) -> Option<TraceContext> {
         let sampled = flags & SAMPLED != 0;
-        (trace_id != 0 && span_id != 0).then_some(TraceContext {
-            trace_id,
-            span_id,
-            sampled,
-        })
+        (trace_id != 0 && span_id != 0).then_some(TraceContext { trace_id, span_id, sampled })
     }
 }
 
@@ -144,11 +136,7 @@ impl TraceContext {
 impl fmt::Display for TraceContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let flags = u8::from(self.sampled) * SAMPLED;
-        write!(
-            f,
-            "00-{:032x}-{:016x}-{flags:02x}",
-            self.trace_id, self.span_id
-        )
+        write!(f, "00-{:032x}-{:016x}-{flags:02x}", self.trace_id, self.span_id)
     }
 }
 
@@ -175,9 +163,7 @@ impl FromStr for TraceContext {
 
     /// Parses a `traceparent` of version 00, or the fields that later versions share with it.
     fn from_str(text: &str) -> Result<TraceContext, InvalidTraceparent> {
-        let (head, rest) = text
-            .split_at_checked(TRACEPARENT_LENGTH)
-            .ok_or(InvalidTraceparent)?;
+        let (head, rest) = text.split_at_checked(TRACEPARENT_LENGTH).ok_or(InvalidTraceparent)?;
         let mut parts = head.split('-');
         let mut next = |digits| hexadecimal(parts.next(), digits).ok_or(InvalidTraceparent);
         let (version, trace_id, span_id, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
@@ -195,9 +181,7 @@ impl FromStr for TraceContext {
 /// Parses exactly `digits` lower-case hexadecimal digits.
 fn hexadecimal(text: Option<&str>, digits: usize) -> Option<u128> {
     let text = text.filter(|text| text.len() == digits)?;
-    let lower = text
-        .bytes()
-        .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    let lower = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     lower.then(|| u128::from_str_radix(text, 16).ok()).flatten()
 }
 
@@ -338,17 +322,12 @@ pub(crate) fn resume_if(context: Option<TraceContext>) -> Entered {
 fn begin(context: TraceContext, open: Option<Open>) -> Entered {
     let before = set_current(Some(context));
     let open_before = open.map(|open| {
-        open.span
-            .with_subscriber(|(id, subscriber)| subscriber.enter(id));
+        open.span.with_subscriber(|(id, subscriber)| subscriber.enter(id));
         OPEN.replace(Some(open))
     });
     // A subscriber may have replaced it with the context of the span.
     set_current(Some(context));
-    Entered(Some(Inner {
-        before,
-        open_before,
-        _not_send: PhantomData,
-    }))
+    Entered(Some(Inner { before, open_before, _not_send: PhantomData }))
 }
 
 /// The trace of a message whose handler continues its work later. Keeps the span open.
@@ -445,13 +424,7 @@ pub(crate) fn enter(
     if let Some(TraceContext { span_id, .. }) = context {
         span.record("parent_id", display(format_args!("{span_id:016x}")));
     }
-    begin(
-        own,
-        Some(Open {
-            span,
-            continuations: 0,
-        }),
-    )
+    begin(own, Some(Open { span, continuations: 0 }))
 }
 
 #[cfg(test)]
@@ -468,25 +441,16 @@ mod tests {
         assert_eq!(TraceContext::from_bytes(&context.to_bytes()), Some(context));
         let json = serde_json::to_string(&context).expect("it is text");
         assert_eq!(json, format!("\"{TEXT}\""));
-        assert_eq!(
-            serde_json::from_str::<TraceContext>(&json).ok(),
-            Some(context)
-        );
+        assert_eq!(serde_json::from_str::<TraceContext>(&json).ok(), Some(context));
         let packed = rmp_serde::to_vec(&context).expect("it is bytes");
         assert_eq!(packed.len(), 2 + TRACE_CONTEXT_BYTES);
-        assert_eq!(
-            rmp_serde::from_slice::<TraceContext>(&packed).ok(),
-            Some(context)
-        );
+        assert_eq!(rmp_serde::from_slice::<TraceContext>(&packed).ok(), Some(context));
     }
 
     #[test]
     fn invalid_traceparent_is_rejected() {
         let later = format!("cc{}-more", &TEXT[2..]);
-        assert!(
-            later.parse::<TraceContext>().is_ok(),
-            "later versions may say more"
-        );
+        assert!(later.parse::<TraceContext>().is_ok(), "later versions may say more");
         let upper = TEXT.to_uppercase();
         let long = format!("{TEXT}-00");
         for bad in [
@@ -503,11 +467,7 @@ mod tests {
             "00-+af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
             "äääääääääääääääääääääääääääääääääääääääääääääääääääääääää",
         ] {
-            assert_eq!(
-                bad.parse::<TraceContext>(),
-                Err(InvalidTraceparent),
-                "{bad}"
-            );
+            assert_eq!(bad.parse::<TraceContext>(), Err(InvalidTraceparent), "{bad}");
         }
         assert_eq!(TraceContext::from_bytes(&[0; TRACE_CONTEXT_BYTES]), None);
         assert!(rmp_serde::from_slice::<TraceContext>(&[0xc4, 1, 7]).is_err());
@@ -517,10 +477,7 @@ mod tests {
     fn nested_contexts_are_restored() {
         let outer = TraceContext::new_root();
         let inner = outer.child();
-        assert_eq!(
-            (inner.trace_id(), inner.is_sampled()),
-            (outer.trace_id(), true)
-        );
+        assert_eq!((inner.trace_id(), inner.is_sampled()), (outer.trace_id(), true));
         assert_ne!(inner.span_id(), outer.span_id());
         assert_eq!(outgoing(), None);
         {

@@ -137,10 +137,7 @@ impl Waiters {
     fn many(&mut self) -> &mut ManyWaiters {
         if !matches!(self, Waiters::Many(_)) {
             let watchers = std::mem::take(self).into_watchers();
-            *self = Waiters::Many(Box::new(ManyWaiters {
-                watchers,
-                ..ManyWaiters::default()
-            }));
+            *self = Waiters::Many(Box::new(ManyWaiters { watchers, ..ManyWaiters::default() }));
         }
         match self {
             Waiters::Many(many) => many,

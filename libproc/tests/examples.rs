@@ -56,10 +56,7 @@ fn store() {
             "client: not put: ",
         ],
     );
-    says(
-        &printed,
-        &["watcher: river is Caroni", "watcher: river is Orinoco"],
-    );
+    says(&printed, &["watcher: river is Caroni", "watcher: river is Orinoco"]);
     assert!(printed.contains("watcher: store has "), "{printed}");
 }
 
@@ -68,21 +65,12 @@ fn workers() {
     let printed = run("workers");
     let failed = "worker-1 did not count to 10";
     assert!(printed.contains(failed), "{printed}");
-    says(
-        &printed,
-        &[
-            "there are 168 primes below 1000",
-            "there are 169 primes below 1010",
-        ],
-    );
+    says(&printed, &["there are 168 primes below 1000", "there are 169 primes below 1010"]);
 }
 
 #[test]
 fn pi() {
-    says(
-        &run("pi"),
-        &["6 processes on 3 nodes say that pi is 3.1415926536"],
-    );
+    says(&run("pi"), &["6 processes on 3 nodes say that pi is 3.1415926536"]);
 }
 
 #[test]
@@ -103,10 +91,7 @@ fn beside_actix() {
 #[test]
 fn partition() {
     let printed = run("partition");
-    let ends = [
-        "the careless bank has 40 of 30",
-        "the careful bank has 30 of 30",
-    ];
+    let ends = ["the careless bank has 40 of 30", "the careful bank has 30 of 30"];
     says(&printed, &ends);
     assert_eq!(run("partition"), printed, "a seed replays");
 }

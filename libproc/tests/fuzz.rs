@@ -62,19 +62,13 @@ fn body(rng: &mut StdRng) -> Vec<u8> {
                     Choice::Unit,
                     Choice::One("one".to_owned()),
                     Choice::Two(2, 'x'),
-                    Choice::Named {
-                        upid: None,
-                        wide: i128::MIN,
-                    },
+                    Choice::Named { upid: None, wide: i128::MIN },
                 ],
             ),
         }),
         5 => {
             // Nested containers instead of a single value.
-            let opener = one(
-                rng,
-                &[&[0x91][..], &[0x81, 0xa1, b'x'], &[0x81, 0xa2, b'b', b'y']],
-            );
+            let opener = one(rng, &[&[0x91][..], &[0x81, 0xa1, b'x'], &[0x81, 0xa2, b'b', b'y']]);
             opener.repeat(rng.random_range(0..DEPTH_MAX))
         }
         6 => {
@@ -95,15 +89,8 @@ fn body(rng: &mut StdRng) -> Vec<u8> {
     }
 }
 
-const IDS: [&[u8]; 7] = [
-    b"subject",
-    b"nobody",
-    b"~0.1",
-    b"~4294967295.4294967295",
-    b"~.",
-    b"a@b",
-    b"\xff",
-];
+const IDS: [&[u8]; 7] =
+    [b"subject", b"nobody", b"~0.1", b"~4294967295.4294967295", b"~.", b"a@b", b"\xff"];
 const NAMES: [&[u8]; 6] = [b"Add", b"Shapes", b"Greet", b"Hold", b"Unknown", b""];
 
 fn any_frame(rng: &mut StdRng) -> Vec<u8> {
@@ -113,16 +100,8 @@ fn any_frame(rng: &mut StdRng) -> Vec<u8> {
         1 => frame(2, one(rng, &IDS)),
         2 => frame(3, one(rng, &NAMES)),
         3..8 => letter(rng.random_range(0..3), rng.random_range(0..4), &body(rng)),
-        8..13 => ask(
-            rng.random_range(0..3),
-            rng.random_range(0..4),
-            number,
-            &body(rng),
-        ),
-        13 => frame(
-            one(rng, &[6, 7, 14]),
-            &[&number.to_le_bytes()[..], &body(rng)].concat(),
-        ),
+        8..13 => ask(rng.random_range(0..3), rng.random_range(0..4), number, &body(rng)),
+        13 => frame(one(rng, &[6, 7, 14]), &[&number.to_le_bytes()[..], &body(rng)].concat()),
         14 => frame(one(rng, &[8, 9]), one(rng, &IDS)),
         15 => frame(10, &body(rng)),
         16 => frame(one(rng, &[11, 12]), b""),
@@ -146,12 +125,7 @@ fn conversation(rng: &mut StdRng) -> (Vec<u8>, Vec<usize>) {
     let address = SocketAddr::from(([127, 0, 0, 99], rng.random_range(1..4)));
     let mut bytes = [PREFACE, &hello(address, rng.random_range(0..3))].concat();
     let mut starts = vec![PREFACE.len()];
-    let known = [
-        frame(1, b"subject"),
-        frame(2, b"me"),
-        frame(3, b"Add"),
-        frame(3, b"Shapes"),
-    ];
+    let known = [frame(1, b"subject"), frame(2, b"me"), frame(3, b"Add"), frame(3, b"Shapes")];
     let more = rng.random_range(0..FRAMES_MAX);
     for next in 0..known.len() + more {
         starts.push(bytes.len());
@@ -184,10 +158,7 @@ fn spoil(rng: &mut StdRng, bytes: &mut Vec<u8>, starts: &[usize]) {
         }
         5 => {
             // A length that does not match the data.
-            let lie: u32 = one(
-                rng,
-                &[0, 1, 5, 255, 65_536, 16 << 20, (16 << 20) + 1, u32::MAX],
-            );
+            let lie: u32 = one(rng, &[0, 1, 5, 255, 65_536, 16 << 20, (16 << 20) + 1, u32::MAX]);
             for (place, byte) in bytes[start..].iter_mut().zip(lie.to_le_bytes()) {
                 *place = byte;
             }

@@ -29,10 +29,7 @@ struct Visitor<'a>(&'a mut Fields);
 
 impl Visit for Visitor<'_> {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        self.0.insert(
-            field.name(),
-            format!("{value:?}").trim_matches('"').to_owned(),
-        );
+        self.0.insert(field.name(), format!("{value:?}").trim_matches('"').to_owned());
     }
 }
 
@@ -112,14 +109,8 @@ fn message_opens_span_and_starts_trace() {
     recorder.watch(async {
         let node = node().await;
         let guide = node.spawn("guide", Guide);
-        let first = node
-            .ask(&guide, Where {})
-            .await
-            .expect("there is an answer");
-        let second = node
-            .ask(&guide, Where {})
-            .await
-            .expect("there is an answer");
+        let first = node.ask(&guide, Where {}).await.expect("there is an answer");
+        let second = node.ask(&guide, Where {}).await.expect("there is an answer");
         let contexts = [first, second].map(|text| text.parse::<TraceContext>().expect("a context"));
         assert_ne!(contexts[0].trace_id(), contexts[1].trace_id());
         let spans = recorder.take();
@@ -158,10 +149,7 @@ fn http_request_continues_trace_of_client() {
         let quiet = format!("{}00", &PARENT[..53]);
         let request = format!("GET /guide/where\r\ntraceparent: {quiet}\r\n\r\n");
         let response = http(&node, &request).await;
-        assert!(
-            response.ends_with(&format!("{quiet} {quiet}")),
-            "{response}"
-        );
+        assert!(response.ends_with(&format!("{quiet} {quiet}")), "{response}");
         assert_eq!(recorder.take().len(), before);
         node.shutdown().await;
     });
@@ -210,10 +198,8 @@ fn trace_follows_asks_and_answers() {
                 one.ask(&relay, Relay { to: guide })
             };
             let said = asked.await.expect("there is an answer");
-            let contexts: Vec<TraceContext> = said
-                .split(' ')
-                .map(|text| text.parse().expect("a context"))
-                .collect();
+            let contexts: Vec<TraceContext> =
+                said.split(' ').map(|text| text.parse().expect("a context")).collect();
             let [before, there, after] = contexts[..] else {
                 panic!("{said}");
             };
@@ -239,9 +225,8 @@ fn undelivered_message_does_not_leak_trace() {
     Recorder::default().watch(async {
         let (one, two) = (node().await, node().await);
         let guide = two.spawn("guide", Guide);
-        let nobody: Pid<Guiding> = format!("nobody@{}", two.address())
-            .parse()
-            .expect("a valid address");
+        let nobody: Pid<Guiding> =
+            format!("nobody@{}", two.address()).parse().expect("a valid address");
         let parent: TraceContext = PARENT.parse().expect("W3C's own example");
         {
             let _entered = trace::resume(parent);

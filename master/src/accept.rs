@@ -22,21 +22,11 @@ pub(crate) enum Step {
     /// Rejects a task.
     Refuse { task_id: TaskId, fault: TaskError },
     /// Launches a task group.
-    LaunchGroup {
-        executor: GroupExecutor,
-        tasks: Vec<TaskInfo>,
-    },
+    LaunchGroup { executor: GroupExecutor, tasks: Vec<TaskInfo> },
     /// Rejects a task group.
-    RefuseGroup {
-        tasks: Vec<TaskId>,
-        fault: TaskError,
-    },
+    RefuseGroup { tasks: Vec<TaskId>, fault: TaskError },
     /// Changes reservations or volumes.
-    Convert {
-        operation: Box<Operation>,
-        conversion: Box<Conversion>,
-        id: Option<OperationId>,
-    },
+    Convert { operation: Box<Operation>, conversion: Box<Conversion>, id: Option<OperationId> },
     /// Rejects such a change.
     RefuseConversion {
         operation: &'static str,
@@ -116,10 +106,8 @@ fn convert(
     total: &mut Resources,
     context: &mut ValidationContext<'_>,
 ) -> Result<Conversion, ConversionError> {
-    let requested = Requested::ByFramework {
-        role,
-        principal: context.framework.info.principal.as_deref(),
-    };
+    let requested =
+        Requested::ByFramework { role, principal: context.framework.info.principal.as_deref() };
     if context.conditions.is_lent {
         return Err(ConversionError::Lent);
     }
@@ -158,10 +146,7 @@ fn launch(mut task: TaskInfo, context: &mut ValidationContext<'_>) -> Step {
         let id = executor.executor_id.clone();
         context.started.insert(id, executor.clone());
     }
-    Step::Launch {
-        task: Box::new(task),
-        executor: need.executor.map(Box::new),
-    }
+    Step::Launch { task: Box::new(task), executor: need.executor.map(Box::new) }
 }
 
 fn launch_group(
@@ -180,10 +165,7 @@ fn launch_group(
     context.left -= &need.resources;
     let names = tasks.iter().map(|task| task.task_id.clone());
     context.launched.extend(names);
-    let executor = ExecutorInfo {
-        framework_id: Some(context.framework.id.clone()),
-        ..executor
-    };
+    let executor = ExecutorInfo { framework_id: Some(context.framework.id.clone()), ..executor };
     let executor = if need.executor.is_some() {
         let id = executor.executor_id.clone();
         context.started.insert(id, executor.clone());
@@ -228,11 +210,7 @@ mod tests {
         let executor_id = ExecutorId::new(executor).unwrap();
         let mut executor = ExecutorInfo::custom(executor_id, CommandInfo::shell(command));
         executor.resources = Resources::new().cpus(1.0);
-        TaskInfo {
-            command: None,
-            executor: Some(executor),
-            ..task(id, 1.0)
-        }
+        TaskInfo { command: None, executor: Some(executor), ..task(id, 1.0) }
     }
 
     fn run(tasks: Vec<TaskInfo>) -> (Vec<String>, Resources) {
@@ -247,12 +225,8 @@ mod tests {
         let agent = agent();
         let role = Role::new(role).unwrap();
         let offered = (&role, agent.info.resources.clone(), Conditions::default());
-        let (steps, left) = plan(
-            (&framework(), &agent, &Catalog::default()),
-            offered,
-            operations,
-            Vec::new(),
-        );
+        let (steps, left) =
+            plan((&framework(), &agent, &Catalog::default()), offered, operations, Vec::new());
         let word = |step: Step| match step {
             Step::Launch { task, executor } => {
                 let with = if executor.is_some() { "+executor" } else { "" };
@@ -278,11 +252,7 @@ mod tests {
     fn tasks_share_the_offered_resources_in_order() {
         let (steps, left) = run(vec![task("1", 3.0), task("2", 2.0), task("3", 1.0)]);
         assert_eq!(steps[0], "1");
-        assert!(
-            steps[1].starts_with("2: the task needs cpus:2"),
-            "{}",
-            steps[1]
-        );
+        assert!(steps[1].starts_with("2: the task needs cpus:2"), "{}", steps[1]);
         assert_eq!(steps[2], "3");
         assert_eq!(left, Resources::new().mem_mib(1024 - 64));
     }
@@ -300,27 +270,12 @@ mod tests {
             labels: types::Labels::new().with(types::PRIORITY_LABEL, "low"),
             ..task("2", 1.0)
         };
-        let launch = Operation::Launch {
-            tasks: vec![task("1", 1.0), low],
-        };
-        let lent = Conditions {
-            is_lent: true,
-            ..Conditions::default()
-        };
+        let launch = Operation::Launch { tasks: vec![task("1", 1.0), low] };
+        let lent = Conditions { is_lent: true, ..Conditions::default() };
         let offered = (&Role::any(), agent.info.resources.clone(), lent);
-        let (steps, _) = plan(
-            (&framework(), &agent, &Catalog::default()),
-            offered,
-            vec![launch],
-            Vec::new(),
-        );
-        assert!(matches!(
-            &steps[0],
-            Step::Refuse {
-                fault: TaskError::Lent,
-                ..
-            }
-        ));
+        let (steps, _) =
+            plan((&framework(), &agent, &Catalog::default()), offered, vec![launch], Vec::new());
+        assert!(matches!(&steps[0], Step::Refuse { fault: TaskError::Lent, .. }));
         assert!(matches!(&steps[1], Step::Launch { .. }));
     }
 
@@ -332,18 +287,12 @@ mod tests {
             ..task(id, 1.0)
         };
         let tasks = vec![task("1", 1.0), limited("2", 61), limited("3", 60)];
-        let conditions = Conditions {
-            time_limit: Some(Duration::from_secs(60)),
-            ..Conditions::default()
-        };
+        let conditions =
+            Conditions { time_limit: Some(Duration::from_secs(60)), ..Conditions::default() };
         let offered = (&Role::any(), agent.info.resources.clone(), conditions);
         let launch = vec![Operation::Launch { tasks }];
-        let (steps, _) = plan(
-            (&framework(), &agent, &Catalog::default()),
-            offered,
-            launch,
-            Vec::new(),
-        );
+        let (steps, _) =
+            plan((&framework(), &agent, &Catalog::default()), offered, launch, Vec::new());
         let launched = steps.iter().map(|it| matches!(it, Step::Launch { .. }));
         assert_eq!(launched.collect::<Vec<_>>(), [false, false, true]);
     }
@@ -361,10 +310,7 @@ mod tests {
     #[test]
     fn invalid_task_rejects_its_group() {
         let total = agent().info.resources;
-        let wrong = TaskInfo {
-            resources: Resources::new(),
-            ..task("2", 1.0)
-        };
+        let wrong = TaskInfo { resources: Resources::new(), ..task("2", 1.0) };
         let (steps, left) = run_all(vec![group("e", vec![task("1", 1.0), wrong])]);
         assert_eq!(
             steps,
@@ -382,17 +328,12 @@ mod tests {
     #[test]
     fn executor_of_group_is_validated() {
         let refused = |change: fn(&mut ExecutorInfo)| {
-            let Operation::LaunchGroup {
-                mut executor,
-                tasks,
-            } = group("e", vec![task("1", 1.0)])
+            let Operation::LaunchGroup { mut executor, tasks } = group("e", vec![task("1", 1.0)])
             else {
                 unreachable!("it is a group");
             };
             change(&mut executor);
-            run_all(vec![Operation::LaunchGroup { executor, tasks }])
-                .0
-                .remove(0)
+            run_all(vec![Operation::LaunchGroup { executor, tasks }]).0.remove(0)
         };
         let small = refused(|executor| executor.resources = Resources::new().cpus(0.5));
         assert!(small.contains("'e' uses less memory (0)"), "{small}");
@@ -402,10 +343,7 @@ mod tests {
 
     #[test]
     fn invalid_task_does_not_affect_others() {
-        let wrong = TaskInfo {
-            resources: Resources::new(),
-            ..task("2", 1.0)
-        };
+        let wrong = TaskInfo { resources: Resources::new(), ..task("2", 1.0) };
         let (steps, _) = run(vec![task("1", 1.0), wrong, task("1", 1.0), task("3", 1.0)]);
         assert_eq!((steps[0].as_str(), steps[3].as_str()), ("1", "3"));
         assert!(steps[1].contains("uses no resources"), "{}", steps[1]);
@@ -433,13 +371,8 @@ mod tests {
     #[test]
     fn task_can_use_the_result_of_earlier_operations() {
         let resources = reserved("cpus:1;mem:32");
-        let reserve = Operation::Reserve {
-            resources: resources.clone(),
-        };
-        let task = TaskInfo {
-            resources: resources.clone(),
-            ..task("1", 1.0)
-        };
+        let reserve = Operation::Reserve { resources: resources.clone() };
+        let task = TaskInfo { resources: resources.clone(), ..task("1", 1.0) };
         let tasks = vec![task];
         let launch = Operation::Launch { tasks };
         let unreserve = Operation::Unreserve { resources };
@@ -456,10 +389,7 @@ mod tests {
     fn invalid_operation_has_no_effect() {
         let resources = reserved("cpus:5");
         let (steps, left) = run_for("a", vec![Operation::Reserve { resources }]);
-        assert_eq!(
-            steps,
-            ["RESERVE needs cpus:5, but only cpus:4; mem:1024 is available"]
-        );
+        assert_eq!(steps, ["RESERVE needs cpus:5, but only cpus:4; mem:1024 is available"]);
         assert_eq!(left, agent().info.resources);
     }
 }

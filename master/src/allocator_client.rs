@@ -54,11 +54,7 @@ impl AllocatorClient {
 
     /// Frees the rest of an offer from which a framework has launched tasks.
     pub(crate) fn offer_used(&mut self, rest: Freed, launched: u32, filters: Filters) {
-        self.send(Command::UseOffer {
-            rest: rest.into(),
-            launched,
-            filters,
-        });
+        self.send(Command::UseOffer { rest: rest.into(), launched, filters });
     }
 
     /// Returns whether the allocator has started.

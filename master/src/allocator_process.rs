@@ -102,9 +102,7 @@ impl AllocatorProcess {
             excluded_from_shares: options.excluded_from_shares.clone(),
             gpus_for_gpu_frameworks: options.gpus_for_gpu_frameworks,
             gang_hold: options.gang_hold,
-            seed: options
-                .seed
-                .unwrap_or_else(|| rand::Rng::random(&mut libproc::env::rng())),
+            seed: options.seed.unwrap_or_else(|| rand::Rng::random(&mut libproc::env::rng())),
             ..defaults
         };
         let mut process = Self {
@@ -158,10 +156,7 @@ impl AllocatorProcess {
     fn apply(&mut self, command: Command) {
         tracing::debug!(target: "allocator", number = self.seen, %command, "command applied");
         let at_ms = self.now_ms();
-        self.record(|| Event::Applied {
-            at_ms,
-            command: command.clone(),
-        });
+        self.record(|| Event::Applied { at_ms, command: command.clone() });
         self.allocator.apply(command, at_ms);
     }
 
@@ -177,9 +172,8 @@ impl AllocatorProcess {
         self.round_is_due = true;
         self.planned = Some(Instant::now());
         let since_last = self.last_round.map(|last| last.elapsed());
-        let distance = since_last.map_or(Duration::ZERO, |since| {
-            self.min_interval.saturating_sub(since)
-        });
+        let distance =
+            since_last.map_or(Duration::ZERO, |since| self.min_interval.saturating_sub(since));
         let wait = distance.max(self.debounce);
         let round = |this: &mut Self, ctx: &mut Context<Self>| {
             this.round_is_due = false;
@@ -201,10 +195,7 @@ impl AllocatorProcess {
         let at_ms = self.now_ms();
         let allocations = self.allocator.allocate(at_ms);
         drop(stopwatch);
-        self.record(|| Event::Allocated {
-            at_ms,
-            allocations: allocations.clone(),
-        });
+        self.record(|| Event::Allocated { at_ms, allocations: allocations.clone() });
         if !allocations.is_empty() {
             self.last_round = Some(Instant::now());
             let seen = self.seen;

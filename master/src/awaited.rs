@@ -36,11 +36,7 @@ pub(crate) struct AwaitedAgents {
 impl AwaitedAgents {
     pub(crate) fn new(agents: impl IntoIterator<Item = (Upid, AgentId)>) -> Self {
         let at: BTreeMap<Upid, AgentId> = agents.into_iter().collect();
-        Self {
-            expected: at.len(),
-            at,
-            last_return: Duration::ZERO,
-        }
+        Self { expected: at.len(), at, last_return: Duration::ZERO }
     }
 
     /// Records that an agent has reregistered.
@@ -89,10 +85,7 @@ mod tests {
     fn awaited(count: usize) -> AwaitedAgents {
         let agent = |number: usize| {
             let address = format!("agent@10.0.0.{number}:5051");
-            (
-                address.parse().unwrap(),
-                format!("a{number}").parse().unwrap(),
-            )
+            (address.parse().unwrap(), format!("a{number}").parse().unwrap())
         };
         AwaitedAgents::new((1..=count).map(agent))
     }
@@ -107,11 +100,7 @@ mod tests {
         for count in [2, 3, 10, 200] {
             let mut agents = awaited(count);
             agents.returned(seconds(2));
-            assert_eq!(
-                agents.deadline(1, &options),
-                SILENCE + seconds(2),
-                "{count}"
-            );
+            assert_eq!(agents.deadline(1, &options), SILENCE + seconds(2), "{count}");
         }
     }
 
@@ -121,45 +110,24 @@ mod tests {
         let mut agents = awaited(10);
         assert_eq!(agents.deadline(10, &options), LIMIT, "no agent is running");
         agents.returned(seconds(120));
-        assert_eq!(
-            agents.deadline(6, &options),
-            LIMIT,
-            "four of ten are running"
-        );
+        assert_eq!(agents.deadline(6, &options), LIMIT, "four of ten are running");
         agents.returned(seconds(200));
         assert_eq!(agents.deadline(5, &options), seconds(275));
         agents.returned(seconds(260));
-        assert_eq!(
-            agents.deadline(4, &options),
-            seconds(335),
-            "each return extends the time"
-        );
+        assert_eq!(agents.deadline(4, &options), seconds(335), "each return extends the time");
         agents.returned(seconds(590));
-        assert_eq!(
-            agents.deadline(3, &options),
-            LIMIT,
-            "but not beyond the maximum"
-        );
+        assert_eq!(agents.deadline(3, &options), LIMIT, "but not beyond the maximum");
     }
 
     #[test]
     fn explicit_timeout_applies_to_all_agents() {
         let mut agents = awaited(10);
         agents.returned(seconds(2));
-        let minutes = Options {
-            agent_reregister_timeout: seconds(120),
-            ..Options::default()
-        };
+        let minutes = Options { agent_reregister_timeout: seconds(120), ..Options::default() };
         assert_eq!(agents.deadline(1, &minutes), seconds(120));
-        let same_as_default = Options {
-            wait_for_all_agents: true,
-            ..Options::default()
-        };
+        let same_as_default = Options { wait_for_all_agents: true, ..Options::default() };
         assert_eq!(agents.deadline(1, &same_as_default), LIMIT);
-        let few = Options {
-            recovery_agent_removal_limit_percent: 20,
-            ..Options::default()
-        };
+        let few = Options { recovery_agent_removal_limit_percent: 20, ..Options::default() };
         assert_eq!(agents.deadline(2, &few), seconds(77));
         assert_eq!(agents.deadline(3, &few), LIMIT, "more than may be removed");
     }

@@ -14,10 +14,7 @@ pub(crate) struct Backlog<T> {
 
 impl<T> Default for Backlog<T> {
     fn default() -> Self {
-        Self {
-            items: VecDeque::new(),
-            is_active: false,
-        }
+        Self { items: VecDeque::new(), is_active: false }
     }
 }
 
@@ -56,10 +53,7 @@ mod tests {
             backlog.push(cost, cost);
         }
         let portions = [(); 5].map(|()| backlog.take_portion(10));
-        assert_eq!(
-            portions,
-            [vec![4, 6], vec![1], vec![50], vec![3, 3], vec![]]
-        );
+        assert_eq!(portions, [vec![4, 6], vec![1], vec![50], vec![3, 3], vec![]]);
     }
 
     #[test]

@@ -8,10 +8,7 @@ use types::{Resources, Role};
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Requested<'a> {
     /// A framework, for resources that it was offered for this role.
-    ByFramework {
-        role: &'a Role,
-        principal: Option<&'a str>,
-    },
+    ByFramework { role: &'a Role, principal: Option<&'a str> },
     /// An operator.
     ByOperator { principal: Option<&'a str> },
 }
@@ -51,11 +48,7 @@ pub(crate) enum ConversionError {
         "{operation} was requested by the principal '{principal}', but its resources name {named}: set their principal \
          to '{principal}'"
     )]
-    OtherPrincipal {
-        operation: &'static str,
-        principal: String,
-        named: String,
-    },
+    OtherPrincipal { operation: &'static str, principal: String, named: String },
     /// Volumes for several tasks at once are not supported.
     #[error("the volume '{0}' is shared, which is not supported: create it without `shared`")]
     Shared(String),
@@ -70,11 +63,7 @@ pub(crate) enum ConversionError {
     VolumeExists(String),
     /// The resources are not offered, or not free.
     #[error("{operation} needs {needed}, but only {available} is available")]
-    NotAvailable {
-        operation: &'static str,
-        needed: Resources,
-        available: Resources,
-    },
+    NotAvailable { operation: &'static str, needed: Resources, available: Resources },
     /// The framework lacks a permission.
     #[error(transparent)]
     NotAllowed(#[from] NotAllowed),
@@ -237,10 +226,7 @@ mod tests {
         let total = "cpus:4;disk:100".parse::<Resources>().unwrap() + volume("old");
         let agent = AgentInfo::new("host", 5051, total.clone());
         let role = role("db");
-        let requested = Requested::ByFramework {
-            role: &role,
-            principal: by,
-        };
+        let requested = Requested::ByFramework { role: &role, principal: by };
         check(operation, requested, &agent, &total)
     }
 
@@ -271,10 +257,7 @@ mod tests {
         assert!(!is_allowed("web", operator));
         let role = role("db");
         let role = &role;
-        assert!(!is_allowed(
-            "shop",
-            Requested::ByFramework { role, principal }
-        ));
+        assert!(!is_allowed("shop", Requested::ByFramework { role, principal }));
     }
 
     /// Returns a volume on a disk of this kind.
@@ -311,29 +294,20 @@ mod tests {
         let reason = |operation: Operation, by| checked(&operation, by).unwrap_err().to_string();
         let reserve = |resources| Operation::Reserve { resources };
         let none = reason(reserve(reserved("cpus:1", None)), Some("ops"));
-        assert!(
-            none.ends_with("name none: set their principal to 'ops'"),
-            "{none}"
-        );
+        assert!(none.ends_with("name none: set their principal to 'ops'"), "{none}");
         let mut other = Reservation::dynamic(role("web"), None);
         let plain: Resources = "cpus:1".parse().unwrap();
         let resources = plain.push_reservation(&other).unwrap();
         let of_other = reason(reserve(resources), None);
         assert!(of_other.contains("with role 'web'"), "{of_other}");
         other.role = role("db");
-        assert_eq!(
-            reason(reserve(Resources::new()), None),
-            "the operation names no resources"
-        );
+        assert_eq!(reason(reserve(Resources::new()), None), "the operation names no resources");
         let volumes = volume("old");
         let twice = reason(Operation::Create { volumes }, None);
         assert!(twice.contains("'old' already exists"), "{twice}");
         let resources = volume("old");
         let kept = reason(Operation::Unreserve { resources }, None);
-        assert!(
-            kept.contains("destroy the persistent volume first"),
-            "{kept}"
-        );
+        assert!(kept.contains("destroy the persistent volume first"), "{kept}");
         let mut shared = volume("new").iter().next().unwrap().clone();
         shared.shared = true;
         let volumes = Resources::try_from(vec![shared]).unwrap();

@@ -37,11 +37,7 @@ impl MasterProcess {
         id: Option<OperationId>,
         ctx: &Context<Self>,
     ) {
-        let Freed {
-            framework_id,
-            agent_id,
-            ..
-        } = from.clone();
+        let Freed { framework_id, agent_id, .. } = from.clone();
         self.cluster.convert(&agent_id, &conversion);
         let command = Command::Convert(from.into(), conversion.clone());
         self.allocator_client.send(command);
@@ -58,11 +54,7 @@ impl MasterProcess {
 
     /// Sends an operation to its agent.
     pub(crate) fn request_conversion(&mut self, pending: PendingOperation, ctx: &Context<Self>) {
-        let Some(pid) = self
-            .cluster
-            .agent(&pending.agent_id)
-            .map(|agent| agent.pid.clone())
-        else {
+        let Some(pid) = self.cluster.agent(&pending.agent_id).map(|agent| agent.pid.clone()) else {
             return;
         };
         tracing::info!(agent = %pending.agent_id, framework = ?pending.framework_id,
@@ -83,9 +75,7 @@ impl MasterProcess {
     ) {
         let RefusedOperation { operation, why, id } = refused;
         tracing::info!(framework = %framework_id, operation, why, "operation refused");
-        self.metrics
-            .operations
-            .add(operation, OperationState::Error);
+        self.metrics.operations.add(operation, OperationState::Error);
         let Some(operation_id) = id else {
             return;
         };
@@ -109,9 +99,7 @@ impl MasterProcess {
         let Some(framework) = self.cluster.framework(framework_id) else {
             return;
         };
-        let update = UpdateOperation {
-            status: status.clone(),
-        };
+        let update = UpdateOperation { status: status.clone() };
         self.send_to(framework, update, ctx);
         self.operations.remember(framework_id.clone(), status);
     }
@@ -206,11 +194,7 @@ fn result_of(outcome: &ConversionOutcome) -> (OperationState, Option<String>) {
 impl Handler<Converted> for MasterProcess {
     type Result = ();
     fn handle(&mut self, message: Converted, ctx: &mut Context<Self>) {
-        let Converted {
-            agent_id,
-            outcome,
-            total,
-        } = message;
+        let Converted { agent_id, outcome, total } = message;
         if !self.authorize_agent(&agent_id, "Converted", ctx) {
             return;
         }
@@ -247,10 +231,7 @@ impl Handler<ReportHoldings> for MasterProcess {
 impl Handler<ReconcileOperations> for MasterProcess {
     type Result = ();
     fn handle(&mut self, message: ReconcileOperations, ctx: &mut Context<Self>) {
-        let ReconcileOperations {
-            framework_id,
-            operations,
-        } = message;
+        let ReconcileOperations { framework_id, operations } = message;
         let caller = ctx.sender().cloned();
         let authorized =
             self.authorize_framework(&framework_id, "ReconcileOperations", caller.as_ref(), ctx);
@@ -322,10 +303,7 @@ impl MasterProcess {
                 let text = "Reconciliation: Agent is recovered but has not re-registered";
                 (OperationState::Recovering, text)
             }
-            Some(_) | None => (
-                OperationState::Unknown,
-                "Reconciliation: Operation is unknown",
-            ),
+            Some(_) | None => (OperationState::Unknown, "Reconciliation: Operation is unknown"),
         }
     }
 }

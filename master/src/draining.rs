@@ -144,10 +144,7 @@ mod tests {
     #[test]
     fn time_left_ends_at_the_deadline() {
         let drain = |deadline| Drain {
-            config: DrainConfig {
-                deadline,
-                ..DrainConfig::default()
-            },
+            config: DrainConfig { deadline, ..DrainConfig::default() },
             since_ms: 10_000,
             drained: false,
         };

@@ -39,8 +39,7 @@ impl MasterProcess {
             return self.remove_framework(id, Farewell::Silent, ctx);
         }
         self.framework_updated(id);
-        self.allocator_client
-            .send(Command::DeactivateFramework(id.clone()));
+        self.allocator_client.send(Command::DeactivateFramework(id.clone()));
         self.remember_framework(id);
         self.await_framework(id, timeout, ctx);
     }
@@ -119,8 +118,7 @@ impl MasterProcess {
             }
         }
         for status in ended {
-            self.metrics
-                .ended(id, status.state, status.source, status.reason);
+            self.metrics.ended(id, status.state, status.source, status.reason);
             self.task_updated(id, &status, word.state);
         }
         self.framework_removed(&info);
@@ -134,12 +132,8 @@ impl MasterProcess {
                 ctx.tell(&pid, rejected);
             }
         }
-        self.allocator_client
-            .send(Command::RemoveFramework(id.clone()));
-        drop(
-            self.registrar
-                .apply(Operation::EndFramework(id.clone(), unix_ms())),
-        );
+        self.allocator_client.send(Command::RemoveFramework(id.clone()));
+        drop(self.registrar.apply(Operation::EndFramework(id.clone(), unix_ms())));
         self.metrics.frameworks_removed += 1;
         self.operations.forget_framework(id);
         self.metrics.frameworks.remove(id);

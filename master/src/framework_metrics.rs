@@ -123,8 +123,7 @@ impl Counters {
 
     /// Records the roles with offers. No roles means all.
     pub(crate) fn revive(&mut self, roles: &[Role]) {
-        self.suppressed
-            .retain(|role| !roles.is_empty() && !roles.contains(role));
+        self.suppressed.retain(|role| !roles.is_empty() && !roles.contains(role));
     }
 }
 
@@ -183,23 +182,17 @@ impl FrameworkMetrics {
             values.insert(format!("{prefix}{name}"), value as f64);
         };
         put("subscribed", u64::from(framework.is_active()));
-        let Counters {
-            offers_sent,
-            offers_accepted,
-            offers_declined,
-            offers_rescinded,
-            ..
-        } = counters;
+        let Counters { offers_sent, offers_accepted, offers_declined, offers_rescinded, .. } =
+            counters;
         put("offers/sent", *offers_sent);
         put("offers/accepted", *offers_accepted);
         put("offers/declined", *offers_declined);
         put("offers/rescinded", *offers_rescinded);
         let nothing = BTreeMap::new();
         let events = events.0.get(&framework.id).unwrap_or(&nothing);
-        for (kind, names, counts) in [
-            ("calls", &CALLS[..], &counters.calls),
-            ("events", &EVENTS[..], events),
-        ] {
+        for (kind, names, counts) in
+            [("calls", &CALLS[..], &counters.calls), ("events", &EVENTS[..], events)]
+        {
             let count = |message: &str| counts.get(message).copied().unwrap_or(0);
             put(kind, names.iter().map(|(_, message)| count(message)).sum());
             for (name, message) in names {

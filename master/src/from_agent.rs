@@ -65,21 +65,11 @@ impl MasterProcess {
 
     /// Registers an agent after the registry has stored it.
     fn admit(&mut self, message: Register, ctx: &mut Context<Self>) {
-        let Register {
-            info,
-            agent: pid,
-            version,
-        } = message;
+        let Register { info, agent: pid, version } = message;
         let id = self.ids.agent();
-        let info = AgentInfo {
-            id: Some(id.clone()),
-            ..info
-        };
+        let info = AgentInfo { id: Some(id.clone()), ..info };
         self.admitting.insert(pid.upid().clone());
-        let operation = Operation::Admit {
-            info: info.clone(),
-            upid: pid.upid().clone(),
-        };
+        let operation = Operation::Admit { info: info.clone(), upid: pid.upid().clone() };
         let stored = self.registrar.apply(operation);
         ctx.defer(stored, move |this, outcome, ctx| {
             this.admitting.remove(pid.upid());
@@ -110,11 +100,7 @@ impl MasterProcess {
     }
 
     fn registered(&self, agent_id: AgentId) -> Registered {
-        Registered {
-            agent_id,
-            master: self.info.clone(),
-            silence: self.options.agent_silence(),
-        }
+        Registered { agent_id, master: self.info.clone(), silence: self.options.agent_silence() }
     }
 
     /// Removes an agent at once, before the registry has stored that, because another one has its
@@ -184,27 +170,19 @@ impl Handler<UpdateStatus> for MasterProcess {
 
 impl MasterProcess {
     fn take_in_update(&mut self, message: UpdateStatus, ctx: &Context<Self>) {
-        let UpdateStatus {
-            agent_id,
-            framework_id,
-            status,
-            latest,
-        } = message;
+        let UpdateStatus { agent_id, framework_id, status, latest } = message;
         self.metrics.status_updates += 1;
         let status = TaskStatus {
             agent_id: Some(agent_id.clone()),
             ..self.preemptions.explain(&framework_id, status)
         };
-        let change = self
-            .cluster
-            .update_task(&agent_id, &framework_id, &status, latest);
+        let change = self.cluster.update_task(&agent_id, &framework_id, &status, latest);
         tracing::debug!(framework = %framework_id, task = %status.task_id, state = %status.state,
             ?change, "task updated");
         let known = change != Change::Unknown;
         match change {
             Change::Ended(freed) => {
-                self.metrics
-                    .ended(&framework_id, latest, status.source, status.reason);
+                self.metrics.ended(&framework_id, latest, status.source, status.reason);
                 self.allocator_client.recover(freed);
             }
             Change::Unknown if self.runs_elsewhere(&framework_id, &status) => {
@@ -249,18 +227,11 @@ impl MasterProcess {
 impl Handler<ExecutorExited> for MasterProcess {
     type Result = ();
     fn handle(&mut self, message: ExecutorExited, ctx: &mut Context<Self>) {
-        let ExecutorExited {
-            agent_id,
-            framework_id,
-            executor_id,
-            exit,
-        } = message;
+        let ExecutorExited { agent_id, framework_id, executor_id, exit } = message;
         if !self.authorize_agent(&agent_id, "ExecutorExited", ctx) {
             return;
         }
-        let freed = self
-            .cluster
-            .remove_executor(&framework_id, &agent_id, &executor_id);
+        let freed = self.cluster.remove_executor(&framework_id, &agent_id, &executor_id);
         let Some(freed) = freed else {
             // Probably the executor of a command, which is not recorded: its task has an update of
             // its own.
@@ -268,11 +239,8 @@ impl Handler<ExecutorExited> for MasterProcess {
         };
         self.allocator_client.recover(freed);
         if let Some(framework) = self.cluster.framework(&framework_id) {
-            let failure = scheduler::Failure {
-                agent_id,
-                executor_id: Some(executor_id),
-                exit: Some(exit),
-            };
+            let failure =
+                scheduler::Failure { agent_id, executor_id: Some(executor_id), exit: Some(exit) };
             self.send_to(framework, failure, ctx);
         }
         self.debug_check_invariants();
@@ -282,12 +250,7 @@ impl Handler<ExecutorExited> for MasterProcess {
 impl Handler<ToFramework> for MasterProcess {
     type Result = ();
     fn handle(&mut self, message: ToFramework, ctx: &mut Context<Self>) {
-        let ToFramework {
-            agent_id,
-            framework_id,
-            executor_id,
-            data,
-        } = message;
+        let ToFramework { agent_id, framework_id, executor_id, data } = message;
         if !self.authorize_agent(&agent_id, "ToFramework", ctx) {
             return;
         }
@@ -300,11 +263,7 @@ impl Handler<ToFramework> for MasterProcess {
                 ctx,
             );
         };
-        let words = scheduler::FromExecutor {
-            agent_id,
-            executor_id,
-            data,
-        };
+        let words = scheduler::FromExecutor { agent_id, executor_id, data };
         self.send_to(framework, words, ctx);
     }
 }

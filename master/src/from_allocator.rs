@@ -150,13 +150,10 @@ impl MasterProcess {
         let Some(agent) = self.cluster.agent_mut(id) else {
             return;
         };
-        agent.announced = self
-            .allocator_client
-            .announce(id.clone(), &agent.info, used, planned);
+        agent.announced = self.allocator_client.announce(id.clone(), &agent.info, used, planned);
         let blocked = agent.is_blocked();
         if blocked || self.cluster.deactivation(id).is_some() {
-            self.allocator_client
-                .send(Command::DeactivateAgent(id.clone()));
+            self.allocator_client.send(Command::DeactivateAgent(id.clone()));
         }
         self.count_named_tasks(id);
     }

@@ -14,10 +14,7 @@ use crate::process::MasterProcess;
 impl Handler<KillTask> for MasterProcess {
     type Result = Reply<Result<(), String>>;
     fn handle(&mut self, message: KillTask, ctx: &mut Context<Self>) -> Self::Result {
-        let KillTask {
-            task_id,
-            framework_id,
-        } = message;
+        let KillTask { task_id, framework_id } = message;
         let client = self.requester(ctx);
         let found = self.find_task(&task_id, framework_id.as_ref(), &client);
         let killed = found.and_then(|framework_id| {
@@ -77,9 +74,7 @@ impl MasterProcess {
         let framework = self.cluster.framework(id);
         let task = framework.and_then(|framework| {
             let unreachable = framework.unreachable_task(task_id);
-            framework
-                .task(task_id)
-                .or(unreachable.map(|entry| &entry.task))
+            framework.task(task_id).or(unreachable.map(|entry| &entry.task))
         });
         match task.and_then(|task| task.user.as_deref()) {
             None => self.check_framework(id, client),
@@ -108,13 +103,12 @@ impl MasterProcess {
         let mut found = found.filter(seen);
         match (found.next(), found.next()) {
             (Some(framework), None) => Ok(framework.id.clone()),
-            (Some(_), Some(_)) => Err(format!(
-                "several frameworks have a task {task_id}: name the framework"
-            )),
-            (None, _) => Err(so_far(
-                format!("no running task has the id {task_id}"),
-                self.recovered.len(),
-            )),
+            (Some(_), Some(_)) => {
+                Err(format!("several frameworks have a task {task_id}: name the framework"))
+            }
+            (None, _) => {
+                Err(so_far(format!("no running task has the id {task_id}"), self.recovered.len()))
+            }
         }
     }
 }

@@ -67,10 +67,7 @@ impl MasterProcess {
         caller: Option<&Upid>,
         ctx: &mut Context<Self>,
     ) {
-        if self
-            .authorize_framework(&framework_id, "Teardown", caller, ctx)
-            .is_some()
-        {
+        if self.authorize_framework(&framework_id, "Teardown", caller, ctx).is_some() {
             self.remove_framework(&framework_id, Farewell::Silent, ctx);
         }
     }
@@ -82,10 +79,7 @@ impl MasterProcess {
         ctx: &mut Context<Self>,
     ) {
         let id = &message.framework_id;
-        if self
-            .authorize_framework(id, "Decline", caller, ctx)
-            .is_none()
-        {
+        if self.authorize_framework(id, "Decline", caller, ctx).is_none() {
             return;
         }
         for offer in &message.offer_ids {
@@ -107,17 +101,11 @@ impl MasterProcess {
         caller: Option<&Upid>,
         ctx: &mut Context<Self>,
     ) {
-        let Revive {
-            framework_id,
-            roles,
-        } = message;
+        let Revive { framework_id, roles } = message;
         let Some(framework) = self.authorize_framework(&framework_id, "Revive", caller, ctx) else {
             return;
         };
-        if roles
-            .iter()
-            .any(|role| !framework.info.roles.contains(role))
-        {
+        if roles.iter().any(|role| !framework.info.roles.contains(role)) {
             return self.drop_message("Revive", "the framework does not have the role", ctx);
         }
         self.metrics.frameworks.of(&framework_id).revive(&roles);
@@ -131,42 +119,24 @@ impl MasterProcess {
         caller: Option<&Upid>,
         ctx: &mut Context<Self>,
     ) {
-        let Suppress {
-            framework_id,
-            roles,
-        } = message;
+        let Suppress { framework_id, roles } = message;
         let Some(framework) = self.authorize_framework(&framework_id, "Suppress", caller, ctx)
         else {
             return;
         };
-        if roles
-            .iter()
-            .any(|role| !framework.info.roles.contains(role))
-        {
+        if roles.iter().any(|role| !framework.info.roles.contains(role)) {
             return self.drop_message("Suppress", "the framework does not have the role", ctx);
         }
-        let suppressed = if roles.is_empty() {
-            framework.info.roles.clone()
-        } else {
-            roles.clone()
-        };
-        self.metrics
-            .frameworks
-            .of(&framework_id)
-            .suppress(suppressed);
+        let suppressed =
+            if roles.is_empty() { framework.info.roles.clone() } else { roles.clone() };
+        self.metrics.frameworks.of(&framework_id).suppress(suppressed);
         let suppress = Command::Suppress(framework_id, roles.into_iter().collect());
         self.allocator_client.send(suppress);
     }
 
     pub(crate) fn wait(&mut self, message: Wait, caller: Option<&Upid>, ctx: &mut Context<Self>) {
-        let Wait {
-            framework_id,
-            mut reasons,
-        } = message;
-        if self
-            .authorize_framework(&framework_id, "Wait", caller, ctx)
-            .is_none()
-        {
+        let Wait { framework_id, mut reasons } = message;
+        if self.authorize_framework(&framework_id, "Wait", caller, ctx).is_none() {
             return;
         }
         reasons.truncate(WAITS_MAX);
@@ -184,24 +154,9 @@ impl MasterProcess {
         caller: Option<&Upid>,
         ctx: &mut Context<Self>,
     ) {
-        let Kill {
-            framework_id,
-            task_id,
-            agent_id,
-            kill_policy,
-        } = message;
-        if self
-            .authorize_framework(&framework_id, "Kill", caller, ctx)
-            .is_some()
-        {
-            self.kill(
-                &framework_id,
-                task_id,
-                agent_id,
-                kill_policy,
-                KilledBy::Scheduler,
-                ctx,
-            );
+        let Kill { framework_id, task_id, agent_id, kill_policy } = message;
+        if self.authorize_framework(&framework_id, "Kill", caller, ctx).is_some() {
+            self.kill(&framework_id, task_id, agent_id, kill_policy, KilledBy::Scheduler, ctx);
         }
     }
 
@@ -222,9 +177,7 @@ impl MasterProcess {
         let Some(framework) = self.cluster.framework(framework_id) else {
             return;
         };
-        let lost = framework
-            .unreachable_task(&task_id)
-            .map(|entry| &entry.task);
+        let lost = framework.unreachable_task(&task_id).map(|entry| &entry.task);
         let known = framework.task(&task_id).or(lost);
         let elsewhere =
             known.filter(|task| agent_id.as_ref().is_some_and(|id| *id != task.agent_id));
@@ -247,11 +200,8 @@ impl MasterProcess {
         let agent = self.cluster.agent(&task.agent_id);
         match agent.filter(|agent| agent.connected) {
             Some(agent) => {
-                let kill = agent::KillTask {
-                    framework_id: framework_id.clone(),
-                    task_id,
-                    kill_policy,
-                };
+                let kill =
+                    agent::KillTask { framework_id: framework_id.clone(), task_id, kill_policy };
                 ctx.tell(&agent.pid, kill);
             }
             None => self.cluster.kill_later(framework_id, &task_id, kill_policy),
@@ -264,16 +214,8 @@ impl MasterProcess {
         caller: Option<&Upid>,
         ctx: &mut Context<Self>,
     ) {
-        let Acknowledge {
-            framework_id,
-            agent_id,
-            task_id,
-            update_id,
-        } = message;
-        if self
-            .authorize_framework(&framework_id, "Acknowledge", caller, ctx)
-            .is_none()
-        {
+        let Acknowledge { framework_id, agent_id, task_id, update_id } = message;
+        if self.authorize_framework(&framework_id, "Acknowledge", caller, ctx).is_none() {
             return;
         }
         let Some(agent) = self.cluster.connected_agent(&agent_id) else {
@@ -287,9 +229,7 @@ impl MasterProcess {
             update_id,
         };
         ctx.tell(&agent.pid, acknowledge);
-        let ended = self
-            .cluster
-            .acknowledge(&agent_id, &framework_id, &task_id, update_id);
+        let ended = self.cluster.acknowledge(&agent_id, &framework_id, &task_id, update_id);
         if ended {
             self.drop_question(&framework_id, &task_id, &agent_id);
         }
@@ -303,24 +243,14 @@ impl MasterProcess {
         caller: Option<&Upid>,
         ctx: &mut Context<Self>,
     ) {
-        let ShutdownExecutor {
-            framework_id,
-            agent_id,
-            executor_id,
-        } = message;
-        if self
-            .authorize_framework(&framework_id, "ShutdownExecutor", caller, ctx)
-            .is_none()
-        {
+        let ShutdownExecutor { framework_id, agent_id, executor_id } = message;
+        if self.authorize_framework(&framework_id, "ShutdownExecutor", caller, ctx).is_none() {
             return;
         }
         let Some(agent) = self.cluster.connected_agent(&agent_id) else {
             return self.drop_message("ShutdownExecutor", "the agent is not connected", ctx);
         };
-        let shutdown = agent::ShutdownExecutor {
-            framework_id,
-            executor_id,
-        };
+        let shutdown = agent::ShutdownExecutor { framework_id, executor_id };
         ctx.tell(&agent.pid, shutdown);
     }
 
@@ -330,27 +260,15 @@ impl MasterProcess {
         caller: Option<&Upid>,
         ctx: &mut Context<Self>,
     ) {
-        let ToExecutor {
-            framework_id,
-            agent_id,
-            executor_id,
-            data,
-        } = message;
-        if self
-            .authorize_framework(&framework_id, "ToExecutor", caller, ctx)
-            .is_none()
-        {
+        let ToExecutor { framework_id, agent_id, executor_id, data } = message;
+        if self.authorize_framework(&framework_id, "ToExecutor", caller, ctx).is_none() {
             return;
         }
         let agent = self.cluster.connected_agent(&agent_id);
         let Some(agent) = agent.filter(|_| data.len() <= MAX_DATA_BYTES) else {
             return self.drop_message("ToExecutor", "too long, or the agent is not connected", ctx);
         };
-        let words = agent::ToExecutor {
-            framework_id,
-            executor_id,
-            data,
-        };
+        let words = agent::ToExecutor { framework_id, executor_id, data };
         ctx.tell(&agent.pid, words);
     }
 }

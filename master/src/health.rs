@@ -18,12 +18,7 @@ const TEXT_BYTES_MAX: usize = 400;
 impl Handler<ReportHealth> for MasterProcess {
     type Result = ();
     fn handle(&mut self, message: ReportHealth, ctx: &mut Context<Self>) {
-        let ReportHealth {
-            agent_id,
-            clock_ms,
-            mut problems,
-            unreachable,
-        } = message;
+        let ReportHealth { agent_id, clock_ms, mut problems, unreachable } = message;
         if !self.authorize_agent(&agent_id, "ReportHealth", ctx) {
             return;
         }

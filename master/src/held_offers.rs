@@ -50,16 +50,12 @@ impl MasterProcess {
     pub(crate) fn watch_offers(&mut self, ctx: &mut Context<Self>) {
         ctx.after(LOOK, Self::watch_offers);
         let now_ms = self.steady_ms();
-        self.held_offers
-            .look(self.cluster.offers().map(|offer| &offer.id), now_ms);
+        self.held_offers.look(self.cluster.offers().map(|offer| &offer.id), now_ms);
         if self.options.offer_timeout.is_none() {
             let old = self.unanswered(HELD_MAX_MS);
             let old: BTreeSet<OfferId> = old.into_values().flatten().collect();
             if !old.is_empty() {
-                tracing::warn!(
-                    offers = old.len(),
-                    "taking back offers that were not answered"
-                );
+                tracing::warn!(offers = old.len(), "taking back offers that were not answered");
                 self.rescind_for(&old, Some(Filters::refuse(REFUSED)), ctx);
                 self.debug_check_invariants();
             }

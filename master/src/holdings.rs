@@ -42,14 +42,8 @@ impl MasterProcess {
         done: Done,
         ctx: &Context<Self>,
     ) {
-        let planned = self
-            .whole_snapshot()
-            .plan_conversions(agent_id, operations, principal);
-        let Planned {
-            steps,
-            offers,
-            raised,
-        } = match planned {
+        let planned = self.whole_snapshot().plan_conversions(agent_id, operations, principal);
+        let Planned { steps, offers, raised } = match planned {
             Ok(planned) => planned,
             Err(error) => return done.finish(Err(error)),
         };
@@ -72,10 +66,7 @@ impl MasterProcess {
         // Open offers, also of other agents, were made for the room that these roles had before.
         for role in raised {
             let limits = self.quotas.get(&role).map(|quota| quota.limits.clone());
-            let quota = Quota {
-                limits: limits.unwrap_or_default(),
-                ..Quota::default()
-            };
+            let quota = Quota { limits: limits.unwrap_or_default(), ..Quota::default() };
             self.make_room(&role, &quota, ctx);
         }
         self.debug_check_invariants();
@@ -133,11 +124,7 @@ impl Snapshot {
         let conversions: Vec<&Conversion> = steps.iter().map(|(_, it)| it).collect();
         let raised = limits::admit(&self.quotas, &conversions, |role| self.used_by(role));
         let raised = raised.map_err(ChangeError::OverLimit)?;
-        Ok(Planned {
-            steps,
-            offers,
-            raised,
-        })
+        Ok(Planned { steps, offers, raised })
     }
 
     /// Returns what counts for the quota of a role, including its reservations on agents that a new master still awaits.
@@ -169,11 +156,7 @@ impl Snapshot {
     fn holdings_of(&self, agent: &Agent, away_since_ms: Option<u64>) -> AgentHoldings {
         // The agent reports changes after the master has applied them.
         let all = Holding::update(&agent.holdings, &agent.info.resources, None, None);
-        let tasks = if all.is_empty() {
-            Vec::new()
-        } else {
-            self.cluster.live_tasks_on(agent)
-        };
+        let tasks = if all.is_empty() { Vec::new() } else { self.cluster.live_tasks_on(agent) };
         AgentHoldings {
             agent_id: agent.id.clone(),
             hostname: agent.info.hostname.clone(),
@@ -192,11 +175,7 @@ fn held_resources(cluster: &ClusterState, holding: Holding, tasks: &[&Task]) -> 
     let ended = || cluster.completed_frameworks().find(|it| Some(&it.id) == id);
     let framework = here.or_else(ended);
     let uses = |task: &&&Task| holding.is_used_by(&task.resources);
-    let tasks: Vec<TaskId> = tasks
-        .iter()
-        .filter(uses)
-        .map(|task| task.task_id.clone())
-        .collect();
+    let tasks: Vec<TaskId> = tasks.iter().filter(uses).map(|task| task.task_id.clone()).collect();
     HeldResources {
         framework: framework.map(|framework| framework.info.name.clone()),
         framework_ended: id.is_some() && here.is_none(),

@@ -34,20 +34,14 @@ impl Found {
         if report.info.id != message.info.id {
             return Found::Nothing;
         }
-        let instances = report
-            .instance
-            .zip(message.claim.map(|claim| claim.instance));
+        let instances = report.instance.zip(message.claim.map(|claim| claim.instance));
         let is_itself = match instances {
             Some((there, here)) => there == here,
             // Agents of earlier versions. This one is not registered yet.
             None if message.claim.is_some() => false,
             None => !report.registered && report.info.hostname == message.info.hostname,
         };
-        if is_itself {
-            Found::Itself
-        } else {
-            Found::Original
-        }
+        if is_itself { Found::Itself } else { Found::Original }
     }
 }
 
@@ -67,12 +61,7 @@ impl MasterProcess {
     fn former_address(&self, id: &AgentId, message: &Reregister) -> Option<Upid> {
         let here = message.agent.upid();
         let registered = self.cluster.agent(id).map(|agent| agent.pid.upid());
-        let stored = || {
-            self.registrar
-                .registry()
-                .agent(id)
-                .map(|record| &record.upid)
-        };
+        let stored = || self.registrar.registry().agent(id).map(|record| &record.upid);
         let known = registered.or_else(stored).cloned();
         // A master without a stored registry relies on the agent.
         let claimed = || {
@@ -131,11 +120,7 @@ mod tests {
 
     #[test]
     fn agent_keeps_its_id_unless_the_original_may_return() {
-        let claim = |same_machine| IdentityClaim {
-            instance: 1,
-            registered_at: None,
-            same_machine,
-        };
+        let claim = |same_machine| IdentityClaim { instance: 1, registered_at: None, same_machine };
         for (found, same_machine, keeps) in [
             (Found::Itself, Some(false), true),
             (Found::Original, Some(true), false),

@@ -17,12 +17,7 @@ impl Ids {
     pub(crate) fn new(seed: Option<u64>) -> Self {
         let mut random = seed.map_or_else(libproc::env::rng, StdRng::seed_from_u64);
         let id = uuid::Builder::from_random_bytes(random.random()).into_uuid();
-        Self {
-            master: id.to_string(),
-            frameworks: 0,
-            agents: 0,
-            offers: 0,
-        }
+        Self { master: id.to_string(), frameworks: 0, agents: 0, offers: 0 }
     }
 
     pub(crate) fn master(&self) -> &str {
@@ -31,8 +26,7 @@ impl Ids {
 
     /// Returns whether this master has created an id.
     pub(crate) fn gave(&self, id: &str) -> bool {
-        id.strip_prefix(&self.master)
-            .is_some_and(|rest| rest.starts_with('-'))
+        id.strip_prefix(&self.master).is_some_and(|rest| rest.starts_with('-'))
     }
 
     pub(crate) fn framework(&mut self) -> FrameworkId {

@@ -24,11 +24,7 @@ impl MasterProcess {
         ctx: &mut Context<Self>,
     ) {
         let id = &message.framework_id;
-        let name = if message.operations.is_empty() {
-            "Decline"
-        } else {
-            "Accept"
-        };
+        let name = if message.operations.is_empty() { "Decline" } else { "Accept" };
         if self.authorize_framework(id, name, caller, ctx).is_none() {
             return;
         }
@@ -96,21 +92,14 @@ impl MasterProcess {
                 continue;
             };
             for task in tasks {
-                self.metrics
-                    .ended(id, word.state, Source::Master, Some(word.reason));
+                self.metrics.ended(id, word.state, Source::Master, Some(word.reason));
                 self.update(id, word.of(task.task_id, Some(task.agent_id)), ctx);
             }
         }
     }
 
     fn accept(&mut self, message: Accept, ctx: &Context<Self>) {
-        let Accept {
-            framework_id,
-            offer_ids,
-            operations,
-            filters,
-            operation_ids,
-        } = message;
+        let Accept { framework_id, offer_ids, operations, filters, operation_ids } = message;
         let offers = self.cluster.take_offers(&offer_ids.into_iter().collect());
         let Some(Offer { agent_id, role, .. }) = offers.first().cloned() else {
             return;
@@ -123,12 +112,8 @@ impl MasterProcess {
             return; // cannot happen: offers are removed with their framework and agent
         };
         let before = (&role, offered.clone(), Conditions::of(offers.iter()));
-        let (steps, left) = plan(
-            (framework, agent, self.catalog()),
-            before,
-            operations,
-            operation_ids,
-        );
+        let (steps, left) =
+            plan((framework, agent, self.catalog()), before, operations, operation_ids);
         let launched = steps.iter().map(|step| match step {
             Step::Launch { .. } => 1,
             Step::LaunchGroup { tasks, .. } => tasks.len(),
@@ -166,11 +151,8 @@ impl MasterProcess {
             let here = more.min(request.count);
             more -= here;
             self.subtract_launched(&freed.framework_id, &request, here);
-            let ended = Freed {
-                resources: Resources::new(),
-                request: Some(request),
-                ..freed.clone()
-            };
+            let ended =
+                Freed { resources: Resources::new(), request: Some(request), ..freed.clone() };
             if is_used {
                 self.allocator_client.offer_used(ended, here, filters);
             } else {
@@ -199,8 +181,7 @@ impl MasterProcess {
             Step::Launch { task, executor } => {
                 if let Some(executor) = executor {
                     let role = role.clone();
-                    self.cluster
-                        .add_executor(framework_id, agent_id, *executor, role);
+                    self.cluster.add_executor(framework_id, agent_id, *executor, role);
                 }
                 self.run(*task, framework_id, agent_id, role, ctx);
             }
@@ -217,8 +198,7 @@ impl MasterProcess {
                 let executor = match executor {
                     GroupExecutor::Start(executor) => {
                         let (started, role) = (executor.as_ref().clone(), role.clone());
-                        self.cluster
-                            .add_executor(framework_id, agent_id, started, role);
+                        self.cluster.add_executor(framework_id, agent_id, started, role);
                         executor
                     }
                     GroupExecutor::Reuse(executor) => executor,
@@ -233,11 +213,7 @@ impl MasterProcess {
                 };
                 self.refuse(tasks, reason, &fault, framework_id, agent_id, ctx);
             }
-            Step::Convert {
-                operation,
-                conversion,
-                id,
-            } => {
+            Step::Convert { operation, conversion, id } => {
                 let from = Freed {
                     framework_id: framework_id.clone(),
                     agent_id: agent_id.clone(),
@@ -247,16 +223,8 @@ impl MasterProcess {
                 };
                 self.convert(from, (*operation, *conversion), id, ctx);
             }
-            Step::RefuseConversion {
-                operation,
-                fault,
-                id,
-            } => {
-                let refused = RefusedOperation {
-                    operation,
-                    why: fault.to_string(),
-                    id,
-                };
+            Step::RefuseConversion { operation, fault, id } => {
+                let refused = RefusedOperation { operation, why: fault.to_string(), id };
                 self.refuse_operation(framework_id, Some(agent_id), refused, ctx);
             }
         }
@@ -274,8 +242,7 @@ impl MasterProcess {
         for task_id in tasks {
             self.metrics.tasks_refused += 1;
             let (state, source) = (TaskState::Error, Source::Master);
-            self.metrics
-                .ended(framework_id, state, source, Some(reason));
+            self.metrics.ended(framework_id, state, source, Some(reason));
             tracing::info!(framework = %framework_id, task = %task_id, %fault, "task refused");
             let status = TaskStatus::new(task_id, state, source, unix_ms())
                 .because(reason, fault.to_string())
@@ -307,12 +274,7 @@ impl MasterProcess {
         }
         self.send_routes_before_task(agent_id, ctx);
         if let Some(agent) = self.cluster.agent(agent_id) {
-            let run = RunGroup {
-                framework: info,
-                executor,
-                tasks,
-                role: role.clone(),
-            };
+            let run = RunGroup { framework: info, executor, tasks, role: role.clone() };
             ctx.tell(&agent.pid, run);
         }
     }
@@ -347,11 +309,7 @@ impl MasterProcess {
         self.write_down(entry);
         self.send_routes_before_task(agent_id, ctx);
         if let Some(agent) = self.cluster.agent(agent_id) {
-            let run = RunTask {
-                framework: info,
-                task,
-                role: role.clone(),
-            };
+            let run = RunTask { framework: info, task, role: role.clone() };
             ctx.tell(&agent.pid, run);
         }
     }

@@ -64,10 +64,7 @@ impl Leaving {
         now_ms: u64,
     ) -> (Vec<InverseOffer>, Vec<Party>) {
         let stands = |party: &Party, question: &Question| wanted.get(party) == Some(question);
-        let void = self
-            .open
-            .iter()
-            .filter(|(party, (question, _))| !stands(party, question));
+        let void = self.open.iter().filter(|(party, (question, _))| !stands(party, question));
         let void: Vec<Party> = void.map(|(party, _)| party.clone()).collect();
         let void = void.iter().filter_map(|party| self.close(party)).collect();
         self.answers.retain(|agent, _| scheduled.contains(agent));
@@ -135,14 +132,8 @@ mod tests {
     use super::*;
 
     fn question(start_ns: i64, session: u64) -> Question {
-        let unavailability = Unavailability {
-            start_ns,
-            duration: None,
-        };
-        Question {
-            unavailability,
-            session,
-        }
+        let unavailability = Unavailability { start_ns, duration: None };
+        Question { unavailability, session }
     }
 
     fn ask(leaving: &mut Leaving, id: &str, (agent_id, framework_id): Party, question: Question) {
@@ -164,10 +155,7 @@ mod tests {
         let agents = BTreeSet::from([party.0.clone()]);
         let wanted = |question| BTreeMap::from([(party.clone(), question)]);
         let first = question(1, 1);
-        assert_eq!(
-            leaving.survey(&agents, &wanted(first), 0).1,
-            std::slice::from_ref(&party)
-        );
+        assert_eq!(leaving.survey(&agents, &wanted(first), 0).1, std::slice::from_ref(&party));
         ask(&mut leaving, "o1", party.clone(), first);
         assert_eq!(leaving.survey(&agents, &wanted(first), 0), (vec![], vec![]));
         for other in [question(2, 1), question(2, 2)] {
@@ -186,24 +174,15 @@ mod tests {
         let agents = BTreeSet::from([party.0.clone()]);
         let wanted = BTreeMap::from([(party.clone(), question(1, 1))]);
         ask(&mut leaving, "o", party.clone(), question(1, 1));
-        let answer = InverseOfferAnswer {
-            accepted: false,
-            at_ms: 1_000,
-        };
+        let answer = InverseOfferAnswer { accepted: false, at_ms: 1_000 };
         let id = "o".parse().unwrap();
         let stranger = "g".parse().unwrap();
         assert!(!leaving.answered(&stranger, &id, answer, 6_000));
         assert!(leaving.answered(&party.1, &id, answer, 6_000));
         assert!(!leaving.answered(&party.1, &id, answer, 6_000));
         assert_eq!(leaving.survey(&agents, &wanted, 5_999).1, []);
-        assert_eq!(
-            leaving.survey(&agents, &wanted, 6_000).1,
-            std::slice::from_ref(&party)
-        );
-        assert_eq!(
-            leaving.answers(&party.0).collect::<Vec<_>>(),
-            [(&party.1, &answer)]
-        );
+        assert_eq!(leaving.survey(&agents, &wanted, 6_000).1, std::slice::from_ref(&party));
+        assert_eq!(leaving.answers(&party.0).collect::<Vec<_>>(), [(&party.1, &answer)]);
         leaving.survey(&agents, &BTreeMap::new(), 7_000);
         assert_eq!(leaving.answers(&party.0).count(), 1);
         leaving.survey(&BTreeSet::new(), &BTreeMap::new(), 7_000);

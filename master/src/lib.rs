@@ -180,9 +180,7 @@ fn spawn(node: &Node, master: process::MasterProcess) -> Pid<Mastering> {
     ask_who_comes(node, &master.options);
     let master = node.spawn(api::MASTER, master);
     node.daemon().set_front(api::MASTER);
-    http::v0::FRONT
-        .iter()
-        .for_each(|page| node.daemon().leave_page(page));
+    http::v0::FRONT.iter().for_each(|page| node.daemon().leave_page(page));
     master
 }
 
@@ -194,8 +192,7 @@ fn http_guard(options: &Options) -> libproc::http::Guard {
 /// Configures who has to authenticate at a node, whether its master leads or not.
 fn ask_who_comes(node: &Node, options: &Options) {
     node.daemon().confine_readers(Vec::new());
-    node.daemon()
-        .filter_local_users(api::authority::hears_users);
+    node.daemon().filter_local_users(api::authority::hears_users);
     let authentication = &options.authentication;
     node.daemon().guard_http(http_guard(options));
     if !authentication.realms.is_empty() && node.security().is_none() {

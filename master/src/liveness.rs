@@ -82,10 +82,9 @@ impl MasterProcess {
         tracing::warn!(agent = %id, missed = agent.missed_pings, "agent does not answer");
         agent.leaving = true;
         self.metrics.agents_silent += 1;
-        let stored = self.registrar.apply(Operation::MarkUnreachable {
-            agent_id: id.clone(),
-            since_ms: unix_ms(),
-        });
+        let stored = self
+            .registrar
+            .apply(Operation::MarkUnreachable { agent_id: id.clone(), since_ms: unix_ms() });
         ctx.defer(stored, move |this, outcome, ctx| {
             if let Err(error) = outcome {
                 tracing::error!(agent = %id, %error, "agent could not be marked unreachable");

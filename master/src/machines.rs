@@ -30,10 +30,7 @@ const TAKEN_DOWN: &str = "Operator initiated 'Machine DOWN'";
 
 /// Returns the machine of an agent.
 pub(crate) fn machine_of(info: &AgentInfo, upid: &Upid) -> MachineId {
-    MachineId {
-        hostname: info.hostname.clone(),
-        ip: Some(upid.address().ip()),
-    }
+    MachineId { hostname: info.hostname.clone(), ip: Some(upid.address().ip()) }
 }
 
 impl MasterProcess {
@@ -155,10 +152,8 @@ impl MasterProcess {
             }
             for framework in self.concerned(agent) {
                 let question = self.cluster.framework(&framework).filter(|f| f.is_active());
-                let question = question.map(|framework| Question {
-                    unavailability,
-                    session: framework.session,
-                });
+                let question = question
+                    .map(|framework| Question { unavailability, session: framework.session });
                 wanted.extend(question.map(|q| ((agent.id.clone(), framework), q)));
             }
         }
@@ -240,26 +235,14 @@ impl MasterProcess {
         caller: Option<&Upid>,
         ctx: &mut Context<Self>,
     ) {
-        let AnswerInverseOffers {
-            framework_id,
-            offer_ids,
-            accepted,
-            filters,
-        } = message;
+        let AnswerInverseOffers { framework_id, offer_ids, accepted, filters } = message;
         let framework = self.authorize_framework(&framework_id, "AnswerInverseOffers", caller, ctx);
         if framework.is_none() {
             return;
         }
-        let call = if accepted {
-            ACCEPT_INVERSE
-        } else {
-            DECLINE_INVERSE
-        };
+        let call = if accepted { ACCEPT_INVERSE } else { DECLINE_INVERSE };
         self.metrics.frameworks.of(&framework_id).called(call);
-        let answer = InverseOfferAnswer {
-            accepted,
-            at_ms: unix_ms(),
-        };
+        let answer = InverseOfferAnswer { accepted, at_ms: unix_ms() };
         let quiet_until_ms = self.steady_ms().saturating_add(filters.refuse_ms());
         for offer in &offer_ids {
             let leaving = Arc::make_mut(&mut self.leaving);

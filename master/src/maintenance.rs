@@ -26,10 +26,7 @@ impl MasterProcess {
         if !self.knows_agent(&id) {
             return done.finish(Err(ChangeError::UnknownAgent));
         }
-        let operation = Operation::Deactivate {
-            agent_id: id.clone(),
-            set: set.clone(),
-        };
+        let operation = Operation::Deactivate { agent_id: id.clone(), set: set.clone() };
         self.store(operation, done, ctx, move |this, ctx| {
             if !this.refresh_awaited(&id) {
                 this.withdraw(&id, ctx);
@@ -55,24 +52,15 @@ impl MasterProcess {
             return done.finish(Err(ChangeError::BecomesGone));
         }
         let since_ms = unix_ms();
-        let operation = Operation::Drain {
-            agent_id: id.clone(),
-            config,
-            set: set.clone(),
-            since_ms,
-        };
+        let operation =
+            Operation::Drain { agent_id: id.clone(), config, set: set.clone(), since_ms };
         self.store(operation, done, ctx, move |this, ctx| {
             if this.refresh_awaited(&id) {
                 return Ok(()); // it is told when it reregisters
             }
             this.withdraw(&id, ctx);
-            let drain = Some(Drain {
-                config,
-                since_ms,
-                drained: false,
-            });
-            this.cluster
-                .set_deactivation(&id, Deactivation { drain, set });
+            let drain = Some(Drain { config, since_ms, drained: false });
+            this.cluster.set_deactivation(&id, Deactivation { drain, set });
             this.tell_to_drain(&id, ctx);
             this.look_after_drain(&id, ctx);
             Ok(())
@@ -125,10 +113,7 @@ impl MasterProcess {
 
     pub(crate) fn begin_to_mark_gone(&mut self, id: AgentId, done: Done, ctx: &mut Context<Self>) {
         self.marking_gone.insert(id.clone());
-        let operation = Operation::MarkGone {
-            agent_id: id.clone(),
-            since_ms: unix_ms(),
-        };
+        let operation = Operation::MarkGone { agent_id: id.clone(), since_ms: unix_ms() };
         let stored = self.registrar.apply(operation);
         ctx.defer(stored, move |this, outcome, ctx| {
             this.marking_gone.remove(&id);
@@ -163,8 +148,7 @@ impl MasterProcess {
         self.give_up_conversions(id, OperationState::GoneByOperator, ctx);
         self.routing.invalidate();
         for (framework_id, status) in self.cluster.give_up_unreachable(id, word) {
-            self.metrics
-                .ended(&framework_id, status.state, status.source, status.reason);
+            self.metrics.ended(&framework_id, status.state, status.source, status.reason);
             self.task_updated(&framework_id, &status, status.state);
             self.update(&framework_id, status, ctx);
         }
@@ -174,7 +158,6 @@ impl MasterProcess {
     /// Rescinds the offers of an agent, and stops offering it.
     pub(crate) fn withdraw(&mut self, id: &AgentId, ctx: &Context<Self>) {
         self.rescind_agent_offers(id, ctx);
-        self.allocator_client
-            .send(Command::DeactivateAgent(id.clone()));
+        self.allocator_client.send(Command::DeactivateAgent(id.clone()));
     }
 }

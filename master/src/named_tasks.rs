@@ -49,8 +49,7 @@ impl MasterProcess {
                 *counts.entry(name.clone()).or_default() += 1;
             }
         }
-        self.allocator_client
-            .send(Command::SetNamedTasks(id.clone(), counts));
+        self.allocator_client.send(Command::SetNamedTasks(id.clone(), counts));
     }
 
     /// Handles a new task: event streams and the allocator receive it.
@@ -58,9 +57,7 @@ impl MasterProcess {
         if !self.task_names.is_empty() {
             let framework = self.cluster.framework(framework_id);
             let task = framework.and_then(|framework| framework.task(task_id));
-            if let Some(id) = task
-                .filter(|task| self.has_name(task))
-                .map(|it| it.agent_id.clone())
+            if let Some(id) = task.filter(|task| self.has_name(task)).map(|it| it.agent_id.clone())
             {
                 self.count_named_tasks(&id);
             }

@@ -23,12 +23,7 @@ impl Need {
 
     /// A permission for a role.
     pub(crate) fn within(permission: Permission, role: Option<Role>) -> Need {
-        Need {
-            permission,
-            role,
-            user: None,
-            principal: None,
-        }
+        Need { permission, role, user: None, principal: None }
     }
 
     /// Returns the object of the action.
@@ -55,10 +50,7 @@ pub(crate) fn of_resource(permission: Permission, resource: &Resource) -> Need {
         Permission::UnreserveResources => reservation.and_then(|it| it.principal.clone()),
         _ => None,
     };
-    Need {
-        principal,
-        ..Need::within(permission, resource.reservation_role().cloned())
-    }
+    Need { principal, ..Need::within(permission, resource.reservation_role().cloned()) }
 }
 
 /// Returns what a client needs for an operation on reservations and volumes.
@@ -73,10 +65,8 @@ pub(crate) fn of_operation(operation: &Operation) -> Vec<Need> {
         }
         Operation::Launch { .. } | Operation::LaunchGroup { .. } => return Vec::new(),
     };
-    let mut needs: Vec<Need> = resources
-        .iter()
-        .map(|resource| of_resource(permission, resource))
-        .collect();
+    let mut needs: Vec<Need> =
+        resources.iter().map(|resource| of_resource(permission, resource)).collect();
     needs.dedup();
     needs
 }

@@ -64,11 +64,7 @@ impl MasterProcess {
         let mut counts = self.metrics.operations.clone();
         for (_, pending) in self.operations.pending() {
             let is_lost = self.cluster.unreachable_agent(&pending.agent_id).is_some();
-            let state = if is_lost {
-                OperationState::Unreachable
-            } else {
-                OperationState::Pending
-            };
+            let state = if is_lost { OperationState::Unreachable } else { OperationState::Pending };
             counts.add(pending.operation.name(), state);
         }
         counts

@@ -70,10 +70,7 @@ impl PendingOperation {
 impl Operations {
     /// Creates a list whose numbers differ from those of earlier masters, which had started before `now_ms`.
     pub(crate) fn new(now_ms: u64) -> Self {
-        Self {
-            latest: now_ms << 20,
-            ..Self::default()
-        }
+        Self { latest: now_ms << 20, ..Self::default() }
     }
 
     /// Adds an operation, and returns its number.
@@ -191,13 +188,8 @@ mod tests {
             agent_id: agent.parse().unwrap(),
             framework_id: Some(framework.clone()),
             id: Some(OperationId::new(id).unwrap()),
-            operation: Operation::Reserve {
-                resources: resources.clone(),
-            },
-            conversion: Conversion {
-                consumed: Resources::new(),
-                converted: resources,
-            },
+            operation: Operation::Reserve { resources: resources.clone() },
+            conversion: Conversion { consumed: Resources::new(), converted: resources },
             done: None,
         }
     }

@@ -154,8 +154,7 @@ impl Default for Options {
 impl Options {
     /// Returns the time after which a silent agent is unreachable (default: 75 s).
     pub fn agent_silence(&self) -> Duration {
-        self.agent_ping_timeout
-            .saturating_mul(self.max_agent_ping_timeouts)
+        self.agent_ping_timeout.saturating_mul(self.max_agent_ping_timeouts)
     }
 
     /// Returns whether missing agents always have the full time to reregister.

@@ -128,10 +128,8 @@ impl MasterProcess {
         let masters =
             (!self.options.masters.is_empty()).then(|| election::survey(&node, node.address()));
         // The address of a scheduler that uses HTTP is unknown.
-        let reachable = self
-            .cluster
-            .frameworks()
-            .filter(|it| it.is_active() && it.stream_id.is_none());
+        let reachable =
+            self.cluster.frameworks().filter(|it| it.is_active() && it.stream_id.is_none());
         let schedulers = reachable.filter_map(|framework| {
             let kind = framework.info.labels.get(SERVER_LABEL)?;
             let reporter = Upid::new(reporter_of(kind), framework.pid.as_ref()?.upid().address());
@@ -141,15 +139,10 @@ impl MasterProcess {
         let schedulers: Vec<_> = schedulers.collect();
         Box::pin(async move {
             let masters = async { Some(masters?.await) };
-            let schedulers = schedulers
-                .into_iter()
-                .map(|it| ask_scheduler(&node, &cluster, it));
+            let schedulers = schedulers.into_iter().map(|it| ask_scheduler(&node, &cluster, it));
             let (masters, schedulers) = tokio::join!(masters, join_all(schedulers));
             let masters = masters.unwrap_or_default();
-            Survey {
-                masters,
-                schedulers,
-            }
+            Survey { masters, schedulers }
         })
     }
 
@@ -203,9 +196,7 @@ impl Examination {
             .collect();
         for framework in snapshot.cluster.frameworks().filter(|it| it.is_active()) {
             let requests = framework.requests.iter().flat_map(|all| all.iter());
-            facts
-                .requests
-                .extend(requests.map(|it| (framework.id.clone(), it.clone())));
+            facts.requests.extend(requests.map(|it| (framework.id.clone(), it.clone())));
         }
         facts.list()
     }
@@ -216,9 +207,7 @@ impl Snapshot {
     fn ordinary_agents(&self, held: &HeldByFramework) -> BTreeSet<&types::AgentId> {
         let cluster = &self.cluster;
         let holders = cluster.holders(held);
-        let lost = cluster
-            .unreachable_agents()
-            .map(|lost| lost.agent.pid.upid());
+        let lost = cluster.unreachable_agents().map(|lost| lost.agent.pid.upid());
         let lost: BTreeSet<_> = lost.collect(); // the rules look for their successors
         let is_ordinary = |agent: &&Agent| {
             agent.state(cluster.deactivation(&agent.id)) == AgentState::Active
@@ -227,11 +216,7 @@ impl Snapshot {
                 && !holders.contains_key(&agent.id)
                 && !lost.contains(agent.pid.upid())
         };
-        cluster
-            .agents()
-            .filter(is_ordinary)
-            .map(|it| &it.id)
-            .collect()
+        cluster.agents().filter(is_ordinary).map(|it| &it.id).collect()
     }
 }
 
@@ -248,9 +233,7 @@ async fn ask_scheduler(
 ) -> SchedulerReport {
     let answer = match timeout(ANSWER, node.ask(&reporter, GetWork {})).await {
         Ok(Ok(Some(report))) => Ok(report),
-        Ok(Ok(None)) => Err(Unlisted::Failed(
-            "it is ending, or refuses the master".to_owned(),
-        )),
+        Ok(Ok(None)) => Err(Unlisted::Failed("it is ending, or refuses the master".to_owned())),
         Ok(Err(AskError::NoProcess)) => Err(Unlisted::Unsupported),
         Ok(Err(AskError::Timeout)) | Err(_) => Err(Unlisted::Late),
         Ok(Err(error)) => Err(Unlisted::Failed(error.to_string())),
@@ -259,17 +242,13 @@ async fn ask_scheduler(
     let address = |task_id: &TaskId| {
         let task = cluster.framework(&id)?.task(task_id)?;
         let ip = cluster.agent(&task.agent_id)?.pid.upid().address().ip();
-        Some(SocketAddr::new(
-            ip,
-            *ProgramTask::new(task, "", ip).ports.get(HTTP_PORT)?,
-        ))
+        Some(SocketAddr::new(ip, *ProgramTask::new(task, "", ip).ports.get(HTTP_PORT)?))
     };
     let work = answer.iter().flat_map(|report| &report.work);
     let stores = work.filter_map(|work| {
         let replicas = work.store.as_ref()?.tasks.iter().filter_map(address);
-        let asked: Vec<_> = replicas
-            .map(|it| Box::pin(async move { ask_replica(it).await.ok_or(()) }))
-            .collect();
+        let asked: Vec<_> =
+            replicas.map(|it| Box::pin(async move { ask_replica(it).await.ok_or(()) })).collect();
         let first = (!asked.is_empty()).then(|| timeout(ANSWER, select_ok(asked)))?;
         Some(async { Some((work.id.clone(), first.await.ok()?.ok()?.0)) })
     });

@@ -147,10 +147,7 @@ impl MasterProcess {
     }
 
     fn with(node: &Node, options: Options, ids: Ids, registrar: Registrar) -> Self {
-        let options = Options {
-            grants: options.grants.with_own_rules(),
-            ..options
-        };
+        let options = Options { grants: options.grants.with_own_rules(), ..options };
         Self {
             info: info_of(node, &options, &ids),
             started_ms: unix_ms(),
@@ -297,11 +294,7 @@ impl MasterProcess {
             framework.is_active() && pid.is_some() && pid == caller
         });
         if !authorized {
-            self.drop_message(
-                message,
-                "the sender is not the scheduler of the framework",
-                ctx,
-            );
+            self.drop_message(message, "the sender is not the scheduler of the framework", ctx);
             return None;
         }
         self.metrics.frameworks.of(id).called(message);
@@ -402,13 +395,10 @@ impl Actor for MasterProcess {
         let allocator = allocator.unwrap_or_else(|_| ctx.node().spawn_anonymous(make()));
         ctx.link(allocator.upid());
         self.allocator = Some(allocator.upid().clone());
-        self.allocator_client
-            .send(Command::SetQuotas(self.quotas.clone()));
+        self.allocator_client.send(Command::SetQuotas(self.quotas.clone()));
         self.await_returns(ctx);
         self.begin_access(ctx);
-        ctx.after(self.options.agent_reregister_timeout, |this, ctx| {
-            this.answer_all_asked(ctx)
-        });
+        ctx.after(self.options.agent_reregister_timeout, |this, ctx| this.answer_all_asked(ctx));
         self.start_sampling(ctx);
         self.watch_offers(ctx);
         Self::expose_cluster(ctx);

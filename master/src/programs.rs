@@ -81,12 +81,7 @@ impl MasterProcess {
             let Program { role, name, user } = program;
             let key = ProgramKey::random();
             let key = key.ok_or_else(|| failed(&SecretError::NotRandom))?;
-            let record = ProgramRecord {
-                role,
-                name,
-                user,
-                key,
-            };
+            let record = ProgramRecord { role, name, user, key };
             (change, record)
         } else {
             self.permit_existing(client, (&role, &name), Action::OpenProgram)?
@@ -150,9 +145,7 @@ impl MasterProcess {
                 task.state == TaskState::Running
                     && user_of(framework, task) == program.user
                     && role_of(framework, task) == program.role
-                    && UsedSecrets::of_task(&task.opaque)
-                        .names()
-                        .contains(&*secret)
+                    && UsedSecrets::of_task(&task.opaque).names().contains(&*secret)
             });
             found.extend(tasks.filter_map(|task| {
                 let agent = self.cluster.agent(&task.agent_id)?;
@@ -196,10 +189,7 @@ fn user_of<'a>(framework: &'a Framework, task: &'a Task) -> &'a str {
 fn role_of(framework: &Framework, task: &Task) -> Role {
     let (any, user) = (Role::any(), user_of(framework, task));
     let stands_in = task.role.as_str() == VOLUMES_OF_ANY
-        && task
-            .resources
-            .iter()
-            .any(|it| it.persistence_id().is_some())
+        && task.resources.iter().any(|it| it.persistence_id().is_some())
         && framework.info.roles.contains(&any)
         && framework.requester.check_in(Some(&any), Some(user)).is_ok();
     if stands_in { any } else { task.role.clone() }

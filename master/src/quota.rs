@@ -38,21 +38,14 @@ pub(crate) enum QuotaError {
     Exists(Role),
     /// The guarantees of all roles exceed the resources of all agents.
     #[error("total quota guarantees '{guaranteed}' exceed cluster capacity '{capacity}'")]
-    OverCapacity {
-        guaranteed: ResourceQuantities,
-        capacity: ResourceQuantities,
-    },
+    OverCapacity { guaranteed: ResourceQuantities, capacity: ResourceQuantities },
     /// The role uses more than the new limits.
     #[error(
         "Role '{role}' is already consuming '{consumed}'; this is more than the requested limits \
          '{}'",
         limits_text(.limits)
     )]
-    OverLimits {
-        role: Role,
-        consumed: ResourceQuantities,
-        limits: ResourceLimits,
-    },
+    OverLimits { role: Role, consumed: ResourceQuantities, limits: ResourceLimits },
 }
 
 impl MasterProcess {
@@ -64,13 +57,9 @@ impl MasterProcess {
             // master ends.
             this.quotas = this.registrar.registry().quotas().clone();
             let now = |role: &Role| this.quotas.get(role).cloned().unwrap_or_default();
-            let quotas: Quotas = quotas
-                .keys()
-                .map(|role| (role.clone(), now(role)))
-                .collect();
+            let quotas: Quotas = quotas.keys().map(|role| (role.clone(), now(role))).collect();
             tracing::debug!(?quotas, "quotas set");
-            this.allocator_client
-                .send(Command::SetQuotas(quotas.clone()));
+            this.allocator_client.send(Command::SetQuotas(quotas.clone()));
             for (role, quota) in &quotas {
                 this.make_room(role, quota, ctx);
             }
@@ -106,10 +95,7 @@ impl MasterProcess {
         if capacity.contains(&guaranteed) {
             return Ok(());
         }
-        Err(QuotaError::OverCapacity {
-            guaranteed,
-            capacity,
-        })
+        Err(QuotaError::OverCapacity { guaranteed, capacity })
     }
 
     /// Checks that no role uses more than its new limit.
@@ -179,9 +165,7 @@ impl MasterProcess {
 
     /// Sets weights after the registry has stored them.
     pub(crate) fn update_weights(&mut self, weights: Weights, done: Done, ctx: &mut Context<Self>) {
-        let thousandths = weights
-            .iter()
-            .map(|(role, weight)| (role.clone(), weight.thousandths()));
+        let thousandths = weights.iter().map(|(role, weight)| (role.clone(), weight.thousandths()));
         let operation = Operation::SetWeights(thousandths.collect());
         self.store(operation, done, ctx, move |this, _| {
             tracing::debug!(?weights, "weights updated");
@@ -204,8 +188,6 @@ impl MasterProcess {
 /// Formats limits for an error message.
 fn limits_text(limits: &ResourceLimits) -> String {
     let limits = limits.iter();
-    let limits: Vec<_> = limits
-        .map(|(name, most)| format!("{name}:{most}"))
-        .collect();
+    let limits: Vec<_> = limits.map(|(name, most)| format!("{name}:{most}")).collect();
     limits.join("; ")
 }

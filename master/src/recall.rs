@@ -164,10 +164,7 @@ mod tests {
 
     #[test]
     fn agent_is_queried_again_if_it_may_answer_later() {
-        let query = |earlier| Query {
-            agent_id: "a".parse().unwrap(),
-            earlier,
-        };
+        let query = |earlier| Query { agent_id: "a".parse().unwrap(), earlier };
         assert_eq!(query(0).again(&AskError::Timeout), Some(query(1)));
         assert_eq!(query(QUERIES_MAX - 1).again(&AskError::Timeout), None);
         assert_eq!(query(0).again(&AskError::Undecodable), None);

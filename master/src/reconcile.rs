@@ -77,12 +77,7 @@ pub(crate) fn one(
             Some(_) | None => latest(task, at_ms),
         };
     }
-    let say = |state, message| Word {
-        state,
-        reason: Reason::Reconciliation,
-        message,
-        at_ms,
-    };
+    let say = |state, message| Word { state, reason: Reason::Reconciliation, message, at_ms };
     if let Some(entry) = framework.unreachable_task(task_id) {
         if doubts.cover_agent(cluster, &entry.task.agent_id) {
             return Answer::Later;
@@ -105,11 +100,7 @@ pub(crate) fn one(
     if let Some(entry) = ended.filter(|entry| !is_here || !entry.is_acknowledged()) {
         // The framework may not know the end, and the agent cannot repeat it.
         let state = entry.task.state;
-        let message = if is_failure(state) {
-            NO_REASON
-        } else {
-            "the final state of the task"
-        };
+        let message = if is_failure(state) { NO_REASON } else { "the final state of the task" };
         let word = say(state, message);
         if let Some(status) = entry.last_update(word) {
             return Answer::known(status);
@@ -139,10 +130,8 @@ fn absent(
     }
     if cluster.is_removed(agent_id) {
         // Unlike a task that the agent does not have, this one may have run.
-        let word = Word {
-            reason: Reason::AgentRemoved,
-            ..say(TaskState::Gone, "the agent was removed")
-        };
+        let word =
+            Word { reason: Reason::AgentRemoved, ..say(TaskState::Gone, "the agent was removed") };
         return word.of(task_id.clone(), on);
     }
     if let Some(lost) = cluster.unreachable_agent(agent_id) {

@@ -36,21 +36,14 @@ impl MasterProcess {
         caller: Option<&Upid>,
         ctx: &mut Context<Self>,
     ) {
-        let Reconcile {
-            framework_id,
-            tasks,
-        } = message;
+        let Reconcile { framework_id, tasks } = message;
         let framework = self.authorize_framework(&framework_id, "Reconcile", caller, ctx);
         let Some(session) = framework.map(|framework| framework.session) else {
             return;
         };
         if !tasks.is_empty() {
-            let questions = Questions {
-                framework_id,
-                session,
-                all: false,
-                tasks: tasks.into_iter(),
-            };
+            let questions =
+                Questions { framework_id, session, all: false, tasks: tasks.into_iter() };
             return self.answer_next(questions, ctx);
         }
         match self.reconciling.get_mut(&framework_id) {
@@ -64,10 +57,9 @@ impl MasterProcess {
         let Some(framework) = self.cluster.framework(&id) else {
             return;
         };
-        let tasks = framework.tasks().map(|entry| ReconcileTask {
-            task_id: entry.task.task_id.clone(),
-            agent_id: None,
-        });
+        let tasks = framework
+            .tasks()
+            .map(|entry| ReconcileTask { task_id: entry.task.task_id.clone(), agent_id: None });
         let questions = Questions {
             framework_id: id.clone(),
             session: framework.session,
@@ -131,11 +123,8 @@ impl MasterProcess {
         let Some(framework) = self.cluster.framework(id) else {
             return false;
         };
-        let doubts = Doubts {
-            returning: &self.returning,
-            ids: &self.ids,
-            learning: self.is_learning(),
-        };
+        let doubts =
+            Doubts { returning: &self.returning, ids: &self.ids, learning: self.is_learning() };
         let answer = reconcile::one(&self.cluster, framework, asked, &doubts, unix_ms());
         let is_update = answer == Answer::Update;
         if let Answer::Known(status) = answer {

@@ -82,17 +82,14 @@ impl MasterProcess {
         let help = "Time to store changes of the registry";
         let stored = metrics::timer(&ctx.metrics(), "registrar/state_store", help);
         // If a change cannot be stored, the master must end.
-        self.registrar
-            .begin(stored, move || local.run(|_, ctx| ctx.terminate()));
+        self.registrar.begin(stored, move || local.run(|_, ctx| ctx.terminate()));
         let help = "Time to read the registry when the master started";
         let fetched = metrics::timer(&ctx.metrics(), "registrar/state_fetch", help);
         fetched.record(self.registrar.fetch_took());
         let now_ms = unix_ms();
         let grace = self.options.agent_reregister_timeout;
         let away = |(id, record): (&FrameworkId, &crate::registry::FrameworkRecord)| {
-            let for_ms = record
-                .away_since_ms
-                .map_or(0, |since| now_ms.saturating_sub(since));
+            let for_ms = record.away_since_ms.map_or(0, |since| now_ms.saturating_sub(since));
             let timeout = record.info.failover_timeout;
             let left = timeout.saturating_sub(Duration::from_millis(for_ms));
             // It may have tried to subscribe while there was no master.
@@ -103,10 +100,7 @@ impl MasterProcess {
         for (id, within) in frameworks {
             self.await_framework(&id, within, ctx);
         }
-        tracing::info!(
-            agents = self.recovered.len(),
-            "waiting for agents to reregister"
-        );
+        tracing::info!(agents = self.recovered.len(), "waiting for agents to reregister");
         let recovered = self.recovered.iter();
         let recovered = recovered.map(|(id, record)| (record.upid.clone(), id.clone()));
         self.awaited = AwaitedAgents::new(recovered);
@@ -151,20 +145,14 @@ impl MasterProcess {
         // The deadline can come closer when agents return, but not by more than this.
         let pause = self.options.agent_silence().max(LOOK_AT_LEAST);
         let left = deadline.saturating_sub(now);
-        let pause = if left.is_zero() {
-            pause
-        } else {
-            pause.min(left)
-        };
+        let pause = if left.is_zero() { pause } else { pause.min(left) };
         ctx.after(pause, Self::look_for_missing);
     }
 
     /// Gives up the agent that had the address of a new one.
     pub(crate) fn give_up_former_at(&mut self, upid: &Upid, ctx: &mut Context<Self>) {
         let former = self.awaited.former_at(upid);
-        let former = former
-            .filter(|id| self.recovered.contains_key(*id))
-            .cloned();
+        let former = former.filter(|id| self.recovered.contains_key(*id)).cloned();
         if let Some(id) = former {
             self.awaited.returned(self.started.elapsed()); // the machine has returned
             self.give_up(vec![id], "another agent has registered at its address", ctx);
@@ -186,10 +174,7 @@ impl MasterProcess {
         let limit =
             admitted.count() * usize::from(self.options.recovery_agent_removal_limit_percent);
         if missing.len() * 100 > limit {
-            tracing::error!(
-                missing = missing.len(),
-                "too many agents are missing, shutting down"
-            );
+            tracing::error!(missing = missing.len(), "too many agents are missing, shutting down");
             return ctx.terminate();
         }
         for id in &missing {
@@ -204,10 +189,7 @@ impl MasterProcess {
             tracing::warn!(agent = %id, hostname, why, "agent is unreachable");
             self.metrics.agents_silent += 1;
             let since_ms = unix_ms();
-            let operation = Operation::MarkUnreachable {
-                agent_id: id.clone(),
-                since_ms,
-            };
+            let operation = Operation::MarkUnreachable { agent_id: id.clone(), since_ms };
             let stored = self.registrar.apply(operation);
             ctx.defer(stored, move |this, outcome, ctx| match outcome {
                 Ok(()) => this.agent_missed(&id, since_ms, ctx),

@@ -52,9 +52,7 @@ impl MasterProcess {
         let ids = self
             .cluster
             .framework(id)
-            .map_or_else(BTreeSet::new, |framework| {
-                framework.offers().cloned().collect()
-            });
+            .map_or_else(BTreeSet::new, |framework| framework.offers().cloned().collect());
         for offer in self.cluster.take_offers(&ids) {
             self.allocator_client.recover(offer.into());
         }
@@ -107,9 +105,7 @@ impl MasterProcess {
             Some((&offer.framework_id, &offer.request.as_ref()?.request))
         };
         let requests: BTreeSet<_> = ids.iter().filter_map(request_of).collect();
-        let gangs = requests
-            .into_iter()
-            .filter(|(id, request)| self.is_gang(id, request));
+        let gangs = requests.into_iter().filter(|(id, request)| self.is_gang(id, request));
         let mut all = ids.clone();
         for gang in gangs {
             let offers = self.cluster.framework(gang.0).into_iter();
@@ -130,10 +126,7 @@ impl MasterProcess {
         let ids = self.with_gangs(ids);
         for offer in self.cluster.take_offers(&ids) {
             self.metrics.offers_rescinded += 1;
-            self.metrics
-                .frameworks
-                .of(&offer.framework_id)
-                .offers_rescinded += 1;
+            self.metrics.frameworks.of(&offer.framework_id).offers_rescinded += 1;
             if let Some(framework) = self.cluster.framework(&offer.framework_id) {
                 let offer_id = offer.id.clone();
                 self.send_to(framework, scheduler::Rescind { offer_id }, ctx);
@@ -161,8 +154,7 @@ impl MasterProcess {
             agent.connected = false;
             agent.disconnected_ms = Some(unix_ms());
         }
-        self.allocator_client
-            .send(Command::DeactivateAgent(id.clone()));
+        self.allocator_client.send(Command::DeactivateAgent(id.clone()));
         self.ask_after(id, reason, ctx);
     }
 
@@ -234,8 +226,7 @@ impl MasterProcess {
             let Some((status, freed)) = ended else {
                 continue;
             };
-            self.metrics
-                .ended(&of.framework_id, status.state, status.source, status.reason);
+            self.metrics.ended(&of.framework_id, status.state, status.source, status.reason);
             if let Some(freed) = freed {
                 self.allocator_client.recover(freed);
             }
@@ -298,8 +289,7 @@ impl MasterProcess {
         for (framework_id, status) in told {
             // Other tasks had ended before, and were counted then.
             if status.state.is_terminal() && [word.state, TaskState::Lost].contains(&status.state) {
-                self.metrics
-                    .ended(&framework_id, status.state, status.source, status.reason);
+                self.metrics.ended(&framework_id, status.state, status.source, status.reason);
             }
             self.task_updated(&framework_id, &status, status.state);
             self.update(&framework_id, status, ctx);
@@ -313,11 +303,8 @@ impl MasterProcess {
     /// Tells all frameworks that an agent is lost.
     pub(crate) fn report_lost_agent(&self, id: &AgentId, ctx: &Context<Self>) {
         for framework in self.cluster.frameworks() {
-            let failure = scheduler::Failure {
-                agent_id: id.clone(),
-                executor_id: None,
-                exit: None,
-            };
+            let failure =
+                scheduler::Failure { agent_id: id.clone(), executor_id: None, exit: None };
             self.send_to(framework, failure, ctx);
         }
     }

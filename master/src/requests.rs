@@ -22,10 +22,7 @@ impl MasterProcess {
         caller: Option<&Upid>,
         ctx: &mut Context<Self>,
     ) {
-        let SetRequests {
-            framework_id,
-            mut requests,
-        } = message;
+        let SetRequests { framework_id, mut requests } = message;
         let Some(framework) = self.authorize_framework(&framework_id, "Request", caller, ctx)
         else {
             return;
@@ -69,8 +66,7 @@ impl MasterProcess {
             self.update_task_names();
         }
         self.preemptions.trim_rooms(&self.cluster, &framework_id);
-        self.allocator_client
-            .send(Command::SetRequests(framework_id, entries));
+        self.allocator_client.send(Command::SetRequests(framework_id, entries));
         // Both look at the requests of all frameworks, which is too slow for each message.
         if has_claims {
             self.watch_claims(ctx);

@@ -112,10 +112,7 @@ impl MasterProcess {
             return; // since the id was verified: the agent tries again
         }
         let other = self.cluster.agent_at(message.agent.upid());
-        if let Some(other) = other
-            .map(|agent| agent.id.clone())
-            .filter(|other| *other != id)
-        {
+        if let Some(other) = other.map(|agent| agent.id.clone()).filter(|other| *other != id) {
             self.replace_agent(&other, "another agent reregistered at its address", ctx);
         }
         let Reregister {
@@ -224,14 +221,7 @@ impl MasterProcess {
 
     /// Merges the report of an agent, answers it, and lets the allocator offer it.
     fn take_back(&mut self, reregistration: Reregistration, ctx: &mut Context<Self>) {
-        let Reregistration {
-            id,
-            info,
-            pid,
-            version,
-            report,
-            conversions,
-        } = reregistration;
+        let Reregistration { id, info, pid, version, report, conversions } = reregistration;
         self.rescind_agent_offers(&id, ctx);
         let Some(old) = self.cluster.agent(&id).map(|agent| agent.pid.clone()) else {
             return;
@@ -245,16 +235,15 @@ impl MasterProcess {
         }
         if old != pid || has_other_holdings {
             // The next master has to expect the agent at its new address.
-            drop(self.registrar.apply(Operation::MarkReachable {
-                info: info.clone(),
-                upid: pid.upid().clone(),
-            }));
+            drop(
+                self.registrar.apply(Operation::MarkReachable {
+                    info: info.clone(),
+                    upid: pid.upid().clone(),
+                }),
+            );
         }
         if let Some(agent) = self.cluster.agent_mut(&id) {
-            agent.info = AgentInfo {
-                id: Some(id.clone()),
-                ..info
-            };
+            agent.info = AgentInfo { id: Some(id.clone()), ..info };
             agent.version = version;
             agent.connected = true;
             agent.disconnected_ms = None;
@@ -302,14 +291,7 @@ impl MasterProcess {
         readmission: Readmission,
         ctx: &mut Context<Self>,
     ) {
-        let Readmission {
-            shut_down,
-            kill,
-            unknown,
-            told,
-            recovered,
-            used: _,
-        } = readmission;
+        let Readmission { shut_down, kill, unknown, told, recovered, used: _ } = readmission;
         let reregistered = Reregistered {
             agent_id: agent_id.clone(),
             master: self.info.clone(),
@@ -324,22 +306,14 @@ impl MasterProcess {
             ctx.tell(&pid, ShutdownFramework { framework_id });
         }
         for (of, kill_policy) in kill {
-            let TaskOf {
-                framework_id,
-                task_id,
-            } = of;
-            let kill = KillTask {
-                framework_id,
-                task_id,
-                kill_policy,
-            };
+            let TaskOf { framework_id, task_id } = of;
+            let kill = KillTask { framework_id, task_id, kill_policy };
             ctx.tell(&pid, kill);
         }
         for (framework_id, status) in told {
             // Other tasks had ended before, and were counted then.
             if matches!(status.state, TaskState::Gone | TaskState::Lost) {
-                self.metrics
-                    .ended(&framework_id, status.state, status.source, status.reason);
+                self.metrics.ended(&framework_id, status.state, status.source, status.reason);
             }
             self.task_updated(&framework_id, &status, status.state);
             self.update(&framework_id, status, ctx);

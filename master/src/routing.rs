@@ -117,9 +117,7 @@ impl Routing {
 
     fn update_scopes(&mut self) {
         let records = self.services.iter();
-        let scopes: Scopes = records
-            .map(|it| (it.service.number, it.scope.clone()))
-            .collect();
+        let scopes: Scopes = records.map(|it| (it.service.number, it.scope.clone())).collect();
         let digest = scopes_digest(&scopes);
         self.scopes = (scopes, digest);
     }
@@ -150,11 +148,7 @@ impl Handler<SetServices> for MasterProcess {
     type Result = Later<Result<(), String>>;
     fn handle(&mut self, message: SetServices, ctx: &mut Context<Self>) -> Self::Result {
         let (answer, later) = Later::new();
-        let SetServices {
-            framework_id,
-            services,
-            complete,
-        } = message;
+        let SetServices { framework_id, services, complete } = message;
         let caller = ctx.sender().cloned();
         let known = self.authorize_framework(&framework_id, "SetServices", caller.as_ref(), ctx);
         let Some(role) = known.map(|framework| role_of(&framework.info)) else {
@@ -162,11 +156,7 @@ impl Handler<SetServices> for MasterProcess {
             return later;
         };
         self.review_ports(ctx);
-        match self
-            .routing
-            .services
-            .set((&framework_id, &role), services, complete)
-        {
+        match self.routing.services.set((&framework_id, &role), services, complete) {
             Ok(changes) => {
                 self.routing.described.insert(framework_id);
                 let stored = self.store_services(changes, ctx);
@@ -184,13 +174,7 @@ impl Handler<SetServices> for MasterProcess {
 impl Handler<ReportRoutes> for MasterProcess {
     type Result = ();
     fn handle(&mut self, message: ReportRoutes, ctx: &mut Context<Self>) {
-        let ReportRoutes {
-            agent_id,
-            forwarder,
-            digest,
-            mut ports,
-            held,
-        } = message;
+        let ReportRoutes { agent_id, forwarder, digest, mut ports, held } = message;
         if !self.authorize_agent(&agent_id, "ReportRoutes", ctx) {
             return;
         }
@@ -198,12 +182,7 @@ impl Handler<ReportRoutes> for MasterProcess {
         ports.sort_unstable_by_key(|it| it.port);
         let known = self.routing.reports.get(&agent_id);
         self.routing.is_outdated |= known.is_none_or(|known| known.forwarder != forwarder);
-        let mut report = Report {
-            forwarder,
-            ports,
-            held,
-            terms: Terms::default(),
-        };
+        let mut report = Report { forwarder, ports, held, terms: Terms::default() };
         report.terms = self.terms_for(&agent_id, &report);
         let mut is_current = digest == self.routing.sent.digest();
         if let Some(held) = &report.held {
@@ -231,11 +210,7 @@ impl Handler<GetServices> for MasterProcess {
         }
         let services = self.routing.services.iter();
         let services = services.filter(|it| it.service.framework_id == message.framework_id);
-        Reply(
-            services
-                .map(|record| self.service_summary(record, message.machines_max))
-                .collect(),
-        )
+        Reply(services.map(|record| self.service_summary(record, message.machines_max)).collect())
     }
 }
 
@@ -272,10 +247,7 @@ impl MasterProcess {
         let changes = Changes {
             services,
             added: Vec::new(),
-            removed: backends
-                .filter(|it| ended.contains(&it.service))
-                .cloned()
-                .collect(),
+            removed: backends.filter(|it| ended.contains(&it.service)).cloned().collect(),
         };
         self.routing.sent.apply(changes.clone());
         self.send_changes(changes, ctx);
@@ -325,19 +297,13 @@ impl MasterProcess {
     fn terms_for(&self, id: &AgentId, report: &Report) -> Terms {
         let mut terms = Terms::default();
         // The last agent reports its forwarder a moment after its tasks.
-        let has_just_learned = self
-            .routing
-            .learned
-            .is_some_and(|at| at.elapsed() < REVIEW * 2);
+        let has_just_learned = self.routing.learned.is_some_and(|at| at.elapsed() < REVIEW * 2);
         terms.keeps_places = self.is_learning() || has_just_learned;
         let Some(held) = &report.held else {
             return terms;
         };
         let frameworks = held.frameworks.keys();
-        terms.kept_frameworks = frameworks
-            .filter(|id| self.may_have_lost(id))
-            .cloned()
-            .collect();
+        terms.kept_frameworks = frameworks.filter(|id| self.may_have_lost(id)).cloned().collect();
         if let Some(agent) = self.cluster.agent(id) {
             let address = agent.pid.upid().address();
             self.routing.ports.withhold(&mut terms, address, report);
@@ -366,9 +332,7 @@ impl MasterProcess {
         }
         self.review_ports(ctx);
         let cluster = &self.cluster;
-        self.routing
-            .described
-            .retain(|id| cluster.framework(id).is_some());
+        self.routing.described.retain(|id| cluster.framework(id).is_some());
         let mut has_terms = false;
         let mut changed = Vec::new();
         let turns = self.routing.reports.len() / REVIEWED_MAX + 1;
@@ -442,14 +406,10 @@ impl MasterProcess {
         self.routing.is_outdated = false;
         let cluster = &self.cluster;
         let frameworks = self.routing.services.frameworks();
-        let frameworks = frameworks
-            .into_iter()
-            .filter_map(|id| cluster.framework(id));
+        let frameworks = frameworks.into_iter().filter_map(|id| cluster.framework(id));
         let members = frameworks.map(|it| (it.id.clone(), it.members().clone()));
         self.routing.members = members.collect();
-        self.routing
-            .reports
-            .retain(|id, _| cluster.agent(id).is_some());
+        self.routing.reports.retain(|id, _| cluster.agent(id).is_some());
         let next = self.current_routes();
         let changes = self.routing.sent.changes_to(&next);
         if changes.is_empty() {
@@ -498,10 +458,7 @@ impl MasterProcess {
             unserved.remove(&backend.service);
         }
         let is_unreachable = |backend: &&Backend| {
-            let TaskOf {
-                framework_id,
-                task_id,
-            } = &backend.task;
+            let TaskOf { framework_id, task_id } = &backend.task;
             let framework = self.cluster.framework(framework_id);
             framework.is_some_and(|it| it.unreachable_task(task_id).is_some())
         };
@@ -511,18 +468,11 @@ impl MasterProcess {
     }
 
     fn service_summary(&self, record: &ServiceRecord, machines_max: Option<u32>) -> ServiceSummary {
-        let ServiceRecord {
-            service, refused, ..
-        } = record;
-        let published = service
-            .info
-            .ports
-            .iter()
-            .filter_map(ServicePort::on_machines);
+        let ServiceRecord { service, refused, .. } = record;
+        let published = service.info.ports.iter().filter_map(ServicePort::on_machines);
         let summary = |port: PortOfMachines| {
-            let obstacle = refused
-                .get(&port)
-                .and_then(|port| self.routing.services.obstacle(*port, record));
+            let obstacle =
+                refused.get(&port).and_then(|port| self.routing.services.obstacle(*port, record));
             let name =
                 |other: Option<&Service>| other.map_or("a daemon", |it| &it.info.id).to_owned();
             let (machines, others) = self.machines_with(port, machines_max.unwrap_or(u32::MAX));
@@ -534,10 +484,7 @@ impl MasterProcess {
                 others,
             }
         };
-        ServiceSummary {
-            service: service.clone(),
-            ports: published.map(summary).collect(),
-        }
+        ServiceSummary { service: service.clone(), ports: published.map(summary).collect() }
     }
 
     /// Returns whether connected machines listen on a port: the first `listed_max` machines in each state, and the number of
@@ -575,11 +522,7 @@ impl MasterProcess {
         }
         // Agents in the state `Beside` are not counted: another agent on the same machine is.
         let [open, closed, unknown, _] = counts.map(|count| count.saturating_sub(listed_max));
-        let others = OtherMachines {
-            open,
-            closed,
-            unknown,
-        };
+        let others = OtherMachines { open, closed, unknown };
         (machines, others)
     }
 }

@@ -46,11 +46,7 @@ impl ClientSnapshot {
 
     /// Returns the number of records that may have to be removed.
     pub(crate) fn hidden_max(&self) -> usize {
-        if self.viewer.sees_all() {
-            0
-        } else {
-            self.whole.cluster.size()
-        }
+        if self.viewer.sees_all() { 0 } else { self.whole.cluster.size() }
     }
 
     /// Returns the whole state, and the client.
@@ -92,12 +88,6 @@ impl ClientSnapshot {
         if let Some(roles) = &mut roles {
             roles.retain(|role| sees(Permission::ViewRoles, role));
         }
-        Snapshot {
-            cluster: reduce(&whole.cluster, &viewer),
-            quotas,
-            weights,
-            roles,
-            ..whole
-        }
+        Snapshot { cluster: reduce(&whole.cluster, &viewer), quotas, weights, roles, ..whole }
     }
 }

@@ -89,10 +89,7 @@ impl From<Refused> for scheduler::Rejected {
             | Refused::Taken(_)
             | Refused::Full(_) => RejectionCause::Refused,
         };
-        Self {
-            reason: refused.to_string(),
-            cause,
-        }
+        Self { reason: refused.to_string(), cause }
     }
 }
 
@@ -136,11 +133,7 @@ impl MasterProcess {
         requester: Requester,
         ctx: &mut Context<Self>,
     ) -> Result<FrameworkId, Refused> {
-        let Subscribe {
-            mut info,
-            suppressed,
-            scheduler,
-        } = message;
+        let Subscribe { mut info, suppressed, scheduler } = message;
         self.metrics.received(match info.id {
             Some(_) => "Resubscribe",
             None => "Subscribe",
@@ -164,9 +157,8 @@ impl MasterProcess {
         let known = self.cluster.framework(&id).is_some();
         let is_new = info.id.is_none(); // it is not known to an earlier master either
         let called = suppressed.clone();
-        let requester = requester
-            .in_role(info.roles.first().cloned())
-            .as_framework(info.principal.clone());
+        let requester =
+            requester.in_role(info.roles.first().cloned()).as_framework(info.principal.clone());
         check_roles(&requester, &info)?;
         // Tasks without a user run as the user of the agent, which is usually root.
         // Clients with grants have to ask for that, unless the framework already runs that way: its files belong to root.
@@ -179,10 +171,7 @@ impl MasterProcess {
         if info.user.as_deref().is_none_or(str::is_empty) && !may_be_root() {
             info.user = requester.default_user().or(info.user);
         }
-        let heard = self
-            .cluster
-            .framework(&id)
-            .filter(|known| known.pid.is_some());
+        let heard = self.cluster.framework(&id).filter(|known| known.pid.is_some());
         let owner = owner_of(heard.map_or(&info, |known| &known.info));
         if requester.has_acls() {
             requester.check_user(owner)?; // ACLs only concern the users of tasks
@@ -298,10 +287,7 @@ impl MasterProcess {
         counters.suppress(suppressed.iter().cloned());
         if let Some(framework) = self.cluster.framework_mut(id) {
             framework.terms = terms;
-            framework.info = FrameworkInfo {
-                id: Some(id.clone()),
-                ..info
-            };
+            framework.info = FrameworkInfo { id: Some(id.clone()), ..info };
         }
         self.rescind_offers_for(id, &left, ctx);
         self.remember_framework(id);
@@ -344,15 +330,10 @@ impl MasterProcess {
         } else {
             tracing::info!(framework = %id, %scheduler, "framework subscribed again");
         }
-        let left: Vec<Role> = self
-            .cluster
-            .framework(id)
-            .map_or_else(Vec::new, |framework| {
-                let left = framework.info.roles.iter();
-                left.filter(|role| !info.roles.contains(role))
-                    .cloned()
-                    .collect()
-            });
+        let left: Vec<Role> = self.cluster.framework(id).map_or_else(Vec::new, |framework| {
+            let left = framework.info.roles.iter();
+            left.filter(|role| !info.roles.contains(role)).cloned().collect()
+        });
         if let Some(framework) = self.cluster.framework_mut(id) {
             // User and checkpoints cannot change, unless only agents have reported the framework so
             // far.
@@ -416,22 +397,17 @@ impl MasterProcess {
         let Some(framework) = self.cluster.framework(id) else {
             return;
         };
-        let subscribed = scheduler::Subscribed {
-            framework_id: id.clone(),
-            master: self.info.clone(),
-        };
+        let subscribed =
+            scheduler::Subscribed { framework_id: id.clone(), master: self.info.clone() };
         self.send_to(framework, subscribed, ctx);
         self.tell_rules_to(framework, ctx);
         let roles = framework.info.roles.iter().cloned();
         let mut entry = allocator::FrameworkEntry::new(id.clone(), roles);
-        entry.suppressed = suppressed
-            .into_iter()
-            .filter(|role| entry.roles.contains(role))
-            .collect();
+        entry.suppressed =
+            suppressed.into_iter().filter(|role| entry.roles.contains(role)).collect();
         entry.capabilities = framework.info.capabilities.clone();
         entry.min_allocatable = min_allocatable(&framework.info).unwrap_or_default();
         let constraints = framework.terms.constraints.clone();
-        self.allocator_client
-            .send(Command::AddFramework { entry, constraints });
+        self.allocator_client.send(Command::AddFramework { entry, constraints });
     }
 }

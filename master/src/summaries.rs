@@ -32,9 +32,7 @@ impl Handler<GetAgents> for MasterProcess {
     type Result = Soon<Vec<AgentSummary>>;
     fn handle(&mut self, _: GetAgents, ctx: &mut Context<Self>) -> Self::Result {
         let held = self.held_offers_by_framework();
-        self.query(ctx, move |snapshot| {
-            snapshot.visible().agent_summaries(&held, |_| true)
-        })
+        self.query(ctx, move |snapshot| snapshot.visible().agent_summaries(&held, |_| true))
     }
 }
 
@@ -83,12 +81,8 @@ impl Snapshot {
             frameworks: active.count() as u64,
             tasks: self.cluster.live_tasks(),
             // The volumes and disks of thousands of agents would exceed the maximum length of a list.
-            total: connected()
-                .map(|agent| agent.info.resources.by_name())
-                .sum(),
-            used: connected()
-                .map(|agent| (agent.used() + agent.offered()).by_name())
-                .sum(),
+            total: connected().map(|agent| agent.info.resources.by_name()).sum(),
+            used: connected().map(|agent| (agent.used() + agent.offered()).by_name()).sum(),
             certificate_expires: None,
             masters: Vec::new(),
             awaited_agents: self.recovered.len() as u64,
@@ -138,10 +132,7 @@ impl Snapshot {
             (summary, condition)
         });
         let all = here.chain(lost).chain(awaited);
-        let all = all.map(|(summary, condition)| AgentSummary {
-            condition,
-            ..summary
-        });
+        let all = all.map(|(summary, condition)| AgentSummary { condition, ..summary });
         let mut all: Vec<_> = all.collect();
         for agent in &mut all {
             agent.condition.held_by = holders.remove(&agent.agent_id).unwrap_or_default();

@@ -47,9 +47,7 @@ fn page(cluster: &ClusterState, viewer: &Requester, query: &GetTasks) -> Vec<Tas
     }
     tasks.sort_unstable_by(newest_first);
     let tasks = tasks.into_iter();
-    tasks
-        .map(|(framework, entry)| summary(cluster, framework, entry))
-        .collect()
+    tasks.map(|(framework, entry)| summary(cluster, framework, entry)).collect()
 }
 
 /// Returns the tasks of a framework that a query selects, in any order.
@@ -58,20 +56,13 @@ fn selected<'c>(
     framework: &'c Framework,
     query: &GetTasks,
 ) -> Vec<&'c TaskEntry> {
-    let TaskSelection {
-        task_id, agent_id, ..
-    } = &query.select;
+    let TaskSelection { task_id, agent_id, .. } = &query.select;
     let mut entries: Vec<&TaskEntry> = match (task_id, agent_id) {
         (Some(id), _) => framework.task_entry(id).into_iter().collect(),
         (None, Some(id)) => {
-            let tasks = cluster
-                .agent(id)
-                .into_iter()
-                .flat_map(|agent| agent.tasks());
+            let tasks = cluster.agent(id).into_iter().flat_map(|agent| agent.tasks());
             let tasks = tasks.filter(|of| of.framework_id == framework.id);
-            tasks
-                .filter_map(|of| framework.task_entry(&of.task_id))
-                .collect()
+            tasks.filter_map(|of| framework.task_entry(&of.task_id)).collect()
         }
         (None, None) => framework.tasks().collect(),
     };
@@ -88,11 +79,7 @@ fn selected<'c>(
 
 /// Returns the key by which tasks are sorted. Tasks that agents have reported can have the same sequence.
 fn place(entry: &TaskEntry) -> (u64, &FrameworkId, &TaskId) {
-    (
-        entry.sequence,
-        &entry.task.framework_id,
-        &entry.task.task_id,
-    )
+    (entry.sequence, &entry.task.framework_id, &entry.task.task_id)
 }
 
 /// Returns whether a task has ended.

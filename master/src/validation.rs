@@ -149,10 +149,7 @@ pub(crate) struct Need {
 impl ValidationContext<'_> {
     /// Checks that a task on lent resources can be stopped, and that others get the resources in time.
     fn check_conditions(&self, task: &TaskInfo) -> Result<(), TaskError> {
-        let Conditions {
-            is_lent,
-            time_limit,
-        } = self.conditions;
+        let Conditions { is_lent, time_limit } = self.conditions;
         if is_lent && Priority::of(&task.labels) != Priority::Low {
             return Err(TaskError::Lent);
         }
@@ -184,15 +181,9 @@ impl ValidationContext<'_> {
         let charge = executor.as_ref().map(Executor::charge).unwrap_or_default();
         let resources = &task.resources + &charge;
         if !self.left.contains(&resources) {
-            return Err(TaskError::TooLarge {
-                needed: resources,
-                left: self.left.clone(),
-            });
+            return Err(TaskError::TooLarge { needed: resources, left: self.left.clone() });
         }
-        Ok(Need {
-            resources,
-            executor,
-        })
+        Ok(Need { resources, executor })
     }
 
     /// Validates all tasks of a group. Returns what they need together.
@@ -241,15 +232,9 @@ impl ValidationContext<'_> {
         let charge = executor.as_ref().map(Executor::charge).unwrap_or_default();
         let resources = uses + &charge;
         if !self.left.contains(&resources) {
-            return Err(TaskError::GroupTooLarge {
-                needed: resources,
-                left: self.left.clone(),
-            });
+            return Err(TaskError::GroupTooLarge { needed: resources, left: self.left.clone() });
         }
-        Ok(Need {
-            resources,
-            executor,
-        })
+        Ok(Need { resources, executor })
     }
 
     /// Checks that the agent supports the secrets of a task.
@@ -297,10 +282,8 @@ impl ValidationContext<'_> {
 
     /// Returns the executor if it has to be started. If it is running, it must be the same.
     fn new_executor(&self, executor: &ExecutorInfo) -> Result<Option<ExecutorInfo>, TaskError> {
-        let executor = ExecutorInfo {
-            framework_id: Some(self.framework.id.clone()),
-            ..executor.clone()
-        };
+        let executor =
+            ExecutorInfo { framework_id: Some(self.framework.id.clone()), ..executor.clone() };
         if !self.agent.info.secrets && !UsedSecrets::of_executor(&executor).is_empty() {
             return Err(TaskError::NoSecrets);
         }

@@ -64,10 +64,7 @@ impl Draft {
         };
         let mut options = File::options();
         options.read(true).write(true).mode(mode);
-        let unnamed = options
-            .clone()
-            .custom_flags(OFlag::O_TMPFILE.bits())
-            .open(directory);
+        let unnamed = options.clone().custom_flags(OFlag::O_TMPFILE.bits()).open(directory);
         if let Ok(file) = unnamed
             && descriptor(&file).symlink_metadata().is_ok()
         {

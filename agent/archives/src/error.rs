@@ -58,9 +58,6 @@ pub enum ArchiveError {
 impl ArchiveError {
     /// Returns a function that adds the path to an error.
     pub(crate) fn write(path: &std::path::Path) -> impl Fn(io::Error) -> ArchiveError {
-        move |error| ArchiveError::Write {
-            path: path.to_owned(),
-            error,
-        }
+        move |error| ArchiveError::Write { path: path.to_owned(), error }
     }
 }

@@ -159,14 +159,7 @@ impl OutputFile {
 
 impl Replacement {
     fn place(self) -> io::Result<()> {
-        let Replacement {
-            path,
-            draft,
-            existing,
-            access,
-            mode,
-            modified,
-        } = self;
+        let Replacement { path, draft, existing, access, mode, modified } = self;
         let mut in_place = false;
         if let Some(existing) = &existing {
             // The other names of the file have to lead to the new content, too.
@@ -232,17 +225,11 @@ pub fn write_file(path: &Path, access: Access, content: &[u8]) -> io::Result<()>
 fn stdout() -> io::Result<OutputFile> {
     io::stdout().flush()?;
     let file = io::stdout().as_fd().try_clone_to_owned()?.into();
-    Ok(OutputFile(Target::Stream {
-        file,
-        is_stdout: true,
-    }))
+    Ok(OutputFile(Target::Stream { file, is_stdout: true }))
 }
 
 fn stream(file: File) -> io::Result<OutputFile> {
-    Ok(OutputFile(Target::Stream {
-        file,
-        is_stdout: false,
-    }))
+    Ok(OutputFile(Target::Stream { file, is_stdout: false }))
 }
 
 /// Follows the symbolic links at the end of a path. Returns the path that they lead to, and what exists there.
@@ -274,9 +261,7 @@ fn follow(path: &Path) -> io::Result<(PathBuf, Option<Metadata>)> {
 fn is_magic_link(path: &Path) -> bool {
     let parent = path.parent().and_then(|parent| parent.canonicalize().ok());
     parent.is_some_and(|parent| parent.starts_with("/proc"))
-        && path
-            .symlink_metadata()
-            .is_ok_and(|found| found.is_symlink())
+        && path.symlink_metadata().is_ok_and(|found| found.is_symlink())
 }
 
 /// Returns the number of the open file of this process that a path such as `/dev/stdout` or `/dev/fd/1` leads to.
@@ -327,10 +312,9 @@ fn overwrite(path: &Path, mut from: File, mode: Option<u32>) -> io::Result<()> {
     from.rewind()?;
     io::copy(&mut from, &mut file)?;
     file.set_len(length)?;
-    if let Some(mode) = mode.filter(|mode| {
-        file.metadata()
-            .is_ok_and(|now| now.mode() & 0o7777 != *mode)
-    }) {
+    if let Some(mode) =
+        mode.filter(|mode| file.metadata().is_ok_and(|now| now.mode() & 0o7777 != *mode))
+    {
         file.set_permissions(Permissions::from_mode(mode))?;
     }
     file.sync_all()

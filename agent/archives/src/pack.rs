@@ -66,10 +66,7 @@ impl<W: Write> Packer<W> {
     /// Leaves out the holes of sparse files in directories. [`untar`](crate::untar) and GNU tar can unpack them.
     #[must_use]
     pub fn sparse(self) -> Packer<W> {
-        Packer {
-            sparse: true,
-            ..self
-        }
+        Packer { sparse: true, ..self }
     }
 
     /// Adds a file, or a directory with everything in it. A link at the end of `source` is followed.
@@ -161,10 +158,7 @@ impl<W: Write> Packer<W> {
     fn add_file(&mut self, path: &Path, name: &Path, mut header: Header) -> Result<(), Fault> {
         // The file may have been replaced by a pipe meanwhile, which must not block.
         let flags = OFlag::O_NONBLOCK | OFlag::O_NOCTTY;
-        let file = File::options()
-            .read(true)
-            .custom_flags(flags.bits())
-            .open(path);
+        let file = File::options().read(true).custom_flags(flags.bits()).open(path);
         let file = file.map_err(Fault::Missing)?;
         let found = file.metadata().map_err(Fault::Missing)?;
         let size = found.len(); // data that is appended from now on is not packed
@@ -178,23 +172,16 @@ impl<W: Write> Packer<W> {
             return self.append(header, name, &data[..]);
         }
         let has_holes = found.blocks() * 512 < size;
-        if let Some(regions) = (self.sparse && has_holes)
-            .then(|| regions(&file, size))
-            .flatten()
-        {
-            let map: Vec<String> = regions
-                .iter()
-                .map(|(at, length)| format!("{at},{length}"))
-                .collect();
+        if let Some(regions) = (self.sparse && has_holes).then(|| regions(&file, size)).flatten() {
+            let map: Vec<String> =
+                regions.iter().map(|(at, length)| format!("{at},{length}")).collect();
             let (map, size, count) = (map.join(","), size.to_string(), regions.len().to_string());
             let extensions = [
                 ("GNU.sparse.size", size.as_bytes()),
                 ("GNU.sparse.numblocks", count.as_bytes()),
                 ("GNU.sparse.map", map.as_bytes()),
             ];
-            self.archive
-                .append_pax_extensions(extensions)
-                .map_err(Fault::Write)?;
+            self.archive.append_pax_extensions(extensions).map_err(Fault::Write)?;
             header.set_size(regions.iter().map(|(_, length)| length).sum());
             return self.append(header, name, Exactly::new(&file, regions));
         }
@@ -212,10 +199,7 @@ impl<W: Write> Packer<W> {
         self.long(EntryType::GNULongName, &mut header, name.as_os_str())?;
         header.set_cksum();
         let mut fault = None;
-        let content = Noted {
-            content: &mut content,
-            fault: &mut fault,
-        };
+        let content = Noted { content: &mut content, fault: &mut fault };
         let appended = self.archive.append(&header, content);
         match (appended, fault) {
             (Err(_), Some(error)) => Err(Fault::Cut(error)),

@@ -33,10 +33,7 @@ pub struct PieceReader<R> {
 impl<R: Read> PieceReader<R> {
     /// Starts reading.
     pub fn new(from: R) -> PieceReader<R> {
-        PieceReader {
-            from,
-            rest: Some(0),
-        }
+        PieceReader { from, rest: Some(0) }
     }
 }
 
@@ -74,9 +71,7 @@ mod tests {
         for length in [0, 1, PIECE_MAX, PIECE_MAX + 1] {
             let (text, mut stream, mut read) = (vec![b'x'; length], Vec::new(), Vec::new());
             write_pieces(&text[..], &mut stream).unwrap();
-            PieceReader::new(&stream[..])
-                .read_to_end(&mut read)
-                .unwrap();
+            PieceReader::new(&stream[..]).read_to_end(&mut read).unwrap();
             assert!(read == text, "{length}");
             for cut in [0, stream.len() / 2, stream.len() - 4, stream.len() - 1] {
                 let cut = PieceReader::new(&stream[..cut]).read_to_end(&mut read);

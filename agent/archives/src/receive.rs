@@ -71,11 +71,8 @@ fn receive_entries(
     let (directory, is_new) = directory_for(&name, to, missing)?;
     let parts = name.components();
     let parts = parts.filter(|part| matches!(part, Component::Normal(_)));
-    let settings = Settings {
-        whole_files: true,
-        strip_components: parts.count(),
-        ..Settings::default()
-    };
+    let settings =
+        Settings { whole_files: true, strip_components: parts.count(), ..Settings::default() };
     let mut tree = Tree::new(&directory, settings)?;
     if is_new {
         tree.describe_root(first.header());
@@ -105,10 +102,7 @@ fn first<'a, R: Read>(entries: &mut Entries<'a, R>) -> Result<Entry<'a, R>, Arch
 /// # Errors
 /// The stream cannot be written, or a file is not complete.
 pub fn receive_to_stream(from: impl Read, to: &mut impl Write) -> Result<(), ArchiveError> {
-    let mut from = Recorder {
-        from,
-        start: Some(Vec::new()),
-    };
+    let mut from = Recorder { from, start: Some(Vec::new()) };
     let written = ArchiveError::write(Path::new("standard output"));
     if !copy_content(&mut Archive::new(&mut from), to)? {
         let start = from.start.take().unwrap_or_default();
@@ -166,9 +160,7 @@ fn directory_for(
 ) -> Result<(PathBuf, bool), ArchiveError> {
     let not_directory = |path: &Path| {
         let path = Shown(path);
-        ArchiveError::Destination(format!(
-            "'{path}' is a file: cannot replace it by a directory"
-        ))
+        ArchiveError::Destination(format!("'{path}' is a file: cannot replace it by a directory"))
     };
     let target = match fs::metadata(to) {
         Ok(found) if found.is_dir() => to.join(name),
@@ -227,15 +219,10 @@ fn receive_file(
 
 /// Names the missing directory if there is one.
 fn explain(target: &Path, error: io::Error) -> ArchiveError {
-    let parent = target
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty());
+    let parent = target.parent().filter(|parent| !parent.as_os_str().is_empty());
     match parent {
         Some(parent) if error.kind() == io::ErrorKind::NotFound && !parent.exists() => {
-            let text = format!(
-                "the directory '{}' does not exist: create it first",
-                Shown(parent)
-            );
+            let text = format!("the directory '{}' does not exist: create it first", Shown(parent));
             ArchiveError::Destination(text)
         }
         Some(_) | None => ArchiveError::write(target)(error),

@@ -86,11 +86,7 @@ impl Sparse {
 
 /// Reads the map of format 1.0: the number of regions, then their offsets and lengths, one number a line.
 fn read_map(content: &mut impl Read) -> io::Result<Vec<(u64, u64)>> {
-    let mut lines = Lines {
-        content,
-        record: [0; RECORD_BYTES],
-        used: RECORD_BYTES,
-    };
+    let mut lines = Lines { content, record: [0; RECORD_BYTES], used: RECORD_BYTES };
     let count = usize::try_from(lines.number()?).unwrap_or(usize::MAX);
     if count > REGIONS_MAX {
         return Err(damaged());
@@ -136,10 +132,7 @@ fn number(text: &str) -> io::Result<u64> {
 fn pairs(numbers: &[u64]) -> io::Result<Vec<(u64, u64)>> {
     let (pairs, rest) = numbers.as_chunks::<2>();
     match rest.is_empty() {
-        true => Ok(pairs
-            .iter()
-            .map(|[offset, length]| (*offset, *length))
-            .collect()),
+        true => Ok(pairs.iter().map(|[offset, length]| (*offset, *length)).collect()),
         false => Err(damaged()),
     }
 }

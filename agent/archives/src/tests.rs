@@ -34,10 +34,7 @@ fn add(tar: &mut Builder<Vec<u8>>, name: &str, kind: EntryType, mode: u32, conte
 fn unpack(tar: Builder<Vec<u8>>) -> (TempDir, Result<(), ArchiveError>) {
     let directory = tempfile::tempdir().unwrap();
     let tar = tar.into_inner().unwrap();
-    let settings = Settings {
-        replace_directories: true,
-        ..Settings::default()
-    };
+    let settings = Settings { replace_directories: true, ..Settings::default() };
     let mut tree = Tree::new(directory.path(), settings).unwrap();
     let result = untar(&tar[..], &mut tree).and_then(|()| tree.finish());
     (directory, result)
@@ -63,10 +60,7 @@ fn missing_target_of_a_hard_link_is_named() {
     let mut tar = Builder::new(Vec::new());
     add(&mut tar, "bin/sh", EntryType::Link, 0o755, b"bin/busybox");
     let error = unpack(tar).1.unwrap_err().to_string();
-    assert!(
-        error.starts_with("'bin/sh' is a hard link to 'bin/busybox'"),
-        "{error}"
-    );
+    assert!(error.starts_with("'bin/sh' is a hard link to 'bin/busybox'"), "{error}");
 }
 
 #[test]
@@ -156,10 +150,7 @@ fn archives_of_gnu_tar_are_unpacked_as_by_tar() {
         let name = format!("{long}file");
         for name in ["disk.img", "ü-ñ/same", &name] {
             let unpacked = fs::read(root.path().join(name)).unwrap();
-            assert!(
-                unpacked == fs::read(path(name)).unwrap(),
-                "{flags:?}: {name}"
-            );
+            assert!(unpacked == fs::read(path(name)).unwrap(), "{flags:?}: {name}");
         }
         let inode = |name: &str| fs::metadata(root.path().join(name)).unwrap().ino();
         assert_eq!(inode("disk.img"), inode("ü-ñ/same"));
@@ -183,13 +174,7 @@ fn directories_without_write_permission_are_filled_first() {
     let mut tar = Builder::new(Vec::new());
     add(&mut tar, "mod/", EntryType::Directory, 0o555, b"");
     add(&mut tar, "mod/cache/", EntryType::Directory, 0o500, b"");
-    add(
-        &mut tar,
-        "mod/cache/go.mod",
-        EntryType::Regular,
-        0o444,
-        b"module a",
-    );
+    add(&mut tar, "mod/cache/go.mod", EntryType::Regular, 0o444, b"module a");
     let (root, result) = unpack(tar);
     result.unwrap();
     let path = |name: &str| root.path().join(name);
@@ -232,10 +217,7 @@ fn later_entry_replaces_an_earlier_one_of_another_kind() {
 fn nothing_leads_outside() {
     for entries in [
         &[("../out", EntryType::Regular, "x")][..],
-        &[
-            ("up", EntryType::Symlink, ".."),
-            ("up/out", EntryType::Regular, "x"),
-        ],
+        &[("up", EntryType::Symlink, ".."), ("up/out", EntryType::Regular, "x")],
         // A directory that is known is looked up again after it was replaced.
         &[
             ("up/in", EntryType::Regular, "x"),

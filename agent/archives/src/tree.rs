@@ -252,10 +252,7 @@ impl<'a> Tree<'a> {
     /// Adds a directory with a mode. `None`: 755.
     pub(crate) fn directory(&mut self, path: &Path, mode: Option<u32>) -> Result<(), ArchiveError> {
         let mode = mode.map(|mode| mode & self.settings.mode_mask);
-        let attributes = Attributes {
-            mode,
-            ..Attributes::default()
-        };
+        let attributes = Attributes { mode, ..Attributes::default() };
         self.add_directory(path, attributes)
     }
 
@@ -394,10 +391,7 @@ impl<'a> Tree<'a> {
             return Err(ArchiveError::Outside(target.to_owned()));
         };
         let Ok(source) = fs::symlink_metadata(&existing) else {
-            return Err(ArchiveError::Target {
-                path: name.to_owned(),
-                target: target.to_owned(),
-            });
+            return Err(ArchiveError::Target { path: name.to_owned(), target: target.to_owned() });
         };
         let same = fs::symlink_metadata(path)
             .is_ok_and(|found| (found.dev(), found.ino()) == (source.dev(), source.ino()));
@@ -413,10 +407,7 @@ impl<'a> Tree<'a> {
         let owner = id(header.uid()).zip(id(header.gid()));
         let seconds = header.mtime().ok();
         Attributes {
-            mode: header
-                .mode()
-                .ok()
-                .map(|mode| mode & self.settings.mode_mask),
+            mode: header.mode().ok().map(|mode| mode & self.settings.mode_mask),
             owner: owner.filter(|_| self.settings.owners),
             modified: seconds
                 .and_then(|s| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(s))),

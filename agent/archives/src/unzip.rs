@@ -38,9 +38,7 @@ pub fn unzip(from: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), ArchiveE
         } else if entry.is_symlink() {
             let mut target = Vec::new();
             let mut content = (&mut entry).take(LINK_BYTES_MAX);
-            content
-                .read_to_end(&mut target)
-                .map_err(ArchiveError::Read)?;
+            content.read_to_end(&mut target).map_err(ArchiveError::Read)?;
             tree.symlink(&path, Path::new(OsStr::from_bytes(&target)))?;
         } else {
             tree.file(&path, mode, &mut entry)?;

@@ -149,11 +149,7 @@ impl Container {
     #[must_use]
     pub fn common(&self) -> Option<Container> {
         let Namespaces { uts, net, .. } = self.namespaces;
-        let namespaces = Namespaces {
-            uts,
-            net,
-            ..Namespaces::default()
-        };
+        let namespaces = Namespaces { uts, net, ..Namespaces::default() };
         let sysctls = self.changes.sysctls.iter();
         let of_network = sysctls.filter(|(name, _)| name.starts_with(SYSCTLS_OF_NETWORK));
         (uts || net).then(|| Container {

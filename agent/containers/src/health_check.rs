@@ -85,10 +85,7 @@ impl ImageHealthCheck {
     /// Returns the check in the form `CMD`, which needs no `shell`. `None`: the image has no check.
     pub fn resolved(&self, shell: &[String]) -> Option<ImageHealthCheck> {
         let words = self.words(shell)?;
-        Some(ImageHealthCheck {
-            test: [vec!["CMD".to_owned()], words].concat(),
-            ..*self
-        })
+        Some(ImageHealthCheck { test: [vec!["CMD".to_owned()], words].concat(), ..*self })
     }
 
     /// Returns the times of the check.
@@ -155,14 +152,8 @@ mod tests {
             words.unwrap_or_default().join("|")
         };
         assert_eq!(words(r#"["CMD", "/app", "a b"]"#, &[]), "/app|a b");
-        assert_eq!(
-            words(r#"["CMD-SHELL", "a || exit 1"]"#, &[]),
-            "/bin/sh|-c|a || exit 1"
-        );
-        assert_eq!(
-            words(r#"["CMD-SHELL", "a"]"#, &["/bin/bash", "-ec"]),
-            "/bin/bash|-ec|a"
-        );
+        assert_eq!(words(r#"["CMD-SHELL", "a || exit 1"]"#, &[]), "/bin/sh|-c|a || exit 1");
+        assert_eq!(words(r#"["CMD-SHELL", "a"]"#, &["/bin/bash", "-ec"]), "/bin/bash|-ec|a");
         for none in ["[]", r#"["NONE"]"#, r#"["CMD"]"#, r#"["CMD-SHELL"]"#] {
             assert_eq!(words(none, &[]), "");
         }

@@ -104,9 +104,7 @@ impl HiddenFiles {
         let mut replaced = false;
         while let Ok(event) = events.next() {
             let names = self.watched.get(&event.wd());
-            let name = event
-                .file_name()
-                .map(|name| OsStr::from_bytes(name.to_bytes()));
+            let name = event.file_name().map(|name| OsStr::from_bytes(name.to_bytes()));
             // Without a name: events were lost.
             replaced |= name.is_none_or(|name| names.is_some_and(|names| names.contains(name)));
         }
@@ -120,10 +118,7 @@ impl HiddenFiles {
     /// thread.
     pub fn hide_in(&self, processes: impl IntoIterator<Item = u32>) {
         let own = mounts_of("self");
-        let objects = self
-            .paths
-            .iter()
-            .filter_map(|path| Object::find(path, &own));
+        let objects = self.paths.iter().filter_map(|path| Object::find(path, &own));
         let objects: Vec<Object> = objects.collect();
         let namespace = |pid: &str| fs::read_link(format!("/proc/{pid}/ns/mnt")).ok();
         let of_machine = namespace("self");
@@ -211,9 +206,7 @@ fn below(directory: &Path, rest: &Path) -> PathBuf {
 /// Returns the mounts that a process sees, in the order in which they were mounted.
 fn mounts_of(process: &str) -> Vec<Mount> {
     let text = fs::read(format!("/proc/{process}/mountinfo")).unwrap_or_default();
-    text.split(|byte| *byte == b'\n')
-        .filter_map(parse_mount)
-        .collect()
+    text.split(|byte| *byte == b'\n').filter_map(parse_mount).collect()
 }
 
 /// Returns whether a file system is mounted at a directory.
@@ -332,18 +325,9 @@ mod tests {
             r"23 21 8:2 /@/my\040keys /etc/keys rw - btrfs /dev/sda2 rw",
         ];
         let mounts = lines.map(|line| parse_mount(line.as_bytes()).unwrap());
-        let object = Object {
-            id: (1, 2),
-            device: "8:2".to_owned(),
-            path: "/@/my keys/a.key".into(),
-        };
+        let object =
+            Object { id: (1, 2), device: "8:2".to_owned(), path: "/@/my keys/a.key".into() };
         let places: Vec<PathBuf> = object.places(&mounts).map(|(place, _)| place).collect();
-        assert_eq!(
-            places,
-            [
-                Path::new("/srv/my keys/a.key"),
-                Path::new("/etc/keys/a.key")
-            ]
-        );
+        assert_eq!(places, [Path::new("/srv/my keys/a.key"), Path::new("/etc/keys/a.key")]);
     }
 }

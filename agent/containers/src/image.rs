@@ -129,11 +129,8 @@ mod tests {
             ("e f", "c d", "v", "", "v"),
             ("e f", "c d", "v", "x y", "v y"),
         ] {
-            let image = Image {
-                entrypoint: words(entrypoint),
-                command: words(cmd),
-                ..Image::default()
-            };
+            let image =
+                Image { entrypoint: words(entrypoint), command: words(cmd), ..Image::default() };
             let argv = image.argv(false, value, &words(arguments));
             assert_eq!(argv, words(expected));
             let line = image.argv(true, "a | b", &[]);

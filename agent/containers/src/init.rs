@@ -51,13 +51,7 @@ pub(crate) struct Init {
 impl Namespaces {
     /// Converts them to flags of clone(2).
     pub(crate) fn flags(self) -> CloneFlags {
-        let Namespaces {
-            mount,
-            pid,
-            ipc,
-            uts,
-            net,
-        } = self;
+        let Namespaces { mount, pid, ipc, uts, net } = self;
         let all = [
             (mount, CloneFlags::CLONE_NEWNS),
             (pid, CloneFlags::CLONE_NEWPID),
@@ -99,12 +93,8 @@ impl Init {
         let (answer, question) =
             pipe2(OFlag::O_CLOEXEC).map_err(|errno| system("open a pipe")(errno.into()))?;
         // Must happen before the fork: a new process namespace has other ids.
-        let beside = container
-            .beside
-            .map(|pid| open_process(Pid::from_raw(pid as i32)));
-        let beside = beside
-            .transpose()
-            .map_err(system("find the other container"))?;
+        let beside = container.beside.map(|pid| open_process(Pid::from_raw(pid as i32)));
+        let beside = beside.transpose().map_err(system("find the other container"))?;
         let own = match container.namespaces.pid && container.user_namespace.is_none() {
             true => Some(own_pid_namespace().map_err(system("open the process namespace"))?),
             false => None,
@@ -117,11 +107,7 @@ impl Init {
         let runs_program = program.is_some();
         let forked = fork();
         if let Ok(ForkResult::Child) = forked {
-            let others = Existing {
-                beside,
-                network,
-                sockets: None,
-            };
+            let others = Existing { beside, network, sockets: None };
             match &container.user_namespace {
                 Some(user) => rootless::hold_in(user, container, others, maker, question, program),
                 None => hold(container, others, maker, question, program),
@@ -137,12 +123,7 @@ impl Init {
             return Err(system("start a process")(errno.into()));
         };
         let process = open_process(child).map_err(system("open a process"))?;
-        let mut init = Init {
-            pid: child,
-            process,
-            ours: true,
-            parent: None,
-        };
+        let mut init = Init { pid: child, process, ours: true, parent: None };
         // Closed by the process when it sleeps or has executed its program.
         let mut text = String::new();
         let read = File::from(answer).read_to_string(&mut text);
@@ -172,12 +153,7 @@ impl Init {
         let pid = Pid::from_raw(pid as i32);
         let process =
             open_process(pid).map_err(|error| format!("the container has exited: {error}"))?;
-        Ok(Init {
-            pid,
-            process,
-            ours: false,
-            parent: None,
-        })
+        Ok(Init { pid, process, ours: false, parent: None })
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -261,11 +237,7 @@ pub(crate) struct Existing<'a> {
 }
 
 fn make(container: &Container, existing: Existing<'_>) -> Result<(), String> {
-    let Existing {
-        beside,
-        network,
-        sockets,
-    } = existing;
+    let Existing { beside, network, sockets } = existing;
     let flags = container.namespace_flags() - CloneFlags::CLONE_NEWPID;
     let common = match &beside {
         Some(beside) => {
@@ -293,10 +265,7 @@ fn make(container: &Container, existing: Existing<'_>) -> Result<(), String> {
         .map_err(|errno| format!("could not create namespaces: {}", io::Error::from(errno)))?;
     if let (true, Some(name)) = (own.contains(CloneFlags::CLONE_NEWUTS), &container.hostname) {
         unistd::sethostname(name).map_err(|errno| {
-            format!(
-                "could not set the host name {name:?}: {}",
-                io::Error::from(errno)
-            )
+            format!("could not set the host name {name:?}: {}", io::Error::from(errno))
         })?;
     }
     if own.contains(CloneFlags::CLONE_NEWNET) {
@@ -403,10 +372,7 @@ pub(crate) fn fork() -> nix::Result<ForkResult> {
     unsafe { unistd::fork() }
 }
 
-#[expect(
-    unsafe_code,
-    reason = "signal handlers can only be set with unsafe code"
-)]
+#[expect(unsafe_code, reason = "signal handlers can only be set with unsafe code")]
 fn forget_children() {
     // SAFETY: `SIG_IGN` runs no code. It makes the kernel reap orphans in the container.
     let _ = unsafe { signal(Signal::SIGCHLD, SigHandler::SigIgn) };
@@ -455,16 +421,9 @@ mod tests {
         let parameter = |name: &str| (name.to_owned(), "1".to_owned());
         let (network, memory) = (parameter("net.core.somaxconn"), parameter("kernel.shmmax"));
         let container = |beside, sysctls: &[(String, String)]| Container {
-            namespaces: Namespaces {
-                net: true,
-                ipc: true,
-                ..Namespaces::default()
-            },
+            namespaces: Namespaces { net: true, ipc: true, ..Namespaces::default() },
             beside,
-            changes: ImageChanges {
-                sysctls: sysctls.to_vec(),
-                ..ImageChanges::default()
-            },
+            changes: ImageChanges { sysctls: sysctls.to_vec(), ..ImageChanges::default() },
             ..Container::default()
         };
         let both = [network.clone(), memory.clone()];
@@ -478,10 +437,7 @@ mod tests {
         let other = container(None, &[parameter("vm.swappiness")]);
         let refused = own_kernel_parameters(&other).unwrap_err();
         assert!(refused.contains("sysctl -w vm.swappiness=1"));
-        let of_machine = Container {
-            namespaces: Namespaces::default(),
-            ..member
-        };
+        let of_machine = Container { namespaces: Namespaces::default(), ..member };
         assert!(own_kernel_parameters(&of_machine).is_err());
     }
 }

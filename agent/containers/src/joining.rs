@@ -263,10 +263,7 @@ fn by_number(user: &str) -> Result<String, String> {
     })
 }
 
-#[expect(
-    unsafe_code,
-    reason = "a closure for a child process cannot borrow from its parent"
-)]
+#[expect(unsafe_code, reason = "a closure for a child process cannot borrow from its parent")]
 fn borrowed<'a>(descriptor: i32) -> BorrowedFd<'a> {
     // SAFETY: `Room::spawn` borrows the init process until the child has executed its program, and nothing closes the
     // standard input and output of the child.

@@ -46,9 +46,8 @@ pub(crate) use system::DEVICES;
 pub const SANDBOX: &str = "/mnt/mesos/sandbox";
 
 /// Options for file systems without programs and devices.
-pub(crate) const QUIET: MsFlags = MsFlags::MS_NOSUID
-    .union(MsFlags::MS_NODEV)
-    .union(MsFlags::MS_NOEXEC);
+pub(crate) const QUIET: MsFlags =
+    MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV).union(MsFlags::MS_NOEXEC);
 
 /// Creates the mounts of a container. The current process must have a new mount namespace.
 pub(crate) fn furnish(container: &Container) -> Result<(), String> {
@@ -60,10 +59,7 @@ pub(crate) fn furnish(container: &Container) -> Result<(), String> {
     let hidden = container.hidden.iter();
     let hidden = hidden.map(|path| fs::canonicalize(path).unwrap_or_else(|_| path.clone()));
     let hidden: BTreeSet<PathBuf> = hidden.collect();
-    let container = &Container {
-        hidden: hidden.into_iter().collect(),
-        ..container.clone()
-    };
+    let container = &Container { hidden: hidden.into_iter().collect(), ..container.clone() };
     let owner = &Owner {
         user: TargetUser::of(container)?,
         namespace: container.user_namespace,
@@ -98,13 +94,7 @@ fn hide(container: &Container) -> Result<(), String> {
 /// Hides a file or directory behind an empty one.
 pub(crate) fn cover(path: &Path) -> Result<(), String> {
     match path.is_dir() {
-        true => attach(
-            Some("tmpfs"),
-            path,
-            Some("tmpfs"),
-            QUIET,
-            Some("mode=755,size=64k"),
-        ),
+        true => attach(Some("tmpfs"), path, Some("tmpfs"), QUIET, Some("mode=755,size=64k")),
         // By path, since the process may not see itself in the `/proc` of the container.
         false => attach(Some("/dev/null"), path, None, MsFlags::MS_BIND, None),
     }
@@ -264,10 +254,7 @@ fn leave_chroot() -> Result<(), Errno> {
     // chroot, in which user namespaces cannot be created.
     let flags = OFlag::O_RDONLY | OFlag::O_CLOEXEC;
     let own = open("/proc/self/ns/mnt", flags, Mode::empty());
-    if own
-        .and_then(|own| setns(own, CloneFlags::CLONE_NEWNS))
-        .is_err()
-    {
+    if own.and_then(|own| setns(own, CloneFlags::CLONE_NEWNS)).is_err() {
         return Ok(());
     }
     if root()? == before {
@@ -289,13 +276,8 @@ pub(crate) fn make_read_only() -> Result<(), String> {
 
 /// Opens a path, so that later mounts do not hide it.
 pub(crate) fn hold(path: &Path) -> Result<OwnedFd, String> {
-    open(path, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty()).map_err(|errno| {
-        format!(
-            "could not find {}: {}",
-            path.display(),
-            io::Error::from(errno)
-        )
-    })
+    open(path, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())
+        .map_err(|errno| format!("could not find {}: {}", path.display(), io::Error::from(errno)))
 }
 
 fn is_directory(held: &OwnedFd) -> bool {
@@ -311,18 +293,8 @@ fn path_of(held: &OwnedFd) -> PathBuf {
 pub(crate) fn bind(held: &OwnedFd, target: &Path, read_only: bool) -> Result<(), String> {
     let source = path_of(held);
     // Only the topmost mount can be made read-only, so mounts below it are left out.
-    let below = if read_only {
-        MsFlags::empty()
-    } else {
-        MsFlags::MS_REC
-    };
-    let attached = attach(
-        source.to_str(),
-        target,
-        None,
-        MsFlags::MS_BIND | below,
-        None,
-    );
+    let below = if read_only { MsFlags::empty() } else { MsFlags::MS_REC };
+    let attached = attach(source.to_str(), target, None, MsFlags::MS_BIND | below, None);
     if !read_only {
         return attached;
     }
@@ -340,10 +312,6 @@ pub(crate) fn attach(
 ) -> Result<(), String> {
     mount(source, target, kind, flags, options).map_err(|errno| {
         let what = kind.or(source).unwrap_or("the directory");
-        format!(
-            "could not mount {what} at {}: {}",
-            target.display(),
-            io::Error::from(errno)
-        )
+        format!("could not mount {what} at {}: {}", target.display(), io::Error::from(errno))
     })
 }

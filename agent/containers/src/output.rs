@@ -117,10 +117,7 @@ fn pipe_beside(log: &File) -> io::Result<(File, File)> {
     mkfifo(&path, Mode::S_IRUSR | Mode::S_IWUSR)?;
     // The task can replace the file meanwhile, but only harms itself with another pipe.
     let flags = OFlag::O_NONBLOCK | OFlag::O_NOFOLLOW;
-    let opened = File::options()
-        .read(true)
-        .custom_flags(flags.bits())
-        .open(&path);
+    let opened = File::options().read(true).custom_flags(flags.bits()).open(&path);
     let _ = fs::remove_file(&path);
     let from = opened?;
     if !from.metadata()?.file_type().is_fifo() {

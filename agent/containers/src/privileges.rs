@@ -132,10 +132,6 @@ mod tests {
         assert!(Capabilities::usual().contains(raw));
         let admin = Capabilities::named(["sys_admin"]).unwrap();
         assert!(!Capabilities::usual().contains(admin));
-        assert!(
-            Capabilities::named(["EVERYTHING"])
-                .unwrap_err()
-                .contains("EVERYTHING")
-        );
+        assert!(Capabilities::named(["EVERYTHING"]).unwrap_err().contains("EVERYTHING"));
     }
 }

@@ -108,13 +108,7 @@ impl Room {
     fn of(container: Container, init: Option<Init>, connection: Option<Connection>) -> Room {
         let memory = container.cgroup.as_ref().and_then(Cgroup::memory);
         let killed_before = memory.map_or(0, |memory| memory.oom_kills);
-        Room {
-            container,
-            init,
-            ended_by: AtomicI32::new(0),
-            connection,
-            killed_before,
-        }
+        Room { container, init, ended_by: AtomicI32::new(0), connection, killed_before }
     }
 
     /// Returns the description of the container.
@@ -144,11 +138,7 @@ impl Room {
             add_variable(command, TINI_SUBREAPER, Some("1".into()));
         }
         before_execution(command, move || joining.join(), reason.into());
-        let Container {
-            namespaces,
-            user_namespace,
-            ..
-        } = &self.container;
+        let Container { namespaces, user_namespace, .. } = &self.container;
         let elsewhere = match &self.init {
             // In a user namespace, the child joins the process namespace by itself.
             Some(init) if namespaces.pid && user_namespace.is_none() => {
@@ -247,9 +237,7 @@ pub(crate) fn group_members(group: Pid, cgroup: Option<&Cgroup>) -> impl Iterato
         None => all_processes(),
     };
     let is_member = move |pid: &u32| getpgid(Some(Pid::from_raw(*pid as i32))) == Ok(group);
-    pids.into_iter()
-        .filter(is_member)
-        .filter(|pid| !is_zombie(*pid))
+    pids.into_iter().filter(is_member).filter(|pid| !is_zombie(*pid))
 }
 
 fn is_zombie(pid: u32) -> bool {

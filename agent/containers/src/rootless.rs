@@ -56,13 +56,11 @@ pub(crate) fn hold_in(
     let mut others = others;
     let served = start_socket_server(container).map(|link| others.sockets = link);
     let created =
-        served
-            .and_then(|()| user.enter())
-            .and_then(|()| match container.namespaces.pid {
-                true => unshare(CloneFlags::CLONE_NEWPID)
-                    .map_err(|errno| message("create a process namespace", errno)),
-                false => Ok(()),
-            });
+        served.and_then(|()| user.enter()).and_then(|()| match container.namespaces.pid {
+            true => unshare(CloneFlags::CLONE_NEWPID)
+                .map_err(|errno| message("create a process namespace", errno)),
+            false => Ok(()),
+        });
     let _ = prctl::set_pdeathsig(Signal::SIGKILL); // after the change of credentials, which can reset it
     if getppid() != maker {
         exit(1);
@@ -94,10 +92,7 @@ pub(crate) fn hold_in(
 /// container does not need it.
 fn start_socket_server(container: &Container) -> Result<Option<ServerLink>, String> {
     // The other container has started it already.
-    let network = container
-        .network
-        .as_ref()
-        .filter(|_| container.beside.is_none());
+    let network = container.network.as_ref().filter(|_| container.beside.is_none());
     let Some((network, server)) = network.and_then(|it| Some((it, it.socket_server()?))) else {
         return Ok(None);
     };
@@ -153,10 +148,7 @@ fn keep_only(link: &UnixStream) -> io::Result<()> {
 pub(crate) fn split_answer(text: &str) -> (Option<Pid>, String) {
     let parts: Vec<&str> = text.split(MARK).collect();
     match parts[..] {
-        [before, pid, after] => (
-            pid.parse().ok().map(Pid::from_raw),
-            format!("{before}{after}"),
-        ),
+        [before, pid, after] => (pid.parse().ok().map(Pid::from_raw), format!("{before}{after}")),
         _ => (None, text.to_owned()),
     }
 }
@@ -178,10 +170,7 @@ pub(crate) fn continue_in_child() -> Result<(), String> {
     }
 }
 
-#[expect(
-    unsafe_code,
-    reason = "signal handlers can only be set with unsafe code"
-)]
+#[expect(unsafe_code, reason = "signal handlers can only be set with unsafe code")]
 fn end_as(child: Pid) -> ! {
     loop {
         match waitpid(child, None) {

@@ -45,8 +45,6 @@ pub(crate) fn refuse() -> Result<(), String> {
     let architecture = TargetArch::try_from(ARCH).map_err(|unknown| error(&unknown))?;
     let not_permitted = SeccompAction::Errno(libc::EPERM as u32);
     let filter = SeccompFilter::new(rules, SeccompAction::Allow, not_permitted, architecture);
-    let program: BpfProgram = filter
-        .and_then(BpfProgram::try_from)
-        .map_err(|bad| error(&bad))?;
+    let program: BpfProgram = filter.and_then(BpfProgram::try_from).map_err(|bad| error(&bad))?;
     apply_filter(&program).map_err(|refused| error(&refused))
 }

@@ -76,11 +76,7 @@ pub(crate) fn place(
 }
 
 fn write(path: &Path, content: &[u8], (uid, gid): (u32, u32), mode: u32) -> io::Result<()> {
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(path)?;
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
     file.write_all(content)?;
     file.set_permissions(Permissions::from_mode(mode))?; // whatever the umask is
     fchown(&file, Some(uid), Some(gid))

@@ -32,9 +32,7 @@ pub fn signal_number(text: &str) -> Option<i32> {
     } else if let Ok(number) = name.parse() {
         number
     } else {
-        format!("SIG{name}")
-            .parse::<nix::sys::signal::Signal>()
-            .ok()? as i32
+        format!("SIG{name}").parse::<nix::sys::signal::Signal>().ok()? as i32
     };
     (1..=last).contains(&number).then_some(number)
 }

@@ -33,10 +33,7 @@ fn find(asked: &str, passwd: &str, group: &str) -> Result<Ids, String> {
     let mut users = passwd.lines().filter_map(|line| {
         let mut fields = line.split(':');
         let (name, _password) = (fields.next()?, fields.next()?);
-        let (uid, gid) = (
-            fields.next()?.parse::<u32>().ok()?,
-            fields.next()?.parse::<u32>().ok()?,
-        );
+        let (uid, gid) = (fields.next()?.parse::<u32>().ok()?, fields.next()?.parse::<u32>().ok()?);
         Some((name, uid, gid))
     });
     let found = users.find(|(name, uid, _)| match number {
@@ -75,9 +72,7 @@ fn find(asked: &str, passwd: &str, group: &str) -> Result<Ids, String> {
 /// Returns the home directory of a user, given as for [`find`]. `/`: it has none.
 pub(crate) fn home<'a>(asked: &str, passwd: &'a str) -> &'a str {
     let user = asked.split(':').next().unwrap_or(asked);
-    let mut lines = passwd
-        .lines()
-        .map(|line| line.split(':').collect::<Vec<_>>());
+    let mut lines = passwd.lines().map(|line| line.split(':').collect::<Vec<_>>());
     let found = lines.find(|fields| match user.parse::<u32>() {
         Ok(_) => fields.get(2) == Some(&user),
         Err(_) => fields.first() == Some(&user),
@@ -89,11 +84,7 @@ pub(crate) fn home<'a>(asked: &str, passwd: &'a str) -> &'a str {
 fn group_of(line: &str) -> Option<(&str, u32, &str)> {
     let mut fields = line.split(':');
     let (name, _password) = (fields.next()?, fields.next()?);
-    Some((
-        name,
-        fields.next()?.parse().ok()?,
-        fields.next().unwrap_or("").trim(),
-    ))
+    Some((name, fields.next()?.parse().ok()?, fields.next().unwrap_or("").trim()))
 }
 
 #[cfg(test)]
@@ -130,16 +121,8 @@ mod tests {
 
     #[test]
     fn missing_user_is_named() {
-        assert!(
-            find("nobody", PASSWD, GROUP)
-                .unwrap_err()
-                .contains("user \"nobody\"")
-        );
-        assert!(
-            find("web:nogroup", PASSWD, GROUP)
-                .unwrap_err()
-                .contains("group \"nogroup\"")
-        );
+        assert!(find("nobody", PASSWD, GROUP).unwrap_err().contains("user \"nobody\""));
+        assert!(find("web:nogroup", PASSWD, GROUP).unwrap_err().contains("group \"nogroup\""));
         assert!(find("web", "", "").is_err());
     }
 }

@@ -71,9 +71,7 @@ impl UserNamespace {
         };
         let [users, groups] = SUBORDINATES.map(range);
         let others = users.zip(groups).map(|(users, groups)| [users, groups]);
-        UserNamespace {
-            others: others.filter(|_| MAPPERS.into_iter().all(is_installed)),
-        }
+        UserNamespace { others: others.filter(|_| MAPPERS.into_iter().all(is_installed)) }
     }
 
     /// Moves the calling process to a new user namespace, as its root. The process must have a
@@ -226,9 +224,7 @@ fn subordinate(text: &str, name: &str, uid: u32) -> Option<IdRange> {
         let is_own = !name.is_empty() && user == name || user.parse() == Ok(uid);
         is_own.then_some(IdRange { first, count })
     });
-    ranges
-        .filter(|range| range.count > 0)
-        .max_by_key(|range| range.count)
+    ranges.filter(|range| range.count > 0).max_by_key(|range| range.count)
 }
 
 fn is_installed(program: &str) -> bool {

@@ -64,10 +64,7 @@ impl Book {
                 return None;
             };
             *used += 1;
-            claims.push(Claim {
-                resource: resource.to_owned(),
-                device: offered.device.clone(),
-            });
+            claims.push(Claim { resource: resource.to_owned(), device: offered.device.clone() });
         }
         Some(claims)
     }
@@ -100,11 +97,7 @@ mod tests {
     use super::*;
 
     fn offered(resource: &str, device: &str, times: u32) -> Offered {
-        Offered {
-            resource: resource.to_owned(),
-            device: device.parse().unwrap(),
-            times,
-        }
+        Offered { resource: resource.to_owned(), device: device.parse().unwrap(), times }
     }
 
     fn names(claims: Option<Vec<Claim>>) -> Vec<String> {
@@ -129,10 +122,7 @@ mod tests {
 
     #[test]
     fn shared_devices_are_spread_over_tasks() {
-        let shared = [
-            offered("share", "a.b/gpu=3", 2),
-            offered("share", "a.b/gpu=4", 2),
-        ];
+        let shared = [offered("share", "a.b/gpu=3", 2), offered("share", "a.b/gpu=4", 2)];
         let mut book = Book::new(&shared);
         assert_eq!(names(book.take("share", 1)), ["3"]);
         assert_eq!(names(book.take("share", 2)), ["4", "3"]);

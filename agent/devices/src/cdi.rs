@@ -11,9 +11,8 @@ use crate::rules::{Access, Kind, Number};
 use crate::{Device, DeviceName};
 
 /// Versions of the specification. The first three have the same format.
-const VERSIONS: [&str; 10] = [
-    "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "1.0.0", "1.1.0",
-];
+const VERSIONS: [&str; 10] =
+    ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "1.0.0", "1.1.0"];
 
 /// Annotation with the model of a device.
 const MODEL: &str = "model";
@@ -22,14 +21,8 @@ const MODEL: &str = "model";
 const CREATE_CONTAINER: &str = "createContainer";
 
 /// Hooks of the OCI runtime specification.
-const HOOKS: [&str; 6] = [
-    "prestart",
-    "createRuntime",
-    CREATE_CONTAINER,
-    "startContainer",
-    "poststart",
-    "poststop",
-];
+const HOOKS: [&str; 6] =
+    ["prestart", "createRuntime", CREATE_CONTAINER, "startContainer", "poststart", "poststop"];
 
 /// Reason why a CDI file is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -185,22 +178,10 @@ impl File {
         let annotated = devices.iter().any(|device| !device.annotations.is_empty());
         let is_dotted = |(_, class): (&str, &str)| class.contains('.');
         let uses = [
-            (
-                "netDevices",
-                "1.1.0",
-                edits(|it| !it.net_devices.is_empty()),
-            ),
+            ("netDevices", "1.1.0", edits(|it| !it.net_devices.is_empty())),
             ("intelRdt", "0.7.0", edits(|it| it.intel_rdt.is_some())),
-            (
-                "additionalGids",
-                "0.7.0",
-                edits(|it| !it.additional_gids.is_empty()),
-            ),
-            (
-                "annotations",
-                "0.6.0",
-                annotated || !self.annotations.is_empty(),
-            ),
+            ("additionalGids", "0.7.0", edits(|it| !it.additional_gids.is_empty())),
+            ("annotations", "0.6.0", annotated || !self.annotations.is_empty()),
             (
                 "a kind with a dot after the slash",
                 "0.6.0",
@@ -209,20 +190,14 @@ impl File {
             (
                 "a device name that begins with a digit",
                 "0.5.0",
-                devices.iter().any(|device| {
-                    device
-                        .name
-                        .starts_with(|first: char| first.is_ascii_digit())
-                }),
+                devices
+                    .iter()
+                    .any(|device| device.name.starts_with(|first: char| first.is_ascii_digit())),
             ),
             (
                 "hostPath of a device node",
                 "0.5.0",
-                edits(|it| {
-                    it.device_nodes
-                        .iter()
-                        .any(|node| !node.host_path.is_empty())
-                }),
+                edits(|it| it.device_nodes.iter().any(|node| !node.host_path.is_empty())),
             ),
             (
                 "type of a mount",
@@ -252,58 +227,31 @@ impl FileEdits {
         let edits = Edits {
             environment: variables(&self.env)?,
             nodes: nodes.collect::<Result<_, _>>()?,
-            mounts: self
-                .mounts
-                .iter()
-                .map(FileMount::convert)
-                .collect::<Result<_, _>>()?,
+            mounts: self.mounts.iter().map(FileMount::convert).collect::<Result<_, _>>()?,
             hooks: run.map(FileHook::convert).collect::<Result<_, _>>()?,
-            groups: self
-                .additional_gids
-                .iter()
-                .copied()
-                .filter(|gid| *gid != 0)
-                .collect(),
+            groups: self.additional_gids.iter().copied().filter(|gid| *gid != 0).collect(),
         };
         let unknown = |hook: &&FileHook| !HOOKS.contains(&hook.hook_name.as_str());
         if let Some(hook) = self.hooks.iter().find(unknown) {
             return invalid("hookName", &hook.hook_name);
         }
-        let others = self
-            .hooks
-            .iter()
-            .any(|hook| hook.hook_name != CREATE_CONTAINER);
+        let others = self.hooks.iter().any(|hook| hook.hook_name != CREATE_CONTAINER);
         let is_bind = |mount: &FileMount| {
             ["", "none", "bind"].contains(&mount.kind.as_str())
-                || mount
-                    .options
-                    .iter()
-                    .any(|option| option == "bind" || option == "rbind")
+                || mount.options.iter().any(|option| option == "bind" || option == "rbind")
         };
         let reasons = [
             (others, "it has a hook other than createContainer"),
-            (
-                !self.net_devices.is_empty(),
-                "it has network interfaces (netDevices)",
-            ),
-            (
-                self.intel_rdt.is_some(),
-                "it has settings for Intel RDT (intelRdt)",
-            ),
-            (
-                !self.mounts.iter().all(is_bind),
-                "it has a mount that is not a bind mount",
-            ),
+            (!self.net_devices.is_empty(), "it has network interfaces (netDevices)"),
+            (self.intel_rdt.is_some(), "it has settings for Intel RDT (intelRdt)"),
+            (!self.mounts.iter().all(is_bind), "it has a mount that is not a bind mount"),
             (
                 self.device_nodes.iter().any(|node| node.kind == "p"),
                 "it has a named pipe as a device node",
             ),
         ];
         let reason = reasons.into_iter().find(|(applies, _)| *applies);
-        Ok(Converted {
-            edits,
-            unsupported: reason.map(|(_, reason)| reason),
-        })
+        Ok(Converted { edits, unsupported: reason.map(|(_, reason)| reason) })
     }
 }
 
@@ -314,11 +262,7 @@ fn invalid<T>(field: &'static str, value: &str) -> Result<T, InvalidFile> {
 
 /// Parses an absolute path.
 fn path(field: &'static str, text: &str) -> Result<PathBuf, InvalidFile> {
-    if text.starts_with('/') {
-        Ok(PathBuf::from(text))
-    } else {
-        invalid(field, text)
-    }
+    if text.starts_with('/') { Ok(PathBuf::from(text)) } else { invalid(field, text) }
 }
 
 fn variables(list: &[String]) -> Result<BTreeMap<String, String>, InvalidFile> {
@@ -343,11 +287,7 @@ impl FileNode {
             major: self.major,
             minor: self.minor,
         });
-        let host_path = if self.host_path.is_empty() {
-            &self.path
-        } else {
-            &self.host_path
-        };
+        let host_path = if self.host_path.is_empty() { &self.path } else { &self.host_path };
         Ok(Node {
             path: path("path of a device node", &self.path)?,
             host_path: path("hostPath of a device node", host_path)?,
@@ -379,11 +319,8 @@ impl FileMount {
 
 impl FileHook {
     fn convert(&self) -> Result<Hook, InvalidFile> {
-        let arguments = if self.args.is_empty() {
-            vec![self.path.clone()]
-        } else {
-            self.args.clone()
-        };
+        let arguments =
+            if self.args.is_empty() { vec![self.path.clone()] } else { self.args.clone() };
         Ok(Hook {
             path: path("path of a hook", &self.path)?,
             arguments,
@@ -432,9 +369,7 @@ kind: nvidia.com/gpu
     #[test]
     fn nvidia_file_is_read() {
         let devices = parse(NVIDIA, false).unwrap();
-        let [device] = &devices[..] else {
-            panic!("{devices:?}")
-        };
+        let [device] = &devices[..] else { panic!("{devices:?}") };
         assert_eq!(device.name.to_string(), "nvidia.com/gpu=0");
         assert_eq!(device.own.nodes[0].path, PathBuf::from("/dev/nvidia0"));
         assert_eq!(device.common.hooks[0].arguments.len(), 4);
@@ -463,10 +398,7 @@ kind: nvidia.com/gpu
     fn invalid_files_are_rejected_with_the_reason() {
         let error = |version, edits| json(version, edits).unwrap_err().to_string();
         let gids = r#"{"additionalGids": [1]}"#;
-        assert_eq!(
-            error("0.5.0", gids),
-            "additionalGids requires cdiVersion 0.7.0 or later"
-        );
+        assert_eq!(error("0.5.0", gids), "additionalGids requires cdiVersion 0.7.0 or later");
         assert!(error("9.0.0", "{}").contains("1.1.0"));
         assert!(error("1.0.0", r#"{"unknown": 1}"#).contains("unknown field"));
         assert_eq!(error("1.0.0", r#"{"env": ["=x"]}"#), r#"invalid env "=x""#);
@@ -479,10 +411,7 @@ kind: nvidia.com/gpu
     fn devices_that_need_unsupported_edits_have_a_reason() {
         let hook = r#"{"hooks": [{"hookName": "poststop", "path": "/x"}]}"#;
         let device = &json("1.0.0", hook).unwrap()[0];
-        assert_eq!(
-            device.unsupported,
-            Some("it has a hook other than createContainer")
-        );
+        assert_eq!(device.unsupported, Some("it has a hook other than createContainer"));
         let network = r#"{"netDevices": [{"hostInterfaceName": "a", "name": "b"}]}"#;
         assert!(json("1.1.0", network).unwrap()[0].unsupported.is_some());
     }

@@ -72,19 +72,11 @@ pub struct Hook {
 impl Edits {
     /// Adds other changes. They replace variables, device files and mounts of the same name.
     pub fn merge(&mut self, other: &Edits) {
-        let Edits {
-            environment,
-            nodes,
-            mounts,
-            hooks,
-            groups,
-        } = other.clone();
+        let Edits { environment, nodes, mounts, hooks, groups } = other.clone();
         self.environment.extend(environment);
-        self.nodes
-            .retain(|old| nodes.iter().all(|new| new.path != old.path));
+        self.nodes.retain(|old| nodes.iter().all(|new| new.path != old.path));
         self.nodes.extend(nodes);
-        self.mounts
-            .retain(|old| mounts.iter().all(|new| new.target != old.target));
+        self.mounts.retain(|old| mounts.iter().all(|new| new.target != old.target));
         self.mounts.extend(mounts);
         let new = hooks.into_iter().filter(|hook| !self.hooks.contains(hook));
         let new: Vec<Hook> = new.collect();
@@ -171,13 +163,7 @@ mod tests {
             nodes: vec![node("/dev/a", "/dev/a"), node("/dev/b", "/dev/b")],
             ..Edits::default()
         };
-        edits.merge(&Edits {
-            nodes: vec![node("/dev/a", "/dev/c")],
-            ..Edits::default()
-        });
-        assert_eq!(
-            edits.nodes,
-            [node("/dev/b", "/dev/b"), node("/dev/a", "/dev/c")]
-        );
+        edits.merge(&Edits { nodes: vec![node("/dev/a", "/dev/c")], ..Edits::default() });
+        assert_eq!(edits.nodes, [node("/dev/b", "/dev/b"), node("/dev/a", "/dev/c")]);
     }
 }

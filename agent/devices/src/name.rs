@@ -31,10 +31,7 @@ impl DeviceName {
         if !valid || !is_word(name, |first| first.is_ascii_alphanumeric(), "_-.:") {
             return Err(InvalidName(format!("{kind}={name}")));
         }
-        Ok(DeviceName {
-            kind: kind.to_owned(),
-            name: name.to_owned(),
-        })
+        Ok(DeviceName { kind: kind.to_owned(), name: name.to_owned() })
     }
 
     /// Returns the vendor and the class, such as `nvidia.com/gpu`.
@@ -93,10 +90,7 @@ mod tests {
     #[test]
     fn device_names_follow_the_cdi_specification() {
         let name: DeviceName = "vendor1.com/foo-bar_B.az=0:1".parse().unwrap();
-        assert_eq!(
-            (name.kind(), name.name()),
-            ("vendor1.com/foo-bar_B.az", "0:1")
-        );
+        assert_eq!((name.kind(), name.name()), ("vendor1.com/foo-bar_B.az", "0:1"));
         assert_eq!(name.to_string().parse(), Ok(name));
         for wrong in [
             "",

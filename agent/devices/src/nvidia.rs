@@ -11,12 +11,7 @@ use crate::{Device, DeviceName};
 pub(crate) const KIND: &str = "nvidia.com/gpu";
 
 /// Device files that all GPUs of a machine share.
-const COMMON: [&str; 4] = [
-    "nvidiactl",
-    "nvidia-modeset",
-    "nvidia-uvm",
-    "nvidia-uvm-tools",
-];
+const COMMON: [&str; 4] = ["nvidiactl", "nvidia-modeset", "nvidia-uvm", "nvidia-uvm-tools"];
 
 /// Directory in which the driver describes each GPU.
 const GPUS: &str = "proc/driver/nvidia/gpus";
@@ -32,10 +27,7 @@ pub(crate) fn devices(root: &Path) -> Vec<Device> {
         ..Node::of_machine(Path::new("/dev").join(name), Access::ALL)
     };
     let common = COMMON.iter().filter(|name| dev.join(name).exists());
-    let common = Edits {
-        nodes: common.map(|name| node(name)).collect(),
-        ..Edits::default()
-    };
+    let common = Edits { nodes: common.map(|name| node(name)).collect(), ..Edits::default() };
     let entries = fs::read_dir(&dev).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
     let mut minors: Vec<u32> = names.filter_map(|name| minor(&name)).collect();
@@ -45,10 +37,7 @@ pub(crate) fn devices(root: &Path) -> Vec<Device> {
         Some(Device {
             name,
             model: None,
-            own: Edits {
-                nodes: vec![node(&format!("nvidia{minor}"))],
-                ..Edits::default()
-            },
+            own: Edits { nodes: vec![node(&format!("nvidia{minor}"))], ..Edits::default() },
             common: common.clone(),
             unsupported: None,
         })
@@ -63,16 +52,10 @@ fn minor(name: &str) -> Option<u32> {
 
 /// Adds the models that the driver reports to devices without one.
 pub(crate) fn add_models(devices: &mut [Device], root: &Path) {
-    let entries = fs::read_dir(root.join(GPUS))
-        .into_iter()
-        .flatten()
-        .flatten();
+    let entries = fs::read_dir(root.join(GPUS)).into_iter().flatten().flatten();
     let described = entries.filter_map(|entry| {
         let text = fs::read_to_string(entry.path().join("information")).ok()?;
-        Some((
-            field(&text, "Device Minor")?.parse::<u32>().ok()?,
-            model(&text)?,
-        ))
+        Some((field(&text, "Device Minor")?.parse::<u32>().ok()?, model(&text)?))
     });
     let described: Vec<(u32, String)> = described.collect();
     for device in devices.iter_mut().filter(|device| device.model.is_none()) {
@@ -123,9 +106,8 @@ mod tests {
         }
         let registry = Registry::read(&[], root.path());
         let found = registry.devices().iter();
-        let found: Vec<_> = found
-            .map(|device| (device.name.name(), device.model.as_deref().unwrap()))
-            .collect();
+        let found: Vec<_> =
+            found.map(|device| (device.name.name(), device.model.as_deref().unwrap())).collect();
         assert_eq!(found, [("2", "H200"), ("10", "V100-SXM2")]);
         assert_eq!(registry.devices()[0].common.nodes.len(), 2);
     }

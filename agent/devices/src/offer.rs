@@ -98,20 +98,13 @@ pub fn offer(
     if !with_gpus || offered.iter().any(|one| one.resource == GPUS) {
         return Ok(offered);
     }
-    let declared: BTreeSet<&Path> = offered
-        .iter()
-        .filter_map(|one| registry.get(&one.device).ok())
-        .flat_map(files)
-        .collect();
+    let declared: BTreeSet<&Path> =
+        offered.iter().filter_map(|one| registry.get(&one.device).ok()).flat_map(files).collect();
     let is_free = |device: &&Device| files(device).is_disjoint(&declared);
     let free: Vec<Offered> = whole_gpus(registry)
         .into_iter()
         .filter(is_free)
-        .map(|device| Offered {
-            resource: GPUS.to_owned(),
-            device: device.name.clone(),
-            times: 1,
-        })
+        .map(|device| Offered { resource: GPUS.to_owned(), device: device.name.clone(), times: 1 })
         .collect();
     offered.extend(free);
     Ok(offered)
@@ -171,10 +164,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut text = "cdiVersion: 0.6.0\nkind: nvidia.com/gpu\ndevices:\n".to_owned();
         for (name, numbers) in devices {
-            let nodes: Vec<String> = numbers
-                .iter()
-                .map(|number| format!("{{path: /dev/nvidia{number}}}"))
-                .collect();
+            let nodes: Vec<String> =
+                numbers.iter().map(|number| format!("{{path: /dev/nvidia{number}}}")).collect();
             text += &format!(
                 "- {{name: {name:?}, containerEdits: {{deviceNodes: [{}]}}}}\n",
                 nodes.join(", ")
@@ -190,20 +181,13 @@ mod tests {
         let declared: Vec<Declaration> =
             declared.iter().map(|text| text.parse().unwrap()).collect();
         let all = offer(registry, &declared, true)?.into_iter();
-        Ok(all
-            .map(|one| format!("{} {} {}", one.resource, one.device.name(), one.times))
-            .collect())
+        Ok(all.map(|one| format!("{} {} {}", one.resource, one.device.name(), one.times)).collect())
     }
 
     #[test]
     fn every_gpu_is_offered_once() {
-        let all: &[(&str, &[u32])] = &[
-            ("GPU-aa", &[0]),
-            ("0", &[0]),
-            ("1", &[1]),
-            ("GPU-bb", &[1]),
-            ("all", &[0, 1]),
-        ];
+        let all: &[(&str, &[u32])] =
+            &[("GPU-aa", &[0]), ("0", &[0]), ("1", &[1]), ("GPU-bb", &[1]), ("all", &[0, 1])];
         let registry = registry(all);
         assert_eq!(offered(&registry, &[]).unwrap(), ["gpus 0 1", "gpus 1 1"]);
         assert_eq!(offer(&registry, &[], false).unwrap(), []);
@@ -226,15 +210,7 @@ mod tests {
         assert!(error(&["x:nvidia.com/gpu=7"]).contains("nvidia.com/gpu=7"));
         let twice = error(&["x:nvidia.com/gpu=0", "y:nvidia.com/gpu=0"]);
         assert_eq!(twice, "the device nvidia.com/gpu=0 is declared twice");
-        for wrong in [
-            "",
-            "x",
-            "x:0",
-            ":a.b/c=0",
-            "x:a.b/c=0*0",
-            "x:a.b/c=0*y",
-            "x:a.b/c=",
-        ] {
+        for wrong in ["", "x", "x:0", ":a.b/c=0", "x:a.b/c=0*0", "x:a.b/c=0*y", "x:a.b/c="] {
             assert!(wrong.parse::<Declaration>().is_err(), "{wrong}");
         }
     }

@@ -53,17 +53,9 @@ const WRITE: i32 = 4;
 
 fn make(code: u8, target: u8, source: u8, offset: i16, immediate: i32) -> Instruction {
     // The kernel declares them as bit fields, whose order depends on the byte order.
-    let registers = if cfg!(target_endian = "little") {
-        source << 4 | target
-    } else {
-        target << 4 | source
-    };
-    Instruction {
-        code,
-        registers,
-        offset,
-        immediate,
-    }
+    let registers =
+        if cfg!(target_endian = "little") { source << 4 | target } else { target << 4 | source };
+    Instruction { code, registers, offset, immediate }
 }
 
 /// Compiles a program that permits what one of the rules permits.
@@ -89,11 +81,7 @@ fn check(rule: &Rule) -> Vec<Instruction> {
         Kind::Block => 1,
         Kind::Char => 2,
     };
-    let bits = [
-        (rule.access.read, READ),
-        (rule.access.write, WRITE),
-        (rule.access.create, CREATE),
-    ];
+    let bits = [(rule.access.read, READ), (rule.access.write, WRITE), (rule.access.create, CREATE)];
     let permitted = bits.iter().filter(|(has, _)| *has);
     let permitted = permitted.fold(0, |all, (_, bit)| all | bit);
     let mut block = vec![
@@ -131,12 +119,7 @@ mod tests {
         let mut registers = [0_u64; 11];
         let mut at = 0;
         loop {
-            let Instruction {
-                code,
-                registers: both,
-                offset,
-                immediate,
-            } = program[at];
+            let Instruction { code, registers: both, offset, immediate } = program[at];
             let (target, source) = (usize::from(both & 0xf), usize::from(both >> 4));
             let immediate = immediate as i64 as u64;
             at += 1;
@@ -174,11 +157,7 @@ mod tests {
     }
 
     fn access() -> impl Strategy<Value = Access> {
-        any::<(bool, bool, bool)>().prop_map(|(read, write, create)| Access {
-            read,
-            write,
-            create,
-        })
+        any::<(bool, bool, bool)>().prop_map(|(read, write, create)| Access { read, write, create })
     }
 
     fn kind() -> impl Strategy<Value = Kind> {

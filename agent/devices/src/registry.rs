@@ -63,9 +63,7 @@ impl Registry {
             let mut found: Vec<Device> = Vec::new();
             let mut twice = BTreeSet::new();
             for file in files {
-                let is_json = file
-                    .extension()
-                    .is_some_and(|extension| extension == "json");
+                let is_json = file.extension().is_some_and(|extension| extension == "json");
                 let text = fs::read_to_string(&file).map_err(|error| error.to_string());
                 let parsed = text
                     .and_then(|text| cdi::parse(&text, is_json).map_err(|error| error.to_string()));
@@ -84,15 +82,11 @@ impl Registry {
                 }
             }
             for name in &twice {
-                let problem = format!(
-                    "several files in {} define the device {name}",
-                    folder.display()
-                );
+                let problem =
+                    format!("several files in {} define the device {name}", folder.display());
                 registry.problems.push(problem);
             }
-            registry
-                .devices
-                .retain(|old| found.iter().all(|new| new.name != old.name));
+            registry.devices.retain(|old| found.iter().all(|new| new.name != old.name));
             found.retain(|device| !twice.contains(&device.name));
             registry.devices.extend(found);
         }
@@ -146,9 +140,7 @@ impl Registry {
         let devices = devices?;
         let mut edits = Edits::default();
         // The changes for a single device take precedence.
-        devices
-            .iter()
-            .for_each(|device| edits.merge(&device.common));
+        devices.iter().for_each(|device| edits.merge(&device.common));
         devices.iter().for_each(|device| edits.merge(&device.own));
         Ok(edits)
     }
@@ -195,9 +187,7 @@ mod tests {
     fn last_folder_takes_precedence_and_conflicts_are_reported() {
         let root = tempfile::tempdir().unwrap();
         let folders = ["etc", "run", "missing"].map(|name| root.path().join(name));
-        folders[..2]
-            .iter()
-            .for_each(|folder| fs::create_dir(folder).unwrap());
+        folders[..2].iter().for_each(|folder| fs::create_dir(folder).unwrap());
         file(&folders[0], "a.yaml", "one", "etc");
         file(&folders[0], "b.yaml", "two", "etc");
         file(&folders[1], "a.yaml", "one", "run");

@@ -48,11 +48,7 @@ impl Number {
     pub fn of(kind: Kind, device: u64) -> Number {
         let major = (device >> 8) & 0xfff | (device >> 32) & !0xfff;
         let minor = device & 0xff | (device >> 12) & !0xff;
-        Number {
-            kind,
-            major: major as u32,
-            minor: minor as u32,
-        }
+        Number { kind, major: major as u32, minor: minor as u32 }
     }
 }
 
@@ -69,17 +65,9 @@ pub struct Access {
 
 impl Access {
     /// All ways.
-    pub const ALL: Access = Access {
-        read: true,
-        write: true,
-        create: true,
-    };
+    pub const ALL: Access = Access { read: true, write: true, create: true };
     /// Only the creation of files.
-    const CREATE: Access = Access {
-        read: false,
-        write: false,
-        create: true,
-    };
+    const CREATE: Access = Access { read: false, write: false, create: true };
 
     /// Returns whether this includes all of `other`.
     pub fn contains(self, other: Access) -> bool {
@@ -162,10 +150,7 @@ impl Rule {
             return vec![self.to_string()];
         }
         let majors = first..=last.min(CHAR_MAJOR_MAX);
-        let one = |major| Rule {
-            majors: (major, major),
-            ..*self
-        };
+        let one = |major| Rule { majors: (major, major), ..*self };
         majors.map(|major| one(major).to_string()).collect()
     }
 }
@@ -210,12 +195,7 @@ impl FromStr for Rule {
                 minor => Some(minor.parse().ok()?),
             };
             let access = words.next()?.parse().ok()?;
-            words.next().is_none().then_some(Rule {
-                kind,
-                majors,
-                minor,
-                access,
-            })
+            words.next().is_none().then_some(Rule { kind, majors, minor, access })
         };
         parse().ok_or_else(|| InvalidRule(text.to_owned()))
     }
@@ -251,12 +231,7 @@ impl Policy {
     /// Returns the rules for a container with these permissions for its own devices. Everything
     /// else is forbidden.
     pub fn rules(&self, own: &[Rule]) -> Vec<Rule> {
-        let create = |kind| Rule {
-            kind,
-            majors: ALL,
-            minor: None,
-            access: Access::CREATE,
-        };
+        let create = |kind| Rule { kind, majors: ALL, minor: None, access: Access::CREATE };
         let mut rules = vec![create(Kind::Char), create(Kind::Block)];
         if !self.only_usual {
             rules.extend(self.majors_without_assigned().map(|majors| Rule {
@@ -305,18 +280,10 @@ pub fn permits(rules: &[Rule], number: Number, access: Access) -> bool {
 mod tests {
     use super::*;
 
-    const READ: Access = Access {
-        read: true,
-        write: false,
-        create: false,
-    };
+    const READ: Access = Access { read: true, write: false, create: false };
 
     fn char(major: u32, minor: u32) -> Number {
-        Number {
-            kind: Kind::Char,
-            major,
-            minor,
-        }
+        Number { kind: Kind::Char, major, minor }
     }
 
     #[test]
@@ -337,36 +304,23 @@ mod tests {
     fn container_opens_its_own_device_and_not_its_neighbours() {
         let (zero, full, gpu) = (char(1, 5), char(1, 7), char(195, 0));
         for only_usual in [false, true] {
-            let policy = Policy {
-                only_usual,
-                exceptions: Vec::new(),
-                assigned: vec![zero, full, gpu],
-            };
+            let policy =
+                Policy { only_usual, exceptions: Vec::new(), assigned: vec![zero, full, gpu] };
             let rules = policy.rules(&[Rule::of(zero, Access::ALL)]);
             let opens = |number| permits(&rules, number, READ);
             assert!(opens(zero) && !opens(full) && !opens(gpu));
             assert!(opens(char(1, 3)) && opens(char(136, 9)));
             assert_eq!(opens(char(10, 232)), !only_usual); // kvm
-            let disk = Number {
-                kind: Kind::Block,
-                ..char(8, 0)
-            };
+            let disk = Number { kind: Kind::Block, ..char(8, 0) };
             assert!(!opens(disk) && permits(&rules, disk, Access::CREATE));
         }
     }
 
     #[test]
     fn exceptions_permit_single_disks() {
-        let policy = Policy {
-            exceptions: vec!["b 8:1 r".parse().unwrap()],
-            ..Policy::default()
-        };
+        let policy = Policy { exceptions: vec!["b 8:1 r".parse().unwrap()], ..Policy::default() };
         let rules = policy.rules(&[]);
-        let disk = |minor| Number {
-            kind: Kind::Block,
-            major: 8,
-            minor,
-        };
+        let disk = |minor| Number { kind: Kind::Block, major: 8, minor };
         assert!(permits(&rules, disk(1), READ) && !permits(&rules, disk(0), READ));
         assert!(!permits(&rules, disk(1), Access::ALL));
         assert_eq!(rules[2].to_string(), "c *:* rwm");

@@ -67,10 +67,7 @@ impl<E: Executor> Calls<'_, E> {
     /// Reports that a task has failed, and why.
     pub fn failed(&mut self, task_id: &TaskId, why: impl Into<String>) {
         let status = self.status(task_id, TaskState::Failed);
-        self.update(TaskStatus {
-            message: Some(why.into()),
-            ..status
-        });
+        self.update(TaskStatus { message: Some(why.into()), ..status });
     }
 
     /// Reports that a task was killed on request.
@@ -121,16 +118,8 @@ impl<E: Executor> Calls<'_, E> {
 
     /// Sends a message to the framework. Delivery is not guaranteed.
     pub fn message(&mut self, data: Vec<u8>) {
-        let Identity {
-            framework_id,
-            executor_id,
-            ..
-        } = self.session.identity.clone();
-        let message = ToFramework {
-            framework_id,
-            executor_id,
-            data,
-        };
+        let Identity { framework_id, executor_id, .. } = self.session.identity.clone();
+        let message = ToFramework { framework_id, executor_id, data };
         self.ctx.tell(&self.session.agent, message);
     }
 
@@ -196,9 +185,9 @@ impl<E: Executor> Calls<'_, E> {
 fn describe(panic: Box<dyn Any + Send>) -> String {
     let text = match panic.downcast::<String>() {
         Ok(text) => *text,
-        Err(panic) => panic
-            .downcast::<&str>()
-            .map_or_else(|_| String::new(), |text| (*text).to_owned()),
+        Err(panic) => {
+            panic.downcast::<&str>().map_or_else(|_| String::new(), |text| (*text).to_owned())
+        }
     };
     format!("the executor panicked: {text}")
 }
@@ -234,11 +223,7 @@ mod tests {
             for (data, state, message) in [
                 ("fine", TaskState::Finished, None),
                 ("fail", TaskState::Failed, Some("as told")),
-                (
-                    "panic",
-                    TaskState::Failed,
-                    Some("the executor panicked: as told"),
-                ),
+                ("panic", TaskState::Failed, Some("the executor panicked: as told")),
             ] {
                 agent.launch(task(data, data));
                 assert_eq!(agent.update().await.state, TaskState::Running);

@@ -70,11 +70,7 @@ impl CommandExecutor {
     /// Creates an executor. `environment` are the variables of the command, which can override
     /// them.
     pub fn new(environment: BTreeMap<String, String>, killing_state: KillingState) -> Self {
-        CommandExecutor {
-            environment,
-            killing_state,
-            phase: Phase::Waiting,
-        }
+        CommandExecutor { environment, killing_state, phase: Phase::Waiting }
     }
 
     /// Starts the command of `task`. The following call of `launch` takes over the process.
@@ -128,17 +124,11 @@ impl CommandExecutor {
 /// comes first in the message.
 pub fn tell_end(status: TaskStatus, ended: Ended, killed: Option<Killed>) -> TaskStatus {
     let message = ended.to_string();
-    let status = TaskStatus {
-        exit_code: ended.exit_code,
-        signal: ended.signal,
-        ..status
-    };
+    let status = TaskStatus { exit_code: ended.exit_code, signal: ended.signal, ..status };
     match killed {
-        Some(Killed::OnRequest) => TaskStatus {
-            state: TaskState::Killed,
-            message: Some(message),
-            ..status
-        },
+        Some(Killed::OnRequest) => {
+            TaskStatus { state: TaskState::Killed, message: Some(message), ..status }
+        }
         Some(Killed::Unhealthy) => TaskStatus {
             state: TaskState::Killed,
             healthy: Some(false),
@@ -154,11 +144,9 @@ pub fn tell_end(status: TaskStatus, ended: Ended, killed: Option<Killed>) -> Tas
             Reason::MaxCompletionTimeReached,
             format!("Task exceeded its max completion time of {limit:?}: {message}"),
         ),
-        None if ended.is_success() => TaskStatus {
-            state: TaskState::Finished,
-            message: Some(message),
-            ..status
-        },
+        None if ended.is_success() => {
+            TaskStatus { state: TaskState::Finished, message: Some(message), ..status }
+        }
         None => match ended.out_of_memory {
             Some(memory) => {
                 let message = too_much(&memory, &message);

@@ -22,9 +22,8 @@ use tokio::sync::{mpsc, watch};
 /// Size of the read buffer in bytes.
 const READ_BYTES: usize = 64 << 10;
 /// Flags of a terminal. It does not become the controlling one of this program.
-const TERMINAL: OpenptFlags = OpenptFlags::RDWR
-    .union(OpenptFlags::NOCTTY)
-    .union(OpenptFlags::CLOEXEC);
+const TERMINAL: OpenptFlags =
+    OpenptFlags::RDWR.union(OpenptFlags::NOCTTY).union(OpenptFlags::CLOEXEC);
 /// Maximum number of chunks that are buffered for a reader.
 pub const PIECES_MAX: usize = 4;
 
@@ -98,34 +97,16 @@ impl Ends {
         set_size(&near, window)?;
         fcntl(&near, FcntlArg::F_SETFL(OFlag::O_RDWR | OFlag::O_NONBLOCK))?;
         let input = Input::new(near.try_clone()?, Some(near.try_clone()?))?;
-        let output = Output {
-            stdout: Some(watch_end(near)?),
-            stderr: None,
-        };
-        Ok(Ends {
-            input,
-            output,
-            far: ChildEnds::Terminal(far, path),
-        })
+        let output = Output { stdout: Some(watch_end(near)?), stderr: None };
+        Ok(Ends { input, output, far: ChildEnds::Terminal(far, path) })
     }
 
     fn pipes() -> io::Result<Ends> {
         let pipe = || pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK);
         let ((stdin, input), (out, stdout), (err, stderr)) = (pipe()?, pipe()?, pipe()?);
         let input = Input::new(input, None)?;
-        let output = Output {
-            stdout: Some(watch_end(out)?),
-            stderr: Some(watch_end(err)?),
-        };
-        Ok(Ends {
-            input,
-            output,
-            far: ChildEnds::Pipes {
-                stdin,
-                stdout,
-                stderr,
-            },
-        })
+        let output = Output { stdout: Some(watch_end(out)?), stderr: Some(watch_end(err)?) };
+        Ok(Ends { input, output, far: ChildEnds::Pipes { stdin, stdout, stderr } })
     }
 }
 
@@ -322,20 +303,12 @@ async fn read(end: &AsyncFd<OwnedFd>) -> io::Result<Bytes> {
 }
 
 fn set_size(terminal: &OwnedFd, window: Window) -> io::Result<()> {
-    let size = Winsize {
-        ws_row: window.rows,
-        ws_col: window.columns,
-        ws_xpixel: 0,
-        ws_ypixel: 0,
-    };
+    let size = Winsize { ws_row: window.rows, ws_col: window.columns, ws_xpixel: 0, ws_ypixel: 0 };
     Ok(tcsetwinsize(terminal, size)?)
 }
 
 /// Registers a file descriptor with the runtime.
-#[expect(
-    unsafe_code,
-    reason = "tokio cannot know which types keep their descriptor open"
-)]
+#[expect(unsafe_code, reason = "tokio cannot know which types keep their descriptor open")]
 fn watch_end(end: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     // SAFETY: an `OwnedFd` keeps its descriptor open until it is dropped, and it stays in the
     // `AsyncFd` until then.

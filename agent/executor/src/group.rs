@@ -91,10 +91,7 @@ impl GroupExecutor {
         let shared = container.cgroup.as_ref();
         let own = shared.and_then(|cgroup| placement::own_cgroup(cgroup, self.tasks, task));
         if let (Some(shared), Some(_)) = (shared, &own) {
-            shared
-                .make()
-                .and_then(|()| shared.divide())
-                .map_err(io::Error::other)?;
+            shared.make().and_then(|()| shared.divide()).map_err(io::Error::other)?;
         }
         let common = self.common.as_ref();
         let network = common.and_then(|room| room.container().network.clone());
@@ -111,10 +108,7 @@ impl GroupExecutor {
             beside: self.common.as_ref().and_then(Room::init),
             ..Container::clone(container)
         };
-        Ok((
-            ProcessPlacement::New(Box::new(own_container.within(container))),
-            own,
-        ))
+        Ok((ProcessPlacement::New(Box::new(own_container.within(container))), own))
     }
 
     fn start(
@@ -191,9 +185,7 @@ impl GroupExecutor {
         let Some(member) = self.running.get_mut(task_id) else {
             return; // the task has ended
         };
-        let default = member
-            .policy
-            .map_or(KILL_GRACE, |policy| policy.grace_period);
+        let default = member.policy.map_or(KILL_GRACE, |policy| policy.grace_period);
         // Fails if the task has just ended, which is about to be reported.
         let _ = member.kills.send(grace.unwrap_or(default));
         if member.killed.is_some() {
@@ -255,10 +247,7 @@ fn output(task_id: &TaskId) -> io::Result<TaskOutput> {
         let mut options = File::options();
         options.create(true).append(true).open(directory.join(name))
     };
-    Ok(TaskOutput {
-        stdout: open("stdout")?,
-        stderr: open("stderr")?,
-    })
+    Ok(TaskOutput { stdout: open("stdout")?, stderr: open("stderr")? })
 }
 
 impl Executor for GroupExecutor {
@@ -346,14 +335,8 @@ mod tests {
             }),
             ..HealthCheck::default()
         };
-        let checks = Checks {
-            health: Some(health),
-            check: None,
-        };
-        let task = TaskInfo {
-            opaque: describe(checks, None).unwrap(),
-            ..testing::task("t1", "")
-        };
+        let checks = Checks { health: Some(health), check: None };
+        let task = TaskInfo { opaque: describe(checks, None).unwrap(), ..testing::task("t1", "") };
         let executor = GroupExecutor::new(BTreeMap::new(), KillingState::Untold);
         testing::run(executor, async |agent| {
             agent.launch(task);

@@ -10,10 +10,7 @@ use serde::{Deserialize, Serialize};
 use types::TaskId;
 
 /// Search path for programs in an image that sets none, as in other container engines.
-const PATH: (&str, &str) = (
-    "PATH",
-    "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-);
+const PATH: (&str, &str) = ("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
 /// Variables of the user on the machine, which do not apply in an image.
 const AT_HOME: [&str; 2] = ["HOME", "SHELL"];
 
@@ -65,10 +62,7 @@ impl OwnContainer {
             secret_files,
         } = self.clone();
         let no_new = container.privileges.no_new;
-        let privileges = privileges.map(|own| Privileges {
-            no_new: own.no_new || no_new,
-            ..own
-        });
+        let privileges = privileges.map(|own| Privileges { no_new: own.no_new || no_new, ..own });
         Container {
             image: image.or(container.image),
             volumes: [container.volumes, volumes].concat(),
@@ -115,8 +109,7 @@ mod tests {
     fn image_tasks_get_the_environment_of_the_image() {
         let set = |all: &[(&str, &str)]| -> Variables {
             let all = all.iter();
-            all.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-                .collect()
+            all.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
         };
         let machine = set(&[("PATH", "/usr/bin"), ("JAVA_HOME", "/opt/java")]);
         let own = OwnContainer {
@@ -129,12 +122,8 @@ mod tests {
         };
         let given = [("HOME", "/root"), ("MESOS_TASK", "t")];
         let variables = own.variables([machine, set(&given)].into_iter().flatten().collect());
-        let expected = [
-            ("GREETING", "hi"),
-            ("MESOS_SANDBOX", SANDBOX),
-            ("MESOS_TASK", "t"),
-            ("PATH", "/bin"),
-        ];
+        let expected =
+            [("GREETING", "hi"), ("MESOS_SANDBOX", SANDBOX), ("MESOS_TASK", "t"), ("PATH", "/bin")];
         assert_eq!(variables, set(&expected));
         let mut variables = set(&[("LANG", "de_DE.UTF-8")]);
         surround(&mut variables, &set(&[("LANG", "de_DE.UTF-8")]), &set(&[]));

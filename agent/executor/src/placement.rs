@@ -47,13 +47,9 @@ fn limits(container: &Limits, task: &TaskInfo) -> Limits {
     let memory_limited = !container.only_explicit || explicit(&ResourceName::MEM);
     Limits {
         cpus: cpus.thousandths(),
-        cpus_max: most(&ResourceName::CPUS, cpus)
-            .filter(|_| held_back)
-            .map(Scalar::thousandths),
+        cpus_max: most(&ResourceName::CPUS, cpus).filter(|_| held_back).map(Scalar::thousandths),
         memory: bytes(mem),
-        memory_max: most(&ResourceName::MEM, mem)
-            .filter(|_| memory_limited)
-            .map(bytes),
+        memory_max: most(&ResourceName::MEM, mem).filter(|_| memory_limited).map(bytes),
         count_swap: container.count_swap,
         ..Limits::default()
     }

@@ -114,13 +114,7 @@ impl<E: Executor> ExecutorProcess<E> {
             programs: Programs::default(),
             observer: None,
         };
-        ExecutorProcess {
-            executor,
-            session,
-            first: None,
-            grace,
-            asked: None,
-        }
+        ExecutorProcess { executor, session, first: None, grace, asked: None }
     }
 
     /// Sets how long the executor continues without an agent and waits for a new one. `None`: it
@@ -150,10 +144,7 @@ impl<E: Executor> ExecutorProcess<E> {
 
     /// Returns the executor with the functions that it can call.
     pub(crate) fn turn<'a>(&'a mut self, ctx: &'a mut Context<Self>) -> (&'a mut E, Calls<'a, E>) {
-        let calls = Calls {
-            session: &mut self.session,
-            ctx,
-        };
+        let calls = Calls { session: &mut self.session, ctx };
         (&mut self.executor, calls)
     }
 
@@ -188,21 +179,10 @@ impl AgentSession {
         status: TaskStatus,
         ctx: &mut Context<ExecutorProcess<E>>,
     ) {
-        let Identity {
-            framework_id,
-            executor_id,
-            ..
-        } = self.identity.clone();
+        let Identity { framework_id, executor_id, .. } = self.identity.clone();
         // While there is no agent, updates are kept and sent with the next registration.
         if !matches!(self.contact, Contact::Lost { .. }) {
-            ctx.tell(
-                &self.agent,
-                ExecutorUpdate {
-                    framework_id,
-                    executor_id,
-                    status,
-                },
-            );
+            ctx.tell(&self.agent, ExecutorUpdate { framework_id, executor_id, status });
         }
         if !self.resending {
             self.resending = true;
@@ -229,9 +209,7 @@ impl AgentSession {
         match self.life {
             Life::Working => {
                 self.life = Life::Stopping;
-                ctx.after(STOP_PATIENCE, |process, ctx| {
-                    process.session.patience_over(ctx)
-                });
+                ctx.after(STOP_PATIENCE, |process, ctx| process.session.patience_over(ctx));
             }
             Life::Orphaned => self.life = Life::Leaving,
             Life::Stopping | Life::Leaving => {}
@@ -248,9 +226,7 @@ impl AgentSession {
     fn patience_over<E: Executor>(&mut self, ctx: &mut Context<ExecutorProcess<E>>) {
         match self.contact {
             Contact::Lost { .. } => {
-                ctx.after(STOP_PATIENCE, |process, ctx| {
-                    process.session.patience_over(ctx)
-                });
+                ctx.after(STOP_PATIENCE, |process, ctx| process.session.patience_over(ctx));
             }
             Contact::None | Contact::Registered => ctx.terminate(),
         }
@@ -327,17 +303,8 @@ impl<E: Executor> Handler<Registered> for ExecutorProcess<E> {
             }
             return; // a repeated registration, or one with a new agent
         }
-        let Registered {
-            executor,
-            framework,
-            agent,
-            ..
-        } = message;
-        let registration = Registration {
-            executor,
-            framework,
-            agent,
-        };
+        let Registered { executor, framework, agent, .. } = message;
+        let registration = Registration { executor, framework, agent };
         self.session.registration = Some(registration.clone());
         let (executor, mut calls) = self.turn(ctx);
         executor.registered(&registration, &mut calls);
@@ -357,11 +324,7 @@ impl<E: Executor> Handler<Launch> for ExecutorProcess<E> {
 impl<E: Executor> Handler<LaunchGroup> for ExecutorProcess<E> {
     type Result = ();
     fn handle(&mut self, message: LaunchGroup, ctx: &mut Context<Self>) {
-        let LaunchGroup {
-            tasks,
-            role: _,
-            containers,
-        } = message;
+        let LaunchGroup { tasks, role: _, containers } = message;
         if self.session.life != Life::Working {
             let tasks = tasks.len();
             return tracing::debug!(tasks, "ignoring the launch of a group during the shutdown");
@@ -377,14 +340,7 @@ impl<E: Executor> Handler<LaunchGroup> for ExecutorProcess<E> {
 
 impl<E: Executor> Handler<Kill> for ExecutorProcess<E> {
     type Result = ();
-    fn handle(
-        &mut self,
-        Kill {
-            task_id,
-            kill_policy,
-        }: Kill,
-        ctx: &mut Context<Self>,
-    ) {
+    fn handle(&mut self, Kill { task_id, kill_policy }: Kill, ctx: &mut Context<Self>) {
         let policy = self.session.tasks.kill_policy(&task_id, kill_policy);
         let (executor, mut calls) = self.turn(ctx);
         executor.kill(task_id, policy, &mut calls);

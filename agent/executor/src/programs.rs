@@ -76,10 +76,7 @@ impl<E: Executor> Calls<'_, E> {
         };
         self.running(&task_id);
         let (kills, killed) = (unbounded_channel(), None);
-        let program = Program {
-            kills: kills.0,
-            killed,
-        };
+        let program = Program { kills: kills.0, killed };
         self.session.programs.0.insert(task_id.clone(), program);
         self.defer(watch(process, kills.1), move |_, ended, calls| {
             let program = calls.session.programs.0.remove(&task_id);
@@ -128,10 +125,9 @@ mod tests {
     #[test]
     fn exit_code_decides_how_the_task_ends() {
         testing::run(Shell, async |agent| {
-            for (script, state, code) in [
-                ("true", TaskState::Finished, 0),
-                ("exit 3", TaskState::Failed, 3),
-            ] {
+            for (script, state, code) in
+                [("true", TaskState::Finished, 0), ("exit 3", TaskState::Failed, 3)]
+            {
                 launch(agent, script).await;
                 let ended = agent.update().await;
                 assert_eq!((ended.state, ended.exit_code), (state, Some(code)));

@@ -88,10 +88,7 @@ fn take_credentials(file: &Path) -> Result<Security, ExecutorError> {
         std::fs::remove_file(file)?;
         Ok(Security::delegated(Delegation::from_bytes(&bytes)?)?)
     };
-    take().map_err(|source| ExecutorError::Credentials {
-        file: file.to_owned(),
-        source,
-    })
+    take().map_err(|source| ExecutorError::Credentials { file: file.to_owned(), source })
 }
 
 fn read<T: FromStr>(name: &'static str) -> Result<T, ExecutorError> {
@@ -111,10 +108,7 @@ mod tests {
         assert!(take_credentials(&file).is_ok());
         assert!(!file.exists());
         let error = take_credentials(&file).unwrap_err().to_string();
-        assert!(
-            error.contains("could not use the credentials in"),
-            "{error}"
-        );
+        assert!(error.contains("could not use the credentials in"), "{error}");
         std::fs::write(&file, "nonsense").unwrap();
         assert!(take_credentials(&file).is_err());
     }

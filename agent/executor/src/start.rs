@@ -119,11 +119,7 @@ async fn run_start(start: Start, environment: BTreeMap<String, String>) -> io::R
     };
     let security = Security::delegated(credentials).map_err(io::Error::other)?;
     let node = bind_near(agent.upid().address(), security).await?;
-    let identity = Identity {
-        framework_id,
-        executor_id,
-        container_id,
-    };
+    let identity = Identity { framework_id, executor_id, container_id };
     let exit = match (command, work) {
         (Some(executor), BuiltinTasks::Command(task)) => {
             let process = ExecutorProcess::new(executor, identity, agent, grace)

@@ -68,10 +68,7 @@ impl TaskCommand {
 
     /// Creates a command that runs a script with `sh -c`, with the environment of the executor.
     pub fn shell(script: impl Into<String>) -> TaskCommand {
-        TaskCommand {
-            shell: true,
-            ..TaskCommand::argv([script])
-        }
+        TaskCommand { shell: true, ..TaskCommand::argv([script]) }
     }
 
     /// Creates a command from a program and its arguments, with the environment of the executor.
@@ -97,13 +94,7 @@ impl TaskCommand {
     /// # Errors
     /// The program does not exist, or neither the task nor its image names one.
     pub fn prepare(&self, place: &ProcessPlacement) -> io::Result<Command> {
-        let TaskCommand {
-            shell,
-            value,
-            arguments,
-            environment,
-            ..
-        } = self;
+        let TaskCommand { shell, value, arguments, environment, .. } = self;
         // Programs that are started beside a task do not follow the entrypoint of its image.
         let is_beside = matches!(place, ProcessPlacement::Inside(_));
         let image = place.image().filter(|_| !is_beside || value.is_empty());
@@ -113,11 +104,7 @@ impl TaskCommand {
             Some(argv) => {
                 let program = argv.first();
                 let missing = "neither the task nor its image has a command: add one to the task";
-                (
-                    &false,
-                    program.ok_or_else(|| io::Error::other(missing))?,
-                    argv,
-                )
+                (&false, program.ok_or_else(|| io::Error::other(missing))?, argv)
             }
             None => (shell, value, arguments),
         };

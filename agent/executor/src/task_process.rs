@@ -186,9 +186,7 @@ impl TaskProcess {
         place: &ProcessPlacement,
         terminal: Option<Window>,
     ) -> io::Result<TaskProcess> {
-        let TaskCommand {
-            directory, output, ..
-        } = command;
+        let TaskCommand { directory, output, .. } = command;
         let place = &*place.for_command(command.shell, &command.value);
         let mut started = command.prepare(place)?;
         // The first process of a container starts in the directory of its image.
@@ -207,20 +205,15 @@ impl TaskProcess {
             }
         };
         if let (None, Some(TaskOutput { stdout, stderr })) = (&terminal, output) {
-            started
-                .stdout(stdout.try_clone()?)
-                .stderr(stderr.try_clone()?);
+            started.stdout(stdout.try_clone()?).stderr(stderr.try_clone()?);
         }
         let copies = match (&terminal, place.has_image(), output) {
             (None, true, Some(TaskOutput { stdout, stderr })) => {
                 Some(OutputCopies::start(&mut started, place, stdout, stderr)?)
             }
-            (None, true, None) => Some(OutputCopies::start(
-                &mut started,
-                place,
-                io::stdout(),
-                io::stderr(),
-            )?),
+            (None, true, None) => {
+                Some(OutputCopies::start(&mut started, place, io::stdout(), io::stderr())?)
+            }
             _ => None,
         };
         let (room, pid) = {
@@ -239,14 +232,7 @@ impl TaskProcess {
         };
         drop(started); // closes this side's copy of the terminal or the pipes
         match open_pidfd(pid).and_then(watch) {
-            Ok(ended) => Ok(TaskProcess {
-                pid,
-                ended,
-                result: None,
-                terminal,
-                room,
-                copies,
-            }),
+            Ok(ended) => Ok(TaskProcess { pid, ended, result: None, terminal, room, copies }),
             Err(error) => {
                 kill_group(pid);
                 let _ = reap(pid); // killed just before; the first error is the one to return
@@ -402,18 +388,11 @@ fn open_terminal(
     window: Window,
     output: Option<&TaskOutput>,
 ) -> io::Result<Terminal> {
-    let Ends {
-        input,
-        output: mut shown,
-        far,
-    } = Ends::open(Some(window))?;
+    let Ends { input, output: mut shown, far } = Ends::open(Some(window))?;
     let ChildEnds::Terminal(far, _) = far else {
         return Err(io::ErrorKind::Unsupported.into()); // unreachable: a terminal was requested
     };
-    command
-        .stdin(far.try_clone()?)
-        .stdout(far.try_clone()?)
-        .stderr(far);
+    command.stdin(far.try_clone()?).stdout(far.try_clone()?).stderr(far);
     // SAFETY: both system calls only take numbers and access no memory.
     unsafe {
         command.pre_exec(|| {
@@ -461,10 +440,7 @@ fn open_pidfd(child: u32) -> io::Result<OwnedFd> {
 }
 
 /// Registers a file descriptor with the runtime.
-#[expect(
-    unsafe_code,
-    reason = "tokio cannot know which types keep their descriptor open"
-)]
+#[expect(unsafe_code, reason = "tokio cannot know which types keep their descriptor open")]
 fn watch(descriptor: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     // SAFETY: an `OwnedFd` keeps its descriptor open until it is dropped, and it stays in the
     // `AsyncFd` until then.

@@ -54,11 +54,7 @@ pub fn run<E: Executor>(executor: E, test: impl AsyncFnOnce(&mut TestAgent)) {
         let probe = node.probe::<Agenting>("agent");
         let process = ExecutorProcess::new(executor, identity(), probe.pid(), GRACE);
         let executor = node.spawn("executor", process);
-        let mut agent = TestAgent {
-            node,
-            probe,
-            executor,
-        };
+        let mut agent = TestAgent { node, probe, executor };
         agent.next::<RegisterExecutor>().await;
         agent.tell(registered());
         test(&mut agent).await;
@@ -106,10 +102,7 @@ impl TestAgent {
 
     fn ask_to_kill(&self, task_id: &str, kill_policy: Option<KillPolicy>) {
         let task_id = TaskId::new(task_id).expect("a valid task id");
-        self.tell(Kill {
-            task_id,
-            kill_policy,
-        });
+        self.tell(Kill { task_id, kill_policy });
     }
 
     /// Sends a message of the framework to the executor.
@@ -181,11 +174,7 @@ fn identity() -> Identity {
 }
 
 fn registered() -> Registered {
-    let Identity {
-        executor_id,
-        container_id,
-        ..
-    } = identity();
+    let Identity { executor_id, container_id, .. } = identity();
     Registered {
         role: Default::default(),
         executor: ExecutorInfo::custom(executor_id, CommandInfo::default()),

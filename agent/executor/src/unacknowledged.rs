@@ -25,10 +25,7 @@ impl Unacknowledged {
     pub(crate) fn acknowledge(&mut self, task_id: &TaskId, update_id: UpdateId) -> bool {
         let is_it =
             |status: &TaskStatus| status.update_id == Some(update_id) && status.task_id == *task_id;
-        let ended = self
-            .0
-            .iter()
-            .any(|status| is_it(status) && status.state.is_terminal());
+        let ended = self.0.iter().any(|status| is_it(status) && status.state.is_terminal());
         self.0.retain(|status| !is_it(status));
         ended
     }

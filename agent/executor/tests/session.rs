@@ -101,12 +101,7 @@ fn registered() -> Registered {
 
 fn task(id: &str) -> TaskInfo {
     let (task_id, agent_id) = (TaskId::new(id).unwrap(), AgentId::new("S1").unwrap());
-    TaskInfo::command(
-        task_id,
-        agent_id,
-        CommandInfo::shell("true"),
-        Resources::new().cpus(1.0),
-    )
+    TaskInfo::command(task_id, agent_id, CommandInfo::shell("true"), Resources::new().cpus(1.0))
 }
 
 impl Rig {
@@ -123,11 +118,7 @@ impl Rig {
         let grace = Duration::from_secs(5);
         let process = ExecutorProcess::new(executor, identity(), agent.pid(), grace);
         let executor = node.spawn("executor", change(process));
-        Rig {
-            node,
-            agent,
-            executor,
-        }
+        Rig { node, agent, executor }
     }
 
     async fn registered<E: Executor>(executor: E) -> Rig {
@@ -143,22 +134,14 @@ impl Rig {
     }
 
     async fn update(&mut self) -> TaskStatus {
-        let ExecutorUpdate {
-            framework_id,
-            executor_id,
-            status,
-        } = self.agent.expect().await;
-        assert_eq!(
-            (framework_id, executor_id),
-            (identity().framework_id, identity().executor_id)
-        );
+        let ExecutorUpdate { framework_id, executor_id, status } = self.agent.expect().await;
+        assert_eq!((framework_id, executor_id), (identity().framework_id, identity().executor_id));
         status
     }
 
     fn acknowledge(&self, status: &TaskStatus) {
         let (task_id, update_id) = (status.task_id.clone(), status.update_id.unwrap());
-        self.node
-            .tell(&self.executor, Acknowledged { task_id, update_id });
+        self.node.tell(&self.executor, Acknowledged { task_id, update_id });
     }
 }
 
@@ -182,17 +165,11 @@ fn executor_retries_its_registration() {
 fn executor_accepts_messages_only_from_its_agent() {
     let ended = libproc::run_alone(async {
         let mut rig = Rig::registered(Echo::default()).await;
-        let launch = |id: &str| Launch {
-            task: task(id),
-            role: Default::default(),
-        };
+        let launch = |id: &str| Launch { task: task(id), role: Default::default() };
         let stranger = Node::bind("127.0.0.1:0").await?;
         stranger.tell(&rig.executor, launch("theirs"));
         stranger.tell(&rig.executor, Shutdown {});
-        let input = TaskInput {
-            task_id: task("t").task_id,
-            data: b"exit".to_vec(),
-        };
+        let input = TaskInput { task_id: task("t").task_id, data: b"exit".to_vec() };
         // Messages are processed in order, so the response shows that the earlier ones were
         // processed or rejected.
         let answer = stranger.ask(&rig.executor, input).await;
@@ -217,16 +194,10 @@ fn update_is_resent_until_acknowledged() {
         rig.launch("t");
         rig.launch("u");
         let (first, second) = (rig.update().await, rig.update().await);
-        assert_eq!(
-            (first.task_id.as_str(), second.task_id.as_str()),
-            ("t", "u")
-        );
+        assert_eq!((first.task_id.as_str(), second.task_id.as_str()), ("t", "u"));
         assert!(first.update_id.is_some() && first.update_id != second.update_id);
         let told = Instant::now();
-        assert_eq!(
-            (rig.update().await, rig.update().await),
-            (first.clone(), second.clone())
-        );
+        assert_eq!((rig.update().await, rig.update().await), (first.clone(), second.clone()));
         assert_eq!(told.elapsed().as_secs(), 10);
         rig.acknowledge(&first);
         assert_eq!(rig.update().await, second);
@@ -250,24 +221,13 @@ fn messages_and_kills_reach_the_executor() {
     paused(async {
         let mut rig = Rig::registered(Echo::default()).await;
         rig.agent.expect::<ToFramework>().await;
-        rig.node.tell(
-            &rig.executor,
-            FromFramework {
-                data: b"words".to_vec(),
-            },
-        );
+        rig.node.tell(&rig.executor, FromFramework { data: b"words".to_vec() });
         assert_eq!(rig.agent.expect::<ToFramework>().await.data, b"words");
         rig.launch("t");
         let running = rig.update().await;
         rig.acknowledge(&running);
         let task_id = running.task_id;
-        rig.node.tell(
-            &rig.executor,
-            Kill {
-                task_id,
-                kill_policy: None,
-            },
-        );
+        rig.node.tell(&rig.executor, Kill { task_id, kill_policy: None });
         assert_eq!(rig.update().await.state, TaskState::Killed);
     });
 }
@@ -332,10 +292,7 @@ fn executor_survives_an_agent_restart_and_resends_updates() {
         assert_eq!(first.tasks, []);
         rig.node.tell(&rig.executor, registered());
         rig.agent.expect::<ToFramework>().await;
-        let launch = Launch {
-            task: task("t"),
-            role: Default::default(),
-        };
+        let launch = Launch { task: task("t"), role: Default::default() };
         rig.node.tell(&rig.executor, launch);
         let running = rig.agent.expect::<ExecutorUpdate>().await.status;
         let name = rig.agent.pid().upid().id().to_owned();
@@ -381,9 +338,7 @@ fn executor_that_the_system_ends_leaves_its_tasks_their_grace_period() {
         rig.agent.expect::<RegisterExecutor>().await;
         rig.node.tell(&rig.executor, registered());
         let mut slow = task("t");
-        slow.kill_policy = Some(KillPolicy {
-            grace_period: Duration::from_secs(60),
-        });
+        slow.kill_policy = Some(KillPolicy { grace_period: Duration::from_secs(60) });
         let role = Default::default();
         rig.node.tell(&rig.executor, Launch { task: slow, role });
         let since = Instant::now();
@@ -401,13 +356,7 @@ fn registration_from_another_container_is_ignored() {
         let mut rig = Rig::start(Echo::default()).await;
         rig.agent.expect::<RegisterExecutor>().await;
         let container_id = ContainerId::new("other").unwrap();
-        rig.node.tell(
-            &rig.executor,
-            Registered {
-                container_id,
-                ..registered()
-            },
-        );
+        rig.node.tell(&rig.executor, Registered { container_id, ..registered() });
         rig.agent.expect::<RegisterExecutor>().await;
     });
 }

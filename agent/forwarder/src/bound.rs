@@ -154,10 +154,7 @@ impl Bound {
     }
 
     pub(crate) fn try_clone(&self) -> io::Result<Bound> {
-        Ok(Bound::of(
-            self.protocol(),
-            self.as_fd().try_clone_to_owned()?,
-        ))
+        Ok(Bound::of(self.protocol(), self.as_fd().try_clone_to_owned()?))
     }
 }
 

@@ -58,12 +58,7 @@ struct Datagram {
 
 impl Datagram {
     fn new(kind: Kind, client: SocketAddr, data: Vec<u8>) -> Datagram {
-        Datagram {
-            kind,
-            client,
-            data,
-            until_ms: now_ms() + WAIT_MS,
-        }
+        Datagram { kind, client, data, until_ms: now_ms() + WAIT_MS }
     }
 }
 
@@ -79,9 +74,7 @@ enum Kind {
 
 /// Sends a datagram through a tunnel.
 async fn send(to: &mut (impl AsyncWrite + Unpin), datagram: &Datagram) -> io::Result<()> {
-    let Datagram {
-        kind, client, data, ..
-    } = datagram;
+    let Datagram { kind, client, data, .. } = datagram;
     let ip = match client.ip() {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),
         IpAddr::V6(ip) => ip,
@@ -387,11 +380,7 @@ impl Drop for Client {
 
 impl Clients {
     fn new(program: Program, answers: Answers) -> Clients {
-        Clients {
-            program,
-            answers,
-            known: HashMap::new(),
-        }
+        Clients { program, answers, known: HashMap::new() }
     }
 
     /// Sends a datagram to the program.
@@ -418,11 +407,7 @@ impl Clients {
         let last_ms = Arc::new(AtomicU64::new(now_ms()));
         let answers = self.answers.clone();
         let answering = answers.forward(from, socket.clone(), last_ms.clone());
-        Ok(Client {
-            socket,
-            last_ms,
-            answering: tokio::spawn(answering),
-        })
+        Ok(Client { socket, last_ms, answering: tokio::spawn(answering) })
     }
 }
 

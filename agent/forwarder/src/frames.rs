@@ -43,23 +43,14 @@ struct Writing {
 
 impl Default for Writing {
     fn default() -> Writing {
-        Writing {
-            header: [0; HEADER],
-            sent: HEADER,
-            left: 0,
-            ended: false,
-        }
+        Writing { header: [0; HEADER], sent: HEADER, left: 0, ended: false }
     }
 }
 
 impl<S> Framed<S> {
     /// Begins with the data of a client.
     pub(crate) fn new(stream: S) -> Framed<S> {
-        Framed {
-            stream,
-            reading: Reading::default(),
-            writing: Writing::default(),
-        }
+        Framed { stream, reading: Reading::default(), writing: Writing::default() }
     }
 
     /// Returns the stream for the next client. `None`: one of the sides has not sent the end of its data.

@@ -101,12 +101,7 @@ fn receive_all(stream: &UnixStream) -> io::Result<Sockets> {
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let mut byte = [0];
         let flags = RecvFlags::CMSG_CLOEXEC;
-        let received = recvmsg(
-            stream,
-            &mut [IoSliceMut::new(&mut byte)],
-            &mut control,
-            flags,
-        )?;
+        let received = recvmsg(stream, &mut [IoSliceMut::new(&mut byte)], &mut control, flags)?;
         match (received.bytes, byte) {
             (1, [PEERS | PUBLISHED | DATAGRAMS]) => {}
             (1, [END]) => return Ok(sockets),
@@ -141,12 +136,7 @@ pub(crate) fn hand_over(stream: &UnixStream, sockets: &Sockets) -> io::Result<()
         let mut control = SendAncillaryBuffer::new(&mut space);
         control.push(SendAncillaryMessage::ScmRights(&files));
         let kind = [kind];
-        sendmsg(
-            stream,
-            &[IoSlice::new(&kind)],
-            &mut control,
-            SendFlags::NOSIGNAL,
-        )?;
+        sendmsg(stream, &[IoSlice::new(&kind)], &mut control, SendFlags::NOSIGNAL)?;
     }
     let mut stream = stream;
     stream.write_all(&[END])
@@ -184,10 +174,7 @@ mod tests {
             }
             thread::yield_now();
         };
-        let sockets = Sockets {
-            peers: None,
-            published: vec![Bound::Tcp(listener)],
-        };
+        let sockets = Sockets { peers: None, published: vec![Bound::Tcp(listener)] };
         hand_over(&stream, &sockets).unwrap();
         let taken = successor.join().unwrap();
         assert!(taken.peers.is_none());

@@ -87,10 +87,9 @@ impl Exchanges {
     /// Follows data of the client that was not copied to the memory of this process.
     pub(crate) fn client_bytes(&mut self, count: u64) {
         self.phase = match self.phase {
-            Phase::Requested { left, is_head } if left >= count => Phase::Requested {
-                left: left - count,
-                is_head,
-            },
+            Phase::Requested { left, is_head } if left >= count => {
+                Phase::Requested { left: left - count, is_head }
+            }
             _ => Phase::Other,
         };
     }
@@ -114,10 +113,7 @@ fn split(data: &[u8]) -> Option<(&str, &[u8])> {
 /// Parses a request. `None`: the data is not a single simple request.
 fn request(data: &[u8]) -> Option<Phase> {
     // Most other protocols end here.
-    let space = data
-        .iter()
-        .take(METHOD_MAX)
-        .position(|byte| *byte == b' ')?;
+    let space = data.iter().take(METHOD_MAX).position(|byte| *byte == b' ')?;
     if space == 0 || !data[..space].iter().all(u8::is_ascii_uppercase) {
         return None;
     }
@@ -169,11 +165,7 @@ fn closes(header: &str) -> bool {
 fn body(header: &str) -> Option<Body> {
     if let Some(encoding) = field(header, "transfer-encoding") {
         let is_chunked = encoding.eq_ignore_ascii_case("chunked");
-        return Some(if is_chunked {
-            Body::Chunked
-        } else {
-            Body::Unknown
-        });
+        return Some(if is_chunked { Body::Chunked } else { Body::Unknown });
     }
     let length = field(header, "content-length")?;
     Some(length.parse().map_or(Body::Unknown, Body::Length))
@@ -215,10 +207,7 @@ mod tests {
             b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n";
         let empty = b"HTTP/1.1 304 Not Modified\r\nETag: x\r\n\r\n";
         assert!(can_move(&[GET, hello, post, chunks, GET, empty]));
-        assert!(can_move(&[
-            head,
-            b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"
-        ]));
+        assert!(can_move(&[head, b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"]));
         assert!(!can_move(&[]) && !can_move(&[GET]) && !can_move(&[GET, hello, GET]));
     }
 
@@ -244,10 +233,7 @@ mod tests {
         let socket = b"GET / HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
         for messages in [
             [&two[..], hello],
-            [
-                socket,
-                b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n",
-            ],
+            [socket, b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n"],
             [GET, b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nhello"],
             [GET, b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello!"],
             [GET, b"HTTP/1.1 100 Continue\r\nServer: a\r\n\r\n"],
@@ -255,11 +241,7 @@ mod tests {
             [b"*1\r\n$4\r\nPING\r\n", b"+PONG\r\n"],
             [b"SELECT 1", b"1"],
         ] {
-            assert!(
-                !can_move(&messages),
-                "{}",
-                String::from_utf8_lossy(messages[0])
-            );
+            assert!(!can_move(&messages), "{}", String::from_utf8_lossy(messages[0]));
         }
         // A second request before the response.
         let mut exchanges = Exchanges::default();

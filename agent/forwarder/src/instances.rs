@@ -93,19 +93,12 @@ impl Instances {
             (false, false) => return Err(Answer::NotReady),
             (false, true) => {}
         }
-        let activity = Arc::new(Activity {
-            last_ms: now_ms.into(),
-            ..Activity::default()
-        });
+        let activity = Arc::new(Activity { last_ms: now_ms.into(), ..Activity::default() });
         state.last += 1;
         let number = state.last;
         state.open.insert(number, activity.clone());
         drop(state);
-        let open = Open {
-            own,
-            number,
-            activity,
-        };
+        let open = Open { own, number, activity };
         Ok((open, program))
     }
 
@@ -169,12 +162,7 @@ mod tests {
             clients: None,
             proxy: false,
         };
-        Instance {
-            id: id.into(),
-            ready,
-            ports: [(PORT, program)].into(),
-            others: None,
-        }
+        Instance { id: id.into(), ready, ports: [(PORT, program)].into(), others: None }
     }
 
     #[test]

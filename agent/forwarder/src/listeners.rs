@@ -120,10 +120,8 @@ impl Listeners {
         let is_wanted = |address: &SocketAddr, published: &Published| {
             published.ips.contains(&address.ip()) && wanted.contains(published)
         };
-        let outdated = self
-            .open
-            .iter()
-            .filter(|((_, address, _), (it, _))| !is_wanted(address, it));
+        let outdated =
+            self.open.iter().filter(|((_, address, _), (it, _))| !is_wanted(address, it));
         let outdated: Vec<Endpoint> = outdated.map(|(endpoint, _)| endpoint.clone()).collect();
         for endpoint in outdated {
             let Some((_, open)) = self.open.remove(&endpoint) else {
@@ -170,10 +168,7 @@ impl Listeners {
                     Ok(()) => {}
                 }
             }
-            states.push(PortState {
-                published,
-                listening,
-            });
+            states.push(PortState { published, listening });
         }
         if self.states == states {
             return None;
@@ -209,11 +204,7 @@ impl Listeners {
                 match protocol {
                     Protocol::Tcp => self.accept(&socket, move |stream, client| {
                         let server = stream.local_addr().unwrap_or(wanted.server);
-                        let wanted = Wanted {
-                            client,
-                            server,
-                            ..wanted
-                        };
+                        let wanted = Wanted { client, server, ..wanted };
                         shared.serve_client(stream, wanted)
                     }),
                     Protocol::Udp => self.receive(&socket, move |socket| {
@@ -248,10 +239,7 @@ impl Listeners {
                 }
             },
         };
-        let open = Open {
-            socket,
-            serving: serving?,
-        };
+        let open = Open { socket, serving: serving? };
         self.open.insert(endpoint, (published.clone(), open));
         Ok(())
     }
@@ -371,9 +359,7 @@ impl Listeners {
                     Listening::Refused(why.to_owned())
                 }
                 Some(Holder::Known(_, words)) if self.is_beside(&words) => Listening::Beside,
-                other => Listening::Occupied {
-                    program: other.and_then(|holder| holder.program()),
-                },
+                other => Listening::Occupied { program: other.and_then(|holder| holder.program()) },
             },
             ErrorKind::PermissionDenied => Listening::Refused(format!(
                 "ports below 1024 need root. To allow them for all users, run `sysctl \
@@ -410,15 +396,11 @@ fn user(to: &Destination) -> &'static str {
 
 fn is_missing_file(error: &io::Error) -> bool {
     let missing = [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM];
-    missing
-        .into_iter()
-        .any(|errno| Some(errno.raw_os_error()) == error.raw_os_error())
+    missing.into_iter().any(|errno| Some(errno.raw_os_error()) == error.raw_os_error())
 }
 
 /// Returns whether a machine without IPv6 reports this error.
 fn lacks_ipv6(error: &io::Error) -> bool {
     let missing = [Errno::AFNOSUPPORT, Errno::ADDRNOTAVAIL];
-    missing
-        .into_iter()
-        .any(|errno| Some(errno.raw_os_error()) == error.raw_os_error())
+    missing.into_iter().any(|errno| Some(errno.raw_os_error()) == error.raw_os_error())
 }

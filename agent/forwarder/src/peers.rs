@@ -51,22 +51,14 @@ struct Idle {
 
 impl Peers {
     pub(crate) fn new(security: Security) -> Peers {
-        Peers {
-            security,
-            idle: Mutex::default(),
-        }
+        Peers { security, idle: Mutex::default() }
     }
 
     /// Asks a forwarder to connect to one of its instances.
     pub(crate) async fn open(&self, to: SocketAddr, connect: &Connect) -> Result<Link, Failure> {
         while let Some(mut stream) = self.take_idle(to) {
             // The other side may have closed it meanwhile.
-            match timeout(
-                ANSWER,
-                request::ask(&mut stream, connect, &[], &self.security),
-            )
-            .await
-            {
+            match timeout(ANSWER, request::ask(&mut stream, connect, &[], &self.security)).await {
                 Ok(Ok(answer)) => return self.answered(answer, Stream::Tls(stream), to),
                 Ok(Err(_)) => {}
                 Err(_) => return Err(Failure::Unreachable(io::ErrorKind::TimedOut.into())),

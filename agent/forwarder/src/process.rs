@@ -37,13 +37,7 @@ impl Forwarder {
         let process = Some(OsProcess(Pid::from_child(&child)));
         thread::spawn(move || child.wait());
         let (forwarder, events) = Forwarder::connect(own)?;
-        Ok((
-            Forwarder {
-                process,
-                ..forwarder
-            },
-            events,
-        ))
+        Ok((Forwarder { process, ..forwarder }, events))
     }
 
     /// Exchanges messages with a forwarder that has the other end of this connection.

@@ -35,10 +35,7 @@ impl Program {
     /// Returns the program with another port.
     pub(crate) fn at_port(&self, port: u16) -> Program {
         let mut program = self.clone();
-        program
-            .addresses
-            .iter_mut()
-            .for_each(|it| it.set_port(port));
+        program.addresses.iter_mut().for_each(|it| it.set_port(port));
         program
     }
 

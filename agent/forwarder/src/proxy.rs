@@ -25,9 +25,7 @@ pub(crate) fn header(client: SocketAddr, server: SocketAddr) -> Vec<u8> {
             (TCP_V6, bytes.concat())
         }
     };
-    let ports = [client.port(), server.port()]
-        .map(u16::to_be_bytes)
-        .concat();
+    let ports = [client.port(), server.port()].map(u16::to_be_bytes).concat();
     let length = (addresses.len() + ports.len()) as u16;
     let begin = [&SIGNATURE[..], &[FORWARDED, family], &length.to_be_bytes()];
     [&begin.concat()[..], &addresses, &ports].concat()
@@ -39,10 +37,7 @@ mod tests {
 
     #[test]
     fn header_contains_both_addresses() {
-        let v4 = header(
-            "172.19.0.1:42578".parse().unwrap(),
-            "172.19.0.3:80".parse().unwrap(),
-        );
+        let v4 = header("172.19.0.1:42578".parse().unwrap(), "172.19.0.3:80".parse().unwrap());
         let expected =
             b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\xac\x13\0\x01\xac\x13\0\x03\xa6\x52\0\x50";
         assert_eq!(v4, expected);

@@ -98,10 +98,7 @@ impl Reachability {
 
     fn unreachable(&self) -> Vec<Unreachable> {
         let reported = self.suspects.iter().filter_map(|(forwarder, suspect)| {
-            Some(Unreachable {
-                forwarder: *forwarder,
-                failure: suspect.reported?,
-            })
+            Some(Unreachable { forwarder: *forwarder, failure: suspect.reported? })
         });
         reported.collect()
     }

@@ -90,10 +90,7 @@ pub(crate) struct Watch {
 
 impl Watch {
     pub(crate) fn new(open: Option<Open>) -> Watch {
-        Watch {
-            open,
-            exchanges: Mutex::default(),
-        }
+        Watch { open, exchanges: Mutex::default() }
     }
 
     /// Follows data that was received, before it is sent on.

@@ -216,11 +216,7 @@ mod tests {
     #[tokio::test]
     async fn secret_can_be_replaced_step_by_step() {
         let both = Security::secret(Keys::from_bytes(&[[2; 32], [1; 32]]).unwrap());
-        for (near, far) in [
-            (&both, &secret(1)),
-            (&secret(1), &both),
-            (&secret(2), &both),
-        ] {
+        for (near, far) in [(&both, &secret(1)), (&secret(1), &both), (&secret(2), &both)] {
             let (answer, received) = exchange(near, far).await;
             assert_eq!((answer.unwrap(), received), (Answer::NotReady, true));
         }

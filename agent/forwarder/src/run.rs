@@ -100,20 +100,12 @@ pub async fn run(options: Options, security: Security, control: UnixStream) -> i
             let _ = inputs.send(Input::Report(Event::Unreachable(peers))); // fails when the process ends
         }));
     }
-    let mut listeners = Listeners::new(
-        shared.clone(),
-        workers.clone(),
-        sockets.published,
-        options.cluster,
-        full,
-    );
+    let mut listeners =
+        Listeners::new(shared.clone(), workers.clone(), sockets.published, options.cluster, full);
     let port = listeners.open_for_peers(options.listen, sockets.peers)?;
     let control = connect(control, inputs.clone(), Input::Command, || Input::Alone)?;
-    let predecessor = predecessor.map(|it| {
-        connect(it, inputs.clone(), Input::Predecessor, || {
-            Input::PredecessorExited
-        })
-    });
+    let predecessor = predecessor
+        .map(|it| connect(it, inputs.clone(), Input::Predecessor, || Input::PredecessorExited));
     let mut process = Process {
         shared,
         listeners,
@@ -261,9 +253,7 @@ impl Process {
         if let Err(error) = hand_over(&stream, &sockets) {
             tracing::warn!(%error, "could not hand over the ports to the next forwarder");
         }
-        self.control = Some(connect(stream, inputs.clone(), Input::Command, || {
-            Input::Alone
-        })?);
+        self.control = Some(connect(stream, inputs.clone(), Input::Command, || Input::Alone)?);
         self.alone_since = None;
         Ok(())
     }
@@ -272,9 +262,7 @@ impl Process {
     fn is_done(&self, patience: Duration) -> bool {
         let connections = self.workers.connections() + self.shared.flows();
         let is_unused = connections == 0 && self.predecessor.is_none();
-        let is_alone = self
-            .alone_since
-            .is_some_and(|since| since.elapsed() >= patience);
+        let is_alone = self.alone_since.is_some_and(|since| since.elapsed() >= patience);
         self.has_ended || if self.is_retired { is_unused } else { is_alone }
     }
 }
@@ -303,9 +291,6 @@ fn connect<T: DeserializeOwned + Send + 'static>(
 /// Allows as many connections as the system permits: each needs two file descriptors.
 fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: limit.maximum,
-        ..limit
-    };
+    let raised = Rlimit { current: limit.maximum, ..limit };
     let _ = setrlimit(Resource::Nofile, raised);
 }

@@ -140,9 +140,7 @@ impl Shared {
                 }
             }
             if Instant::now() >= deadline {
-                let Wanted {
-                    service, client, ..
-                } = wanted;
+                let Wanted { service, client, .. } = wanted;
                 tracing::debug!(service, %client, "no instance is ready");
                 return None;
             }
@@ -183,21 +181,12 @@ impl Shared {
         }
         // Boxed, because the state of a TLS handshake would make the task of every connection several times as large.
         let link = Box::pin(self.peers.open(forwarder, &connect)).await?;
-        Ok(Server {
-            link,
-            watch: Watch::new(None),
-            peer: Some(forwarder),
-            chosen: None,
-        })
+        Ok(Server { link, watch: Watch::new(None), peer: Some(forwarder), chosen: None })
     }
 
     /// Tries an instance last for some time, because it could not be reached.
     fn avoid(&self, target: &Target, failure: &Failure) {
-        let Backend {
-            instance,
-            forwarder,
-            ..
-        } = &target.backend;
+        let Backend { instance, forwarder, .. } = &target.backend;
         match failure {
             Failure::Refused(answer) => {
                 tracing::debug!(%instance, ?answer, "an instance refuses a connection");
@@ -235,12 +224,7 @@ impl Shared {
             }
             Protocol::Udp => (Link::Tunnel(tunnel_to(program, open)), None),
         };
-        Ok(Server {
-            link,
-            watch: Watch::new(open),
-            peer: None,
-            chosen: None,
-        })
+        Ok(Server { link, watch: Watch::new(open), peer: None, chosen: None })
     }
 
     /// Forwards data until the connection ends. If the instance ends before, another one takes over between two requests.

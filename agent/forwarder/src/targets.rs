@@ -33,11 +33,7 @@ pub(crate) struct Chosen(Arc<Target>);
 
 impl Target {
     fn new(backend: Backend) -> Arc<Target> {
-        Arc::new(Target {
-            backend,
-            open: AtomicUsize::new(0),
-            avoided_until_ms: AtomicU64::new(0),
-        })
+        Arc::new(Target { backend, open: AtomicUsize::new(0), avoided_until_ms: AtomicU64::new(0) })
     }
 
     /// Counts a connection to the instance.
@@ -68,10 +64,7 @@ pub(crate) struct Targets {
 
 impl Default for Targets {
     fn default() -> Targets {
-        Targets {
-            services: RwLock::default(),
-            changes: watch::Sender::new(0),
-        }
+        Targets { services: RwLock::default(), changes: watch::Sender::new(0) }
     }
 }
 
@@ -187,11 +180,7 @@ mod tests {
     #[test]
     fn instance_with_fewer_connections_of_two_is_tried_first() {
         let targets = Targets::default();
-        targets.set(vec![
-            backend(1, "a", 1),
-            backend(1, "b", 2),
-            backend(1, "c", 3),
-        ]);
+        targets.set(vec![backend(1, "a", 1), backend(1, "b", 2), backend(1, "c", 3)]);
         // Both random numbers select an instance: here `a` and `b`.
         let random = 1 << 32;
         let first = targets.candidates(1, 0, random);
@@ -206,11 +195,7 @@ mod tests {
     #[test]
     fn failed_instances_are_tried_last_for_some_time() {
         let targets = Targets::default();
-        targets.set(vec![
-            backend(1, "a", 1),
-            backend(1, "b", 2),
-            backend(1, "c", 2),
-        ]);
+        targets.set(vec![backend(1, "a", 1), backend(1, "b", 2), backend(1, "c", 2)]);
         let all = targets.candidates(1, 0, 0);
         all[0].avoid_after_refusal(0);
         assert_eq!(names(&targets.candidates(1, 0, 0)), ["b", "c", "a"]);
@@ -226,10 +211,7 @@ mod tests {
         targets.set(vec![backend(1, "a", 1), backend(1, "b", 2)]);
         let open = targets.candidates(1, 0, 0)[0].choose();
         targets.set(vec![backend(1, "a", 1), backend(1, "c", 2)]);
-        targets.change(
-            vec![backend(1, "d", 3), backend(1, "d", 3)],
-            &[backend(1, "c", 2)],
-        );
+        targets.change(vec![backend(1, "d", 3), backend(1, "d", 3)], &[backend(1, "c", 2)]);
         let random = 1 << 32;
         assert_eq!(names(&targets.candidates(1, 0, random)), ["d", "a"]);
         drop(open);

@@ -43,10 +43,7 @@ impl Workers {
         let mut workers = Vec::new();
         for number in 0..count {
             let runtime = Builder::new_current_thread().enable_all().build()?;
-            workers.push(Worker {
-                runtime: runtime.handle().clone(),
-                token: Arc::default(),
-            });
+            workers.push(Worker { runtime: runtime.handle().clone(), token: Arc::default() });
             let thread = thread::Builder::new().name(format!("forward-{number}"));
             thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
         }

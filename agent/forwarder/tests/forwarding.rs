@@ -45,9 +45,7 @@ impl Machine {
         };
         // Forwarders wait for each other without returning to their runtime.
         std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build();
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let runtime = runtime.unwrap();
             runtime.block_on(run(options, security, others)).unwrap();
         });
@@ -58,11 +56,7 @@ impl Machine {
         };
         let address = (ip, port).into();
         forwarder.send(Command::SetAddress(address));
-        Machine {
-            forwarder,
-            events,
-            address,
-        }
+        Machine { forwarder, events, address }
     }
 
     /// Publishes the service on this machine, and waits until it listens.
@@ -75,10 +69,7 @@ impl Machine {
             port: PORT,
             protocol,
             ips: vec![self.address.ip()],
-            to: Destination::Service {
-                number: 1,
-                port: TARGET,
-            },
+            to: Destination::Service { number: 1, port: TARGET },
             within: None,
         };
         self.forwarder.send(Command::SetPorts(vec![published]));
@@ -105,11 +96,7 @@ impl Machine {
     }
 
     fn backend(&self, instance: &str) -> Backend {
-        Backend {
-            service: 1,
-            instance: instance.into(),
-            forwarder: self.address,
-        }
+        Backend { service: 1, instance: instance.into(), forwarder: self.address }
     }
 
     async fn connect(&self) -> TcpStream {
@@ -120,12 +107,7 @@ impl Machine {
 }
 
 fn at(address: SocketAddr) -> Program {
-    Program {
-        addresses: vec![address],
-        network: None,
-        clients: None,
-        proxy: false,
-    }
+    Program { addresses: vec![address], network: None, clients: None, proxy: false }
 }
 
 /// A program that answers HTTP requests with its name. Other data is sent back.
@@ -200,12 +182,8 @@ async fn clients_reach_instances_that_are_ready() {
     assert_eq!(answer.await.unwrap(), 'a');
     // An instance on the same machine.
     near.has(&[("b", true, b)]);
-    let (added, removed) = (
-        vec![near.backend("b")],
-        vec![far.backend("a"), far.backend("c")],
-    );
-    near.forwarder
-        .send(Command::ChangeBackends { added, removed });
+    let (added, removed) = (vec![near.backend("b")], vec![far.backend("a"), far.backend("c")]);
+    near.forwarder.send(Command::ChangeBackends { added, removed });
     while ask(&mut near.connect().await).await != 'b' {}
     echo(near.connect().await, 5_000_000).await;
 }
@@ -219,12 +197,8 @@ async fn connections_leave_an_instance_before_it_ends() {
     let (a, b) = (program("a").await, program("b").await);
     far.has(&[("a", true, a)]);
     near.has(&[("b", true, b)]);
-    near.forwarder
-        .send(Command::SetBackends(vec![far.backend("a")]));
-    far.forwarder.send(Command::SetBackends(vec![
-        far.backend("a"),
-        near.backend("b"),
-    ]));
+    near.forwarder.send(Command::SetBackends(vec![far.backend("a")]));
+    far.forwarder.send(Command::SetBackends(vec![far.backend("a"), near.backend("b")]));
     near.publish().await;
     let mut client = near.connect().await;
     assert_eq!(ask(&mut client).await, 'a');
@@ -233,8 +207,7 @@ async fn connections_leave_an_instance_before_it_ends() {
     far.forwarder.send(Command::Drain { instance, limit });
     let asking = async { while ask(&mut client).await != 'b' {} };
     timeout(PATIENCE, asking).await.unwrap();
-    far.wait(|event| matches!(event, Event::Drained { instance } if &**instance == "a"))
-        .await;
+    far.wait(|event| matches!(event, Event::Drained { instance } if &**instance == "a")).await;
     assert_eq!(ask(&mut client).await, 'b');
 }
 
@@ -244,18 +217,14 @@ async fn program_receives_the_address_of_the_client() {
     let mut near = Machine::start([127, 77, 0, 1], directory.path(), Security::none()).await;
     let far = Machine::start([127, 77, 0, 2], directory.path(), Security::none()).await;
     let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let program = Program {
-        proxy: true,
-        ..at(server.local_addr().unwrap())
-    };
+    let program = Program { proxy: true, ..at(server.local_addr().unwrap()) };
     far.forwarder.send(Command::SetInstances(vec![Instance {
         id: "a".into(),
         ready: true,
         ports: [((Protocol::Tcp, TARGET), program)].into(),
         others: None,
     }]));
-    near.forwarder
-        .send(Command::SetBackends(vec![far.backend("a")]));
+    near.forwarder.send(Command::SetBackends(vec![far.backend("a")]));
     near.publish().await;
     let mut client = near.connect().await;
     client.write_all(b"hello").await.unwrap();
@@ -293,10 +262,7 @@ async fn datagrams_reach_instances_on_all_machines() {
     let mut far = Machine::start([127, 78, 0, 2], directory.path(), secret()).await;
     near.has(&[("a", true, datagram_program("a").await)]);
     far.has(&[("b", true, datagram_program("b").await)]);
-    near.forwarder.send(Command::SetBackends(vec![
-        near.backend("a"),
-        far.backend("b"),
-    ]));
+    near.forwarder.send(Command::SetBackends(vec![near.backend("a"), far.backend("b")]));
     near.publish_with(Protocol::Udp).await;
     let address = near.address;
     let ask = async |client: &tokio::net::UdpSocket, data: &[u8]| {
@@ -337,8 +303,7 @@ async fn datagrams_reach_instances_on_all_machines() {
         }
     };
     timeout(PATIENCE, all).await.unwrap();
-    far.wait(|event| matches!(event, Event::Drained { .. }))
-        .await;
+    far.wait(|event| matches!(event, Event::Drained { .. })).await;
 }
 
 #[tokio::test]
@@ -363,14 +328,9 @@ async fn ports_can_lead_to_a_program_of_the_machine() {
         to: Destination::Program(program),
         within: None,
     };
-    let ports = vec![
-        port(Protocol::Tcp, at(program("a").await)),
-        port(Protocol::Udp, datagrams),
-    ];
+    let ports = vec![port(Protocol::Tcp, at(program("a").await)), port(Protocol::Udp, datagrams)];
     machine.forwarder.send(Command::SetPorts(ports));
-    machine
-        .wait(|event| matches!(event, Event::Ports(ports) if ports.len() == 2))
-        .await;
+    machine.wait(|event| matches!(event, Event::Ports(ports) if ports.len() == 2)).await;
     assert_eq!(ask(&mut machine.connect().await).await, 'a');
     echo(machine.connect().await, 100_000).await;
     for word in ["abc", "de"] {
@@ -406,14 +366,7 @@ async fn service_and_container_can_have_the_same_port() {
         within: None,
     };
     let (number, target) = (1, TARGET);
-    let name = published(
-        port,
-        [127, 76, 0, 7],
-        Destination::Name {
-            number,
-            port: target,
-        },
-    );
+    let name = published(port, [127, 76, 0, 7], Destination::Name { number, port: target });
     let everywhere = published(port, [0; 4], Destination::Program(at(container)));
     for ports in [
         vec![name.clone()],
@@ -437,21 +390,10 @@ async fn service_and_container_can_have_the_same_port() {
     }
 
     // Neither a published service nor the forwarder itself shares a port with a container.
-    let of_service = published(
-        port,
-        ip,
-        Destination::Service {
-            number,
-            port: target,
-        },
-    );
+    let of_service = published(port, ip, Destination::Service { number, port: target });
     let of_forwarder = Published {
         ips: [[127, 76, 0, 9], ip].map(IpAddr::from).into(), // the first one is free
-        ..published(
-            machine.address.port(),
-            ip,
-            Destination::Program(at(container)),
-        )
+        ..published(machine.address.port(), ip, Destination::Program(at(container)))
     };
     let ports = vec![of_service, everywhere, of_forwarder];
     machine.forwarder.send(Command::SetPorts(ports.clone()));
@@ -477,9 +419,7 @@ async fn successor_takes_over_while_connections_continue() {
     let mut first = Machine::start(ip, directory.path(), Security::none()).await;
     let a = program("a").await;
     first.has(&[("a", true, a)]);
-    first
-        .forwarder
-        .send(Command::SetBackends(vec![first.backend("a")]));
+    first.forwarder.send(Command::SetBackends(vec![first.backend("a")]));
     first.publish().await;
     let mut client = first.connect().await;
     assert_eq!(ask(&mut client).await, 'a');
@@ -487,9 +427,7 @@ async fn successor_takes_over_while_connections_continue() {
     assert_eq!(second.address, first.address);
     let waiting = second.connect().await; // before the successor knows the port
     second.has(&[("a", true, a)]);
-    second
-        .forwarder
-        .send(Command::SetBackends(vec![second.backend("a")]));
+    second.forwarder.send(Command::SetBackends(vec![second.backend("a")]));
     second.publish().await;
     for mut other in [waiting, second.connect().await] {
         assert_eq!(ask(&mut other).await, 'a');
@@ -501,9 +439,7 @@ async fn successor_takes_over_while_connections_continue() {
     let drained = second.events.recv();
     assert!(timeout(Duration::from_millis(200), drained).await.is_err());
     drop(client);
-    second
-        .wait(|event| matches!(event, Event::Drained { .. }))
-        .await;
+    second.wait(|event| matches!(event, Event::Drained { .. })).await;
 }
 
 #[tokio::test]
@@ -511,10 +447,7 @@ async fn clients_share_tls_connections_between_machines() {
     let directory = tempfile::tempdir().unwrap();
     let authority = Authority::new("test").unwrap();
     let security = |ip: [u8; 4]| {
-        let names = Names {
-            addresses: vec![ip.into()],
-            ..Names::default()
-        };
+        let names = Names { addresses: vec![ip.into()], ..Names::default() };
         let issued = authority.issue(&names, from_now(Duration::from_secs(3_600)));
         let issued = issued.unwrap();
         let (certificate, key) = (issued.certificate_pem, issued.key_pem);
@@ -529,10 +462,7 @@ async fn clients_share_tls_connections_between_machines() {
     // Counts the connections between the machines.
     let counted = Arc::new(AtomicUsize::new(0));
     let between = TcpListener::bind((IpAddr::from(other), 0)).await.unwrap();
-    let backend = Backend {
-        forwarder: between.local_addr().unwrap(),
-        ..far.backend("a")
-    };
+    let backend = Backend { forwarder: between.local_addr().unwrap(), ..far.backend("a") };
     let (count, to) = (counted.clone(), far.address);
     tokio::spawn(async move {
         loop {
@@ -557,8 +487,7 @@ async fn reset_of_one_side_reaches_the_other() {
     let far = Machine::start([127, 81, 0, 2], directory.path(), Security::none()).await;
     let program = TcpListener::bind("127.0.0.1:0").await.unwrap();
     far.has(&[("a", true, program.local_addr().unwrap())]);
-    near.forwarder
-        .send(Command::SetBackends(vec![far.backend("a")]));
+    near.forwarder.send(Command::SetBackends(vec![far.backend("a")]));
     near.publish().await;
     for server_aborts in [true, false] {
         let client = near.connect().await;
@@ -584,8 +513,7 @@ async fn machine_with_another_secret_is_reported_without_a_client() {
     let far = Machine::start([127, 82, 0, 2], directory.path(), secret(2)).await;
     near.forwarder.send(Command::Ping);
     near.wait(|event| *event == Event::Pong).await;
-    near.forwarder
-        .send(Command::SetBackends(vec![far.backend("a")]));
+    near.forwarder.send(Command::SetBackends(vec![far.backend("a")]));
     let denied = Event::Unreachable(vec![Unreachable {
         forwarder: far.address,
         failure: PeerFailure::Denied,

@@ -21,10 +21,7 @@ const LINKS_MAX: usize = 8;
 /// Extensions of archives, in the order in which they are tried. The content determines the compression.
 const EXTENSIONS: [&str; 4] = ["tar", "tar.gz", "tgz", "tar.zst"];
 /// Annotations with the tag of an image.
-const NAMES: [&str; 2] = [
-    "org.opencontainers.image.ref.name",
-    "io.containerd.image.name",
-];
+const NAMES: [&str; 2] = ["org.opencontainers.image.ref.name", "io.containerd.image.name"];
 
 /// An archive of images.
 pub(crate) enum Archive {
@@ -93,10 +90,9 @@ impl Archive {
             })?;
             let name = plain(&entry.path().map_err(ImageError::Read)?);
             let location = match entry.header().entry_type() {
-                EntryType::Regular | EntryType::Continuous => EntryLocation::At {
-                    offset: entry.raw_file_position(),
-                    bytes: entry.size(),
-                },
+                EntryType::Regular | EntryType::Continuous => {
+                    EntryLocation::At { offset: entry.raw_file_position(), bytes: entry.size() }
+                }
                 EntryType::Symlink | EntryType::Link => {
                     let target = entry.link_name().map_err(ImageError::Read)?;
                     let target = target.unwrap_or_default().into_owned();
@@ -117,10 +113,8 @@ impl Archive {
 
     pub(crate) fn open(&self, name: &str) -> Result<Box<dyn Read>, ImageError> {
         let missing = |path: &Path| {
-            let error = io::Error::new(
-                io::ErrorKind::NotFound,
-                format!("the archive has no '{name}'"),
-            );
+            let error =
+                io::Error::new(io::ErrorKind::NotFound, format!("the archive has no '{name}'"));
             ImageError::Missing(path.to_owned(), error)
         };
         let (path, file, files) = match self {
@@ -136,8 +130,7 @@ impl Archive {
             match files.get(&name) {
                 Some(EntryLocation::At { offset, bytes }) => {
                     let mut file = file.try_clone().map_err(ImageError::Read)?;
-                    file.seek(SeekFrom::Start(*offset))
-                        .map_err(ImageError::Read)?;
+                    file.seek(SeekFrom::Start(*offset)).map_err(ImageError::Read)?;
                     return Ok(Box::new(file.take(*bytes)));
                 }
                 Some(EntryLocation::Link(target)) => name.clone_from(target),
@@ -183,11 +176,7 @@ impl Archive {
     }
 
     fn blob(&self, digest: &Digest) -> Result<Vec<u8>, ImageError> {
-        read_small(
-            self.open(&path_of(digest))?,
-            MANIFEST_BYTES_MAX,
-            Some(digest),
-        )
+        read_small(self.open(&path_of(digest))?, MANIFEST_BYTES_MAX, Some(digest))
     }
 
     fn find_saved(&self, reference: &Reference) -> Result<Found, ImageError> {
@@ -215,10 +204,9 @@ impl Archive {
 /// which Docker shows as the id of the image.
 fn check_digest(reference: &Reference, found: &[Digest]) -> Result<(), ImageError> {
     match (&reference.digest, found.first()) {
-        (Some(wanted), Some(first)) if !found.contains(wanted) => Err(ImageError::OtherImage {
-            wanted: wanted.clone(),
-            found: first.clone(),
-        }),
+        (Some(wanted), Some(first)) if !found.contains(wanted) => {
+            Err(ImageError::OtherImage { wanted: wanted.clone(), found: first.clone() })
+        }
         _ => Ok(()),
     }
 }

@@ -50,10 +50,7 @@ pub(crate) fn get(
     meter: &Meter,
 ) -> Result<Option<Login>, ImageError> {
     let program = format!("docker-credential-{name}");
-    let failed = |why: String| ImageError::CredentialHelper {
-        program: program.clone(),
-        why,
-    };
+    let failed = |why: String| ImageError::CredentialHelper { program: program.clone(), why };
     if name.contains('/') {
         return Err(failed("the name of a program must not contain '/'".into()));
     }
@@ -91,9 +88,7 @@ pub(crate) fn get(
     }
     if !succeeded {
         let reason = [stdout.trim(), stderr.trim()].join(" ");
-        return Err(failed(
-            reason.trim().chars().take(REASON_CHARS_MAX).collect(),
-        ));
+        return Err(failed(reason.trim().chars().take(REASON_CHARS_MAX).collect()));
     }
     // Neither the output nor the error is shown, since they may contain a password.
     let answer: Answer = serde_json::from_str(&stdout)

@@ -153,17 +153,13 @@ impl Credentials {
     pub(crate) fn find(&self, registry: &str, meter: &Meter) -> Result<Option<Login>, ImageError> {
         let names = names(registry);
         let known = names.iter().find_map(|name| self.known.get(*name)).cloned();
-        let program = names
-            .iter()
-            .chain([&""])
-            .find_map(|name| self.programs.get(*name));
+        let program = names.iter().chain([&""]).find_map(|name| self.programs.get(*name));
         match (program, &self.path) {
             (None, _) => Ok(known),
             (Some(_), None) if known.is_some() => Ok(known),
-            (Some(program), None) => Err(ImageError::CredentialsElsewhere(
-                registry.to_owned(),
-                program.clone(),
-            )),
+            (Some(program), None) => {
+                Err(ImageError::CredentialsElsewhere(registry.to_owned(), program.clone()))
+            }
             (Some(program), Some(path)) => {
                 let registry = match DOCKER.contains(&host(registry)) {
                     true => DOCKER_KEY,
@@ -195,9 +191,7 @@ fn names(registry: &str) -> Vec<&str> {
 
 /// Returns the host of a registry, which may be given as a URL.
 fn host(registry: &str) -> &str {
-    let rest = registry
-        .split_once("://")
-        .map_or(registry, |(_, rest)| rest);
+    let rest = registry.split_once("://").map_or(registry, |(_, rest)| rest);
     rest.split('/').next().unwrap_or(rest)
 }
 
@@ -225,10 +219,7 @@ mod tests {
         for wrong in ["hunter2", r#""hunter2""#, r#"{"auths": {"a": "hunter2"}}"#] {
             let error = Credentials::read(wrong).unwrap_err();
             let error = format!("{error} {:?}", std::error::Error::source(&error));
-            assert!(
-                error.contains("line 1") && !error.contains("hunter2"),
-                "{error}"
-            );
+            assert!(error.contains("line 1") && !error.contains("hunter2"), "{error}");
         }
     }
 
@@ -240,10 +231,7 @@ mod tests {
         assert_eq!(find(text, "b").unwrap(), Some(Login::password("me", "p")));
         for (registry, program) in [("https://c.example", "ecr-login"), ("d", "pass")] {
             let error = find(text, registry).unwrap_err().to_string();
-            assert!(
-                error.contains(&format!("docker-credential-{program}")),
-                "{error}"
-            );
+            assert!(error.contains(&format!("docker-credential-{program}")), "{error}");
         }
     }
 }

@@ -26,10 +26,7 @@ enum Algorithm {
 impl Digest {
     /// Computes the SHA-256 digest of some bytes.
     pub fn of(bytes: &[u8]) -> Digest {
-        Digest {
-            algorithm: Algorithm::Sha256,
-            digits: hex(&Sha256::digest(bytes)),
-        }
+        Digest { algorithm: Algorithm::Sha256, digits: hex(&Sha256::digest(bytes)) }
     }
 
     /// Returns the name of the algorithm.
@@ -172,21 +169,12 @@ mod tests {
         // Computed by sha256sum(1).
         let text = "sha256:2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824";
         let digest: Digest = text.parse().unwrap();
-        assert_eq!(
-            (Digest::of(b"hello"), digest.to_string()),
-            (digest.clone(), text.to_owned())
-        );
+        assert_eq!((Digest::of(b"hello"), digest.to_string()), (digest.clone(), text.to_owned()));
         for (bytes, good) in [("hello", true), ("hallo", false), ("hello ", false)] {
             let reader = Verified::new(bytes.as_bytes(), Some(&digest));
             assert_eq!(reader.finish().is_ok(), good);
         }
-        for wrong in [
-            "",
-            "sha256:",
-            "sha256:12",
-            "md5:12",
-            &text.replace("2c", "x/"),
-        ] {
+        for wrong in ["", "sha256:", "sha256:12", "md5:12", &text.replace("2c", "x/")] {
             assert!(wrong.parse::<Digest>().is_err());
         }
     }

@@ -29,11 +29,7 @@ pub struct NoAuthorities {
 /// # Errors
 /// The file contains no certificates.
 pub fn client(ca_file: Option<&Path>) -> Result<Agent, NoAuthorities> {
-    Ok(with(
-        TlsConfig::builder()
-            .root_certs(authorities(ca_file)?)
-            .build(),
-    ))
+    Ok(with(TlsConfig::builder().root_certs(authorities(ca_file)?).build()))
 }
 
 /// Creates a client that accepts any certificate, for registries on this machine.

@@ -105,10 +105,7 @@ fn unpack_entry(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> Result
     }
     let attributes = attributes::of_entry(entry).map_err(ImageError::Read)?;
     let added = tree.add(entry)?;
-    let has_own = !matches!(
-        entry.header().entry_type(),
-        EntryType::Symlink | EntryType::Link
-    );
+    let has_own = !matches!(entry.header().entry_type(), EntryType::Symlink | EntryType::Link);
     if let Some(path) = added.filter(|_| has_own) {
         attributes::set(&path, &attributes).map_err(ImageError::Write)?;
     }

@@ -150,12 +150,7 @@ impl Manifest {
     /// The manifest is invalid, or has too many layers.
     pub fn read(bytes: &[u8]) -> Result<Kind, ImageError> {
         let read: Manifest = serde_json::from_slice(bytes).map_err(ImageError::Manifest)?;
-        let Manifest {
-            schema_version,
-            config,
-            layers,
-            manifests,
-        } = read;
+        let Manifest { schema_version, config, layers, manifests } = read;
         if schema_version == SCHEMA_1 {
             return Err(ImageError::Schema1);
         }
@@ -189,17 +184,12 @@ pub fn choose<'a>(
     best.map(|(_, found)| found).ok_or_else(|| {
         let there = list.iter().filter_map(|found| found.platform.as_ref());
         let there = there.map(|platform| {
-            let Platform {
-                os, architecture, ..
-            } = platform;
+            let Platform { os, architecture, .. } = platform;
             let variant = platform.variant.iter().map(|variant| format!("/{variant}"));
             format!("{os}/{architecture}{}", variant.collect::<String>())
         });
         let there = there.take(LAYERS_MAX).collect::<Vec<_>>().join(", ");
-        ImageError::Platform {
-            wanted: format!("linux/{architecture}"),
-            there,
-        }
+        ImageError::Platform { wanted: format!("linux/{architecture}"), there }
     })
 }
 
@@ -313,11 +303,7 @@ mod tests {
             });
             let list: Vec<Descriptor> = descriptors.collect();
             let architecture = platforms[0].split('/').next().unwrap();
-            let architecture = if architecture.is_empty() {
-                "amd64"
-            } else {
-                architecture
-            };
+            let architecture = if architecture.is_empty() { "amd64" } else { architecture };
             choose(&list, architecture).map(|found| found.size).ok()
         };
         assert_eq!(chosen(&["amd64/v4", "amd64"]), Some(1));
@@ -332,10 +318,7 @@ mod tests {
     fn image_config_fields_may_be_null_or_missing() {
         let text = r#"{"config": {"Env": null, "Cmd": ["sh"]}, "rootfs": {"diff_ids": null}}"#;
         let config: Config = serde_json::from_str(text).unwrap();
-        assert_eq!(
-            (config.config.cmd, config.config.env),
-            (vec!["sh".to_owned()], vec![])
-        );
+        assert_eq!((config.config.cmd, config.config.env), (vec!["sh".to_owned()], vec![]));
     }
 
     #[test]
@@ -345,14 +328,8 @@ mod tests {
             serde_json::from_str::<Run>(&text).unwrap().health_line()
         };
         let curl = Some("curl -f localhost".to_owned());
-        assert_eq!(
-            line(r#"{"Test": ["CMD", "curl", "-f", "localhost"]}"#),
-            curl
-        );
-        assert_eq!(
-            line(r#"{"Test": ["CMD-SHELL", "curl -f localhost"]}"#),
-            curl
-        );
+        assert_eq!(line(r#"{"Test": ["CMD", "curl", "-f", "localhost"]}"#), curl);
+        assert_eq!(line(r#"{"Test": ["CMD-SHELL", "curl -f localhost"]}"#), curl);
         let quoted = line(r#"{"Test": ["CMD", "echo", "it's a b", "c"]}"#);
         assert_eq!(quoted.as_deref(), Some(r#"echo "it's a b" c"#));
         // Not an assignment, but the name of a program.
@@ -365,20 +342,11 @@ mod tests {
 
     #[test]
     fn unsupported_manifests_are_rejected_with_a_reason() {
-        for text in [
-            "",
-            "[]",
-            "{}",
-            r#"{"schemaVersion": 1}"#,
-            r#"{"manifests": [{}]}"#,
-        ] {
+        for text in ["", "[]", "{}", r#"{"schemaVersion": 1}"#, r#"{"manifests": [{}]}"#] {
             assert!(Manifest::read(text.as_bytes()).is_err(), "{text}");
         }
         let layers = vec![descriptor("a"); LAYERS_MAX + 1].join(",");
         let text = format!(r#"{{"config": {}, "layers": [{layers}]}}"#, descriptor("a"));
-        assert!(matches!(
-            Manifest::read(text.as_bytes()),
-            Err(ImageError::Layers(_))
-        ));
+        assert!(matches!(Manifest::read(text.as_bytes()), Err(ImageError::Layers(_))));
     }
 }

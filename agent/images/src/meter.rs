@@ -78,11 +78,7 @@ impl Meter {
 
     /// Wraps a reader. The bytes are expected to be written to the disk of `onto`.
     pub fn measure<'a, R>(&'a self, inner: R, onto: &'a Path) -> Metered<'a, R> {
-        Metered {
-            inner,
-            meter: self,
-            onto,
-        }
+        Metered { inner, meter: self, onto }
     }
 
     /// Counts bytes that were written to the disk of `onto`.

@@ -27,11 +27,7 @@ const DEPTH_MAX: usize = 500;
 
 /// Tries to mount layers with overlayfs, which some kernels and file systems do not support.
 pub(crate) fn works(root: &Path, layers: &Layers) -> bool {
-    let lower: Vec<_> = layers
-        .lower
-        .iter()
-        .map(|path| path.display().to_string())
-        .collect();
+    let lower: Vec<_> = layers.lower.iter().map(|path| path.display().to_string()).collect();
     if lower.is_empty() {
         return false;
     }
@@ -79,14 +75,10 @@ fn copy_directory(
     depth: usize,
 ) -> io::Result<()> {
     if depth > DEPTH_MAX {
-        return Err(io::Error::other(
-            "its directories lie too deep in each other",
-        ));
+        return Err(io::Error::other("its directories lie too deep in each other"));
     }
     let mut opaque = [0; 1];
-    let mut hides = OPAQUE
-        .into_iter()
-        .map(|name| rustix::fs::lgetxattr(from, name, &mut opaque));
+    let mut hides = OPAQUE.into_iter().map(|name| rustix::fs::lgetxattr(from, name, &mut opaque));
     if hides.any(|read| read.is_ok()) && opaque == *b"y" {
         for entry in fs::read_dir(onto)? {
             remove(&entry?.path())?;
@@ -129,10 +121,7 @@ fn copy_directory(
         lchown(&target, Some(about.uid()), Some(about.gid()))?;
         if kind.is_file() {
             // Python compares the time with that in its compiled files.
-            File::options()
-                .write(true)
-                .open(&target)?
-                .set_modified(about.modified()?)?;
+            File::options().write(true).open(&target)?.set_modified(about.modified()?)?;
         }
         if !kind.is_symlink() {
             fs::set_permissions(&target, about.permissions())?;

@@ -57,12 +57,7 @@ pub fn provision(request: &Request, meter: &Meter) -> Result<Provisioned, ImageE
         None => pull(request, &reference, &store, meter)?,
     };
     let directory = store.make_container(&request.container_id)?;
-    let lower: Vec<PathBuf> = record
-        .layers
-        .iter()
-        .rev()
-        .map(|name| store.layer(name))
-        .collect();
+    let lower: Vec<PathBuf> = record.layers.iter().rev().map(|name| store.layer(name)).collect();
     let root = root(&directory, lower, meter)?;
     let provisioned = Provisioned {
         image: image(root, record.run),
@@ -97,11 +92,7 @@ fn pull(
         let name = unpack(store, &mut source, &names, (blob, tar), meter)?;
         names.push(name);
     }
-    let record = Record {
-        reference: reference.familiar(),
-        run: config.config,
-        layers: names,
-    };
+    let record = Record { reference: reference.familiar(), run: config.config, layers: names };
     store.remember(reference, &request.registry, &record)?;
     eprintln!("image: pulled '{reference}', {} layers", layers.len());
     if let Some(line) = record.run.health_line() {
@@ -141,26 +132,16 @@ fn root(directory: &Path, lower: Vec<PathBuf>, meter: &Meter) -> Result<Root, Im
         Ok::<PathBuf, ImageError>(path)
     };
     let root = made("root")?;
-    let layers = Layers {
-        lower,
-        upper: made("upper")?,
-        work: made("work")?,
-    };
+    let layers = Layers { lower, upper: made("upper")?, work: made("work")? };
     if overlay::works(&root, &layers) {
         let layers = Some(layers);
-        return Ok(Root {
-            directory: root,
-            layers,
-        });
+        return Ok(Root { directory: root, layers });
     }
     eprintln!("image: overlayfs is not available, copying the layers");
     for layer in layers.lower.iter().rev() {
         overlay::copy(layer, &root, meter)?;
     }
-    Ok(Root {
-        directory: root,
-        layers: None,
-    })
+    Ok(Root { directory: root, layers: None })
 }
 
 fn image(root: Root, run: Run) -> Image {

@@ -23,9 +23,7 @@ pub fn prune(store: &Store, excluded: &[String]) -> Result<Option<Pruned>, Image
     let Some(_guard) = store.change_it()? else {
         return Ok(None);
     };
-    let excluded = excluded
-        .iter()
-        .filter_map(|name| name.parse::<Reference>().ok());
+    let excluded = excluded.iter().filter_map(|name| name.parse::<Reference>().ok());
     let excluded: BTreeSet<String> = excluded.map(|name| name.familiar()).collect();
     let containers = store.containers().into_iter();
     let used = containers.filter_map(|container_id| store.image_of(&container_id));

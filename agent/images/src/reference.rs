@@ -35,11 +35,7 @@ impl Reference {
         match self.is_of_docker() {
             true => {
                 let registry = None;
-                Reference {
-                    registry,
-                    ..self.clone()
-                }
-                .to_string()
+                Reference { registry, ..self.clone() }.to_string()
             }
             false => self.to_string(),
         }
@@ -127,19 +123,9 @@ mod tests {
 
     #[test]
     fn names_outside_the_directory_are_rejected() {
-        for text in [
-            "",
-            "../a",
-            "a/../b",
-            "A",
-            "a b",
-            "a:",
-            "a/",
-            "/a",
-            "a@sha256:1",
-            "a?b",
-            "a:../b",
-        ] {
+        for text in
+            ["", "../a", "a/../b", "A", "a b", "a:", "a/", "/a", "a@sha256:1", "a?b", "a:../b"]
+        {
             assert!(text.parse::<Reference>().is_err(), "{text}");
         }
     }

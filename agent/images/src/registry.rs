@@ -173,9 +173,7 @@ impl Registry {
             problem.take().unwrap_or_else(usual)
         };
         let by_token = challenges.iter().find_map(|challenge| {
-            let realm = challenge
-                .find("realm")
-                .filter(|realm| realm.starts_with("http"));
+            let realm = challenge.find("realm").filter(|realm| realm.starts_with("http"));
             Some((challenge, realm.filter(|_| challenge.scheme == "bearer")?))
         });
         let Some((challenge, realm)) = by_token else {
@@ -184,9 +182,7 @@ impl Registry {
             let header = header.filter(|_| schemes.any(|scheme| scheme == "basic"));
             return header.ok_or_else(unauthorized);
         };
-        let response = ask(realm, meter, &|| {
-            self.request_token(challenge, realm, login.as_ref())
-        })?;
+        let response = ask(realm, meter, &|| self.request_token(challenge, realm, login.as_ref()))?;
         match response.status().as_u16() {
             200..300 => {}
             401 | 403 => return Err(unauthorized()),
@@ -194,10 +190,8 @@ impl Registry {
             _ => return Err(refused(realm.to_owned(), response)),
         }
         let bytes = read_small(response.into_body().into_reader(), MANIFEST_BYTES_MAX, None)?;
-        let Token {
-            token,
-            access_token,
-        } = serde_json::from_slice(&bytes).map_err(|_| ImageError::NoToken(realm.to_owned()))?;
+        let Token { token, access_token } =
+            serde_json::from_slice(&bytes).map_err(|_| ImageError::NoToken(realm.to_owned()))?;
         let mut given = [token, access_token].into_iter().flatten();
         let given = given.find(|token| !token.is_empty());
         let token = given.ok_or_else(|| ImageError::NoToken(realm.to_owned()))?;
@@ -217,11 +211,8 @@ impl Registry {
         let named = ["service", "scope"].into_iter();
         let asked = named.filter_map(|name| Some((name, challenge.find(name)?)));
         if let Some(Login::Token(token)) = login {
-            let own = [
-                ("grant_type", "refresh_token"),
-                ("client_id", CLIENT),
-                ("refresh_token", token),
-            ];
+            let own =
+                [("grant_type", "refresh_token"), ("client_id", CLIENT), ("refresh_token", token)];
             return client.post(realm).send_form(own.into_iter().chain(asked));
         }
         let mut request = client.get(realm).query_pairs(asked);
@@ -281,10 +272,7 @@ fn challenges(mut text: &str) -> Vec<Challenge> {
         let word = word.to_ascii_lowercase();
         let Some(rest) = rest.strip_prefix('=') else {
             let parameters = Vec::new();
-            found.push(Challenge {
-                scheme: word,
-                parameters,
-            });
+            found.push(Challenge { scheme: word, parameters });
             text = rest;
             continue;
         };
@@ -327,21 +315,10 @@ mod tests {
 
     #[test]
     fn only_loopback_registries_may_lack_tls() {
-        for local in [
-            "127.0.0.1:5000",
-            "127.0.0.1",
-            "localhost",
-            "[::1]",
-            "[::1]:5000",
-        ] {
+        for local in ["127.0.0.1:5000", "127.0.0.1", "localhost", "[::1]", "[::1]:5000"] {
             assert!(is_local(local), "{local}");
         }
-        for other in [
-            "example.com:5000",
-            "localhost.example",
-            "128.0.0.1",
-            "[::2]:5000",
-        ] {
+        for other in ["example.com:5000", "localhost.example", "128.0.0.1", "[::2]:5000"] {
             assert!(!is_local(other), "{other}");
         }
     }
@@ -354,14 +331,8 @@ mod tests {
             registry.unwrap().base
         };
         let busybox = "https://registry-1.docker.io/v2/library/busybox";
-        assert_eq!(
-            base("docker.io/busybox", "https://registry.example"),
-            busybox
-        );
+        assert_eq!(base("docker.io/busybox", "https://registry.example"), busybox);
         assert_eq!(base("busybox", DOCKER_HUB), busybox);
-        assert_eq!(
-            base("busybox", "https://a.example"),
-            "https://a.example/v2/busybox"
-        );
+        assert_eq!(base("busybox", "https://a.example"), "https://a.example/v2/busybox");
     }
 }

@@ -34,10 +34,7 @@ impl Found {
         }
         match digests == layers.len() {
             true => Ok(Found { config, layers }),
-            false => Err(ImageError::Uneven {
-                layers: layers.len(),
-                digests,
-            }),
+            false => Err(ImageError::Uneven { layers: layers.len(), digests }),
         }
     }
 }

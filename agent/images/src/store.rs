@@ -72,10 +72,7 @@ impl Store {
     fn make(&self, kind: &str) -> Result<PathBuf, ImageError> {
         let directory = self.directory.join(kind);
         // Images may contain setuid programs and passwords, so only root can access them.
-        let made = DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&directory);
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
         made.map_err(ImageError::Write)?;
         Ok(directory)
     }
@@ -161,11 +158,7 @@ impl Store {
         let staging = self.make("staging")?;
         let clear = || {
             children(&staging).iter().try_for_each(|path| {
-                if path.is_dir() {
-                    remove_all(path)
-                } else {
-                    fs::remove_file(path)
-                }
+                if path.is_dir() { remove_all(path) } else { fs::remove_file(path) }
             })
         };
         clear().map_err(ImageError::Write)?;

@@ -15,11 +15,7 @@ pub struct Frames<R> {
 impl<R: BufRead> Frames<R> {
     /// Wraps a reader.
     pub fn new(source: R) -> Frames<R> {
-        Frames {
-            source,
-            decoder: FrameDecoder::new(),
-            within: false,
-        }
+        Frames { source, decoder: FrameDecoder::new(), within: false }
     }
 
     /// Moves to the next frame with content. Returns false at the end.
@@ -75,17 +71,10 @@ mod tests {
     #[test]
     fn zstd_skippable_frames_are_skipped() {
         let frame = |text: &str| compress_to_vec(text.as_bytes(), CompressionLevel::Fastest);
-        let between = [
-            &0x184D_2A50_u32.to_le_bytes()[..],
-            &3_u32.to_le_bytes(),
-            b"xyz",
-        ]
-        .concat();
+        let between = [&0x184D_2A50_u32.to_le_bytes()[..], &3_u32.to_le_bytes(), b"xyz"].concat();
         let all = [frame("one "), between.clone(), frame("two"), between].concat();
         let mut text = String::new();
-        Frames::new(all.as_slice())
-            .read_to_string(&mut text)
-            .unwrap();
+        Frames::new(all.as_slice()).read_to_string(&mut text).unwrap();
         assert_eq!(text, "one two");
         let cut = &frame("one")[..8];
         assert!(Frames::new(cut).read_to_string(&mut text).is_err());

@@ -50,12 +50,7 @@ impl ConnectionTable {
 
     pub(crate) fn socket() -> io::Result<OwnedFd> {
         let (family, protocol) = (AddressFamily::Netlink, SockProtocol::NetlinkNetFilter);
-        Ok(socket(
-            family,
-            SockType::Raw,
-            SockFlag::SOCK_CLOEXEC,
-            protocol,
-        )?)
+        Ok(socket(family, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol)?)
     }
 
     /// Returns the address to which `client` has sent a datagram that arrived at `local`. The kernel gives each destination
@@ -103,10 +98,7 @@ fn parse(answer: &[u8]) -> Option<io::Result<SocketAddrV4>> {
     let ip = attribute(attribute(original, CTA_TUPLE_IP)?, CTA_IP_V4_DST)?;
     let port = attribute(attribute(original, CTA_TUPLE_PROTO)?, CTA_PROTO_DST_PORT)?;
     let ip = Ipv4Addr::from(*ip.first_chunk::<4>()?);
-    Some(Ok(SocketAddrV4::new(
-        ip,
-        u16::from_be_bytes(*port.first_chunk()?),
-    )))
+    Some(Ok(SocketAddrV4::new(ip, u16::from_be_bytes(*port.first_chunk()?))))
 }
 
 /// Returns the value of the first attribute of a type.

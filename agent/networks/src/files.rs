@@ -14,9 +14,7 @@ const BEHIND_RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
 impl Network {
     /// Returns the names and contents of the files in `/etc` for a container with this host name.
     pub fn files(&self, hostname: &str) -> [(&'static str, String); 3] {
-        let own = self
-            .inner_address()
-            .map(|address| format!("{address}\t{hostname}\n"));
+        let own = self.inner_address().map(|address| format!("{address}\t{hostname}\n"));
         let own = own.unwrap_or_else(|| format!("127.0.1.1\t{hostname}\n"));
         let hosts = format!("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost\n{own}");
         [

@@ -153,9 +153,7 @@ impl Ruleset {
                 commands.extend(sides.map(|side| format!("{insert} {side} {bridge} accept")));
             }
             if blocked.services && chain.discards("input") {
-                commands.push(format!(
-                    "{insert} iifname {bridge} ip daddr {LOOPBACK} accept"
-                ));
+                commands.push(format!("{insert} iifname {bridge} ip daddr {LOOPBACK} accept"));
             }
         }
         if !commands.is_empty() {
@@ -167,9 +165,7 @@ impl Ruleset {
             commands.extend(sides.map(|it| format!("iptables -I FORWARD {it} {bridge} -j ACCEPT")));
         }
         if blocked.services {
-            commands.push(format!(
-                "iptables -I INPUT -i {bridge} -d {LOOPBACK} -j ACCEPT"
-            ));
+            commands.push(format!("iptables -I INPUT -i {bridge} -d {LOOPBACK} -j ACCEPT"));
         }
         commands
     }
@@ -179,16 +175,8 @@ impl Ruleset {
 mod tests {
     use super::*;
 
-    const ALL: Blocked = Blocked {
-        inbound: true,
-        outbound: true,
-        services: true,
-    };
-    const SERVICES: Blocked = Blocked {
-        inbound: false,
-        outbound: false,
-        services: true,
-    };
+    const ALL: Blocked = Blocked { inbound: true, outbound: true, services: true };
+    const SERVICES: Blocked = Blocked { inbound: false, outbound: false, services: true };
 
     /// Returns the listing of a table with chains for `input` and `forward`.
     fn table(name: &str, policy: &str, last_rule: &str, more: &str) -> String {
@@ -223,12 +211,7 @@ mod tests {
 
     #[test]
     fn ufw_and_firewalld_get_their_own_commands() {
-        let ufw = table(
-            "ip filter",
-            "drop",
-            "counter",
-            "\tchain ufw-user-input {\n\t}\n",
-        );
+        let ufw = table("ip filter", "drop", "counter", "\tchain ufw-user-input {\n\t}\n");
         let expected = [
             "ufw route allow in on br",
             "ufw route allow out on br",
@@ -246,10 +229,7 @@ mod tests {
 
     #[test]
     fn containers_run_behind_a_firewall_that_may_be_intended() {
-        let outbound = Blocked {
-            outbound: true,
-            ..Blocked::default()
-        };
+        let outbound = Blocked { outbound: true, ..Blocked::default() };
         let rules = |name| Ruleset::parse(&table(name, "accept", "reject", ""));
         assert!(ALL.prevents_containers(&rules("ip a")));
         assert!(!SERVICES.prevents_containers(&rules("ip a")));
@@ -267,10 +247,7 @@ mod tests {
     fn tables_of_agents_do_not_count_as_a_change() {
         let (names, firewall) = (Names::new(7), table("ip a", "drop", "counter", ""));
         let own = table(&format!("ip {}", names.table()), "accept", "counter", "");
-        let (before, after) = (
-            Ruleset::parse(&firewall),
-            Ruleset::parse(&(own + &firewall)),
-        );
+        let (before, after) = (Ruleset::parse(&firewall), Ruleset::parse(&(own + &firewall)));
         assert!(before.has_same_firewall(&after));
         assert!(!before.has_table(&names) && after.has_table(&names));
         let changed = Ruleset::parse(&firewall.replace("counter", "accept"));

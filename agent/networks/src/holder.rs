@@ -99,18 +99,12 @@ fn open_files(process: &Path) -> impl Iterator<Item = PathBuf> {
 fn owner(inode: u64) -> Option<Holder> {
     let socket = link(inode);
     for entry in fs::read_dir("/proc").ok()?.flatten() {
-        let Some(pid) = entry
-            .file_name()
-            .to_str()
-            .and_then(|name| name.parse().ok())
-        else {
+        let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
             continue;
         };
         if open_files(&entry.path()).any(|file| file == socket) {
             let line = fs::read(entry.path().join("cmdline")).unwrap_or_default();
-            let words = line
-                .split(|byte| *byte == 0)
-                .filter(|word| !word.is_empty());
+            let words = line.split(|byte| *byte == 0).filter(|word| !word.is_empty());
             let words = words.map(|word| String::from_utf8_lossy(word).into_owned());
             return Some(Holder::Known(pid, words.collect()));
         }
@@ -143,9 +137,7 @@ fn address(hex: &str) -> Option<IpAddr> {
     });
     let bytes: Vec<u8> = numbers.collect::<Option<Vec<_>>>()?.concat();
     match bytes.len() {
-        4 => <[u8; 4]>::try_from(bytes)
-            .ok()
-            .map(|bytes| Ipv4Addr::from(bytes).into()),
+        4 => <[u8; 4]>::try_from(bytes).ok().map(|bytes| Ipv4Addr::from(bytes).into()),
         16 => <[u8; 16]>::try_from(bytes).ok().map(|bytes| {
             let ip: Ipv6Addr = bytes.into();
             ip.to_canonical()

@@ -140,9 +140,7 @@ mod tests {
             assert!(updated.contains("10.0.0.1 own"), "{updated}");
             assert_eq!(updated.matches("198.18.0.").count(), 2, "{updated}");
             let without = with(&updated, "");
-            let expected = edited
-                .split_inclusive('\n')
-                .filter(|line| !line.starts_with("198"));
+            let expected = edited.split_inclusive('\n').filter(|line| !line.starts_with("198"));
             assert_eq!(without.trim_end(), expected.collect::<String>().trim_end());
         }
         let latin = b"10.0.0.1 own # caf\xe9\n";

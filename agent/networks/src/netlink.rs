@@ -49,12 +49,7 @@ pub(crate) struct Pair<'a> {
 impl Netlink {
     pub(crate) fn open() -> io::Result<Netlink> {
         let (family, kind) = (AddressFamily::Netlink, SockType::Raw);
-        let opened = socket(
-            family,
-            kind,
-            SockFlag::SOCK_CLOEXEC,
-            SockProtocol::NetlinkRoute,
-        );
+        let opened = socket(family, kind, SockFlag::SOCK_CLOEXEC, SockProtocol::NetlinkRoute);
         Ok(Netlink(opened?))
     }
 
@@ -71,12 +66,7 @@ impl Netlink {
             .text(libc::IFLA_IFNAME, name)
             .bytes(libc::IFLA_ADDRESS, &hardware)
             .nested(libc::IFLA_LINKINFO, &kind);
-        self.ask(
-            libc::RTM_NEWLINK,
-            libc::NLM_F_CREATE,
-            &link(true),
-            &attributes,
-        )
+        self.ask(libc::RTM_NEWLINK, libc::NLM_F_CREATE, &link(true), &attributes)
     }
 
     /// Creates a pair of interfaces, and enables the port. The kernel refuses to enable the other one before both
@@ -88,10 +78,7 @@ impl Netlink {
             .number(libc::IFLA_NET_NS_FD, pair.namespace.as_raw_fd() as u32);
         let kind = Attributes::default()
             .text(libc::IFLA_INFO_KIND, "veth")
-            .nested(
-                libc::IFLA_INFO_DATA,
-                &Attributes::default().nested(VETH_INFO_PEER, &other),
-            );
+            .nested(libc::IFLA_INFO_DATA, &Attributes::default().nested(VETH_INFO_PEER, &other));
         let mut attributes = Attributes::default()
             .text(libc::IFLA_IFNAME, pair.port)
             .nested(libc::IFLA_LINKINFO, &kind);
@@ -108,9 +95,8 @@ impl Netlink {
         let kind = Attributes::default()
             .text(libc::IFLA_INFO_SLAVE_KIND, "bridge")
             .nested(libc::IFLA_INFO_SLAVE_DATA, &mode);
-        let attributes = Attributes::default()
-            .text(libc::IFLA_IFNAME, port)
-            .nested(libc::IFLA_LINKINFO, &kind);
+        let attributes =
+            Attributes::default().text(libc::IFLA_IFNAME, port).nested(libc::IFLA_LINKINFO, &kind);
         self.ask(libc::RTM_NEWLINK, 0, &link(false), &attributes)
     }
 

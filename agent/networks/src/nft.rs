@@ -25,11 +25,7 @@ pub fn load_rules(commands: &str) -> Result<(), String> {
     let failed = |error| format!("could not run {PROGRAM}: {error}");
     let mut nft = Command::new(find(PROGRAM).ok_or_else(missing)?);
     nft.args(["-f", "-"]).stdin(Stdio::piped());
-    let mut running = nft
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .map_err(failed)?;
+    let mut running = nft.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().map_err(failed)?;
     if let Some(mut input) = running.stdin.take() {
         match input.write_all(commands.as_bytes()) {
             // It has exited early. Its standard error contains the reason.
@@ -43,9 +39,7 @@ pub fn load_rules(commands: &str) -> Result<(), String> {
     }
     let said = String::from_utf8_lossy(&ended.stderr);
     let said = said.lines().next().unwrap_or("no reason was given");
-    Err(format!(
-        "{PROGRAM} could not load the firewall rules: {said}"
-    ))
+    Err(format!("{PROGRAM} could not load the firewall rules: {said}"))
 }
 
 /// Returns the firewall rules of this machine, without counters and the elements of sets. `None`: `nft` is missing or fails.

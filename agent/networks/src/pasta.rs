@@ -42,18 +42,8 @@ pub(crate) fn connect(
     let program = find(PROGRAM).ok_or("the program pasta is missing: install the package passt")?;
     let mut command = Command::new(program);
     command
-        .args([
-            "--foreground",
-            "--quiet",
-            "--pid=/dev/stdout",
-            "--config-net",
-        ])
-        .args([
-            "--tcp-ports=none",
-            "--udp-ports=none",
-            "--tcp-ns=none",
-            "--udp-ns=none",
-        ])
+        .args(["--foreground", "--quiet", "--pid=/dev/stdout", "--config-net"])
+        .args(["--tcp-ports=none", "--udp-ports=none", "--tcp-ns=none", "--udp-ns=none"])
         .arg(format!("--address={ADDRESS}"))
         .arg(format!("--netmask={}", subnet().bits()))
         .arg(format!("--gateway={GATEWAY}"))

@@ -78,10 +78,8 @@ impl PublishedPort {
     /// Occupies the port on the machine, so that no other program can use it. It is free again when
     /// the socket is closed.
     pub(crate) fn reserve(&self) -> Result<OwnedFd, String> {
-        let address = SocketAddrV4::new(
-            self.host_ip.unwrap_or(Ipv4Addr::UNSPECIFIED),
-            self.host_port,
-        );
+        let address =
+            SocketAddrV4::new(self.host_ip.unwrap_or(Ipv4Addr::UNSPECIFIED), self.host_port);
         let reserve = || match self.protocol {
             Protocol::Tcp => reserve_tcp(address),
             Protocol::Udp => UdpSocket::bind(address).map(OwnedFd::from),
@@ -91,11 +89,7 @@ impl PublishedPort {
     }
 
     fn explain(&self, error: &io::Error, holder: Option<&Holder>) -> String {
-        let PublishedPort {
-            host_port,
-            protocol,
-            ..
-        } = self;
+        let PublishedPort { host_port, protocol, .. } = self;
         match (error.kind(), self.host_ip) {
             (io::ErrorKind::AddrInUse, _) => {
                 let who = match holder.and_then(Holder::program) {
@@ -168,12 +162,7 @@ mod tests {
     const OWN: Ipv4Addr = Ipv4Addr::new(127, 80, 79, 82);
 
     fn port(host_ip: Option<Ipv4Addr>, host_port: u16) -> PublishedPort {
-        PublishedPort {
-            host_ip,
-            host_port,
-            container_port: 80,
-            protocol: Protocol::Tcp,
-        }
+        PublishedPort { host_ip, host_port, container_port: 80, protocol: Protocol::Tcp }
     }
 
     #[test]
@@ -184,10 +173,7 @@ mod tests {
         assert!(port(local, 1).conflicts_with(&port(local, 1)));
         assert!(!port(local, 1).conflicts_with(&port(other, 1)));
         assert!(!port(None, 1).conflicts_with(&port(None, 2)));
-        let udp = PublishedPort {
-            protocol: Protocol::Udp,
-            ..port(None, 1)
-        };
+        let udp = PublishedPort { protocol: Protocol::Udp, ..port(None, 1) };
         assert!(!port(None, 1).conflicts_with(&udp));
     }
 
@@ -195,9 +181,7 @@ mod tests {
     fn only_ports_of_a_forwarder_or_nobody_are_awaited() {
         let known = |line: &str| Holder::Known(7, line.split(' ').map(str::to_owned).collect());
         assert!(is_closing(None));
-        assert!(is_closing(Some(&known(
-            "/usr/bin/tepui forwarder --cluster c"
-        ))));
+        assert!(is_closing(Some(&known("/usr/bin/tepui forwarder --cluster c"))));
         assert!(!is_closing(Some(&known("/usr/bin/postgres -p 5432"))));
         assert!(!is_closing(Some(&Holder::Unknown)));
     }

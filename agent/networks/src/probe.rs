@@ -31,11 +31,7 @@ impl Bridge {
     pub fn test(&self) -> Result<Blocked, String> {
         let address = self.subnet.last();
         let container = Network {
-            bridge: Some(BridgePort {
-                names: self.names.clone(),
-                subnet: self.subnet,
-                address,
-            }),
+            bridge: Some(BridgePort { names: self.names.clone(), subnet: self.subnet, address }),
             ..Network::default()
         };
         let container = container.connect()?;
@@ -65,12 +61,7 @@ impl Bridge {
                 io::Result::Ok(())
             })
         };
-        let ends = Ends {
-            container: container.as_fd(),
-            other: other.as_fd(),
-            near,
-            far,
-        };
+        let ends = Ends { container: container.as_fd(), other: other.as_fd(), near, far };
         let connected = connect().map_err(failed);
         let blocked = connected.and_then(|()| self.try_paths(&ends));
         // The kernel would delete both with their namespaces, but only after a moment.

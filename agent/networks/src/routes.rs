@@ -15,9 +15,7 @@ struct Route {
 /// the bridge exists. `routes` is the content of `/proc/net/route`. `None`: there is no such range.
 pub fn free_subnet(names: &Names, routes: &str) -> Option<Subnet> {
     let routes: Vec<Route> = routes.lines().filter_map(parse).collect();
-    let own = routes
-        .iter()
-        .find(|route| route.interface == names.bridge());
+    let own = routes.iter().find(|route| route.interface == names.bridge());
     if let Some(own) = own {
         return Some(own.subnet);
     }
@@ -44,10 +42,7 @@ fn parse(line: &str) -> Option<Route> {
     let destination = number(fields.next()?)?;
     let mask = number(fields.nth(5)?)?;
     let bits = mask.to_bits().leading_ones() as u8;
-    (bits > 0).then(|| Route {
-        interface,
-        subnet: Subnet::of(destination, bits),
-    })
+    (bits > 0).then(|| Route { interface, subnet: Subnet::of(destination, bits) })
 }
 
 /// Parses an address in hexadecimal digits, in the byte order of the machine.

@@ -36,12 +36,7 @@ pub fn rules<'a>(
     });
     let (mut everywhere, mut on_one_address) = (Vec::new(), Vec::new());
     for (port, to) in published {
-        let PublishedPort {
-            host_ip,
-            host_port,
-            container_port,
-            protocol,
-        } = port;
+        let PublishedPort { host_ip, host_port, container_port, protocol } = port;
         let element = format!("{protocol} . {host_port} : {to} . {container_port}");
         match host_ip {
             Some(ip) => on_one_address.push(format!("{ip} . {element}")),
@@ -65,11 +60,7 @@ pub fn rules<'a>(
   }}\n"
         );
     }
-    if let Some(ServiceRanges {
-        bridge: of_bridge,
-        machine,
-    }) = services
-    {
+    if let Some(ServiceRanges { bridge: of_bridge, machine }) = services {
         let entry = machine.entry();
         let (from_bridge, from_machine) = (of_bridge.rule(entry), machine.rule(entry));
         let (name_server, relay) = (of_bridge.name_server(), machine.name_relay());
@@ -106,10 +97,7 @@ pub fn rules<'a>(
 /// Writes a map from ports of the machine to addresses and ports of containers.
 fn map(text: &mut String, name: &str, key: &str, mut elements: Vec<String>) {
     elements.sort_unstable();
-    let _ = write!(
-        text,
-        "  map {name} {{\n    type {key} : ipv4_addr . inet_service\n"
-    );
+    let _ = write!(text, "  map {name} {{\n    type {key} : ipv4_addr . inet_service\n");
     if !elements.is_empty() {
         let _ = writeln!(text, "    elements = {{ {} }}", elements.join(", "));
     }
@@ -155,10 +143,8 @@ mod tests {
         let local = "elements = { 127.0.0.1 . tcp . 22 : 10.88.0.3 . 22 }";
         assert!(text.contains(local), "{text}");
         let range = |text: &str| ServiceRange::of_subnet(text.parse().unwrap()).unwrap();
-        let services = ServiceRanges {
-            bridge: range("198.18.0.0/16"),
-            machine: range("127.40.0.0/16"),
-        };
+        let services =
+            ServiceRanges { bridge: range("198.18.0.0/16"), machine: range("127.40.0.0/16") };
         let text = rules(&names, subnet, Some(&services), []);
         assert!(!text.contains("elements"), "{text}");
         let lead = "meta l4proto { tcp, udp } dnat to 127.40.255.254:1";

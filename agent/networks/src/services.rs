@@ -67,8 +67,7 @@ impl ServiceRange {
         });
         let first_one = |address: Ipv4Addr| Ipv4Addr::from_bits(address.to_bits() & !0xFFFF);
         let all = claims.chain(listening);
-        all.map(|address| ServiceRange(first_one(address)))
-            .collect()
+        all.map(|address| ServiceRange(first_one(address))).collect()
     }
 
     /// Returns whether an address belongs to the range.
@@ -146,10 +145,7 @@ mod tests {
     fn services_have_an_address_in_each_range() {
         let range = ServiceRange::of_subnet("198.18.0.0/16".parse().unwrap()).unwrap();
         assert_eq!(range.address(300).to_string(), "198.18.1.44");
-        assert_eq!(
-            ServiceRange::of_subnet("10.0.0.0/24".parse().unwrap()),
-            None
-        );
+        assert_eq!(ServiceRange::of_subnet("10.0.0.0/24".parse().unwrap()), None);
     }
 
     #[test]

@@ -53,10 +53,8 @@ const CLIENTS: u32 = 0x7e901;
 /// Number of the routing table for their answers.
 const CLIENTS_TABLE: u8 = 79;
 /// Settings of a network: whether answers have the mark of the connection, also if no program accepts it.
-const MARK_ANSWERS: [&str; 2] = [
-    "/proc/sys/net/ipv4/tcp_fwmark_accept",
-    "/proc/sys/net/ipv4/fwmark_reflect",
-];
+const MARK_ANSWERS: [&str; 2] =
+    ["/proc/sys/net/ipv4/tcp_fwmark_accept", "/proc/sys/net/ipv4/fwmark_reflect"];
 /// Pause of a server without free file descriptors.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
 
@@ -165,10 +163,7 @@ impl Offer {
             Netlink::open()?.deliver_marked(CLIENTS, CLIENTS_TABLE)?;
             io::Result::Ok(())
         };
-        Offer {
-            services,
-            has_clients: prepare().is_ok(),
-        }
+        Offer { services, has_clients: prepare().is_ok() }
     }
 
     /// Answers requests for sockets until the listener is shut down.
@@ -210,12 +205,7 @@ impl SocketServer {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let (mut byte, flags) = ([0], RecvFlags::CMSG_CLOEXEC);
-        recvmsg(
-            &stream,
-            &mut [IoSliceMut::new(&mut byte)],
-            &mut control,
-            flags,
-        )?;
+        recvmsg(&stream, &mut [IoSliceMut::new(&mut byte)], &mut control, flags)?;
         let files = control.drain().filter_map(|message| match message {
             RecvAncillaryMessage::ScmRights(files) => Some(files),
             _ => None,
@@ -409,12 +399,7 @@ fn send_socket(mut stream: &UnixStream, offer: &Offer) -> io::Result<()> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     control.push(SendAncillaryMessage::ScmRights(&files));
-    sendmsg(
-        stream,
-        &[IoSlice::new(&byte)],
-        &mut control,
-        SendFlags::NOSIGNAL,
-    )?;
+    sendmsg(stream, &[IoSlice::new(&byte)], &mut control, SendFlags::NOSIGNAL)?;
     Ok(())
 }
 
@@ -422,9 +407,5 @@ fn send_socket(mut stream: &UnixStream, offer: &Offer) -> io::Result<()> {
 fn with_short<T>(path: &Path, then: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     let directory = File::open(path.parent().unwrap_or(Path::new(".")))?;
     let name = path.file_name().unwrap_or_default();
-    then(
-        &Path::new("/proc/self/fd")
-            .join(directory.as_raw_fd().to_string())
-            .join(name),
-    )
+    then(&Path::new("/proc/self/fd").join(directory.as_raw_fd().to_string()).join(name))
 }

@@ -75,11 +75,7 @@ impl Subnet {
         let first = self.gateway().to_bits() + 1;
         let end = self.last().to_bits();
         let last = last.map_or(first, |last| last.to_bits().saturating_add(1));
-        let next = if (first..end).contains(&last) {
-            last
-        } else {
-            first
-        };
+        let next = if (first..end).contains(&last) { last } else { first };
         let mut all = (next..end).chain(first..next).map(Ipv4Addr::from_bits);
         all.find(|address| !used.contains(address))
     }
@@ -102,9 +98,7 @@ impl FromStr for Subnet {
         let parse = || {
             let (address, bits) = text.trim().split_once('/')?;
             let (address, bits) = (address.parse().ok()?, bits.parse().ok()?);
-            (BITS_MIN..=BITS_MAX)
-                .contains(&bits)
-                .then(|| Subnet::of(address, bits))
+            (BITS_MIN..=BITS_MAX).contains(&bits).then(|| Subnet::of(address, bits))
         };
         parse().ok_or_else(|| InvalidSubnet(text.to_owned()))
     }
@@ -156,19 +150,10 @@ mod tests {
         let mut used = BTreeSet::new();
         assert_eq!(subnet.gateway(), address(1));
         assert_eq!(subnet.free_address(None, &used), Some(address(2)));
-        assert_eq!(
-            subnet.free_address(Some(address(4)), &used),
-            Some(address(5))
-        );
-        assert_eq!(
-            subnet.free_address(Some(address(5)), &used),
-            Some(address(2))
-        );
+        assert_eq!(subnet.free_address(Some(address(4)), &used), Some(address(5)));
+        assert_eq!(subnet.free_address(Some(address(5)), &used), Some(address(2)));
         used.extend([2, 3, 4].map(address));
-        assert_eq!(
-            subnet.free_address(Some(address(2)), &used),
-            Some(address(5))
-        );
+        assert_eq!(subnet.free_address(Some(address(2)), &used), Some(address(5)));
         used.insert(address(5));
         assert_eq!(subnet.free_address(Some(address(2)), &used), None);
     }

@@ -84,15 +84,11 @@ impl Agent {
             let edits = self.options.devices.registry.edits(names);
             edits.map_err(|error| error.to_string())?.resolve()
         };
-        let mut devices = ContainerDevices {
-            edits: edits(visible)?,
-            allowed: edits(allowed)?.rules(),
-        };
+        let mut devices =
+            ContainerDevices { edits: edits(visible)?, allowed: edits(allowed)?.rules() };
         let gpus = visible.iter().map(|claim| &claim.device);
-        let gpus: BTreeSet<&str> = gpus
-            .filter(|device| device.kind() == NVIDIA)
-            .map(DeviceName::name)
-            .collect();
+        let gpus: BTreeSet<&str> =
+            gpus.filter(|device| device.kind() == NVIDIA).map(DeviceName::name).collect();
         if !gpus.is_empty() {
             let gpus = gpus.into_iter().collect::<Vec<_>>().join(",");
             let environment = &mut devices.edits.environment;

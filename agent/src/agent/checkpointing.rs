@@ -133,10 +133,8 @@ impl Agent {
         if !self.checkpoints.last() {
             return;
         }
-        let changes: Vec<Change> = changed
-            .into_iter()
-            .filter_map(|key| self.change_of(key))
-            .collect();
+        let changes: Vec<Change> =
+            changed.into_iter().filter_map(|key| self.change_of(key)).collect();
         if !changes.is_empty() {
             self.checkpoints.commit(changes);
         }
@@ -145,10 +143,9 @@ impl Agent {
     fn change_of(&mut self, key: Key) -> Option<Change> {
         let record = match &key {
             Key::Agent => self.own_record(),
-            Key::Framework(of) | Key::Executor(of, _) => self
-                .outlives(of)
-                .then(|| self.state.record_of(&key))
-                .flatten(),
+            Key::Framework(of) | Key::Executor(of, _) => {
+                self.outlives(of).then(|| self.state.record_of(&key)).flatten()
+            }
             Key::Task(of) => {
                 let outlives = self.outlives(&of.framework_id);
                 outlives.then(|| self.state.record_of(&key)).flatten()
@@ -164,11 +161,7 @@ impl Agent {
                 self.checkpoints.stored.insert(key);
                 Some((stored, Some(record)))
             }
-            None => self
-                .checkpoints
-                .stored
-                .remove(&key)
-                .then_some((stored, None)),
+            None => self.checkpoints.stored.remove(&key).then_some((stored, None)),
         }
     }
 

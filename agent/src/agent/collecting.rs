@@ -46,9 +46,7 @@ impl Agent {
         let Ok(entries) = std::fs::read_dir(self.options.work_dir.join("slaves")) else {
             return; // there was no previous agent
         };
-        let former = entries
-            .flatten()
-            .filter(|entry| entry.file_name() != agent_id.as_str());
+        let former = entries.flatten().filter(|entry| entry.file_name() != agent_id.as_str());
         let mut former: Vec<PathBuf> = former.map(|entry| entry.path()).collect();
         former.sort();
         for directory in former {
@@ -63,13 +61,10 @@ impl Agent {
         let executors = entries(&frameworks.join("frameworks"))
             .flat_map(|framework| entries(&framework.join("executors")));
         let used = self.state.sandboxes();
-        let used = used
-            .iter()
-            .filter_map(|sandbox| sandbox.ancestors().nth(RUN_DEPTH));
+        let used = used.iter().filter_map(|sandbox| sandbox.ancestors().nth(RUN_DEPTH));
         let used: HashSet<&Path> = used.collect();
-        let mut left: Vec<PathBuf> = executors
-            .filter(|executor| !used.contains(executor.as_path()))
-            .collect();
+        let mut left: Vec<PathBuf> =
+            executors.filter(|executor| !used.contains(executor.as_path())).collect();
         left.sort();
         for executor in left {
             self.garbage.discard(&executor, now);
@@ -101,10 +96,7 @@ impl Agent {
         let now = self.now();
         let due = self.garbage.older_than(RECENT, now);
         if !due.is_empty() {
-            tracing::warn!(
-                sandboxes = due.len(),
-                "removing unused sandboxes from a full disk"
-            );
+            tracing::warn!(sandboxes = due.len(), "removing unused sandboxes from a full disk");
             self.remove_sandboxes(due, ctx, |_, _| {});
         }
         self.remove_unused_images(ctx);
@@ -122,18 +114,15 @@ impl Agent {
             let removed = due.iter().map(|directory| doomed.remove(directory));
             removed.filter_map(Result::err).collect::<Vec<_>>()
         };
-        ctx.defer(
-            tokio::task::spawn_blocking(removal),
-            move |agent, errors, ctx| {
-                let errors: Vec<_> = errors.into_iter().flatten().collect();
-                let succeeded = tried.saturating_sub(errors.len());
-                agent.garbage.removed(succeeded, errors.len());
-                for error in errors {
-                    tracing::warn!(%error, "could not remove a sandbox");
-                }
-                then(agent, ctx);
-            },
-        );
+        ctx.defer(tokio::task::spawn_blocking(removal), move |agent, errors, ctx| {
+            let errors: Vec<_> = errors.into_iter().flatten().collect();
+            let succeeded = tried.saturating_sub(errors.len());
+            agent.garbage.removed(succeeded, errors.len());
+            for error in errors {
+                tracing::warn!(%error, "could not remove a sandbox");
+            }
+            then(agent, ctx);
+        });
     }
 }
 

@@ -77,11 +77,7 @@ impl Agent {
             ExitStatus::OutOfMemory(memory) => (None, Some(SIGKILL), Some(memory)),
             ExitStatus::Unknown => return,
         };
-        let ended = Ended {
-            exit_code,
-            signal,
-            out_of_memory,
-        };
+        let ended = Ended { exit_code, signal, out_of_memory };
         let killed = (command_only == CommandOnly::Killed).then_some(Killed::OnRequest);
         let tell = |status| tell_end(status, ended, killed);
         self.update_command_only(container_id, TaskState::Failed, tell, ctx);
@@ -110,9 +106,7 @@ impl Agent {
         // After a restart, the next agent must know that the task was killed on request.
         let container_id = container_id.to_string();
         self.once_written(ctx, move |agent, _| {
-            agent
-                .launch
-                .destroy(&container_id, Destroy::After { grace });
+            agent.launch.destroy(&container_id, Destroy::After { grace });
         });
     }
 

@@ -39,13 +39,7 @@ impl Conversions {
 impl Handler<Convert> for Agent {
     type Result = ();
     fn handle(&mut self, message: Convert, ctx: &mut Context<Self>) {
-        let Convert {
-            number,
-            framework_id,
-            operation_id,
-            operation,
-            repeated,
-        } = message;
+        let Convert { number, framework_id, operation_id, operation, repeated } = message;
         if !self.obeys(ctx) {
             return;
         }
@@ -153,11 +147,7 @@ impl Agent {
             let Some(agent_id) = agent.info.id.clone() else {
                 return;
             };
-            let converted = Converted {
-                agent_id,
-                outcome,
-                total,
-            };
+            let converted = Converted { agent_id, outcome, total };
             ctx.tell(&agent.options.master, converted);
             agent.report_holdings(ctx);
         });

@@ -42,9 +42,7 @@ impl Agent {
             }
             // The master does not know the task yet, or another one is being elected.
             Ok(Err(UploadRefusal::Busy)) | Err(_) => {
-                ctx.after(RETRY, move |agent, ctx| {
-                    agent.locate_upload(id, failing, ctx)
-                });
+                ctx.after(RETRY, move |agent, ctx| agent.locate_upload(id, failing, ctx));
             }
             Ok(Err(refusal)) => agent.upload_failed(&id, &refusal.to_string(), ctx),
         });
@@ -117,9 +115,7 @@ impl Agent {
         if failing.is_none() {
             tracing::warn!(container = %id.container_id, why, "could not fetch an upload, retrying");
         }
-        ctx.after(RETRY, move |agent, ctx| {
-            agent.locate_upload(id, Some(since), ctx)
-        });
+        ctx.after(RETRY, move |agent, ctx| agent.locate_upload(id, Some(since), ctx));
     }
 
     fn upload_failed(&mut self, id: &JobId, why: &str, ctx: &mut Context<Self>) {

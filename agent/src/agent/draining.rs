@@ -25,22 +25,11 @@ impl Agent {
         if tasks.is_empty() {
             return; // the master detects this itself
         }
-        self.draining = Some(Draining {
-            config,
-            since_ms: env::unix_ms(),
-            spared,
-        });
+        self.draining = Some(Draining { config, since_ms: env::unix_ms(), spared });
         self.agent_changed();
         for (of, kill_policy) in tasks {
-            let TaskOf {
-                framework_id,
-                task_id,
-            } = of;
-            let kill = KillTask {
-                framework_id,
-                task_id,
-                kill_policy,
-            };
+            let TaskOf { framework_id, task_id } = of;
+            let kill = KillTask { framework_id, task_id, kill_policy };
             self.kill_task(kill, ctx);
         }
     }

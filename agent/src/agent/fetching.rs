@@ -39,9 +39,7 @@ pub(crate) fn wanted(executor: &Executor, first: &TaskInfo) -> Vec<Uri> {
 /// Returns the files that the commands of tasks need.
 fn uris<'a>(tasks: impl IntoIterator<Item = &'a TaskInfo>) -> Vec<Uri> {
     let commands = tasks.into_iter().filter_map(|task| task.command.as_ref());
-    commands
-        .flat_map(|command| command.uris.iter().cloned())
-        .collect()
+    commands.flat_map(|command| command.uris.iter().cloned()).collect()
 }
 
 impl Agent {
@@ -80,10 +78,9 @@ impl Agent {
         uris: Vec<Uri>,
         ctx: &mut Context<Self>,
     ) {
-        let (Some(framework), Some(executor)) = (
-            self.state.framework_info(container_id),
-            self.state.executor_in(container_id),
-        ) else {
+        let (Some(framework), Some(executor)) =
+            (self.state.framework_info(container_id), self.state.executor_in(container_id))
+        else {
             return;
         };
         let mut queued = executor.queued.iter();
@@ -124,10 +121,7 @@ impl Agent {
         job.secrets = secrets;
         activity.fetches.insert(number, job);
         let container_id = container_id.clone();
-        let id = JobId {
-            number,
-            container_id,
-        };
+        let id = JobId { number, container_id };
         match has_secrets {
             true => self.ask_for_secrets(id, ctx),
             false => self.continue_fetch(id, ctx),
@@ -232,12 +226,7 @@ impl Agent {
         ctx: &mut Context<Self>,
     ) {
         match self.state.release(container_id, batch) {
-            Some(Released {
-                framework_id,
-                executor_id,
-                process,
-                batch,
-            }) => {
+            Some(Released { framework_id, executor_id, process, batch }) => {
                 let whose = (framework_id, executor_id);
                 self.hand_over_once_written(whose, process, vec![batch], Vec::new(), ctx);
             }
@@ -338,10 +327,7 @@ impl Agent {
         ctx: &mut Context<Self>,
     ) {
         let container_id = container_id.clone();
-        let id = JobId {
-            number,
-            container_id,
-        };
+        let id = JobId { number, container_id };
         match runs {
             Some(_) => self.end_fetcher(id),
             None => self.fetch_failed(&id, why.to_owned(), ctx),

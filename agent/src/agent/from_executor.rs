@@ -29,16 +29,10 @@ impl Agent {
     }
 
     fn executor_registered(&mut self, message: RegisterExecutor, ctx: &mut Context<Self>) {
-        let RegisterExecutor {
-            framework_id,
-            executor_id,
-            container_id,
-            executor,
-            tasks: known,
-        } = message;
+        let RegisterExecutor { framework_id, executor_id, container_id, executor, tasks: known } =
+            message;
         let registered =
-            self.state
-                .register(&framework_id, &executor_id, &container_id, executor.clone());
+            self.state.register(&framework_id, &executor_id, &container_id, executor.clone());
         let queued = match registered {
             Ok(queued) => queued,
             Err(reason) => {
@@ -98,10 +92,7 @@ impl Agent {
         let Some(executor) = self.state.executor(framework_id, executor_id) else {
             return;
         };
-        let staging = executor
-            .tasks
-            .values()
-            .filter(|task| task.state == TaskState::Staging);
+        let staging = executor.tasks.values().filter(|task| task.state == TaskState::Staging);
         let waits = |id: &TaskId| executor.queued.iter().any(|(_, batch)| batch.has(id));
         let lost: Vec<TaskId> = staging
             .map(|task| task.task_id.clone())
@@ -159,10 +150,9 @@ impl Agent {
         process: &Pid<Executing>,
         ctx: &Context<Self>,
     ) {
-        let (Some(framework), Some(executor)) = (
-            self.state.framework(framework_id),
-            self.state.executor(framework_id, executor_id),
-        ) else {
+        let (Some(framework), Some(executor)) =
+            (self.state.framework(framework_id), self.state.executor(framework_id, executor_id))
+        else {
             return;
         };
         let registered = Registered {
@@ -182,11 +172,7 @@ impl Agent {
         message: ExecutorUpdate,
         ctx: &mut Context<Self>,
     ) -> bool {
-        let ExecutorUpdate {
-            framework_id,
-            executor_id,
-            status,
-        } = message;
+        let ExecutorUpdate { framework_id, executor_id, status } = message;
         let (task_id, update_id) = (status.task_id.clone(), status.update_id);
         let executor = self.state.executor(&framework_id, &executor_id);
         let process = executor.and_then(|executor| executor.process.clone());
@@ -203,19 +189,11 @@ impl Agent {
     pub(crate) fn pass_to_framework(&mut self, message: ToFramework, ctx: &Context<Self>) {
         let registered = self.registration.is_registered();
         self.counters.framework_message(registered);
-        let ToFramework {
-            framework_id,
-            executor_id,
-            data,
-        } = message;
+        let ToFramework { framework_id, executor_id, data } = message;
         match self.info.id.clone() {
             Some(agent_id) if registered => {
-                let message = api::master::ToFramework {
-                    agent_id,
-                    framework_id,
-                    executor_id,
-                    data,
-                };
+                let message =
+                    api::master::ToFramework { agent_id, framework_id, executor_id, data };
                 ctx.tell(&self.options.master, message);
             }
             Some(_) | None => {
@@ -239,25 +217,14 @@ impl Agent {
             );
             true
         };
-        if self
-            .state
-            .framework(&of.framework_id)
-            .is_none_or(|framework| framework.ending)
-        {
+        if self.state.framework(&of.framework_id).is_none_or(|framework| framework.ending) {
             self.counters.status_update(false);
             return dropped("the framework has ended");
         }
-        if status
-            .update_id
-            .is_some_and(|id| self.updates.is_known(of, id))
-        {
+        if status.update_id.is_some_and(|id| self.updates.is_known(of, id)) {
             return true;
         }
-        if self
-            .state
-            .executor_of(of)
-            .is_none_or(|(id, _)| id != executor_id)
-        {
+        if self.state.executor_of(of).is_none_or(|(id, _)| id != executor_id) {
             self.counters.status_update(false);
             return dropped("the executor has no such task");
         }
@@ -327,10 +294,7 @@ impl Handler<ExecutorUpdate> for Agent {
     type Result = ();
     fn handle(&mut self, message: ExecutorUpdate, ctx: &mut Context<Self>) {
         let (framework_id, executor_id) = (&message.framework_id, &message.executor_id);
-        if self
-            .authorized_executor(framework_id, executor_id, ctx)
-            .is_none()
-        {
+        if self.authorized_executor(framework_id, executor_id, ctx).is_none() {
             tracing::debug!(
                 framework = %framework_id, executor = %executor_id,
                 "dropping an update of an executor that is not registered"

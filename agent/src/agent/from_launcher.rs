@@ -29,11 +29,7 @@ impl Agent {
 
     fn handle_launcher_event(&mut self, event: LauncherEvent, ctx: &mut Context<Self>) {
         match event {
-            LauncherEvent::Exited {
-                container_id,
-                status,
-                ..
-            } => {
+            LauncherEvent::Exited { container_id, status, .. } => {
                 let name = Name::launched(&container_id);
                 if self.nested_beside(&name).ended(name, status) {
                     return self.nested_ended(&container_id);
@@ -77,10 +73,7 @@ impl Agent {
         if executor.is_some_and(|executor| !executor.earlier_keys.is_empty()) {
             let none: [&[u8]; 0] = [];
             // Cannot fail without keys.
-            let _ = ctx
-                .node()
-                .daemon()
-                .accept_delegate(container_id.as_str(), &none);
+            let _ = ctx.node().daemon().accept_delegate(container_id.as_str(), &none);
         }
         let network = executor.and_then(|executor| executor.network.clone());
         let is_ending = executor.is_some_and(|executor| executor.phase() == Phase::Ending);
@@ -95,16 +88,8 @@ impl Agent {
         tracing::info!(
             framework = %ended.framework_id, executor = %ended.executor_id, how, "executor ended"
         );
-        let Ended {
-            framework_id,
-            executor_id,
-            kind,
-            outcome,
-            tasks,
-            sandbox,
-            stream,
-            activity,
-        } = ended;
+        let Ended { framework_id, executor_id, kind, outcome, tasks, sandbox, stream, activity } =
+            ended;
         if let Some(stream) = stream {
             ctx.node().terminate(stream.upid());
         }
@@ -123,19 +108,12 @@ impl Agent {
         }
         // The master only knows the executors of frameworks. A new master gets their list with the
         // registration.
-        if let (ExecutorKind::Custom | ExecutorKind::Default, Some(agent_id), true) = (
-            kind,
-            self.info.id.clone(),
-            self.registration.is_registered(),
-        ) {
+        if let (ExecutorKind::Custom | ExecutorKind::Default, Some(agent_id), true) =
+            (kind, self.info.id.clone(), self.registration.is_registered())
+        {
             let (framework_id, executor_id) = (framework_id.clone(), executor_id.clone());
             let exit = status.map_or(Exit::Unknown, exit);
-            let message = ExecutorExited {
-                agent_id,
-                framework_id,
-                executor_id,
-                exit,
-            };
+            let message = ExecutorExited { agent_id, framework_id, executor_id, exit };
             ctx.tell(&self.options.master, message);
         }
         let written = container_id.to_string();
@@ -154,24 +132,14 @@ impl Agent {
         status: Option<ExitStatus>,
         ctx: &mut Context<Self>,
     ) {
-        let Activity {
-            launch: _,
-            timeout,
-            fetches,
-            images,
-            nested,
-            disk_used: _,
-            secrets: _,
-        } = activity;
+        let Activity { launch: _, timeout, fetches, images, nested, disk_used: _, secrets: _ } =
+            activity;
         if let Some(timer) = timeout {
             ctx.cancel(timer);
         }
         for (number, job) in fetches {
             let container_id = container_id.clone();
-            let id = JobId {
-                number,
-                container_id,
-            };
+            let id = JobId { number, container_id };
             self.discard_fetch(id, job, ctx);
         }
         for own_id in images.keys() {
@@ -199,11 +167,7 @@ fn natural_outcome(kind: ExecutorKind, status: Option<ExitStatus>, how: &str) ->
         ExecutorKind::Command => Reason::CommandExecutorFailed,
         ExecutorKind::Custom | ExecutorKind::Default => Reason::ExecutorTerminated,
     };
-    Outcome {
-        state: TaskState::Failed,
-        reason,
-        message: format!("Executor {how}"),
-    }
+    Outcome { state: TaskState::Failed, reason, message: format!("Executor {how}") }
 }
 
 fn exit(status: ExitStatus) -> Exit {

@@ -81,8 +81,7 @@ impl Agent {
         let friends = self.friends().into();
         ctx.node().daemon().confine_readers(friends);
         let now_ms = self.now_ms();
-        self.registration
-            .registered(silence.max(SILENCE_MIN), now_ms);
+        self.registration.registered(silence.max(SILENCE_MIN), now_ms);
         self.report_health(ctx);
         self.report_routes(ctx);
         if !self.state.holdings().is_empty() {
@@ -103,20 +102,13 @@ impl Agent {
     }
 
     pub(crate) fn kill_task_now(&mut self, message: KillTask, ctx: &mut Context<Self>) {
-        let KillTask {
-            framework_id,
-            task_id,
-            kill_policy,
-        } = message;
+        let KillTask { framework_id, task_id, kill_policy } = message;
         let of = TaskOf::new(&framework_id, &task_id);
         let killing = self.state.kill(&of);
         tracing::info!(framework = %of.framework_id, task = %of.task_id, ?killing, "killing task");
         match killing {
             Killing::Tell(process) => {
-                let kill = Kill {
-                    task_id: of.task_id,
-                    kill_policy,
-                };
+                let kill = Kill { task_id: of.task_id, kill_policy };
                 // If the task still waits for the disk, the kill request must follow it.
                 self.once_written(ctx, move |_, ctx| ctx.tell(&process, kill));
             }
@@ -167,11 +159,7 @@ impl Agent {
 impl Handler<Registered> for Agent {
     type Result = ();
     fn handle(&mut self, message: Registered, ctx: &mut Context<Self>) {
-        let Registered {
-            agent_id,
-            master,
-            silence,
-        } = message;
+        let Registered { agent_id, master, silence } = message;
         let awaited = !self.registration.is_registered() && self.may_lead(ctx);
         if awaited || self.is_from_master(ctx) {
             self.registered(agent_id, &master, silence, ctx);
@@ -182,12 +170,7 @@ impl Handler<Registered> for Agent {
 impl Handler<Reregistered> for Agent {
     type Result = ();
     fn handle(&mut self, message: Reregistered, ctx: &mut Context<Self>) {
-        let Reregistered {
-            agent_id,
-            master,
-            silence,
-            unknown,
-        } = message;
+        let Reregistered { agent_id, master, silence, unknown } = message;
         let awaited = !self.registration.is_registered() && self.may_lead(ctx);
         if !awaited && !self.is_from_master(ctx) {
             return;
@@ -200,13 +183,7 @@ impl Handler<Reregistered> for Agent {
             // master.
             if self.state.task(&of).is_none() && !self.updates.has(&of) {
                 let message = "The agent does not know the task";
-                self.own_update(
-                    &of,
-                    TaskState::Dropped,
-                    Reason::Reconciliation,
-                    message,
-                    ctx,
-                );
+                self.own_update(&of, TaskState::Dropped, Reason::Reconciliation, message, ctx);
             }
         }
     }
@@ -305,11 +282,7 @@ impl Handler<AcknowledgeUpdate> for Agent {
         if !self.obeys(ctx) {
             return;
         }
-        let AcknowledgeUpdate {
-            framework_id,
-            task_id,
-            update_id,
-        } = message;
+        let AcknowledgeUpdate { framework_id, task_id, update_id } = message;
         let of = TaskOf::new(&framework_id, &task_id);
         let now_ms = self.now_ms();
         let Some(acknowledged) = self.updates.acknowledge(&of, update_id, now_ms) else {
@@ -347,10 +320,7 @@ impl Handler<ShutdownExecutor> for Agent {
         if !self.is_from_master(ctx) {
             return;
         }
-        let ShutdownExecutor {
-            framework_id,
-            executor_id,
-        } = message;
+        let ShutdownExecutor { framework_id, executor_id } = message;
         tracing::info!(framework = %framework_id, executor = %executor_id, "shutting down executor");
         let executor = self.state.executor(&framework_id, &executor_id);
         if let Some(container_id) = executor.map(|executor| executor.container_id.clone()) {
@@ -362,11 +332,7 @@ impl Handler<ShutdownExecutor> for Agent {
 impl Handler<ToExecutor> for Agent {
     type Result = ();
     fn handle(&mut self, message: ToExecutor, ctx: &mut Context<Self>) {
-        let ToExecutor {
-            framework_id,
-            executor_id,
-            data,
-        } = message;
+        let ToExecutor { framework_id, executor_id, data } = message;
         if !self.obeys(ctx) {
             return;
         }

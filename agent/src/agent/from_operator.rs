@@ -24,11 +24,7 @@ impl Agent {
         if let Some((_, executor)) = self.state.executor_of(of) {
             let terminal = |task: &Task| task.state.is_terminal();
             let ended = executor.phase() == Phase::Gone
-                && executor
-                    .tasks
-                    .get(&of.task_id)
-                    .map(Box::as_ref)
-                    .is_none_or(terminal);
+                && executor.tasks.get(&of.task_id).map(Box::as_ref).is_none_or(terminal);
             return Ok((files_of(executor.info.kind, &executor.sandbox, of), ended));
         }
         let framework = self.state.framework(&of.framework_id);
@@ -72,9 +68,7 @@ impl Agent {
         }
         let access = (Permission::AccessSandboxes, file_access(name, of, path));
         let permitted = self.permit_files(sandbox, access, ctx);
-        permitted
-            .map_err(|refused| FileError::Failed(refused.to_string()))?
-            .accessed();
+        permitted.map_err(|refused| FileError::Failed(refused.to_string()))?.accessed();
         Ok(found)
     }
 
@@ -106,13 +100,7 @@ impl Agent {
         ctx: &mut Context<Self>,
         then: impl FnOnce(Result<Chunk, FileError>) + Send + 'static,
     ) {
-        let ReadFile {
-            framework_id,
-            task_id,
-            path,
-            offset,
-            length,
-        } = message;
+        let ReadFile { framework_id, task_id, path, offset, length } = message;
         // Checked before reading: if the task has ended by now, nothing more will be written.
         let of = TaskOf::new(&framework_id, &task_id);
         let found = self.open_sandbox("read_file", (&of, &path), ctx);
@@ -133,12 +121,7 @@ impl Agent {
         };
         ctx.defer(tokio::task::spawn_blocking(read), move |_, read, _| {
             then(match read {
-                Ok(Ok(LogChunk { data, offset, size })) => Ok(Chunk {
-                    data,
-                    offset,
-                    size,
-                    ended,
-                }),
+                Ok(Ok(LogChunk { data, offset, size })) => Ok(Chunk { data, offset, size, ended }),
                 Ok(Err(error)) => Err(why_not(&error)),
                 Err(error) => Err(FileError::Failed(error.to_string())),
             });
@@ -237,11 +220,7 @@ impl Handler<MakeDirectory> for Agent {
 impl Handler<ListFiles> for Agent {
     type Result = Later<Result<Vec<FileEntry>, FileError>>;
     fn handle(&mut self, message: ListFiles, ctx: &mut Context<Self>) -> Self::Result {
-        let ListFiles {
-            framework_id,
-            task_id,
-            path,
-        } = message;
+        let ListFiles { framework_id, task_id, path } = message;
         let (answer, later) = Later::new();
         let of = TaskOf::new(&framework_id, &task_id);
         let (sandbox, below) = match self.open_sandbox("list_files", (&of, &path), ctx) {
@@ -269,9 +248,7 @@ fn entry(entry: crate::sandbox::Entry) -> FileEntry {
         name: entry.name,
         size: entry.size,
         directory: entry.kind == EntryKind::Directory,
-        modified_ms: u64::try_from(entry.modified_s)
-            .unwrap_or(0)
-            .saturating_mul(1_000),
+        modified_ms: u64::try_from(entry.modified_s).unwrap_or(0).saturating_mul(1_000),
         mode: Some(entry.mode),
     }
 }

@@ -65,12 +65,7 @@ impl Agent {
             {
                 image.variables.clone_from(&command.environment.0);
             }
-            Ok(Prepared {
-                uris,
-                image,
-                secrets: SecretValues::new(),
-                request,
-            })
+            Ok(Prepared { uris, image, secrets: SecretValues::new(), request })
         });
         let prepared = match prepared {
             Ok(prepared) => prepared,
@@ -157,11 +152,7 @@ impl Agent {
         let Some(prepared) = activity.and_then(|activity| activity.launch.take()) else {
             return;
         };
-        let Prepared {
-            mut request,
-            secrets,
-            ..
-        } = *prepared;
+        let Prepared { mut request, secrets, .. } = *prepared;
         let executor = self.state.executor_in(container_id);
         if let Some(used) = executor.and_then(|executor| executor.settings.secrets())
             && let Err(text) = add_to_launch(&mut request, used, &secrets)
@@ -303,11 +294,7 @@ impl Agent {
         message: String,
     ) {
         if let Some(executor) = self.state.in_container(container_id) {
-            executor.outcome.get_or_insert(Outcome {
-                state,
-                reason,
-                message,
-            });
+            executor.outcome.get_or_insert(Outcome { state, reason, message });
         }
     }
 

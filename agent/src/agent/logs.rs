@@ -45,10 +45,7 @@ impl LogChecks {
             self.available = self.available.max(available);
             return false;
         }
-        *self = LogChecks {
-            glances: 0,
-            available,
-        };
+        *self = LogChecks { glances: 0, available };
         true
     }
 }
@@ -91,10 +88,7 @@ impl Agent {
 
     /// Returns the log files of all running tasks.
     fn logs(&self) -> Vec<(PathBuf, PathBuf)> {
-        let running = self
-            .state
-            .executors()
-            .filter(|executor| executor.phase() != Phase::Gone);
+        let running = self.state.executors().filter(|executor| executor.phase() != Phase::Gone);
         let mut directories = Vec::new();
         for executor in running {
             directories.push((executor.sandbox.clone(), PathBuf::new()));

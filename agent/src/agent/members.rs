@@ -149,9 +149,7 @@ impl Agent {
     ) {
         let executor = self.state.executor(framework_id, executor_id);
         let container_id = executor.map(|executor| executor.container_id.clone());
-        let container = container_id
-            .as_ref()
-            .and_then(|id| self.state.container(id));
+        let container = container_id.as_ref().and_then(|id| self.state.container(id));
         let has_lost_secrets = |TaskInfo { task_id, .. }: &TaskInfo| {
             container.is_some_and(|it| {
                 let used = it.executor.settings.secrets_of_task(task_id);
@@ -176,11 +174,7 @@ impl Agent {
                 if let Some(activity) = activity {
                     activity.secrets.remove(&tasks);
                 }
-                let group = LaunchGroup {
-                    tasks,
-                    role,
-                    containers,
-                };
+                let group = LaunchGroup { tasks, role, containers };
                 ctx.tell(process, group);
             }
             Err(text) => {
@@ -228,9 +222,7 @@ impl Agent {
         let mut volumes = Vec::new();
         if let Some(task) = executor.tasks.get(task_id) {
             let (user, holdings) = (self.user_for(task.user.as_deref())?, self.state.holdings());
-            volumes = self
-                .volumes
-                .attach(holdings, &task.resources, user.as_deref(), None)?;
+            volumes = self.volumes.attach(holdings, &task.resources, user.as_deref(), None)?;
         }
         if request.is_none() && devices == ContainerDevices::default() && volumes.is_empty() {
             return Ok(None);
@@ -264,10 +256,7 @@ impl Agent {
         })?;
         let variables = devices.edits.environment.clone();
         let Some(container) = container else {
-            return Ok(Some(OwnContainer {
-                variables,
-                ..OwnContainer::default()
-            }));
+            return Ok(Some(OwnContainer { variables, ..OwnContainer::default() }));
         };
         let rules = container.cgroup.and_then(|cgroup| cgroup.limits.devices);
         let has_devices =

@@ -97,13 +97,8 @@ impl Agent {
         let has_mounts = self.options.containerizer.abilities().mounts;
         let (used, holdings) = (executor.volumes(), self.state.holdings());
         let links = (!has_mounts).then(|| sandbox.directory());
-        let volumes = self
-            .volumes
-            .attach(holdings, &used, user.as_deref(), links)?;
-        let hosts = || {
-            self.names
-                .new_hosts_file(framework_id, executor, &self.forwarding)
-        };
+        let volumes = self.volumes.attach(holdings, &used, user.as_deref(), links)?;
+        let hosts = || self.names.new_hosts_file(framework_id, executor, &self.forwarding);
         let place = self.options.containerizer.place(&ContainerSpec {
             container_id: executor.container_id.as_str(),
             sandbox: sandbox.directory(),
@@ -206,10 +201,7 @@ impl Agent {
         // An executor that outlives this agent may need credentials for the next one, which may have
         // a secret.
         if new.recovery_timeout.is_some() || !ctx.node().security().is_none() {
-            let credentials = ctx
-                .node()
-                .daemon()
-                .delegate(new.executor.container_id.as_str());
+            let credentials = ctx.node().daemon().delegate(new.executor.container_id.as_str());
             let credentials = credentials.map_err(explain)?.to_bytes();
             let file = new.sandbox.entrust(&credentials, new.user);
             let file = file.map_err(explain)?.display().to_string();
@@ -321,19 +313,12 @@ fn start(new: &NewExecutor<'_>, ctx: &Context<Agent>) -> Result<Start, String> {
         container_id,
         grace: new.grace,
         recovery_timeout: new.recovery_timeout,
-        killing_state: if told {
-            KillingState::Told
-        } else {
-            KillingState::Untold
-        },
+        killing_state: if told { KillingState::Told } else { KillingState::Untold },
         work: match new.executor.info.kind {
             ExecutorKind::Default => BuiltinTasks::Groups,
             // Only executors of frameworks use `data`.
             ExecutorKind::Command | ExecutorKind::Custom => {
-                BuiltinTasks::Command(Box::new(TaskInfo {
-                    data: Vec::new(),
-                    ..new.task.clone()
-                }))
+                BuiltinTasks::Command(Box::new(TaskInfo { data: Vec::new(), ..new.task.clone() }))
             }
         },
         credentials: credentials.map_err(explain)?,

@@ -64,11 +64,7 @@ pub(crate) fn run(request: &[u8]) -> i32 {
     let Err(error) = provision(&request, &meter) else {
         return 0;
     };
-    eprintln!(
-        "{WHO}: could not pull '{}': {}",
-        request.name,
-        Chain(&error)
-    );
+    eprintln!("{WHO}: could not pull '{}': {}", request.name, Chain(&error));
     1
 }
 
@@ -81,11 +77,9 @@ pub(crate) fn image_for(
     match (image, &request.place) {
         (None, _) => Ok(None),
         (asked @ Some(_), ProcessPlacement::New(_)) => Ok(asked),
-        (Some(asked), ProcessPlacement::Here | ProcessPlacement::Inside(_)) => Err(format!(
-            "the image '{}' requires Linux containers: {}",
-            asked.name,
-            remedy()
-        )),
+        (Some(asked), ProcessPlacement::Here | ProcessPlacement::Inside(_)) => {
+            Err(format!("the image '{}' requires Linux containers: {}", asked.name, remedy()))
+        }
     }
 }
 
@@ -235,10 +229,7 @@ impl Agent {
         let machine = &self.options.environment;
         surround(&mut request.environment, machine, &found.image.environment);
         request.environment.extend(asked.variables.clone());
-        container.image = Some(Image {
-            rules: asked.rules,
-            ..found.image
-        });
+        container.image = Some(Image { rules: asked.rules, ..found.image });
         Ok(())
     }
 
@@ -278,11 +269,7 @@ impl Agent {
     pub(crate) fn prune_images_regularly(&mut self, ctx: &mut Context<Self>) {
         let living = self.state.containers();
         let mut left = self.images.containers();
-        left.retain(|left| {
-            !living
-                .iter()
-                .any(|living| living.as_str() == outermost(left))
-        });
+        left.retain(|left| !living.iter().any(|living| living.as_str() == outermost(left)));
         if !left.is_empty() {
             self.forget_images(left, ctx);
         }
@@ -320,24 +307,18 @@ impl Agent {
             return;
         }
         let removal = move || prune(&store, &excluded);
-        ctx.defer(
-            tokio::task::spawn_blocking(removal),
-            |_, result, _| match result {
-                Ok(Ok(Some(pruned))) if pruned != Pruned::default() => {
-                    tracing::warn!(?pruned, "removed unused images from a full disk");
-                }
-                Ok(Err(error)) => tracing::warn!(%error, "could not remove images"),
-                Ok(Ok(_)) | Err(_) => {}
-            },
-        );
+        ctx.defer(tokio::task::spawn_blocking(removal), |_, result, _| match result {
+            Ok(Ok(Some(pruned))) if pruned != Pruned::default() => {
+                tracing::warn!(?pruned, "removed unused images from a full disk");
+            }
+            Ok(Err(error)) => tracing::warn!(%error, "could not remove images"),
+            Ok(Ok(_)) | Err(_) => {}
+        });
     }
 
     /// Removes unused images if the disk is too full.
     fn collect_images(&mut self, ctx: &mut Context<Self>) {
-        let ImageOptions {
-            gc: Some(policy), ..
-        } = &self.options.images
-        else {
+        let ImageOptions { gc: Some(policy), .. } = &self.options.images else {
             return;
         };
         let interval = policy.interval;
@@ -348,22 +329,19 @@ impl Agent {
         }
         let (store, excluded) = (self.images.clone(), policy.excluded.clone());
         let removal = move || prune(&store, &excluded);
-        ctx.defer(
-            tokio::task::spawn_blocking(removal),
-            move |_, result, ctx| {
-                let next = match result {
-                    Ok(Ok(Some(pruned))) => {
-                        tracing::info!(?pruned, "removed unused images");
-                        interval
-                    }
-                    Ok(Ok(None)) | Err(_) => interval.min(AGAIN),
-                    Ok(Err(error)) => {
-                        tracing::warn!(%error, "could not remove images");
-                        interval
-                    }
-                };
-                ctx.after(next, Self::collect_images);
-            },
-        );
+        ctx.defer(tokio::task::spawn_blocking(removal), move |_, result, ctx| {
+            let next = match result {
+                Ok(Ok(Some(pruned))) => {
+                    tracing::info!(?pruned, "removed unused images");
+                    interval
+                }
+                Ok(Ok(None)) | Err(_) => interval.min(AGAIN),
+                Ok(Err(error)) => {
+                    tracing::warn!(%error, "could not remove images");
+                    interval
+                }
+            };
+            ctx.after(next, Self::collect_images);
+        });
     }
 }

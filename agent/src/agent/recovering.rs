@@ -35,25 +35,15 @@ impl Agent {
     /// Handles everything that the previous agent has left, except for executors that are expected
     /// to reconnect.
     pub(crate) fn take_over(&mut self, ctx: &mut Context<Self>) {
-        let UnresolvedExecutors {
-            awaited,
-            ending,
-            gone,
-            nested,
-            strangers,
-            orphans,
-            moved_from,
-        } = std::mem::take(&mut self.left);
+        let UnresolvedExecutors { awaited, ending, gone, nested, strangers, orphans, moved_from } =
+            std::mem::take(&mut self.left);
         self.agent_changed();
         self.write_down();
         self.restore_nested(nested);
         self.restore_networks(ctx);
         for container_id in strangers {
             // Its task never arrived here, or was replaced elsewhere.
-            tracing::warn!(
-                container = container_id,
-                "ending a container without a record"
-            );
+            tracing::warn!(container = container_id, "ending a container without a record");
             self.launch.destroy(&container_id, Destroy::Now);
         }
         for container_id in ending {
@@ -72,14 +62,9 @@ impl Agent {
         if orphans.is_empty() {
             return self.report_exited(gone, ctx);
         }
-        tracing::warn!(
-            orphans = orphans.len(),
-            "ending processes that have lost their launcher"
-        );
+        tracing::warn!(orphans = orphans.len(), "ending processes that have lost their launcher");
         let ended = async move {
-            let orphans = orphans
-                .iter()
-                .map(|(pid, sandbox)| (*pid, sandbox.as_path()));
+            let orphans = orphans.iter().map(|(pid, sandbox)| (*pid, sandbox.as_path()));
             end_orphans(orphans.collect()).await;
         };
         ctx.defer(ended, |agent, (), ctx| agent.report_exited(gone, ctx));
@@ -111,21 +96,14 @@ impl Agent {
                 if !executor.earlier_keys.is_empty() {
                     let label = executor.container_id.as_str();
                     // Fails only if the record is damaged. The executor is then ended.
-                    let _ = ctx
-                        .node()
-                        .daemon()
-                        .accept_delegate(label, &executor.earlier_keys);
+                    let _ = ctx.node().daemon().accept_delegate(label, &executor.earlier_keys);
                 }
                 if executor.delegated || !executor.earlier_keys.is_empty() {
-                    ctx.node()
-                        .daemon()
-                        .expect_delegate(process.upid().address());
+                    ctx.node().daemon().expect_delegate(process.upid().address());
                 }
             }
             let late = container_id.clone();
-            let timer = ctx.after(timeout, move |agent, ctx| {
-                agent.not_back(&late, timeout, ctx)
-            });
+            let timer = ctx.after(timeout, move |agent, ctx| agent.not_back(&late, timeout, ctx));
             self.set_timeout(&container_id, timer);
             self.ask_to_reconnect(container_id, ctx);
         }
@@ -134,10 +112,8 @@ impl Agent {
     /// Asks an executor to reconnect. If the address of the agent has changed, this is repeated: the executor ignores
     /// other addresses until it has noticed the exit of the previous agent.
     fn ask_to_reconnect(&mut self, container_id: ContainerId, ctx: &mut Context<Self>) {
-        let is_awaited = self
-            .state
-            .activity(&container_id)
-            .is_some_and(|activity| activity.timeout.is_some());
+        let is_awaited =
+            self.state.activity(&container_id).is_some_and(|activity| activity.timeout.is_some());
         let executor = self.state.executor_in(&container_id);
         let Some(process) = executor.and_then(|executor| executor.process.as_ref()) else {
             return;

@@ -27,10 +27,7 @@ impl Agent {
             Ok(recipient) => recipient,
             Err(error) => return self.fetch_failed(&id, error.to_string(), ctx),
         };
-        let request = FetchSecrets {
-            public_key: recipient.public_key().to_vec(),
-            ..request
-        };
+        let request = FetchSecrets { public_key: recipient.public_key().to_vec(), ..request };
         let asked = ctx.ask_within(&self.options.master.clone(), request, ANSWER);
         ctx.defer(asked, move |agent, answer, ctx| {
             agent.secrets_answered(id, recipient, answer, ctx);
@@ -114,10 +111,7 @@ impl Agent {
 
 /// Writes to the output of a task why it cannot start, as the fetcher does.
 pub(super) fn explain_in_output(sandbox: &Path, who: &str, why: &str) {
-    for (name, text) in [
-        ("stdout", String::new()),
-        ("stderr", format!("{who}: {why}\n")),
-    ] {
+    for (name, text) in [("stdout", String::new()), ("stderr", format!("{who}: {why}\n"))] {
         // No process has used the sandbox yet. `create_new` never follows a link.
         let file = File::create_new(sandbox.join(name));
         // The status of the task has the reason, too.

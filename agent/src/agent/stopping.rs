@@ -39,10 +39,9 @@ impl Stopping {
     /// Returns the reason that is reported for tasks that end with the agent.
     pub(crate) fn explanation(self) -> (Reason, &'static str) {
         match self.leaving {
-            Leaving::ForNow => (
-                Reason::AgentDisconnected,
-                "The agent was stopped, and the task cannot outlive it",
-            ),
+            Leaving::ForNow => {
+                (Reason::AgentDisconnected, "The agent was stopped, and the task cannot outlive it")
+            }
             Leaving::ForGood => (Reason::AgentRemoved, "The agent leaves the cluster"),
             Leaving::Refused => (Reason::AgentRemoved, "The master has refused the agent"),
             Leaving::ForNewId => (Reason::AgentRemoved, "The agent has got a new id"),
@@ -60,11 +59,7 @@ impl Stopping {
     /// Returns the outcome of tasks whose executor has not reported their end.
     pub(crate) fn outcome(self) -> Outcome {
         let (reason, message) = self.explanation();
-        Outcome {
-            state: self.final_state(),
-            reason,
-            message: message.to_owned(),
-        }
+        Outcome { state: self.final_state(), reason, message: message.to_owned() }
     }
 }
 
@@ -145,10 +140,8 @@ impl Agent {
         self.stopping = None;
         self.draining = None;
         self.updates = StatusUpdates::restored(Vec::new());
-        let former = std::mem::replace(
-            &mut self.state,
-            AgentState::new(self.info.resources.clone()),
-        );
+        let former =
+            std::mem::replace(&mut self.state, AgentState::new(self.info.resources.clone()));
         self.state.restore_holdings(former.holdings());
         self.state.offer_devices(&self.options.devices.offered);
         self.registration.attach(self.now_ms());
@@ -157,11 +150,8 @@ impl Agent {
 
     /// Ends remaining executors when the actor stops.
     pub(crate) fn abandon_executors(&mut self, ctx: &mut Context<Self>) {
-        let lasting = if self.leaves_lasting() {
-            self.state.bound_and_lasting().1
-        } else {
-            Vec::new()
-        };
+        let lasting =
+            if self.leaves_lasting() { self.state.bound_and_lasting().1 } else { Vec::new() };
         self.networks.leave(&self.state, &lasting);
         for container_id in self.containers_to_end() {
             let Some(executor) = self.state.executor_in(&container_id) else {
@@ -171,8 +161,7 @@ impl Agent {
             if let Some(process) = &executor.process {
                 ctx.tell(process, Shutdown {});
             }
-            self.launch
-                .destroy(container_id.as_str(), Destroy::After { grace });
+            self.launch.destroy(container_id.as_str(), Destroy::After { grace });
         }
     }
 }

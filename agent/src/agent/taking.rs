@@ -13,11 +13,7 @@ use crate::contract::{check_group, check_task};
 
 impl Agent {
     pub(crate) fn run_task(&mut self, message: RunTask, ctx: &mut Context<Self>) {
-        let RunTask {
-            framework,
-            task,
-            role,
-        } = message;
+        let RunTask { framework, task, role } = message;
         let Some(framework_id) = framework.id.clone() else {
             return tracing::warn!(task = %task.task_id, "ignoring a task of a framework without an id");
         };
@@ -32,13 +28,8 @@ impl Agent {
             return self.refuse_task(&framework, &of, &refusal, ctx);
         }
         let container_id = self.container_id();
-        let admission = self.state.admit(
-            &framework,
-            &framework_id,
-            &task,
-            role.clone(),
-            &container_id,
-        );
+        let admission =
+            self.state.admit(&framework, &framework_id, &task, role.clone(), &container_id);
         match admission {
             Ok(admission) => {
                 self.note_use(&of);
@@ -54,12 +45,7 @@ impl Agent {
     }
 
     pub(crate) fn run_group(&mut self, message: RunGroup, ctx: &mut Context<Self>) {
-        let RunGroup {
-            framework,
-            executor,
-            tasks,
-            role,
-        } = message;
+        let RunGroup { framework, executor, tasks, role } = message;
         let (Some(framework_id), Some(first)) = (framework.id.clone(), tasks.first().cloned())
         else {
             return tracing::warn!(executor = %executor.executor_id, "ignoring a group without tasks or a framework id");
@@ -74,8 +60,7 @@ impl Agent {
             (Some(refusal), _) => Err(refusal),
             (None, Err(refusal)) => Err(refusal),
             (None, Ok(())) => {
-                self.state
-                    .admit_group(&framework, &framework_id, group, &role, &container_id)
+                self.state.admit_group(&framework, &framework_id, group, &role, &container_id)
             }
         };
         match admission {
@@ -158,8 +143,7 @@ impl Agent {
         let able = self.options.containerizer.abilities();
         let checked = check_group(executor, tasks, user_of(framework, first), able);
         checked.map_err(|unmet| RejectReason::Invalid(unmet.to_string()))?;
-        self.networks
-            .check_request(ContainerRequest::of_executor(executor))?;
+        self.networks.check_request(ContainerRequest::of_executor(executor))?;
         let running = self.state.executor(framework_id, &executor.executor_id);
         let has_volume =
             |task: &TaskInfo| task.resources.iter().any(Resource::is_persistent_volume);
@@ -239,12 +223,6 @@ impl Agent {
             | RejectReason::VolumeInUse(_) => (TaskState::Dropped, Reason::ResourcesUnknown),
         };
         let aware = framework.has(FrameworkCapability::PartitionAware);
-        self.own_update(
-            of,
-            state.for_framework(aware),
-            reason,
-            refusal.to_string(),
-            ctx,
-        );
+        self.own_update(of, state.for_framework(aware), reason, refusal.to_string(), ctx);
     }
 }

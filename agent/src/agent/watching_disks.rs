@@ -207,9 +207,7 @@ fn write_error(directory: &Path) -> Option<ErrorKind> {
     if status.flags().contains(FsFlags::ST_RDONLY) {
         return Some(ErrorKind::ReadOnlyFilesystem);
     }
-    let free = status
-        .blocks_available()
-        .saturating_mul(status.fragment_size());
+    let free = status.blocks_available().saturating_mul(status.fragment_size());
     let is_full = free < EXHAUSTED_BYTES || (status.files() > 0 && status.files_available() == 0);
     is_full.then_some(ErrorKind::StorageFull)
 }

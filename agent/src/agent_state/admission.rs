@@ -100,22 +100,13 @@ impl AgentState {
             checked.map_err(invalid)?;
         }
         let user = group_user(framework, &executor, &tasks)?.map(str::to_owned);
-        let executor = ExecutorInfo {
-            framework_id: Some(framework_id.clone()),
-            ..executor
-        };
+        let executor = ExecutorInfo { framework_id: Some(framework_id.clone()), ..executor };
         let needed = self.needed(framework_id, &executor, &tasks)?;
         let devices = self.devices_for(framework_id, &executor, &tasks)?;
         self.used += &needed;
         let record = |task: &TaskInfo| {
             let (framework_id, role) = (framework_id.clone(), role.clone());
-            Task::staging_under(
-                &executor.executor_id,
-                task,
-                framework_id,
-                role,
-                user.clone(),
-            )
+            Task::staging_under(&executor.executor_id, task, framework_id, role, user.clone())
         };
         let records = tasks.iter().map(record).collect();
         let batch = (Batch::Group(tasks), devices);
@@ -199,15 +190,12 @@ impl AgentState {
     ) -> Admission {
         let framework_id = info.framework_id.clone();
         let framework_id = framework_id.expect("checked with the tasks");
-        let entry = self
-            .frameworks
-            .entry(framework_id.clone())
-            .or_insert_with(|| Framework {
-                info: framework.clone(),
-                executors: BTreeMap::new(),
-                ending: false,
-                tasks: HashMap::new(),
-            });
+        let entry = self.frameworks.entry(framework_id.clone()).or_insert_with(|| Framework {
+            info: framework.clone(),
+            executors: BTreeMap::new(),
+            ending: false,
+            tasks: HashMap::new(),
+        });
         entry.info = framework.clone();
         self.changed.insert(Key::Framework(framework_id.clone()));
         let executor_id = info.executor_id.clone();
@@ -303,8 +291,7 @@ pub(crate) fn user_of<'a>(
     command: Option<&'a CommandInfo>,
 ) -> Option<&'a str> {
     let user = command.and_then(|command| command.user.as_deref());
-    user.or(framework.user.as_deref())
-        .filter(|user| !user.is_empty())
+    user.or(framework.user.as_deref()).filter(|user| !user.is_empty())
 }
 
 /// Returns the user that a group runs as. All its tasks must have the same user, because they share
@@ -318,15 +305,13 @@ fn group_user<'a>(
         // Custom executors decide themselves how to use the users of their tasks.
         return Ok(user_of(framework, executor.command.as_ref()));
     }
-    let mut users = tasks
-        .iter()
-        .map(|task| user_of(framework, task.command.as_ref()));
+    let mut users = tasks.iter().map(|task| user_of(framework, task.command.as_ref()));
     let first = users.next().flatten();
     match users.all(|user| user == first) {
         true => Ok(first),
-        false => Err(RejectReason::Invalid(
-            "the tasks of a group must have the same user".to_owned(),
-        )),
+        false => {
+            Err(RejectReason::Invalid("the tasks of a group must have the same user".to_owned()))
+        }
     }
 }
 

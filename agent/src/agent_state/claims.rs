@@ -65,13 +65,10 @@ impl AgentState {
         tasks: &[TaskInfo],
     ) -> Result<Vec<Assigned>, RejectReason> {
         let names = self.devices.resources().into_iter();
-        let names: BTreeSet<ResourceName> = names
-            .filter_map(|name| ResourceName::new(name).ok())
-            .collect();
+        let names: BTreeSet<ResourceName> =
+            names.filter_map(|name| ResourceName::new(name).ok()).collect();
         let executor = executor.map(|resources| (None, resources));
-        let tasks = tasks
-            .iter()
-            .map(|task| (Some(&task.task_id), &task.resources));
+        let tasks = tasks.iter().map(|task| (Some(&task.task_id), &task.resources));
         let mut all: Vec<Assigned> = Vec::new();
         for (task, resources) in executor.into_iter().chain(tasks) {
             for name in &names {
@@ -84,10 +81,9 @@ impl AgentState {
                     Err(RejectReason::Invalid(text))
                 };
                 match taken {
-                    Ok(claims) => all.extend(claims.into_iter().map(|claim| Assigned {
-                        task: task.cloned(),
-                        claim,
-                    })),
+                    Ok(claims) => all.extend(
+                        claims.into_iter().map(|claim| Assigned { task: task.cloned(), claim }),
+                    ),
                     Err(reason) => {
                         self.free_devices(&all);
                         return Err(reason);
@@ -108,9 +104,7 @@ impl AgentState {
 
     /// Makes devices available to other tasks.
     pub(super) fn free_devices(&mut self, released: &[Assigned]) {
-        released
-            .iter()
-            .for_each(|one| self.devices.give_back(&one.claim));
+        released.iter().for_each(|one| self.devices.give_back(&one.claim));
     }
 }
 
@@ -154,10 +148,7 @@ mod tests {
         let command = CommandInfo::shell("true");
         let task = TaskInfo::command(task_id.clone(), agent_id, command, resources);
         let container_id = ContainerId::new(id).unwrap();
-        let framework = FrameworkInfo {
-            checkpoint: true,
-            ..FrameworkInfo::new("f")
-        };
+        let framework = FrameworkInfo { checkpoint: true, ..FrameworkInfo::new("f") };
         agent.admit(&framework, &framework_id, &task, Role::any(), &container_id)?;
         let executor = agent.executor_in(&container_id).unwrap();
         let own = executor.devices_of(Some(&task_id));
@@ -193,12 +184,7 @@ mod tests {
         end(&mut former, "a");
         let mut records = Records::new();
         crate::agent_state::tests::write_down(&mut former, &mut records);
-        let Snapshot {
-            frameworks,
-            executors,
-            tasks,
-            ..
-        } = Snapshot::of(&records);
+        let Snapshot { frameworks, executors, tasks, .. } = Snapshot::of(&records);
         let total = former.total.clone();
         let mut agent = AgentState::restored(total, frameworks, executors, tasks);
         agent.offer_devices(&offered());
@@ -216,9 +202,7 @@ mod tests {
         let name = ResourceName::new("share").unwrap();
         let share = |amount| {
             let mut resources = Resources::new().cpus(1.0);
-            resources
-                .insert(Resource::scalar(name.clone(), amount))
-                .unwrap();
+            resources.insert(Resource::scalar(name.clone(), amount)).unwrap();
             resources
         };
         let half = run_with(&mut agent, "half", share(Scalar::from_thousandths(500)));

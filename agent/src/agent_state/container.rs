@@ -61,11 +61,7 @@ pub(crate) struct Prepared {
 
 impl Container {
     pub(super) fn new(framework_id: FrameworkId, executor: Executor) -> Container {
-        Container {
-            framework_id,
-            executor: Box::new(executor),
-            activity: Activity::default(),
-        }
+        Container { framework_id, executor: Box::new(executor), activity: Activity::default() }
     }
 
     /// Returns the key of the executor's record.

@@ -56,11 +56,7 @@ impl AgentState {
         let Some(executor) = self.executor_mut(&of.framework_id, &executor_id) else {
             return Killing::Unknown;
         };
-        if executor
-            .tasks
-            .get(&of.task_id)
-            .is_none_or(|task| task.state.is_terminal())
-        {
+        if executor.tasks.get(&of.task_id).is_none_or(|task| task.state.is_terminal()) {
             return Killing::Ending;
         }
         if let Some(names) = executor.unqueue(&of.task_id) {
@@ -128,11 +124,7 @@ impl AgentState {
     pub(crate) fn ended(&mut self, container_id: &ContainerId) -> Option<Ended> {
         let container = self.containers.remove(container_id)?;
         self.changed.insert(container.key());
-        let Container {
-            framework_id,
-            mut executor,
-            activity,
-        } = container;
+        let Container { framework_id, mut executor, activity } = container;
         executor.life.step(Input::Exited);
         executor.queued.clear();
         executor.held.clear();

@@ -110,11 +110,8 @@ impl Executor {
     pub(crate) fn volumes(&self) -> Resources {
         let tasks = self.tasks.values();
         let tasks = tasks.filter(|_| self.info.kind == ExecutorKind::Command);
-        let all = tasks
-            .map(|task| &task.resources)
-            .chain([&self.info.resources]);
-        all.sum::<Resources>()
-            .filter(Resource::is_persistent_volume)
+        let all = tasks.map(|task| &task.resources).chain([&self.info.resources]);
+        all.sum::<Resources>().filter(Resource::is_persistent_volume)
     }
 
     /// Returns whether a process in its container may use a volume. Processes can outlive their task.
@@ -127,12 +124,7 @@ impl Executor {
 
     /// Returns the role of its resources, which is that of its tasks.
     pub(crate) fn role(&self) -> Role {
-        let first = self
-            .tasks
-            .values()
-            .map(Box::as_ref)
-            .chain(&self.ended)
-            .next();
+        let first = self.tasks.values().map(Box::as_ref).chain(&self.ended).next();
         first.map(|task| task.role.clone()).unwrap_or_default()
     }
 
@@ -183,10 +175,7 @@ impl From<Executor> for Completed {
 
 /// Tasks that are launched together.
 #[derive(Debug, Clone, PartialEq)]
-#[allow(
-    clippy::large_enum_variant,
-    reason = "most batches are single tasks and short-lived"
-)]
+#[allow(clippy::large_enum_variant, reason = "most batches are single tasks and short-lived")]
 pub(crate) enum Batch {
     /// A single task.
     Task(TaskInfo),

@@ -67,9 +67,7 @@ impl AgentState {
         let queued = container.executor.queued.iter();
         let tasks = queued.filter(|(number, _)| *number == batch);
         let tasks = tasks.flat_map(|(_, batch)| batch.tasks());
-        tasks
-            .map(|task| TaskOf::new(&container.framework_id, &task.task_id))
-            .collect()
+        tasks.map(|task| TaskOf::new(&container.framework_id, &task.task_id)).collect()
     }
 
     /// Returns all tasks that wait for files or images.

@@ -186,21 +186,13 @@ mod tests {
     #[test]
     fn used_resources_cannot_be_converted() {
         let mut state = AgentState::new("cpus:4".parse().unwrap());
-        let reserve = |cpus: &str| Operation::Reserve {
-            resources: reserved(cpus),
-        };
+        let reserve = |cpus: &str| Operation::Reserve { resources: reserved(cpus) };
         assert_eq!(state.convert(&reserve("cpus:1"), None, 5), Ok(()));
-        assert_eq!(
-            *state.total(),
-            "cpus:3".parse::<Resources>().unwrap() + reserved("cpus:1")
-        );
+        assert_eq!(*state.total(), "cpus:3".parse::<Resources>().unwrap() + reserved("cpus:1"));
         assert!(state.take_changed().contains(&Key::Agent));
         state.used = reserved("cpus:1") + "cpus:2".parse::<Resources>().unwrap();
         let refused = state.convert(&reserve("cpus:2"), None, 6).unwrap_err();
-        assert_eq!(
-            refused.to_string(),
-            "the agent has only cpus:1 free, not cpus:2"
-        );
+        assert_eq!(refused.to_string(), "the agent has only cpus:1 free, not cpus:2");
         let resources = reserved("cpus:1");
         let release = state.convert(&Operation::Unreserve { resources }, None, 6);
         assert!(release.is_err(), "a task uses them");
@@ -219,15 +211,10 @@ mod tests {
         state.restore_holdings(&Holding::all(&total));
         let files = VolumeFiles::Present(Some(7 << 20));
         assert!(state.volumes_examined(&[(volume.clone(), files)]));
-        let resize = |mib| Operation::Resize {
-            volume: volume.clone(),
-            size: Scalar::from_units(mib),
-        };
+        let resize =
+            |mib| Operation::Resize { volume: volume.clone(), size: Scalar::from_units(mib) };
         let small = state.convert(&resize(6), None, 1).unwrap_err().to_string();
-        assert!(
-            small.starts_with("the files of the volume 'data' have 7 MiB"),
-            "{small}"
-        );
+        assert!(small.starts_with("the files of the volume 'data' have 7 MiB"), "{small}");
         assert_eq!(state.convert(&resize(15), None, 1), Ok(()));
         let holding = state.holdings().iter().find(|it| it.volume().is_some());
         assert_eq!(holding.unwrap().files, files, "it is the same volume");

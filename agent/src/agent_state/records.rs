@@ -49,9 +49,7 @@ impl AgentState {
 
     /// Returns the sandboxes of all executors that are still running or have pending updates.
     pub(crate) fn sandboxes(&self) -> Vec<PathBuf> {
-        let made = self
-            .executors()
-            .filter(|executor| !executor.sandbox.as_os_str().is_empty());
+        let made = self.executors().filter(|executor| !executor.sandbox.as_os_str().is_empty());
         made.map(|executor| executor.sandbox.clone()).collect()
     }
 
@@ -108,18 +106,9 @@ impl AgentState {
         tasks: Vec<TaskRecord>,
     ) -> AgentState {
         let mut state = AgentState::new(total);
-        for FrameworkRecord {
-            framework_id,
-            info,
-            ending,
-        } in frameworks
-        {
-            let framework = Framework {
-                info,
-                executors: BTreeMap::new(),
-                ending,
-                tasks: HashMap::new(),
-            };
+        for FrameworkRecord { framework_id, info, ending } in frameworks {
+            let framework =
+                Framework { info, executors: BTreeMap::new(), ending, tasks: HashMap::new() };
             state.frameworks.insert(framework_id, framework);
         }
         for record in executors {
@@ -141,9 +130,7 @@ impl AgentState {
                 if waiting.iter().any(|waiting| waiting.held) {
                     executor.held.insert(number);
                 }
-                executor
-                    .queued
-                    .extend(batch(waiting).map(|batch| (number, batch)));
+                executor.queued.extend(batch(waiting).map(|batch| (number, batch)));
             }
         }
         state.changed.clear();
@@ -211,9 +198,7 @@ impl AgentState {
     }
 
     fn restore_task(&mut self, record: &TaskRecord) {
-        let TaskRecord {
-            executor_id, task, ..
-        } = record;
+        let TaskRecord { executor_id, task, .. } = record;
         let Some(framework) = self.frameworks.get_mut(&task.framework_id) else {
             return;
         };
@@ -239,10 +224,7 @@ impl Executor {
     fn waiting(&self, of: &TaskOf) -> Option<Waiting> {
         let mut queued = self.queued.iter().rev();
         let (number, batch) = queued.find(|(_, batch)| batch.has(&of.task_id))?;
-        let at = batch
-            .tasks()
-            .iter()
-            .position(|task| task.task_id == of.task_id)?;
+        let at = batch.tasks().iter().position(|task| task.task_id == of.task_id)?;
         let grouped = matches!(batch, Batch::Group(_));
         Some(Waiting {
             batch: *number,

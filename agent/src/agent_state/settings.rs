@@ -24,10 +24,7 @@ impl ContainerSettings {
             ExecutorKind::Command => None, // added with its task
             ExecutorKind::Default | ExecutorKind::Custom => ContainerRequest::of_executor(info),
         };
-        ContainerSettings {
-            own: own.map(Box::new),
-            tasks: BTreeMap::new(),
-        }
+        ContainerSettings { own: own.map(Box::new), tasks: BTreeMap::new() }
     }
 
     /// Adds the settings of a task. Executors of frameworks decode those of their tasks themselves.

@@ -19,11 +19,7 @@ fn task_info(id: u8, own_executor: bool) -> TaskInfo {
         resources: Resources::new().cpus(0.5),
         ..ExecutorInfo::custom(ExecutorId::new("e").unwrap(), command)
     };
-    TaskInfo {
-        command: None,
-        executor: Some(executor),
-        ..info
-    }
+    TaskInfo { command: None, executor: Some(executor), ..info }
 }
 
 fn framework_id(number: u8) -> FrameworkId {
@@ -33,44 +29,19 @@ fn framework_id(number: u8) -> FrameworkId {
 /// An event that changes the state of an agent.
 #[derive(Debug, Clone)]
 pub(crate) enum Event {
-    Run {
-        framework: u8,
-        task: u8,
-        own_executor: bool,
-    },
-    Register {
-        pick: usize,
-    },
-    Status {
-        framework: u8,
-        task: u8,
-        state: TaskState,
-    },
-    Kill {
-        framework: u8,
-        task: u8,
-    },
-    Acknowledge {
-        framework: u8,
-        task: u8,
-    },
-    EndFramework {
-        framework: u8,
-    },
-    ContainerEnded {
-        pick: usize,
-    },
+    Run { framework: u8, task: u8, own_executor: bool },
+    Register { pick: usize },
+    Status { framework: u8, task: u8, state: TaskState },
+    Kill { framework: u8, task: u8 },
+    Acknowledge { framework: u8, task: u8 },
+    EndFramework { framework: u8 },
+    ContainerEnded { pick: usize },
 }
 
 pub(crate) fn event() -> impl Strategy<Value = Event> {
     let (framework, task) = (0..2u8, 0..6u8);
     let of = (framework.clone(), task);
-    let states = [
-        TaskState::Running,
-        TaskState::Killing,
-        TaskState::Finished,
-        TaskState::Failed,
-    ];
+    let states = [TaskState::Running, TaskState::Killing, TaskState::Finished, TaskState::Failed];
     prop_oneof![
         6 => (of.clone(), any::<bool>()).prop_map(|((framework, task), own_executor)| {
             Event::Run { framework, task, own_executor }
@@ -93,11 +64,7 @@ fn of(framework: u8, task: u8) -> TaskOf {
 pub(crate) fn apply(agent: &mut AgentState, number: usize, event: Event) {
     let status = |of: &TaskOf, state| TaskStatus::new(of.task_id.clone(), state, Source::Agent, 1);
     match event {
-        Event::Run {
-            framework,
-            task,
-            own_executor,
-        } => {
+        Event::Run { framework, task, own_executor } => {
             let container_id = ContainerId::new(format!("c{number}")).unwrap();
             let (info, id) = (FrameworkInfo::new("f"), framework_id(framework));
             let task = task_info(task, own_executor);
@@ -115,11 +82,7 @@ pub(crate) fn apply(agent: &mut AgentState, number: usize, event: Event) {
             let process = "executor@127.0.0.1:1".parse().unwrap();
             let _ = agent.register(&framework_id, &executor_id, container_id, process);
         }
-        Event::Status {
-            framework,
-            task,
-            state,
-        } => {
+        Event::Status { framework, task, state } => {
             let of = of(framework, task);
             agent.record(&of, &status(&of, state));
         }
@@ -156,9 +119,7 @@ pub(crate) fn apply(agent: &mut AgentState, number: usize, event: Event) {
 /// Sums up the used resources independently.
 fn count(agent: &AgentState) -> Resources {
     let executors = agent.executors();
-    let living = executors
-        .clone()
-        .filter(|executor| executor.phase() != Phase::Gone);
+    let living = executors.clone().filter(|executor| executor.phase() != Phase::Gone);
     let tasks = executors.flat_map(|executor| executor.tasks.values());
     let tasks = tasks.filter(|task| !task.state.is_terminal());
     let executors: Resources = living.map(|executor| &executor.info.resources).sum();
@@ -170,19 +131,13 @@ pub(crate) fn check(agent: &AgentState) {
     assert!(agent.total.contains(&agent.used));
     let mut containers = 0;
     for (framework_id, framework) in &agent.frameworks {
-        assert!(
-            !framework.executors.is_empty(),
-            "a framework without executors is forgotten"
-        );
+        assert!(!framework.executors.is_empty(), "a framework without executors is forgotten");
         for (executor_id, slot) in &framework.executors {
             let executor = agent.in_slot(slot).unwrap();
             assert_eq!(executor.info.executor_id, *executor_id);
             let gone = executor.phase() == Phase::Gone;
             assert_eq!(gone, matches!(slot, ExecutorSlot::Exited(_)));
-            assert!(
-                !gone || !executor.tasks.is_empty(),
-                "an executor with nothing left to say"
-            );
+            assert!(!gone || !executor.tasks.is_empty(), "an executor with nothing left to say");
             containers += usize::from(!gone);
             let container = agent.containers.get(&executor.container_id);
             let whose = container.map(|container| &container.framework_id);
@@ -191,13 +146,7 @@ pub(crate) fn check(agent: &AgentState) {
                 assert_eq!(framework.tasks.get(task_id), Some(executor_id));
             }
             let known = |task: &TaskInfo| executor.tasks.contains_key(&task.task_id);
-            assert!(
-                executor
-                    .queued
-                    .iter()
-                    .flat_map(|(_, batch)| batch.tasks())
-                    .all(known)
-            );
+            assert!(executor.queued.iter().flat_map(|(_, batch)| batch.tasks()).all(known));
         }
         let executors = agent.executors_of(framework);
         let tasks: usize = executors.map(|executor| executor.tasks.len()).sum();

@@ -76,11 +76,7 @@ impl FileStore {
     }
 
     pub(super) fn commit(&self, changes: Vec<Change>, number: u64, done: UnboundedSender<u64>) {
-        let commit = Commit {
-            changes,
-            number,
-            done,
-        };
+        let commit = Commit { changes, number, done };
         if let Some(commits) = &self.commits {
             let _ = commits.send(commit); // the writer runs as long as the store
         }
@@ -171,9 +167,7 @@ fn open_whole(path: &Path) -> Result<Database, redb::Error> {
     // Opening the database does not verify checksums.
     match database.check_integrity()? {
         true => Ok(database),
-        false => Err(redb::Error::Corrupted(
-            "a part of the file is missing".to_owned(),
-        )),
+        false => Err(redb::Error::Corrupted("a part of the file is missing".to_owned())),
     }
 }
 
@@ -214,10 +208,7 @@ fn guarded<T>(path: &Path, read: impl FnOnce() -> Result<T, redb::Error>) -> Res
             Err(StoreError::Io(path, error))
         }
         Ok(Err(error)) => Err(StoreError::Damaged(path, error.into())),
-        Err(_) => Err(StoreError::Damaged(
-            path,
-            "its pages are inconsistent".into(),
-        )),
+        Err(_) => Err(StoreError::Damaged(path, "its pages are inconsistent".into())),
     }
 }
 
@@ -301,11 +292,7 @@ mod tests {
         let store = FileStore::open(&path).unwrap();
         for number in 0..200 {
             let record = "x".repeat(1_000);
-            store.commit(
-                vec![change(&number.to_string(), &record)],
-                number,
-                done.clone(),
-            );
+            store.commit(vec![change(&number.to_string(), &record)], number, done.clone());
         }
         drop(store);
         let whole = std::fs::read(&path).unwrap();
@@ -326,11 +313,7 @@ mod tests {
             // Damage in unused parts of the file is not detected, but every record that can be read
             // is correct.
             if let Ok(records) = FileStore::open(&path).and_then(|store| store.load()) {
-                assert!(
-                    records
-                        .values()
-                        .all(|record| record.iter().all(|byte| *byte == b'x'))
-                );
+                assert!(records.values().all(|record| record.iter().all(|byte| *byte == b'x')));
             }
         }
     }

@@ -81,10 +81,7 @@ impl Store {
     /// Another agent uses the store, it is damaged, or it cannot be written.
     pub fn open(work_dir: &Path) -> Result<Store, StoreError> {
         let store = FileStore::open(&work_dir.join(FILE))?;
-        Ok(Store {
-            inner: Inner::File(Arc::new(store)),
-            anew: false,
-        })
+        Ok(Store { inner: Inner::File(Arc::new(store)), anew: false })
     }
 
     /// Opens or creates the store in a work directory. A damaged store is renamed and replaced.
@@ -101,10 +98,7 @@ impl Store {
                 );
                 std::fs::rename(&path, aside).map_err(|error| StoreError::Io(path, error))?;
                 let store = Store::open(work_dir)?;
-                Ok(Store {
-                    anew: true,
-                    ..store
-                })
+                Ok(Store { anew: true, ..store })
             }
             opened => opened,
         }
@@ -126,20 +120,14 @@ impl Store {
     /// Creates a store in memory, for simulations and for agents without checkpoints.
     #[must_use]
     pub fn memory() -> Store {
-        Store {
-            inner: Inner::Memory(Arc::default()),
-            anew: false,
-        }
+        Store { inner: Inner::Memory(Arc::default()), anew: false }
     }
 
     /// Creates a store in memory for simulations, whose changes are on disk after this time. A crash before that loses them.
     /// Can only be used within a `LocalSet`.
     #[must_use]
     pub fn slow(delay: Duration) -> Store {
-        Store {
-            inner: Inner::Slow(Arc::new(SlowStore::new(delay))),
-            anew: false,
-        }
+        Store { inner: Inner::Slow(Arc::new(SlowStore::new(delay))), anew: false }
     }
 
     /// Returns a copy in memory, like that on a copied disk.
@@ -148,10 +136,7 @@ impl Store {
     /// The store cannot be read.
     pub fn copied(&self) -> Result<Store, StoreError> {
         let records = Arc::new(Mutex::new(self.load()?));
-        Ok(Store {
-            inner: Inner::Memory(records),
-            anew: false,
-        })
+        Ok(Store { inner: Inner::Memory(records), anew: false })
     }
 
     /// Reads all records. Blocks on disk I/O.
@@ -166,9 +151,7 @@ impl Store {
     /// Deletes all records except for reservations and volumes, and waits until that is on disk.
     pub(crate) fn clear(&self) -> Result<(), StoreError> {
         let records = self.load()?;
-        let kept = Snapshot::of(&records)
-            .agent
-            .and_then(AgentRecord::for_new_id);
+        let kept = Snapshot::of(&records).agent.and_then(AgentRecord::for_new_id);
         let mut changes: Vec<Change> = records.into_keys().map(|key| (key, None)).collect();
         changes.extend(kept.map(|agent| (Key::Agent.stored(), Some(encode(&agent)))));
         let (done, mut said) = tokio::sync::mpsc::unbounded_channel();

@@ -82,22 +82,14 @@ impl AgentRecord {
     pub(crate) fn home(&self) -> Home {
         let of_earlier_version = || Home {
             address: self.address,
-            machine: MachineIds {
-                boot: self.boot_id.clone(),
-                ..MachineIds::default()
-            },
+            machine: MachineIds { boot: self.boot_id.clone(), ..MachineIds::default() },
         };
-        self.registered_at
-            .clone()
-            .unwrap_or_else(of_earlier_version)
+        self.registered_at.clone().unwrap_or_else(of_earlier_version)
     }
 
     /// Returns the record for an agent with a new id, which keeps only the reservations and volumes. `None`: there are none.
     pub(crate) fn for_new_id(self) -> Option<AgentRecord> {
-        let info = AgentInfo {
-            id: None,
-            ..self.info
-        };
+        let info = AgentInfo { id: None, ..self.info };
         (!self.holdings.is_empty()).then_some(AgentRecord {
             info,
             draining: None,
@@ -216,14 +208,8 @@ impl Snapshot {
             let executor_id = record.info.executor_id.clone();
             Key::Executor(record.framework_id.clone(), executor_id)
         });
-        let tasks = self
-            .tasks
-            .iter()
-            .map(|record| Key::Task(TaskOf::from(&record.task)));
-        let streams = self
-            .streams
-            .iter()
-            .map(|record| Key::Stream(record.of.clone()));
+        let tasks = self.tasks.iter().map(|record| Key::Task(TaskOf::from(&record.task)));
+        let streams = self.streams.iter().map(|record| Key::Stream(record.of.clone()));
         let keys = agent.chain(frameworks).chain(executors);
         keys.chain(tasks).chain(streams).collect()
     }

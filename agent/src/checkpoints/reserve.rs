@@ -89,10 +89,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let store = directory.path().join("store");
         let open = || match store.with_extension("reserve").exists() {
-            true => Err(StoreError::Io(
-                store.clone(),
-                io::ErrorKind::StorageFull.into(),
-            )),
+            true => Err(StoreError::Io(store.clone(), io::ErrorKind::StorageFull.into())),
             false => Ok(()),
         };
         drop(Reserve::beside(&store));

@@ -22,11 +22,7 @@ pub(super) struct SlowStore {
 
 impl SlowStore {
     pub(super) fn new(delay: Duration) -> SlowStore {
-        SlowStore {
-            delay,
-            records: Mutex::default(),
-            pending: Mutex::default(),
-        }
+        SlowStore { delay, records: Mutex::default(), pending: Mutex::default() }
     }
 
     /// Returns the records for a new agent. Changes that did not reach the disk are lost.

@@ -68,37 +68,18 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, content).unwrap();
         };
-        for name in [
-            "agent/registry",
-            "jobs/state",
-            "m/registry",
-            "shop-services",
-        ] {
+        for name in ["agent/registry", "jobs/state", "m/registry", "shop-services"] {
             write(name, DATABASE);
         }
-        for name in [
-            "n/log/superblock",
-            "n/log/LOCK",
-            "web/log/today",
-            "web/state",
-            "notes",
-        ] {
+        for name in ["n/log/superblock", "n/log/LOCK", "web/log/today", "web/state", "notes"] {
             write(name, b"something else");
         }
         let found = || -> Vec<String> {
             let all = find(&place.path().join("agent"));
-            let own = all
-                .iter()
-                .filter_map(|it| it.strip_prefix(place.path()).ok());
+            let own = all.iter().filter_map(|it| it.strip_prefix(place.path()).ok());
             own.map(|it| it.display().to_string()).collect()
         };
-        let all = [
-            "agent/registry",
-            "jobs/state",
-            "m/registry",
-            "n/log",
-            "shop-services",
-        ];
+        let all = ["agent/registry", "jobs/state", "m/registry", "n/log", "shop-services"];
         assert_eq!(found(), all);
         fs::set_permissions(place.path(), fs::Permissions::from_mode(0o1777)).unwrap();
         assert_eq!(found(), ["agent/registry"]);

@@ -20,17 +20,9 @@ impl Cores {
     pub(super) fn detect() -> Cores {
         let read = |path: &Path| fs::read_to_string(path).unwrap_or_default();
         let system = Path::new("/sys/devices/system");
-        let entries = fs::read_dir(system.join("node"))
-            .into_iter()
-            .flatten()
-            .flatten();
+        let entries = fs::read_dir(system.join("node")).into_iter().flatten().flatten();
         let nodes = entries.filter_map(|entry| {
-            let number = entry
-                .file_name()
-                .to_str()?
-                .strip_prefix("node")?
-                .parse()
-                .ok()?;
+            let number = entry.file_name().to_str()?.strip_prefix("node")?.parse().ok()?;
             let cpus = numbers(&read(&entry.path().join("cpulist")));
             (!cpus.is_empty()).then_some((number, cpus))
         });
@@ -71,25 +63,16 @@ impl Cores {
         let (_, cpus) =
             best.unwrap_or_else(|| least(self.nodes.values().flatten().copied().collect()));
         let near = |(_, of): &(&u32, &Vec<u32>)| of.iter().any(|cpu| cpus.contains(cpu));
-        let mems: Vec<u32> = self
-            .nodes
-            .iter()
-            .filter(near)
-            .map(|(node, _)| *node)
-            .collect();
+        let mems: Vec<u32> = self.nodes.iter().filter(near).map(|(node, _)| *node).collect();
         let share = thousandths / cpus.len().max(1) as u64;
-        let cpuset = Cpuset {
-            cpus: list(&cpus),
-            mems: list(&mems),
-        };
+        let cpuset = Cpuset { cpus: list(&cpus), mems: list(&mems) };
         self.taken.insert(container_id.to_owned(), (cpus, share));
         cpuset
     }
 
     /// Restores the assignment of a running container.
     pub(super) fn remember(&mut self, container_id: &str, cpus: &str) {
-        self.taken
-            .insert(container_id.to_owned(), (numbers(cpus), 1000));
+        self.taken.insert(container_id.to_owned(), (numbers(cpus), 1000));
     }
 
     pub(super) fn give_back(&mut self, container_id: &str) {

@@ -111,9 +111,6 @@ mod tests {
         assert_eq!(demand.mem_mib_limit, Some(Scalar::from_units(632)));
         let endless = ResourceLimits::new().with(name, Scalar::MAX);
         let demand = Demand::of(&executor, [(&task, &plain), (&task, &endless)]);
-        assert_eq!(
-            (demand.mem_mib_max, demand.mem_mib),
-            (None, expected.mem_mib)
-        );
+        assert_eq!((demand.mem_mib_max, demand.mem_mib), (None, expected.mem_mib));
     }
 }

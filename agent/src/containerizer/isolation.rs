@@ -119,11 +119,7 @@ impl FromStr for Isolation {
 
     fn from_str(text: &str) -> Result<Isolation, UnknownIsolator> {
         let (mut all, mut all_groups) = (BTreeSet::new(), false);
-        for word in text
-            .split(',')
-            .map(str::trim)
-            .filter(|word| !word.is_empty())
-        {
+        for word in text.split(',').map(str::trim).filter(|word| !word.is_empty()) {
             if word == ALL_GROUPS {
                 let groups = WORDS.iter().filter(|(word, _)| is_group(word));
                 all.extend(groups.filter_map(|(_, isolator)| *isolator));
@@ -139,10 +135,7 @@ impl FromStr for Isolation {
         if all.contains(&Isolator::ProcessIds) || all.contains(&Isolator::Ipc) {
             all.insert(Isolator::Mounts);
         }
-        Ok(Isolation {
-            isolators: all,
-            all_groups,
-        })
+        Ok(Isolation { isolators: all, all_groups })
     }
 }
 
@@ -154,12 +147,8 @@ impl fmt::Display for Isolation {
             Some(*word)
         });
         let words = words.filter(|word| !(self.all_groups && is_group(word)));
-        let all: Vec<&str> = self
-            .all_groups
-            .then_some(ALL_GROUPS)
-            .into_iter()
-            .chain(words)
-            .collect();
+        let all: Vec<&str> =
+            self.all_groups.then_some(ALL_GROUPS).into_iter().chain(words).collect();
         f.write_str(&all.join(","))
     }
 }
@@ -182,9 +171,7 @@ mod tests {
 
     #[test]
     fn unknown_isolator_error_lists_the_known_ones() {
-        let error = "cgroups/mem,network/ports"
-            .parse::<Isolation>()
-            .unwrap_err();
+        let error = "cgroups/mem,network/ports".parse::<Isolation>().unwrap_err();
         let text = error.to_string();
         assert!(text.contains("network/ports") && text.contains("namespaces/net"));
     }

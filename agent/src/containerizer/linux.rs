@@ -229,10 +229,7 @@ impl Linux {
     /// `None`: the container has exited.
     fn guarantee(&self, container_id: &str, memory: Option<u64>) {
         let Some(group) = &self.group else { return };
-        let mut all = self
-            .guaranteed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.guaranteed.lock().unwrap_or_else(PoisonError::into_inner);
         let before = match memory {
             Some(bytes) => all.insert(container_id.to_owned(), bytes),
             None => all.remove(container_id),
@@ -240,15 +237,10 @@ impl Linux {
         if before == memory {
             return;
         }
-        let sum = all
-            .values()
-            .fold(0, |sum: u64, one| sum.saturating_add(*one));
+        let sum = all.values().fold(0, |sum: u64, one| sum.saturating_add(*one));
         let above = self.options.cgroups_root.components().count();
         if let Err(error) = group.guarantee(sum, above) {
-            tracing::debug!(
-                error,
-                "could not guarantee the requested memory of containers"
-            );
+            tracing::debug!(error, "could not guarantee the requested memory of containers");
         }
     }
 
@@ -299,11 +291,7 @@ impl Linux {
             program_is_first: false,
             changes: request.changes,
             sandbox: asked.sandbox.to_owned(),
-            hidden: [
-                self.options.hidden.clone(),
-                cluster_state::find(&self.work_dir),
-            ]
-            .concat(),
+            hidden: [self.options.hidden.clone(), cluster_state::find(&self.work_dir)].concat(),
             volumes: [asked.volumes.clone(), volumes].concat(),
             user: asked.user.map(str::to_owned),
             privileges,
@@ -322,10 +310,7 @@ impl Linux {
         let has_names = asked.hosts.is_some();
         Container {
             cgroup: (requirement == Requirement::Limits).then(cgroup).flatten(),
-            namespaces: Namespaces {
-                mount: has_names,
-                ..Namespaces::default()
-            },
+            namespaces: Namespaces { mount: has_names, ..Namespaces::default() },
             user_namespace: self.user_namespace.filter(|_| has_names),
             sandbox: asked.sandbox.to_owned(),
             user: asked.user.map(str::to_owned),
@@ -371,14 +356,11 @@ impl Linux {
         let bounding = request.bounding_capabilities;
         if !self.has(Isolator::Capabilities) {
             return match effective.or(bounding) {
-                Some(_) => Err(
-                    "capabilities require an agent with --isolation=linux/capabilities".to_owned(),
-                ),
-                None => Ok(Privileges {
-                    no_new,
-                    fewer_calls,
-                    ..Privileges::default()
-                }),
+                Some(_) => {
+                    Err("capabilities require an agent with --isolation=linux/capabilities"
+                        .to_owned())
+                }
+                None => Ok(Privileges { no_new, fewer_calls, ..Privileges::default() }),
             };
         }
         let usual = match self.has(Isolator::Devices) {
@@ -392,28 +374,18 @@ impl Linux {
             (None, Some(effective)) if self.options.bounding_capabilities.is_none() => effective,
             (None, _) => most,
         };
-        let allowed = self
-            .options
-            .bounding_capabilities
-            .is_none_or(|most| most.contains(bounding));
+        let allowed = self.options.bounding_capabilities.is_none_or(|most| most.contains(bounding));
         if !allowed || effective.is_some_and(|effective| !bounding.contains(effective)) {
             return Err("the requested capabilities are not allowed on this agent".to_owned());
         }
-        Ok(Privileges {
-            bounding: Some(bounding),
-            effective,
-            no_new,
-            fewer_calls,
-        })
+        Ok(Privileges { bounding: Some(bounding), effective, no_new, fewer_calls })
     }
 }
 
 /// Returns the I/O weight, which is proportional to the processors and limited to what the kernel
 /// accepts. One processor has the kernel's default weight.
 fn io_weight(cpus: Scalar) -> u16 {
-    u16::try_from(cpus.thousandths() / 10)
-        .unwrap_or(u16::MAX)
-        .clamp(10, 1000)
+    u16::try_from(cpus.thousandths() / 10).unwrap_or(u16::MAX).clamp(10, 1000)
 }
 
 impl Containerizer for Linux {
@@ -513,11 +485,11 @@ impl Containerizer for Linux {
         let cgroup = group.child(container_id, limits);
         if self.options.on_request && !cgroup.exists() {
             return match demand.is_limited() {
-                true => Err(
-                    "the first task of its executor had no limits: set them for all tasks \
+                true => {
+                    Err("the first task of its executor had no limits: set them for all tasks \
                              of the executor"
-                        .to_owned(),
-                ),
+                        .to_owned())
+                }
                 false => Ok(()),
             };
         }
@@ -534,9 +506,7 @@ impl Containerizer for Linux {
             return Ok(());
         };
         let assigned = policy.assigned.iter();
-        let assigned: Vec<Rule> = assigned
-            .map(|number| Rule::of(*number, Access::ALL))
-            .collect();
+        let assigned: Vec<Rule> = assigned.map(|number| Rule::of(*number, Access::ALL)).collect();
         let group = group.child(container_id, Limits::default());
         group.allow_devices(&policy.rules(allowed), &assigned)
     }
@@ -553,10 +523,7 @@ impl Containerizer for Linux {
     fn usage(&self, container_id: &str) -> Option<Usage> {
         let cgroup = self.cgroup(container_id, &Demand::default(), &[]);
         let cgroup = cgroup.filter(Cgroup::exists)?;
-        Some(Usage {
-            shortage: self.shortage(container_id, &cgroup),
-            ..cgroup.usage()
-        })
+        Some(Usage { shortage: self.shortage(container_id, &cgroup), ..cgroup.usage() })
     }
 
     fn inside(&self, asked: &ContainerSpec<'_>) -> Option<ProcessPlacement> {
@@ -583,10 +550,7 @@ impl Containerizer for Linux {
                 process_inside(family.chain(members), container.namespaces)?
             }
         };
-        Some(ProcessPlacement::Inside(Box::new(Inside {
-            pid,
-            container,
-        })))
+        Some(ProcessPlacement::Inside(Box::new(Inside { pid, container })))
     }
 
     fn clean(&self, container_id: &str) -> io::Result<()> {

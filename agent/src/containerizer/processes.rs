@@ -83,10 +83,7 @@ mod tests {
         let sleep = children(shell.id())[0];
         assert!(position(shell.id()).unwrap() < position(sleep).unwrap());
         assert!(!descendants(me, 1).contains(&sleep));
-        let all = Namespaces {
-            pid: true,
-            ..Namespaces::default()
-        };
+        let all = Namespaces { pid: true, ..Namespaces::default() };
         assert_eq!(process_inside(found, all), None);
         assert!(!is_first(me));
         let group = nix::unistd::Pid::from_raw(shell.id() as i32);
@@ -113,10 +110,7 @@ mod tests {
             }
             std::thread::yield_now();
         };
-        let namespaces = Namespaces {
-            pid: true,
-            ..Namespaces::default()
-        };
+        let namespaces = Namespaces { pid: true, ..Namespaces::default() };
         let last_first = processes.iter().rev().copied();
         assert_eq!(process_inside(last_first, namespaces), Some(processes[0]));
         container.kill().unwrap();

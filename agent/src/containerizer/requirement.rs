@@ -63,10 +63,7 @@ mod tests {
     #[test]
     fn only_tasks_that_request_a_feature_are_isolated() {
         let none = ResourceLimits::new();
-        let plain = || ContainerRequest {
-            shares_processes: true,
-            ..ContainerRequest::default()
-        };
+        let plain = || ContainerRequest { shares_processes: true, ..ContainerRequest::default() };
         assert_eq!(of(&[], &none), Requirement::Nothing);
         assert_eq!(of(&[plain()], &none), Requirement::Nothing);
         let (mut image, mut secret, mut memory) = (plain(), plain(), plain());
@@ -83,10 +80,7 @@ mod tests {
     fn explicit_limits_require_control_groups() {
         let limits = ResourceLimits::new().with(ResourceName::MEM, Scalar::from_units(100));
         assert_eq!(of(&[], &limits), Requirement::Limits);
-        let own = ContainerRequest {
-            has_own_cgroup: true,
-            ..ContainerRequest::default()
-        };
+        let own = ContainerRequest { has_own_cgroup: true, ..ContainerRequest::default() };
         assert_eq!(of(&[own], &ResourceLimits::new()), Requirement::Limits);
     }
 }

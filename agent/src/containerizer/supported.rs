@@ -71,11 +71,7 @@ pub(super) fn controllers(
     }
     if options.on_request {
         let writable = |root| access(root, AccessFlags::W_OK).is_ok();
-        wanted.retain(|one| {
-            hierarchies
-                .get(*one)
-                .is_some_and(|(_, root)| writable(root))
-        });
+        wanted.retain(|one| hierarchies.get(*one).is_some_and(|(_, root)| writable(root)));
     }
     let mut all = wanted.iter().copied();
     match all.find(|one| hierarchies.get(*one).is_none()) {
@@ -88,12 +84,8 @@ pub(super) fn controllers(
 /// `None`: the agent runs as root.
 pub(super) fn supported() -> Result<Option<UserNamespace>, Unavailable> {
     match geteuid().is_root() {
-        true => containers::try_namespaces()
-            .map(|()| None)
-            .map_err(Unavailable::Namespaces),
-        false => UserNamespace::detect()
-            .map(Some)
-            .map_err(Unavailable::UserNamespace),
+        true => containers::try_namespaces().map(|()| None).map_err(Unavailable::Namespaces),
+        false => UserNamespace::detect().map(Some).map_err(Unavailable::UserNamespace),
     }
 }
 
@@ -101,10 +93,7 @@ pub(super) fn supported() -> Result<Option<UserNamespace>, Unavailable> {
 pub(super) fn allowed_files(allowed: &[(PathBuf, Access)]) -> Result<Vec<Node>, Unavailable> {
     let nodes = allowed.iter();
     let nodes = nodes.map(|(path, access)| Node::of_machine(path.clone(), *access));
-    let edits = Edits {
-        nodes: nodes.collect(),
-        ..Edits::default()
-    };
+    let edits = Edits { nodes: nodes.collect(), ..Edits::default() };
     let resolved = edits.resolve().map_err(Unavailable::AllowedDevice)?;
     Ok(resolved.nodes)
 }

@@ -16,16 +16,10 @@ pub(super) fn volumes(requested: &[Volume], sandbox: &Path) -> Result<Vec<Volume
         let source = sandbox.join(&volume.source); // an absolute path remains
         if volume.source.is_relative() {
             make_for_owner(&source, sandbox).map_err(|error| {
-                format!(
-                    "the volume {:?} could not be created: {error}",
-                    volume.target
-                )
+                format!("the volume {:?} could not be created: {error}", volume.target)
             })?;
         }
-        Ok(Volume {
-            source,
-            ..volume.clone()
-        })
+        Ok(Volume { source, ..volume.clone() })
     };
     requested.iter().map(one).collect()
 }

@@ -107,10 +107,7 @@ fn any_command(command: &CommandInfo, setting: &Setting<'_>) -> Result<(), Field
         return refuse("checks cannot fetch files: add the URIs to the command of the task");
     }
     let variables = command.environment.iter().flat_map(|all| &all.variables);
-    if variables
-        .into_iter()
-        .any(|variable| variable.secret.is_some())
-    {
+    if variables.into_iter().any(|variable| variable.secret.is_some()) {
         return refuse("checks have the secrets of their task: add them to the task");
     }
     let user = command.user.as_deref().filter(|user| !user.is_empty());

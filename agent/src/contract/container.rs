@@ -163,10 +163,7 @@ fn parameters(asked: &[Parameter], setting: &Setting<'_>) -> Result<(), FieldErr
 
 fn image(name: &str, setting: &Setting<'_>) -> Result<(), FieldError> {
     if !setting.able.mounts {
-        return refuse(format!(
-            "the image '{name}' requires Linux containers: {}",
-            remedy()
-        ));
+        return refuse(format!("the image '{name}' requires Linux containers: {}", remedy()));
     }
     let wrong = name.parse::<images::Reference>().err();
     wrong.map_or(Ok(()), |error| refuse(error.to_string()))

@@ -58,20 +58,14 @@ impl DockerOptions {
             gateway_hosts: options.gateway_hosts,
             filled_volumes: options.filled_volumes,
         };
-        Ok(DockerOptions {
-            info: options.info,
-            changes,
-            pulls: options.pulls,
-        })
+        Ok(DockerOptions { info: options.info, changes, pulls: options.pulls })
     }
 }
 
 fn capability_info(set: u64) -> CapabilityInfo {
     let numbers = (0..63).filter(|number| set >> number & 1 == 1);
     let named = numbers.filter_map(|number| Capability::from_number(CAPABILITY_FIRST + number));
-    CapabilityInfo {
-        capabilities: named.collect(),
-    }
+    CapabilityInfo { capabilities: named.collect() }
 }
 
 #[cfg(test)]
@@ -82,10 +76,9 @@ mod tests {
     use crate::contract::linux::are_usual;
 
     fn read(options: &[(&str, &str)]) -> Result<DockerOptions, String> {
-        let parameters = options.iter().map(|(key, value)| Parameter {
-            key: (*key).to_owned(),
-            value: (*value).to_owned(),
-        });
+        let parameters = options
+            .iter()
+            .map(|(key, value)| Parameter { key: (*key).to_owned(), value: (*value).to_owned() });
         DockerOptions::read(&parameters.collect::<Vec<_>>())
     }
 

@@ -100,9 +100,9 @@ fn stored_secret(secret: &Option<v1::Secret>, _: &Setting<'_>) -> Result<(), Fie
 /// Refuses a field that requires an isolator.
 fn refuse_without(isolator: &str, setting: &Setting<'_>) -> Result<(), FieldError> {
     match setting.able.mounts {
-        true => refuse(format!(
-            "the agent does not support it: start it with --isolation={isolator}"
-        )),
+        true => {
+            refuse(format!("the agent does not support it: start it with --isolation={isolator}"))
+        }
         false => refuse(format!("requires Linux containers: {}", remedy())),
     }
 }
@@ -189,9 +189,7 @@ pub(crate) fn check_task(
 /// Checks the network of an executor.
 fn check_network(executor: &v1::ExecutorInfo) -> Result<(), FieldError> {
     let requested = requested_network(executor.container.as_deref());
-    requested
-        .map(drop)
-        .map_err(|unmet| unmet.under("container"))
+    requested.map(drop).map_err(|unmet| unmet.under("container"))
 }
 
 /// Checks the tasks of a group and their executor.
@@ -214,9 +212,7 @@ pub(crate) fn check_group(
         ExecutorKind::Default | ExecutorKind::Command => ContainerOwner::Member,
     };
     let setting = Setting { whose, able, user };
-    tasks
-        .iter()
-        .try_for_each(|task| v1::TaskInfo::from(task).check(&setting))
+    tasks.iter().try_for_each(|task| v1::TaskInfo::from(task).check(&setting))
 }
 
 /// Returns all decisions.

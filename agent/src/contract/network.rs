@@ -102,20 +102,12 @@ fn host_ip(labels: Option<&Labels>, port: &PublishedPort) -> Result<Option<Ipv4A
 }
 
 fn port(mapping: &PortMapping) -> Result<Vec<PublishedPort>, FieldError> {
-    let PortMapping {
-        host_port,
-        container_port,
-        protocol,
-    } = mapping;
+    let PortMapping { host_port, container_port, protocol } = mapping;
     published(*host_port, *container_port, protocol.as_deref())
 }
 
 fn docker_port(mapping: &DockerPortMapping) -> Result<Vec<PublishedPort>, FieldError> {
-    let DockerPortMapping {
-        host_port,
-        container_port,
-        protocol,
-    } = mapping;
+    let DockerPortMapping { host_port, container_port, protocol } = mapping;
     published(*host_port, *container_port, protocol.as_deref())
 }
 
@@ -127,9 +119,7 @@ fn published(
 ) -> Result<Vec<PublishedPort>, FieldError> {
     let number = |name: &str, port: u32| match u16::try_from(port) {
         Ok(port @ 1..) => Ok(port),
-        Ok(0) | Err(_) => refuse(format!(
-            "invalid {name} {port}: expected a port from 1 to 65535"
-        )),
+        Ok(0) | Err(_) => refuse(format!("invalid {name} {port}: expected a port from 1 to 65535")),
     };
     let host_port = number("host_port", host_port)?;
     let container_port = number("container_port", container_port)?;
@@ -137,12 +127,7 @@ fn published(
     let port = |protocol: &str| {
         let protocol = protocol.trim().parse::<Protocol>();
         let protocol = protocol.map_err(FieldError::because)?;
-        Ok(PublishedPort {
-            host_ip: None,
-            host_port,
-            container_port,
-            protocol,
-        })
+        Ok(PublishedPort { host_ip: None, host_port, container_port, protocol })
     };
     protocols.map(port).collect()
 }
@@ -182,10 +167,7 @@ fn may_have_own(setting: &Setting<'_>) -> Result<(), FieldError> {
         return refuse("tasks of a group share the network of their executor: set it there");
     }
     if !setting.able.networks {
-        return refuse(format!(
-            "networks of containers require Linux containers: {}",
-            remedy()
-        ));
+        return refuse(format!("networks of containers require Linux containers: {}", remedy()));
     }
     // The tasks of an executor would have to join its user namespace.
     if !setting.able.bridge && setting.whose == ContainerOwner::Executor {
@@ -217,12 +199,7 @@ mod tests {
     }
 
     fn published_port(host_port: u16, protocol: Protocol) -> PublishedPort {
-        PublishedPort {
-            host_ip: None,
-            host_port,
-            container_port: 80,
-            protocol,
-        }
+        PublishedPort { host_ip: None, host_port, container_port: 80, protocol }
     }
 
     #[test]
@@ -290,9 +267,6 @@ mod tests {
         let field = "network_infos: ";
         rejected(json!({"network_infos": [bridge, bridge]}), field);
         let address = json!({"name": "bridge", "ip_addresses": [{"ip_address": "10.0.0.7"}]});
-        rejected(
-            json!({"network_infos": [address]}),
-            "network_infos.ip_addresses: ",
-        );
+        rejected(json!({"network_infos": [address]}), "network_infos.ip_addresses: ");
     }
 }

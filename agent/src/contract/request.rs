@@ -28,10 +28,7 @@ impl ContainerRequest {
 /// has no effect, such as the published ports of a task that shares the network of its executor.
 fn read(info: Option<ContainerInfo>, secrets: UsedSecrets) -> Option<ContainerRequest> {
     let Some(info) = info else {
-        let request = ContainerRequest {
-            secrets,
-            ..ContainerRequest::default()
-        };
+        let request = ContainerRequest { secrets, ..ContainerRequest::default() };
         return (!request.secrets.is_empty()).then_some(request);
     };
     let parameters = info.docker.as_ref().map(|docker| &docker.parameters[..]);
@@ -56,9 +53,7 @@ fn read(info: Option<ContainerInfo>, secrets: UsedSecrets) -> Option<ContainerRe
             .into_iter()
             .flatten()
             .find(|name| !name.is_empty()),
-        volumes: volumes
-            .filter_map(|it| volume::requested(it).ok()?)
-            .collect(),
+        volumes: volumes.filter_map(|it| volume::requested(it).ok()?).collect(),
         secrets,
         limits: limits.filter_map(|it| rlimits::limit(it).ok()).collect(),
         effective_capabilities: effective.or(linux.capability_info.as_ref()).map(set_of),
@@ -122,10 +117,7 @@ mod tests {
     #[test]
     fn image_is_read_from_docker_and_mesos_container_info() {
         assert_eq!(requested_by(&json!({"type": "MESOS"})).image, None);
-        let expected = ImageRequest {
-            name: "busybox".to_owned(),
-            ..ImageRequest::default()
-        };
+        let expected = ImageRequest { name: "busybox".to_owned(), ..ImageRequest::default() };
         let image = json!({"type": "DOCKER", "docker": {"name": "busybox"}, "cached": false});
         let found = requested_by(&json!({"type": "MESOS", "mesos": {"image": image}}));
         assert_eq!(found.image, Some(expected.clone()));

@@ -35,36 +35,16 @@ fn invalid_fields() -> Vec<InvalidField> {
     let secret = json!({"type": "REFERENCE", "reference": {"name": "not a name"}});
     let http = |more: Value| json!({"type": "HTTP", "http": merged(json!({"port": 80}), more)});
     vec![
-        (
-            "ContainerInfo",
-            "volumes",
-            "container",
-            json!({"volumes": [volume(json!({}))]}),
-        ),
-        (
-            "DockerInfo",
-            "image",
-            "container.docker",
-            json!({"image": "Not A Name"}),
-        ),
-        (
-            "DockerInfo",
-            "network",
-            "container.docker",
-            docker(json!({"network": "USER"})),
-        ),
+        ("ContainerInfo", "volumes", "container", json!({"volumes": [volume(json!({}))]})),
+        ("DockerInfo", "image", "container.docker", json!({"image": "Not A Name"})),
+        ("DockerInfo", "network", "container.docker", docker(json!({"network": "USER"}))),
         (
             "DockerInfo",
             "port_mappings",
             "container.docker",
             docker(json!({"port_mappings": mapping})),
         ),
-        (
-            "DockerInfo",
-            "privileged",
-            "container.docker",
-            docker(json!({"privileged": true})),
-        ),
+        ("DockerInfo", "privileged", "container.docker", docker(json!({"privileged": true}))),
         (
             "DockerInfo",
             "parameters",
@@ -77,24 +57,14 @@ fn invalid_fields() -> Vec<InvalidField> {
             "container.docker",
             docker(json!({"volume_driver": "rexray"})),
         ),
-        (
-            "Image",
-            "kind",
-            "container.mesos.image",
-            json!({"type": "APPC"}),
-        ),
+        ("Image", "kind", "container.mesos.image", json!({"type": "APPC"})),
         (
             "Image",
             "appc",
             "container.mesos.image",
             json!({"type": "DOCKER", "appc": {"name": "a"}}),
         ),
-        (
-            "DockerImage",
-            "name",
-            "container.mesos.image.docker",
-            json!({"name": "a b"}),
-        ),
+        ("DockerImage", "name", "container.mesos.image.docker", json!({"name": "a b"})),
         (
             "DockerImage",
             "config",
@@ -133,24 +103,14 @@ fn invalid_fields() -> Vec<InvalidField> {
             volumes,
             volume(json!({"image": {"type": "DOCKER", "docker": {"name": "a"}}})),
         ),
-        (
-            "VolumeSource",
-            "kind",
-            source,
-            json!({"type": "DOCKER_VOLUME"}),
-        ),
+        ("VolumeSource", "kind", source, json!({"type": "DOCKER_VOLUME"})),
         (
             "VolumeSource",
             "docker_volume",
             source,
             json!({"type": "HOST_PATH", "docker_volume": {"name": "a"}}),
         ),
-        (
-            "VolumeSource",
-            "secret",
-            source,
-            json!({"type": "SECRET", "secret": secret}),
-        ),
+        ("VolumeSource", "secret", source, json!({"type": "SECRET", "secret": secret})),
         (
             "Variable",
             "secret",
@@ -205,24 +165,9 @@ fn invalid_fields() -> Vec<InvalidField> {
             "health_check",
             json!({"type": "COMMAND", "command": {"value": "true", "user": "other"}}),
         ),
-        (
-            "HttpHealthCheck",
-            "scheme",
-            "health_check",
-            http(json!({"scheme": "gopher"})),
-        ),
-        (
-            "HttpHealthCheck",
-            "port",
-            "health_check",
-            http(json!({"port": 0})),
-        ),
-        (
-            "TcpHealthCheck",
-            "port",
-            "health_check",
-            json!({"type": "TCP", "tcp": {"port": 65536}}),
-        ),
+        ("HttpHealthCheck", "scheme", "health_check", http(json!({"scheme": "gopher"}))),
+        ("HttpHealthCheck", "port", "health_check", http(json!({"port": 0}))),
+        ("TcpHealthCheck", "port", "health_check", json!({"type": "TCP", "tcp": {"port": 65536}})),
         (
             "CheckInfo",
             "delay_seconds",
@@ -248,32 +193,12 @@ fn invalid_fields() -> Vec<InvalidField> {
             json!({"type": "COMMAND", "command": {"command": {"value": ""}}}),
         ),
         ("HttpCheck", "port", "check", http(json!({"port": 0}))),
-        (
-            "TcpCheck",
-            "port",
-            "check",
-            json!({"type": "TCP", "tcp": {"port": 0}}),
-        ),
-        (
-            "TaskInfo",
-            "health_check",
-            "health_check",
-            json!({"type": "HTTP"}),
-        ),
+        ("TcpCheck", "port", "check", json!({"type": "TCP", "tcp": {"port": 0}})),
+        ("TaskInfo", "health_check", "health_check", json!({"type": "HTTP"})),
         ("TaskInfo", "check", "check", json!({"type": "COMMAND"})),
-        (
-            "TaskInfo",
-            "container",
-            "container",
-            json!({"type": "DOCKER"}),
-        ),
+        ("TaskInfo", "container", "container", json!({"type": "DOCKER"})),
         // Fields that only some agents, or not all tasks, can have.
-        (
-            "ContainerInfo",
-            "hostname",
-            "container",
-            json!({"hostname": "a"}),
-        ),
+        ("ContainerInfo", "hostname", "container", json!({"hostname": "a"})),
         (
             "ContainerInfo",
             "rlimit_info",
@@ -298,25 +223,10 @@ fn invalid_fields() -> Vec<InvalidField> {
             linux,
             json!({"effective_capabilities": {"capabilities": ["CHOWN"]}}),
         ),
-        (
-            "LinuxInfo",
-            "share_pid_namespace",
-            linux,
-            json!({"share_pid_namespace": true}),
-        ),
-        (
-            "LinuxInfo",
-            "ipc_mode",
-            linux,
-            json!({"ipc_mode": "PRIVATE"}),
-        ),
+        ("LinuxInfo", "share_pid_namespace", linux, json!({"share_pid_namespace": true})),
+        ("LinuxInfo", "ipc_mode", linux, json!({"ipc_mode": "PRIVATE"})),
         ("LinuxInfo", "shm_size", linux, json!({"shm_size": 1})),
-        (
-            "LinuxInfo",
-            "share_cgroups",
-            linux,
-            json!({"share_cgroups": false}),
-        ),
+        ("LinuxInfo", "share_cgroups", linux, json!({"share_cgroups": false})),
     ]
 }
 
@@ -431,27 +341,16 @@ fn supported_fields_are_accepted() {
         json!({"type": "COMMAND", "command": {"value": "true", "user": "me"}}),
     ] {
         let checked = task("health_check", check);
-        assert_eq!(
-            check_task(&checked, Some("me"), Abilities::default()),
-            Ok(())
-        );
+        assert_eq!(check_task(&checked, Some("me"), Abilities::default()), Ok(()));
     }
     let shared = json!({"type": "SANDBOX_PATH", "sandbox_path": {"type": "PARENT", "path": "a"}});
-    assert_eq!(
-        as_member(&task("container.volumes[].source", shared), ALL),
-        Ok(())
-    );
+    assert_eq!(as_member(&task("container.volumes[].source", shared), ALL), Ok(()));
 }
 
 #[test]
 fn host_names_are_plain_and_short() {
     let long = "a".repeat(65);
-    for (name, is_valid) in [
-        ("", true),
-        ("ä_b.c-1", true),
-        ("a b", false),
-        (&long, false),
-    ] {
+    for (name, is_valid) in [("", true), ("ä_b.c-1", true), ("a b", false), (&long, false)] {
         let task = task("container", json!({"type": "MESOS", "hostname": name}));
         assert_eq!(check_task(&task, None, ALL).is_ok(), is_valid, "{name}");
     }
@@ -479,23 +378,13 @@ fn nested_containers_can_only_set_a_terminal() {
 
 #[test]
 fn fields_for_custom_executors_are_not_checked() {
-    let wrong = task(
-        "container.docker",
-        json!({"image": "a", "privileged": true}),
-    );
+    let wrong = task("container.docker", json!({"image": "a", "privileged": true}));
     let command = types::CommandInfo::shell("true");
     let executor = ExecutorInfo::custom(ExecutorId::new("e").unwrap(), command);
-    let own = TaskInfo {
-        command: None,
-        executor: Some(executor.clone()),
-        ..wrong.clone()
-    };
+    let own = TaskInfo { command: None, executor: Some(executor.clone()), ..wrong.clone() };
     assert_eq!(check_task(&own, None, Abilities::default()), Ok(()));
     let tasks = std::slice::from_ref(&own);
-    assert_eq!(
-        check_group(&executor, tasks, None, Abilities::default()),
-        Ok(())
-    );
+    assert_eq!(check_group(&executor, tasks, None, Abilities::default()), Ok(()));
     let text = check_task(&wrong, None, ALL).unwrap_err().to_string();
     assert!(text.starts_with("container.docker.privileged: "), "{text}");
 }
@@ -519,8 +408,5 @@ fn table() -> String {
 fn documentation_lists_every_unsupported_field() {
     let page = include_str!("../../../docs/MESOS-AGENT.md");
     let table = table();
-    assert!(
-        page.contains(&table),
-        "docs/MESOS-AGENT.md should have:\n{table}"
-    );
+    assert!(page.contains(&table), "docs/MESOS-AGENT.md should have:\n{table}");
 }

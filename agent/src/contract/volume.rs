@@ -109,12 +109,7 @@ pub(super) fn requested(volume: &v1::Volume) -> Result<Option<Volume>, String> {
     if leads_out(&source) {
         return error("has a path with '..'");
     }
-    Ok(Some(Volume {
-        source,
-        target,
-        read_only: volume.mode == VolumeMode::Ro,
-        persistent: false,
-    }))
+    Ok(Some(Volume { source, target, read_only: volume.mode == VolumeMode::Ro, persistent: false }))
 }
 
 fn leads_out(path: &Path) -> bool {
@@ -139,13 +134,9 @@ mod tests {
             })
         };
         assert!(requested(Some("/etc"), "conf").is_ok());
-        for (source, target) in [
-            ("../x", "a"),
-            ("/x", "../a"),
-            ("/x", ""),
-            ("/x", "/"),
-            ("/x", "//."),
-        ] {
+        for (source, target) in
+            [("../x", "a"), ("/x", "../a"), ("/x", ""), ("/x", "/"), ("/x", "//.")]
+        {
             assert!(requested(Some(source), target).is_err());
         }
         let error = requested(None, "data").unwrap_err();

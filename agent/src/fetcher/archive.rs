@@ -87,11 +87,7 @@ impl Archive {
         let read = (&mut opened).take(MAGIC_BYTES).read_to_end(&mut start);
         read.and_then(|_| opened.rewind()).map_err(open)?;
         let written = |bytes| meter.moved(bytes, into);
-        let settings = Settings {
-            bytes_max: BYTES_MAX,
-            written: &written,
-            ..Settings::default()
-        };
+        let settings = Settings { bytes_max: BYTES_MAX, written: &written, ..Settings::default() };
         let mut tree = Tree::new(into, settings)?;
         if start.is_empty() {
             let error = io::Error::new(io::ErrorKind::UnexpectedEof, "the file is empty");

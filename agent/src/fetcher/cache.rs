@@ -32,11 +32,7 @@ enum Entry {
     /// Being fetched. These jobs are waiting.
     Coming(Vec<JobId>),
     /// Fetched. There is no file if it is larger than the cache.
-    Here {
-        file: Option<u64>,
-        bytes: u64,
-        claimed: u64,
-    },
+    Here { file: Option<u64>, bytes: u64, claimed: u64 },
 }
 
 /// How a job gets a file.
@@ -66,12 +62,7 @@ pub(crate) struct AddOutcome {
 impl Cache {
     /// Creates an empty cache with a maximum size in bytes.
     pub(crate) fn new(capacity: u64) -> Cache {
-        Cache {
-            capacity,
-            used: 0,
-            entries: BTreeMap::new(),
-            claims: 0,
-        }
+        Cache { capacity, used: 0, entries: BTreeMap::new(), claims: 0 }
     }
 
     /// Returns the maximum and the current size in bytes.
@@ -120,11 +111,7 @@ impl Cache {
         };
         self.used += if stays { bytes } else { 0 };
         self.entries.insert(key.clone(), entry);
-        AddOutcome {
-            stays,
-            evicted,
-            waiting,
-        }
+        AddOutcome { stays, evicted, waiting }
     }
 
     /// Removes a file that could not be fetched or is missing. Returns the waiting jobs, which can
@@ -161,18 +148,11 @@ mod tests {
     use super::*;
 
     fn key(uri: &str) -> Key {
-        Key {
-            user: None,
-            uri: uri.to_owned(),
-            executable: false,
-        }
+        Key { user: None, uri: uri.to_owned(), executable: false }
     }
 
     fn job(number: u64) -> JobId {
-        JobId {
-            number,
-            container_id: ContainerId::new("c").unwrap(),
-        }
+        JobId { number, container_id: ContainerId::new("c").unwrap() }
     }
 
     #[test]
@@ -183,10 +163,7 @@ mod tests {
         assert_eq!(cache.claim(&key("a"), &job(2)), Claim::Wait);
         assert_eq!(cache.arrived(&key("a"), 7, 4).waiting, [job(2)]);
         assert_eq!(cache.claim(&key("a"), &job(2)), Claim::Here(7));
-        let other = Key {
-            user: Some("somebody".to_owned()),
-            ..key("a")
-        };
+        let other = Key { user: Some("somebody".to_owned()), ..key("a") };
         assert_eq!(cache.claim(&other, &job(3)), Claim::Fetch);
     }
 

@@ -134,10 +134,7 @@ mod tests {
         fs::hard_link(&secret, sandbox.join("same")).unwrap();
         fs::create_dir(sandbox.join("directory")).unwrap();
         for name in ["link", "same", "directory", "nothing"] {
-            assert!(
-                cache_dir.adopt((&sandbox, name), 1, false).is_err(),
-                "{name}"
-            );
+            assert!(cache_dir.adopt((&sandbox, name), 1, false).is_err(), "{name}");
         }
         assert!(cache_dir.lend(1, (&sandbox, "link")).is_err());
     }

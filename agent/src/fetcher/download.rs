@@ -14,9 +14,8 @@ pub(super) fn open(url: &str, ca_file: Option<&Path>) -> Result<impl Read + use<
     let response = answer.map_err(|error| FetchError::Download(error.to_string()))?;
     match response.status().is_success() {
         true => Ok(response.into_body().into_reader()),
-        false => Err(FetchError::Download(format!(
-            "the server returned status {}",
-            response.status()
-        ))),
+        false => {
+            Err(FetchError::Download(format!("the server returned status {}", response.status())))
+        }
     }
 }

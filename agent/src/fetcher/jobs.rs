@@ -107,13 +107,7 @@ impl Fetching {
                 })
                 .ok(),
         };
-        Fetching {
-            numbers: 0,
-            cache: Cache::new(cache_size),
-            cache_dir,
-            succeeded: 0,
-            failed: 0,
-        }
+        Fetching { numbers: 0, cache: Cache::new(cache_size), cache_dir, succeeded: 0, failed: 0 }
     }
 
     /// Returns the maximum and the current size of the cache in bytes.
@@ -139,11 +133,9 @@ impl Fetching {
             let digest = UploadDigest::in_uri(&uri.value);
             let kept = (digest.is_some() || uri.cache && cached).then(|| self.number());
             match (digest, kept) {
-                (Some(digest), Some(number)) => uploads.push_back(WantedUpload {
-                    digest,
-                    number,
-                    executable: uri.executable,
-                }),
+                (Some(digest), Some(number)) => {
+                    uploads.push_back(WantedUpload { digest, number, executable: uri.executable })
+                }
                 (None, Some(_)) => missing.extend([wanted.len()]),
                 (_, None) => {}
             }
@@ -294,17 +286,9 @@ impl Fetching {
 
 /// All users share an upload: the master has checked that the role of the task may use it, and its name does not matter.
 fn key_of_upload(upload: &WantedUpload) -> Key {
-    Key {
-        user: None,
-        uri: upload.digest.uri(""),
-        executable: upload.executable,
-    }
+    Key { user: None, uri: upload.digest.uri(""), executable: upload.executable }
 }
 
 fn key(place: &LaunchRequest, uri: &Uri) -> Key {
-    Key {
-        user: place.user.clone(),
-        uri: uri.value.clone(),
-        executable: uri.executable,
-    }
+    Key { user: place.user.clone(), uri: uri.value.clone(), executable: uri.executable }
 }

@@ -135,11 +135,7 @@ pub(crate) fn run(request: &[u8]) -> i32 {
         }
     };
     let (meter, sandbox) = (Meter::watched(WHO, ways.stall), Path::new("."));
-    let fetcher = Fetcher {
-        ways: &ways,
-        meter: &meter,
-        sandbox,
-    };
+    let fetcher = Fetcher { ways: &ways, meter: &meter, sandbox };
     for FileRequest { uri, kept } in &wanted {
         let fetched = match (goal, kept) {
             (FetchStep::Keep, Some(number)) => fetcher.keep(uri, *number),
@@ -246,10 +242,7 @@ fn open(path: &Path) -> Result<File, FetchError> {
 fn copy_directory(from: &Path, to: &Path) -> Result<(), FetchError> {
     let failed = |what| move |error| FetchError::Io(what, error);
     let (reader, writer) = io::pipe().map_err(failed("open a pipe"))?;
-    let (parent, name) = (
-        to.parent().unwrap_or(to),
-        to.file_name().unwrap_or_default(),
-    );
+    let (parent, name) = (to.parent().unwrap_or(to), to.file_name().unwrap_or_default());
     let (packed, received) = std::thread::scope(|scope| {
         let packing = scope.spawn(|| {
             let mut packer = Packer::new(writer).sparse();
@@ -268,9 +261,7 @@ fn copy_directory(from: &Path, to: &Path) -> Result<(), FetchError> {
             None => Ok(received?),
         },
         Ok(Err(error @ PackError::Read { .. })) => Err(read(error.to_string())),
-        Ok(Err(error)) => received
-            .map_err(FetchError::from)
-            .and(Err(read(error.to_string()))),
+        Ok(Err(error)) => received.map_err(FetchError::from).and(Err(read(error.to_string()))),
         Err(_) => Err(read("the copy has panicked".to_owned())),
     }
 }
@@ -325,29 +316,17 @@ mod tests {
     use super::*;
 
     fn ways() -> FetcherSettings {
-        FetcherSettings {
-            home: None,
-            ca_file: None,
-            stall: Duration::from_secs(60),
-        }
+        FetcherSettings { home: None, ca_file: None, stall: Duration::from_secs(60) }
     }
 
     fn fetch(uri: &Uri, into: &Path) -> Result<(), FetchError> {
         let (ways, meter) = (ways(), Meter::default());
-        let fetcher = Fetcher {
-            ways: &ways,
-            meter: &meter,
-            sandbox: into,
-        };
+        let fetcher = Fetcher { ways: &ways, meter: &meter, sandbox: into };
         fetcher.fetch(uri)
     }
 
     fn uri(value: &str) -> Uri {
-        Uri {
-            value: value.to_owned(),
-            extract: true,
-            ..Uri::default()
-        }
+        Uri { value: value.to_owned(), extract: true, ..Uri::default() }
     }
 
     #[test]
@@ -361,9 +340,7 @@ mod tests {
             ..uri(script.to_str().unwrap())
         };
         fetch(&asked, into.path()).unwrap();
-        let mode = fs::metadata(into.path().join("bin/run"))
-            .unwrap()
-            .permissions();
+        let mode = fs::metadata(into.path().join("bin/run")).unwrap().permissions();
         assert_eq!(mode.mode() & 0o111, 0o111);
         let missing = fetch(&uri("/no/such/file"), into.path());
         assert!(matches!(missing, Err(FetchError::Io("open it", _))));
@@ -386,10 +363,7 @@ mod tests {
     #[test]
     fn shared_cached_file_cannot_be_modified_by_a_task() {
         let directory = tempfile::tempdir().unwrap();
-        let (cached, kept) = (
-            directory.path().join("cached"),
-            directory.path().join(".fetched-1"),
-        );
+        let (cached, kept) = (directory.path().join("cached"), directory.path().join(".fetched-1"));
         fs::write(&cached, "#!/bin/sh\n").unwrap();
         fs::hard_link(&cached, &kept).unwrap();
         let target = directory.path().join("run");

@@ -37,11 +37,7 @@ impl Item {
             }
         };
         let target = target(uri, &source)?;
-        Ok(Item {
-            source,
-            target,
-            digest,
-        })
+        Ok(Item { source, target, digest })
     }
 }
 
@@ -116,10 +112,7 @@ mod tests {
     }
 
     fn uri(value: &str) -> Uri {
-        Uri {
-            value: value.to_owned(),
-            ..Uri::default()
-        }
+        Uri { value: value.to_owned(), ..Uri::default() }
     }
 
     #[test]
@@ -130,11 +123,7 @@ mod tests {
             ("file:///b/c", "c"),
             ("/b/c", "c"),
         ] {
-            assert_eq!(
-                item(&uri(value)).unwrap().target,
-                Path::new(name),
-                "{value}"
-            );
+            assert_eq!(item(&uri(value)).unwrap().target, Path::new(name), "{value}");
         }
         for value in [
             "http://a.example",
@@ -146,10 +135,7 @@ mod tests {
         ] {
             assert!(item(&uri(value)).is_err(), "{value}");
         }
-        let named = |output: &str| Uri {
-            output_file: Some(output.to_owned()),
-            ..uri("/b/c")
-        };
+        let named = |output: &str| Uri { output_file: Some(output.to_owned()), ..uri("/b/c") };
         assert_eq!(item(&named("d/e")).unwrap().target, Path::new("d/e"));
         for wrong in ["/d", "../d", "d/../../e", ".."] {
             assert!(item(&named(wrong)).is_err(), "{wrong}");

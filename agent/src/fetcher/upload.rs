@@ -45,12 +45,7 @@ pub(crate) async fn fetch(
         let (sandbox, name) = (enter(&sandbox)?, kept_name(upload.number));
         let _ = rustix::fs::unlinkat(&sandbox, &name, AtFlags::empty()); // of an earlier attempt
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        Ok(File::from(rustix::fs::openat(
-            &sandbox,
-            &name,
-            flags,
-            Mode::RUSR,
-        )?))
+        Ok(File::from(rustix::fs::openat(&sandbox, &name, flags, Mode::RUSR)?))
     })
     .await?;
     let mut size = 0;
@@ -62,10 +57,7 @@ pub(crate) async fn fetch(
     let file = blocking(move || {
         file.set_permissions(Permissions::from_mode(mode))?;
         // A program cannot be executed while its file is open for writing.
-        File::open(format!(
-            "/proc/self/fd/{}",
-            std::os::fd::AsRawFd::as_raw_fd(&file)
-        ))
+        File::open(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&file)))
     });
     Ok((file.await?, size))
 }

@@ -73,10 +73,7 @@ pub(super) fn health(_: &mut Agent, _: Request, _: &mut Context<Agent>) -> Answe
 }
 
 pub(super) fn version(_: &mut Agent, request: Request, _: &mut Context<Agent>) -> Answer {
-    page(
-        &request,
-        &json!({"version": mesos_api::VERSION, "tepui_version": api::VERSION}),
-    )
+    page(&request, &json!({"version": mesos_api::VERSION, "tepui_version": api::VERSION}))
 }
 
 pub(super) fn flags(agent: &mut Agent, request: Request, _: &mut Context<Agent>) -> Answer {
@@ -104,9 +101,7 @@ pub(super) fn toggle(agent: &mut Agent, request: Request, ctx: &mut Context<Agen
         }
         Err(refusal) => Err(refusal),
     };
-    turned
-        .map_or_else(Response::from, |()| empty(StatusCode::OK))
-        .into()
+    turned.map_or_else(Response::from, |()| empty(StatusCode::OK)).into()
 }
 
 impl Agent {
@@ -115,10 +110,7 @@ impl Agent {
         let options = &self.options;
         let asks = |realm| options.authentication.requires(realm).to_string();
         BTreeMap::from([
-            (
-                "authenticate_http_executors",
-                self.requires_token.to_string(),
-            ),
+            ("authenticate_http_executors", self.requires_token.to_string()),
             ("authenticate_http_readonly", asks(Realm::AgentReadOnly)),
             ("authenticate_http_readwrite", asks(Realm::AgentReadWrite)),
             ("attributes", options.attributes.to_string()),
@@ -131,17 +123,11 @@ impl Agent {
                 format_duration(options.executor_shutdown_grace_period),
             ),
             ("gc_delay", format_duration(options.gc_delay)),
-            (
-                "gc_disk_headroom",
-                format!("{}", f64::from(options.gc_disk_headroom_ppm) / 1e6),
-            ),
+            ("gc_disk_headroom", format!("{}", f64::from(options.gc_disk_headroom_ppm) / 1e6)),
             ("hostname", self.info.hostname.clone()),
             ("master", options.master.upid().address().to_string()),
             ("port", self.info.port.to_string()),
-            (
-                "registration_backoff_factor",
-                format_duration(options.registration_backoff_factor),
-            ),
+            ("registration_backoff_factor", format_duration(options.registration_backoff_factor)),
             ("resources", self.info.resources.to_string()),
             ("switch_user", options.switch_user.to_string()),
             ("work_dir", options.work_dir.display().to_string()),

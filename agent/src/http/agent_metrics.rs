@@ -11,12 +11,8 @@ use crate::agent::Agent;
 const MIB: f64 = 1_048_576.0;
 
 /// Resources, their units, and the factors to convert them.
-const RESOURCES: [(&str, &str, f64); 4] = [
-    ("cpus", "cores", 1.0),
-    ("disk", "bytes", MIB),
-    ("gpus", "count", 1.0),
-    ("mem", "bytes", MIB),
-];
+const RESOURCES: [(&str, &str, f64); 4] =
+    [("cpus", "cores", 1.0), ("disk", "bytes", MIB), ("gpus", "count", 1.0), ("mem", "bytes", MIB)];
 
 /// States of tasks that have not ended.
 const LIVE: [&str; 4] = ["staging", "starting", "running", "killing"];
@@ -66,16 +62,8 @@ fn families(metrics: &Metrics) -> Families {
     let help = "1 if the agent is registered with the leading master, else 0";
     families.gauge("tepui_agent_registered", help, value("slave/registered"));
     for (name, help, kind) in [
-        (
-            "tepui_agent_capacity",
-            "Resources that the agent offers to the cluster",
-            "total",
-        ),
-        (
-            "tepui_agent_allocated",
-            "Resources that tasks and executors on the agent use",
-            "used",
-        ),
+        ("tepui_agent_capacity", "Resources that the agent offers to the cluster", "total"),
+        ("tepui_agent_allocated", "Resources that tasks and executors on the agent use", "used"),
     ] {
         let amounts = RESOURCES.map(|(resource, unit, factor)| -> Sample {
             let amount = value(&format!("slave/{resource}_{kind}"));
@@ -86,11 +74,7 @@ fn families(metrics: &Metrics) -> Families {
         families.gauges(name, help, amounts.into());
     }
     let help = "Number of persistent volumes whose files are missing";
-    families.gauge(
-        "tepui_agent_volumes_missing",
-        help,
-        value("slave/volumes_missing"),
-    );
+    families.gauge("tepui_agent_volumes_missing", help, value("slave/volumes_missing"));
     let tasks = |states: &[&str]| -> Vec<Sample> {
         let states = states.iter().map(|state| {
             let labels = vec![("state", (*state).to_owned())];

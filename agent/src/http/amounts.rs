@@ -32,19 +32,13 @@ pub(super) fn amounts<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> 
 /// Returns the totals of reserved resources, by role.
 pub(super) fn reserved_amounts(resources: &Resources) -> Value {
     let by_role = by_role(resources).into_iter();
-    by_role
-        .map(|(role, resources)| (role, amounts(resources)))
-        .collect::<Map<_, _>>()
-        .into()
+    by_role.map(|(role, resources)| (role, amounts(resources))).collect::<Map<_, _>>().into()
 }
 
 /// Returns reserved resources with all details, by role.
 pub(super) fn reserved_in_full(resources: &Resources) -> Value {
     let by_role = by_role(resources).into_iter();
-    by_role
-        .map(|(role, resources)| (role, in_full(resources)))
-        .collect::<Map<_, _>>()
-        .into()
+    by_role.map(|(role, resources)| (role, in_full(resources))).collect::<Map<_, _>>().into()
 }
 
 /// Returns resources without a reservation.

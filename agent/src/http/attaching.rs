@@ -50,11 +50,7 @@ impl Agent {
         ctx: &mut Context<Self>,
     ) -> Result<Answer, ApiError> {
         let body = BodyStream::take(request).ok_or_else(|| ApiError::bad("There is no body"))?;
-        let mut records = Records {
-            body,
-            decoder: Decoder::new(RECORD_BYTES_MAX),
-            encoding,
-        };
+        let mut records = Records { body, decoder: Decoder::new(RECORD_BYTES_MAX), encoding };
         let client = self.client(request);
         let (answer, later) = Later::new();
         let first = async move {
@@ -96,8 +92,7 @@ impl Agent {
         let check = |client: &Requester, user: Option<&str>| {
             client.check_for(Permission::AttachInput, user)
         };
-        self.permit_container(&name, (client, action), check)?
-            .accessed();
+        self.permit_container(&name, (client, action), check)?.accessed();
         let access = self.access_to(&name, client, Permission::AttachInput);
         let Some(record) = self.nested(&name) else {
             let (input, end) = self.input_of_executor(&name, ctx)?;
@@ -187,14 +182,10 @@ impl Records {
             let bad = |error: &dyn std::fmt::Display| ApiError::bad(format!("Bad record: {error}"));
             if let Some(record) = self.decoder.next_record().map_err(|error| bad(&error))? {
                 let call: Call = self.encoding.decode(&record)?;
-                let body = call
-                    .into_body()
-                    .map_err(|fault| ApiError::bad(fault.text))?;
+                let body = call.into_body().map_err(|fault| ApiError::bad(fault.text))?;
                 return match body {
                     CallBody::AttachContainerInput(input) => Ok(Some(input)),
-                    _ => Err(ApiError::bad(
-                        "Expecting records of ATTACH_CONTAINER_INPUT only",
-                    )),
+                    _ => Err(ApiError::bad("Expecting records of ATTACH_CONTAINER_INPUT only")),
                 };
             }
             match self.body.next().await.map_err(|error| bad(&error))? {
@@ -208,9 +199,7 @@ impl Records {
 async fn copy(mut records: Records, input: &Keys) -> Result<(), ApiError> {
     while let Some(record) = records.next().await? {
         let Some(io) = record.process_io else {
-            return Err(ApiError::bad(
-                "Expecting 'attach_container_input.process_io'",
-            ));
+            return Err(ApiError::bad("Expecting 'attach_container_input.process_io'"));
         };
         if let Some(control) = io.control {
             // Control messages without a size are heartbeats.
@@ -284,10 +273,7 @@ fn wrote(Piece { stream, data }: Piece) -> ProcessIo {
     };
     ProcessIo {
         kind: Some(ProcessIoType::Data),
-        data: Some(ProcessIoData {
-            kind: Some(kind),
-            data: Some(data),
-        }),
+        data: Some(ProcessIoData { kind: Some(kind), data: Some(data) }),
         control: None,
     }
 }

@@ -56,10 +56,7 @@ pub(super) struct ContainerFilter {
 impl ContainerFilter {
     fn asked(query: &Query) -> ContainerFilter {
         let yes = |name| query.get(name).is_some_and(|value| value == "true");
-        ContainerFilter {
-            nested: yes("show_nested"),
-            standalone: yes("show_standalone"),
-        }
+        ContainerFilter { nested: yes("show_nested"), standalone: yes("show_standalone") }
     }
 }
 
@@ -70,24 +67,12 @@ pub(super) fn containers(agent: &mut Agent, request: Request, ctx: &mut Context<
     later(agent, ctx, move || {
         let page = |container: &DescribedContainer| {
             let mut page = statistics_of(container);
-            let Container {
-                container_id,
-                container_status,
-                ..
-            } = &container.container;
+            let Container { container_id, container_status, .. } = &container.container;
             page["container_id"] = json!(container_id.value);
-            page["status"] = container_status
-                .as_ref()
-                .map(mesos_api::Message::to_value)
-                .into();
+            page["status"] = container_status.as_ref().map(mesos_api::Message::to_value).into();
             page
         };
-        query.json(
-            &with_statistics(described)?
-                .iter()
-                .map(page)
-                .collect::<Value>(),
-        )
+        query.json(&with_statistics(described)?.iter().map(page).collect::<Value>())
     })
 }
 
@@ -110,20 +95,12 @@ pub(super) fn pending(agent: &mut Agent, request: Request, _: &mut Context<Agent
         let operation = executor.life.pending()?;
         Some(json!({"operation": operation, "args": {"containerId": id}}))
     });
-    page(
-        &request,
-        &json!({"pending": pending.collect::<Vec<Value>>()}),
-    )
+    page(&request, &json!({"pending": pending.collect::<Vec<Value>>()}))
 }
 
 fn statistics_of(described: &DescribedContainer) -> Value {
-    let Container {
-        framework_id,
-        executor_id,
-        executor_name,
-        resource_statistics,
-        ..
-    } = &described.container;
+    let Container { framework_id, executor_id, executor_name, resource_statistics, .. } =
+        &described.container;
     json!({
         "executor_id": executor_id.as_ref().map(|id| &id.value),
         "executor_name": executor_name,
@@ -159,11 +136,7 @@ impl Agent {
         let living = executors.filter(|(_, executor)| executor.phase() != Phase::Gone);
         let described = living.map(|(framework_id, executor)| {
             let mut allocated = executor.info.resources.clone();
-            for task in executor
-                .tasks
-                .values()
-                .filter(|task| !task.state.is_terminal())
-            {
+            for task in executor.tasks.values().filter(|task| !task.state.is_terminal()) {
                 allocated += &task.resources;
             }
             let bytes = |mib: Scalar| (mib.as_f64() * f64::from(1 << 20)) as u64;
@@ -202,9 +175,7 @@ impl Agent {
                 },
             }
         });
-        described
-            .chain(self.described_nested(shown, client))
-            .collect()
+        described.chain(self.described_nested(shown, client)).collect()
     }
 
     /// Returns nested containers and those that operators have started.
@@ -317,24 +288,15 @@ fn add_counted(counted: &::containers::Usage, statistics: &mut ResourceStatistic
 fn on_device(io: &DeviceIo) -> ThrottlingStatistics {
     let (major_number, minor_number) = io.device;
     ThrottlingStatistics {
-        device: Some(DeviceNumber {
-            major_number,
-            minor_number,
-        }),
+        device: Some(DeviceNumber { major_number, minor_number }),
         io_serviced: both(io.reads, io.writes),
         io_service_bytes: both(io.read_bytes, io.written_bytes),
     }
 }
 
 fn both(read: u64, written: u64) -> Vec<BlkioValue> {
-    let value = |op, value| BlkioValue {
-        op: Some(op),
-        value: Some(value),
-    };
-    vec![
-        value(BlkioOperation::Read, read),
-        value(BlkioOperation::Write, written),
-    ]
+    let value = |op, value| BlkioValue { op: Some(op), value: Some(value) };
+    vec![value(BlkioOperation::Read, read), value(BlkioOperation::Write, written)]
 }
 
 fn add(usage: &Usage, statistics: &mut ResourceStatistics) {

@@ -19,10 +19,7 @@ use crate::agent::Agent;
 use crate::agent_state::{Batch, Executor, NotExpected, Subscribed};
 
 pub(super) fn serve(agent: &mut Agent, request: Request, ctx: &mut Context<Agent>) -> Answer {
-    agent
-        .executor_call(&request, ctx)
-        .unwrap_or_else(Response::from)
-        .into()
+    agent.executor_call(&request, ctx).unwrap_or_else(Response::from).into()
 }
 
 impl Agent {
@@ -39,11 +36,7 @@ impl Agent {
         let call = ExecutorCall::try_from(call).map_err(invalid)?;
         match call {
             ExecutorCall::Subscribe(subscription) => {
-                let Subscription {
-                    framework_id,
-                    executor_id,
-                    ..
-                } = &subscription;
+                let Subscription { framework_id, executor_id, .. } = &subscription;
                 self.own_executor(framework_id, executor_id, request)?;
                 self.subscribe_executor(subscription, encoding, ctx)
             }
@@ -121,17 +114,10 @@ impl Agent {
         encoding: Encoding,
         ctx: &mut Context<Self>,
     ) -> Result<Response, ApiError> {
-        let Subscription {
-            framework_id,
-            executor_id,
-            tasks,
-            updates,
-        } = subscription;
+        let Subscription { framework_id, executor_id, tasks, updates } = subscription;
         let (process, body) = stream::open(encoding, ctx.upid().clone());
         let process = ctx.node().spawn_anonymous(process);
-        let subscribed = self
-            .state
-            .subscribe(&framework_id, &executor_id, process.clone());
+        let subscribed = self.state.subscribe(&framework_id, &executor_id, process.clone());
         let subscribed = match subscribed {
             Ok(subscribed) => subscribed,
             Err(reason) => {
@@ -141,10 +127,9 @@ impl Agent {
                 );
                 ctx.node().terminate(process.upid());
                 return match reason {
-                    NotExpected::Ending => Ok(events(
-                        encoding,
-                        stream::only(encoding, EventBody::Shutdown),
-                    )),
+                    NotExpected::Ending => {
+                        Ok(events(encoding, stream::only(encoding, EventBody::Shutdown)))
+                    }
                     NotExpected::Taken => {
                         Err(ApiError::new(StatusCode::FORBIDDEN, reason.to_string()))
                     }
@@ -164,14 +149,7 @@ impl Agent {
         for status in updates {
             let (framework_id, executor_id) = (framework_id.clone(), executor_id.clone());
             // A refused update is not acknowledged, so the executor resends it.
-            self.executor_update(
-                ExecutorUpdate {
-                    framework_id,
-                    executor_id,
-                    status,
-                },
-                ctx,
-            );
+            self.executor_update(ExecutorUpdate { framework_id, executor_id, status }, ctx);
         }
         let known: Vec<TaskId> = tasks.into_iter().map(|task| task.task_id).collect();
         match subscribed {
@@ -182,9 +160,7 @@ impl Agent {
             Subscribed::Again(_, queued) => {
                 let waiting = queued.iter().flat_map(Batch::tasks);
                 let there = known.iter().cloned();
-                let there = there
-                    .chain(waiting.map(|task| task.task_id.clone()))
-                    .collect();
+                let there = there.chain(waiting.map(|task| task.task_id.clone())).collect();
                 self.drop_tasks_that_never_arrived(&framework_id, &executor_id, there, ctx);
                 if !queued.is_empty() {
                     let whose = (framework_id, executor_id);
@@ -205,11 +181,8 @@ fn events(encoding: Encoding, body: tokio::sync::mpsc::Receiver<bytes::Bytes>) -
 
 /// Checks the fields of an update. Order and messages are those of Apache Mesos.
 fn check(call: &Call) -> Result<(), ApiError> {
-    let refuse = |text: String| {
-        Err(ApiError::bad(format!(
-            "Failed to validate Executor::Call: {text}"
-        )))
-    };
+    let refuse =
+        |text: String| Err(ApiError::bad(format!("Failed to validate Executor::Call: {text}")));
     if let (Some(CallType::Subscribe), Some(subscribe)) = (call.kind, &call.subscribe) {
         let mut updates = subscribe.unacknowledged_updates.iter();
         if let Some(i) = updates.position(|update| update.status.uuid.is_none()) {
@@ -225,21 +198,13 @@ fn check(call: &Call) -> Result<(), ApiError> {
     if status.uuid.is_none() {
         return refuse("Expecting 'uuid' to be present".to_owned());
     }
-    if let Some(own) = status
-        .executor_id
-        .as_ref()
-        .filter(|own| own.value != *executor)
-    {
+    if let Some(own) = status.executor_id.as_ref().filter(|own| own.value != *executor) {
         let text = "ExecutorID in Call: {} does not match ExecutorID in TaskStatus: {}";
-        let text = text
-            .replacen("{}", executor, 1)
-            .replacen("{}", &own.value, 1);
+        let text = text.replacen("{}", executor, 1).replacen("{}", &own.value, 1);
         return refuse(text);
     }
     if status.source != Some(StatusSource::Executor) {
-        return refuse(format!(
-            "{from} with invalid source, expecting 'SOURCE_EXECUTOR'"
-        ));
+        return refuse(format!("{from} with invalid source, expecting 'SOURCE_EXECUTOR'"));
     }
     if status.state == TaskState::Staging {
         return refuse(format!("{from} with TASK_STAGING, which is not allowed"));

@@ -111,9 +111,7 @@ pub(super) fn download(agent: &mut Agent, request: Request, ctx: &mut Context<Ag
         let mut response = Response::with(StatusCode::OK, "application/octet-stream", "");
         let disposition = format!("attachment; filename=\"{name}\"");
         if let Ok(disposition) = disposition.parse() {
-            response
-                .headers_mut()
-                .insert(header::CONTENT_DISPOSITION, disposition);
+            response.headers_mut().insert(header::CONTENT_DISPOSITION, disposition);
         }
         let (pieces, body) = mpsc::channel(PIECES_MAX);
         sending.spawn(found.send(size, pieces));
@@ -247,11 +245,7 @@ impl Found {
         let length = length.unwrap_or(READ_MAX).min(READ_MAX);
         let chunk = self.sandbox.read(&self.below, offset, length);
         let chunk = chunk.map_err(|error| self.refuse(&error))?;
-        Ok(Part {
-            offset,
-            size: chunk.size,
-            data: chunk.data,
-        })
+        Ok(Part { offset, size: chunk.size, data: chunk.data })
     }
 
     /// Sends the first `size` bytes of a file, or fewer if it is truncated meanwhile. Slow clients
@@ -298,9 +292,7 @@ impl Found {
 
 /// Splits `/frameworks/<id>/executors/<id>/runs/latest/<path>` into the ids and the path.
 fn latest_run(path: &str) -> Option<(&str, &str, &str)> {
-    let (framework, rest) = path
-        .strip_prefix("/frameworks/")?
-        .split_once("/executors/")?;
+    let (framework, rest) = path.strip_prefix("/frameworks/")?.split_once("/executors/")?;
     let (executor, below) = rest.split_once("/runs/latest")?;
     let below = match below {
         "" => below,
@@ -335,9 +327,7 @@ impl Names {
             path,
             nlink: Some(i32::try_from(entry.links).unwrap_or(i32::MAX)),
             size: Some(entry.size),
-            mtime: Some(TimeInfo {
-                nanoseconds: entry.modified_s.saturating_mul(1_000_000_000),
-            }),
+            mtime: Some(TimeInfo { nanoseconds: entry.modified_s.saturating_mul(1_000_000_000) }),
             // As in Apache Mesos, a link is listed as its target.
             mode: Some(kind_bits(entry.target.unwrap_or(entry.kind)) | entry.mode),
             uid: Some(user.clone()),

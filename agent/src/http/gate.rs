@@ -17,11 +17,8 @@ use crate::audit::{Permit, permit};
 use crate::token::{Claims, TokenKey};
 
 /// Endpoints for executors. Tokens are valid for exactly these paths.
-const EXECUTORS: [&str; 3] = [
-    "/api/v1/executor",
-    "/slave(1)/api/v1/executor",
-    "/agent/api/v1/executor",
-];
+const EXECUTORS: [&str; 3] =
+    ["/api/v1/executor", "/slave(1)/api/v1/executor", "/agent/api/v1/executor"];
 
 /// Marks a request that was authenticated by a token.
 #[derive(Debug, Clone, Copy)]
@@ -61,9 +58,7 @@ impl Agent {
         let extensions = request.extensions();
         let ip = extensions.get().map(|ClientIp(ip)| *ip);
         let requester = Requester::new(extensions.get(), extensions.get(), &self.options.grants);
-        let requester = requester
-            .at(ip)
-            .trusting(extensions.get(), self.master_user);
+        let requester = requester.at(ip).trusting(extensions.get(), self.master_user);
         let identity = request.headers().get(IDENTITY);
         let requester = match identity.and_then(|identity| identity.to_str().ok()) {
             Some(identity) => requester.identified_by(identity),

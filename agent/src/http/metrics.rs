@@ -32,15 +32,12 @@ pub(super) fn serve(agent: &mut Agent, request: Request, ctx: &mut Context<Agent
     let own = own.filter(|(name, _)| name.starts_with(&prefix));
     let mut metrics: Map<String, Value> = own.map(|(name, value)| (name, json!(value))).collect();
     let (answer, later) = Later::new();
-    ctx.defer(
-        ctx.node().daemon().numbers(&prefix, patience),
-        move |_, numbers, _| {
-            let numbers = numbers.into_iter();
-            metrics.extend(numbers.map(|(name, value)| (name, Value::Number(value))));
-            let page = query.json(&Value::Object(metrics));
-            answer.send(page.unwrap_or_else(Response::from));
-        },
-    );
+    ctx.defer(ctx.node().daemon().numbers(&prefix, patience), move |_, numbers, _| {
+        let numbers = numbers.into_iter();
+        metrics.extend(numbers.map(|(name, value)| (name, Value::Number(value))));
+        let page = query.json(&Value::Object(metrics));
+        answer.send(page.unwrap_or_else(Response::from));
+    });
     later.into()
 }
 
@@ -54,9 +51,7 @@ pub(super) fn system_stats(_: &mut Agent, request: Request, _: &mut Context<Agen
         ("mem_free_bytes", "system/mem_free_bytes"),
         ("mem_total_bytes", "system/mem_total_bytes"),
     ];
-    let known = names
-        .iter()
-        .filter_map(|(name, metric)| Some((*name, metrics.get(*metric)?)));
+    let known = names.iter().filter_map(|(name, metric)| Some((*name, metrics.get(*metric)?)));
     page(&request, &json!(known.collect::<BTreeMap<_, _>>()))
 }
 
@@ -82,14 +77,8 @@ impl Agent {
             ("recovery_errors", counters.recovery_errors),
             ("valid_status_updates", counters.valid_status_updates),
             ("invalid_status_updates", counters.invalid_status_updates),
-            (
-                "valid_framework_messages",
-                counters.valid_framework_messages,
-            ),
-            (
-                "invalid_framework_messages",
-                counters.invalid_framework_messages,
-            ),
+            ("valid_framework_messages", counters.valid_framework_messages),
+            ("invalid_framework_messages", counters.invalid_framework_messages),
         ] {
             set(name, value as f64);
         }
@@ -119,15 +108,9 @@ impl Agent {
             ("fetcher/task_fetches_failed", self.fetching.failed),
             ("fetcher/cache_size_total_bytes", size),
             ("fetcher/cache_size_used_bytes", used),
-            (
-                "mesos/container_destroy_errors",
-                self.counters.container_destroy_errors,
-            ),
+            ("mesos/container_destroy_errors", self.counters.container_destroy_errors),
             ("mesos/filesystem/containers_new_rootfs", images as u64),
-            (
-                "mesos/provisioner/remove_container_errors",
-                self.counters.image_removal_errors,
-            ),
+            ("mesos/provisioner/remove_container_errors", self.counters.image_removal_errors),
             // Images are never mounted with the `bind` backend of Apache Mesos.
             ("mesos/provisioner/bind/remove_rootfs_errors", 0),
         ] {
@@ -158,9 +141,7 @@ impl Agent {
                         resource.name == name && resource.revocable == revocable
                     });
                     let amounts = fitting.filter_map(|resource| resource.value.as_scalar());
-                    amounts
-                        .map(types::Scalar::as_f64)
-                        .fold(0.0, |sum, amount| sum + amount)
+                    amounts.map(types::Scalar::as_f64).fold(0.0, |sum, amount| sum + amount)
                 };
                 let (total, used) = (sum(all), sum(used));
                 set(&format!("{text}{suffix}_total"), total);
@@ -173,10 +154,8 @@ impl Agent {
 
     fn task_metrics(&self, set: &mut impl FnMut(&str, f64)) {
         let executors = self.state.executors();
-        let tasks: Vec<&Task> = executors
-            .flat_map(|executor| executor.tasks.values())
-            .map(Box::as_ref)
-            .collect();
+        let tasks: Vec<&Task> =
+            executors.flat_map(|executor| executor.tasks.values()).map(Box::as_ref).collect();
         for (name, state) in [
             ("tasks_staging", TaskState::Staging),
             ("tasks_starting", TaskState::Starting),
@@ -195,9 +174,7 @@ impl Agent {
             ("executors_terminating", Phase::Ending),
         ] {
             let executors = self.state.executors();
-            let count = executors
-                .filter(|executor| executor.phase() == phase)
-                .count();
+            let count = executors.filter(|executor| executor.phase() == phase).count();
             set(name, count as f64);
         }
     }

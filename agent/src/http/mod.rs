@@ -110,9 +110,8 @@ fn routes(routes: &mut Routes<Agent>) {
 fn serve(agent: &mut Agent, request: Request, ctx: &mut Context<Agent>) -> Answer {
     let paths: Vec<&str> = PAGES.iter().map(|page| page.path).collect();
     let asked = request.uri().path();
-    let path = [PROCESS, api::AGENT]
-        .iter()
-        .find_map(|process| target::route(asked, process, &paths));
+    let path =
+        [PROCESS, api::AGENT].iter().find_map(|process| target::route(asked, process, &paths));
     let page = PAGES.iter().find(|page| Some(page.path) == path);
     let realm = page.map_or(TELLS, |page| page.realm);
     if let Some(Err(refusal)) = realm.map(|realm| agent.admit_client(&request, realm)) {
@@ -135,10 +134,7 @@ impl Agent {
     /// Returns the addresses of the master, whose pages may read from this agent.
     pub(crate) fn friends(&self) -> [String; 2] {
         let address = self.options.master.upid().address();
-        [
-            address.to_string(),
-            format!("{}:{}", self.master_name, address.port()),
-        ]
+        [address.to_string(), format!("{}:{}", self.master_name, address.port())]
     }
 
     /// Checks that the ACLs of Apache Mesos allow a client to use an endpoint. Grants decide about what it contains.
@@ -147,10 +143,7 @@ impl Agent {
         if !ENDPOINTS.contains(&path.as_str()) {
             return Ok(());
         }
-        let object = Object {
-            path: Some(&path),
-            ..Object::default()
-        };
+        let object = Object { path: Some(&path), ..Object::default() };
         let client = self.client(request);
         client.check_acl(Permission::GetEndpoints, &object)
     }
@@ -179,11 +172,7 @@ pub(crate) struct ApiError {
 
 impl ApiError {
     pub(crate) fn new(status: StatusCode, text: impl Into<String>) -> ApiError {
-        ApiError {
-            status,
-            text: text.into(),
-            challenge: None,
-        }
+        ApiError { status, text: text.into(), challenge: None }
     }
 
     /// The request is not authenticated, or its user has no access.

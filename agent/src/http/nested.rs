@@ -27,18 +27,10 @@ use crate::sessions::{Kind, NotStarted, SessionCommand, Started, files};
 /// Permissions for nested containers, and for containers without an executor.
 type Permissions = [Permission; 2];
 
-const WAIT: Permissions = [
-    Permission::WaitNestedContainers,
-    Permission::WaitStandaloneContainers,
-];
-const KILL: Permissions = [
-    Permission::KillNestedContainers,
-    Permission::KillStandaloneContainers,
-];
-const REMOVE: Permissions = [
-    Permission::RemoveNestedContainers,
-    Permission::RemoveStandaloneContainers,
-];
+const WAIT: Permissions = [Permission::WaitNestedContainers, Permission::WaitStandaloneContainers];
+const KILL: Permissions = [Permission::KillNestedContainers, Permission::KillStandaloneContainers];
+const REMOVE: Permissions =
+    [Permission::RemoveNestedContainers, Permission::RemoveStandaloneContainers];
 
 /// A call for nested containers. Older and newer calls have the same representation.
 pub(super) enum NestedCall {
@@ -133,12 +125,8 @@ impl Agent {
                 self.check_container(&name, WAIT, &client)?;
                 let mut end = self.end_of(&name).ok_or_else(|| unknown(&name))?;
                 let (answer, later) = Later::new();
-                let ended = async move {
-                    end.wait_for(Option::is_some)
-                        .await
-                        .ok()
-                        .and_then(|end| *end)
-                };
+                let ended =
+                    async move { end.wait_for(Option::is_some).await.ok().and_then(|end| *end) };
                 let encoding = form.encoding();
                 ctx.defer(ended, move |_, status, _| {
                     answer.send(encode(encoding, waited(status, wording)));
@@ -189,8 +177,7 @@ impl Agent {
                 let check = |client: &Requester, user: Option<&str>| {
                     client.check_for(Permission::AttachOutput, user)
                 };
-                self.permit_container(&name, (&client, action), check)?
-                    .accessed();
+                self.permit_container(&name, (&client, action), check)?.accessed();
                 let pieces = self.output_of(&name).ok_or_else(|| unknown(&name))?;
                 let access = self.access_to(&name, &client, Permission::AttachOutput)?;
                 let (response, sending) = stream(pieces, form, access);
@@ -346,10 +333,7 @@ fn waited(status: Option<ExitStatus>, wording: CallVersion) -> ResponseBody {
 }
 
 pub(super) fn unknown(name: &Name) -> ApiError {
-    ApiError::new(
-        StatusCode::NOT_FOUND,
-        format!("Container {name} cannot be found"),
-    )
+    ApiError::new(StatusCode::NOT_FOUND, format!("Container {name} cannot be found"))
 }
 
 fn not_started(error: &NotStarted) -> ApiError {

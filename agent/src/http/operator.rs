@@ -22,9 +22,7 @@ use crate::agent::Agent;
 use crate::audit::Permit;
 
 pub(super) fn serve(agent: &mut Agent, request: Request, ctx: &mut Context<Agent>) -> Answer {
-    agent
-        .operator_call(&request, ctx)
-        .unwrap_or_else(Answer::from)
+    agent.operator_call(&request, ctx).unwrap_or_else(Answer::from)
 }
 
 impl Agent {
@@ -40,9 +38,7 @@ impl Agent {
         };
         let kind = call.kind;
         let name = kind.map_or("UNKNOWN", |kind| kind.as_str());
-        let body = call
-            .into_body()
-            .map_err(|fault| ApiError::bad(fault.text))?;
+        let body = call.into_body().map_err(|fault| ApiError::bad(fault.text))?;
         let body = match NestedCall::of(body) {
             Ok(asked) => return self.container_call(asked, form, self.client(request), ctx),
             Err(other) => *other,
@@ -105,13 +101,10 @@ impl Agent {
             }
             CallBody::GetAgent => ResponseBody::GetAgent(response::GetAgent {
                 agent_info: Some(Box::new((&*self.info_for(client)).into())),
-                drain_config: self
-                    .draining
-                    .as_ref()
-                    .map(|draining| mesos_api::DrainConfig {
-                        max_grace_period: draining.config.max_grace_period.map(Into::into),
-                        mark_gone: draining.config.mark_gone,
-                    }),
+                drain_config: self.draining.as_ref().map(|draining| mesos_api::DrainConfig {
+                    max_grace_period: draining.config.max_grace_period.map(Into::into),
+                    mark_gone: draining.config.mark_gone,
+                }),
                 estimated_drain_start_time: self.draining.as_ref().map(|draining| {
                     mesos_api::TimeInfo {
                         nanoseconds: i64::try_from(draining.since_ms.saturating_mul(1_000_000))
@@ -192,26 +185,19 @@ impl Agent {
     }
 
     fn get_flags(&self) -> response::GetFlags {
-        let flags = self.flags().into_iter().map(|(name, value)| Flag {
-            name: name.to_owned(),
-            value: Some(value),
-        });
-        response::GetFlags {
-            flags: flags.collect(),
-        }
+        let flags = self
+            .flags()
+            .into_iter()
+            .map(|(name, value)| Flag { name: name.to_owned(), value: Some(value) });
+        response::GetFlags { flags: flags.collect() }
     }
 
     fn get_metrics(&self, ctx: &Context<Self>) -> response::GetMetrics {
         let readings = ctx.node().daemon().readings().into_iter();
         let mut metrics = self.metrics();
         metrics.extend(readings.filter_map(|(name, number)| Some((name, number.as_f64()?))));
-        let metrics = metrics.into_iter().map(|(name, value)| Metric {
-            name,
-            value: Some(value),
-        });
-        response::GetMetrics {
-            metrics: metrics.collect(),
-        }
+        let metrics = metrics.into_iter().map(|(name, value)| Metric { name, value: Some(value) });
+        response::GetMetrics { metrics: metrics.collect() }
     }
 
     fn get_frameworks(&self, client: &Requester) -> response::GetFrameworks {
@@ -224,9 +210,7 @@ impl Agent {
         let past = self.state.history.frameworks();
         let past = past.filter(|past| self.state.framework(&past.framework_id).is_none());
         response::GetFrameworks {
-            frameworks: living
-                .filter_map(|(_, living)| framework(&living.info))
-                .collect(),
+            frameworks: living.filter_map(|(_, living)| framework(&living.info)).collect(),
             completed_frameworks: past.filter_map(|past| framework(&past.info)).collect(),
         }
     }
@@ -234,9 +218,7 @@ impl Agent {
     fn get_executors(&self, client: &Requester) -> response::GetExecutors {
         let executor = |framework: &FrameworkInfo, info: &ExecutorInfo, role: &Role| {
             let is_seen = client.sees_executor(Permission::ViewExecutors, framework, (info, role));
-            is_seen.then(|| response::Executor {
-                executor_info: executor_of(info, role),
-            })
+            is_seen.then(|| response::Executor { executor_info: executor_of(info, role) })
         };
         let living = self.state.frameworks().flat_map(|(_, framework)| {
             let executors = self.state.executors_of(framework);
@@ -246,10 +228,7 @@ impl Agent {
             let executors = past.executors.iter();
             executors.filter_map(|it| executor(&past.info, &it.info, &it.role()))
         });
-        response::GetExecutors {
-            executors: living.collect(),
-            completed_executors: ended.collect(),
-        }
+        response::GetExecutors { executors: living.collect(), completed_executors: ended.collect() }
     }
 
     fn get_tasks(&self, client: &Requester) -> response::GetTasks {
@@ -364,10 +343,7 @@ fn prune_images(store: &images::Store, excluded: &[String]) -> Result<Response, 
             let text = "An image is on its way to a container: try again when that is done";
             Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text))
         }
-        Err(error) => Err(ApiError::new(
-            StatusCode::INTERNAL_SERVER_ERROR,
-            error.to_string(),
-        )),
+        Err(error) => Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())),
     }
 }
 
@@ -382,13 +358,9 @@ fn read_file(
     call: &call::ReadFile,
     encoding: Encoding,
 ) -> Result<Response, ApiError> {
-    let length = call
-        .length
-        .map(|length| usize::try_from(length).unwrap_or(usize::MAX));
+    let length = call.length.map(|length| usize::try_from(length).unwrap_or(usize::MAX));
     let part = found.read(call.offset, length)?;
-    let file = ResponseBody::ReadFile(response::ReadFile {
-        size: part.size,
-        data: part.data.into(),
-    });
+    let file =
+        ResponseBody::ReadFile(response::ReadFile { size: part.size, data: part.data.into() });
     Ok(encode(encoding, file))
 }

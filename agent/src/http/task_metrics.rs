@@ -32,12 +32,7 @@ const fn gauge(
     value: fn(&ResourceStatistics, &Usage) -> Option<f64>,
 ) -> MetricFamily {
     let kind = Kind::Gauge;
-    MetricFamily {
-        name,
-        kind,
-        help,
-        value,
-    }
+    MetricFamily { name, kind, help, value }
 }
 
 const fn counter(
@@ -46,12 +41,7 @@ const fn counter(
     value: fn(&ResourceStatistics, &Usage) -> Option<f64>,
 ) -> MetricFamily {
     let kind = Kind::Counter;
-    MetricFamily {
-        name,
-        kind,
-        help,
-        value,
-    }
+    MetricFamily { name, kind, help, value }
 }
 
 fn number(value: Option<u64>) -> Option<f64> {
@@ -63,21 +53,13 @@ fn seconds(microseconds: Option<u64>) -> Option<f64> {
 }
 
 const FAMILIES: &[MetricFamily] = &[
-    counter("cpu_user_seconds", "CPU time in user mode.", |s, _| {
-        s.cpus_user_time_secs
-    }),
-    counter("cpu_system_seconds", "CPU time in the kernel.", |s, _| {
-        s.cpus_system_time_secs
-    }),
-    gauge("cpus", "CPUs requested by the tasks.", |s, _| {
-        s.cpus_soft_limit
-    }),
+    counter("cpu_user_seconds", "CPU time in user mode.", |s, _| s.cpus_user_time_secs),
+    counter("cpu_system_seconds", "CPU time in the kernel.", |s, _| s.cpus_system_time_secs),
+    gauge("cpus", "CPUs requested by the tasks.", |s, _| s.cpus_soft_limit),
     gauge("cpus_limit", "CPU limit.", |s, _| s.cpus_limit),
-    counter(
-        "cpu_periods",
-        "Scheduling periods in which the container was runnable.",
-        |s, _| number(s.cpus_nr_periods.map(u64::from)),
-    ),
+    counter("cpu_periods", "Scheduling periods in which the container was runnable.", |s, _| {
+        number(s.cpus_nr_periods.map(u64::from))
+    }),
     counter(
         "cpu_throttled_periods",
         "Scheduling periods in which the container reached its CPU limit.",
@@ -88,20 +70,12 @@ const FAMILIES: &[MetricFamily] = &[
         "Time that the container was throttled by its CPU limit.",
         |s, _| s.cpus_throttled_time_secs,
     ),
-    gauge("memory_rss_bytes", "Memory used by processes.", |s, _| {
-        number(s.mem_rss_bytes)
+    gauge("memory_rss_bytes", "Memory used by processes.", |s, _| number(s.mem_rss_bytes)),
+    gauge("memory_total_bytes", "Memory used by processes and the page cache.", |s, _| {
+        number(s.mem_total_bytes)
     }),
-    gauge(
-        "memory_total_bytes",
-        "Memory used by processes and the page cache.",
-        |s, _| number(s.mem_total_bytes),
-    ),
-    gauge("memory_limit_bytes", "Memory limit.", |s, _| {
-        number(s.mem_limit_bytes)
-    }),
-    gauge("memory_swap_bytes", "Swap space in use.", |s, _| {
-        number(s.mem_swap_bytes)
-    }),
+    gauge("memory_limit_bytes", "Memory limit.", |s, _| number(s.mem_limit_bytes)),
+    gauge("memory_swap_bytes", "Swap space in use.", |s, _| number(s.mem_swap_bytes)),
     counter(
         "memory_oom_kills",
         "Processes killed because the container was out of memory.",
@@ -127,45 +101,25 @@ const FAMILIES: &[MetricFamily] = &[
         "Number of events of critical memory pressure: the container is about to run out of memory.",
         |s, _| number(s.mem_critical_pressure_counter),
     ),
-    counter(
-        "cpu_stalled_seconds",
-        "Time that processes waited for a CPU.",
-        |_, counted| seconds(counted.stalls.cpu_us),
-    ),
-    counter(
-        "memory_stalled_seconds",
-        "Time that processes waited for memory.",
-        |_, counted| seconds(counted.stalls.memory_us),
-    ),
-    counter(
-        "io_stalled_seconds",
-        "Time that processes waited for I/O.",
-        |_, counted| seconds(counted.stalls.io_us),
-    ),
-    gauge(
-        "disk_used_bytes",
-        "Disk space used by the sandbox.",
-        |s, _| number(s.disk_used_bytes),
-    ),
-    gauge("disk_limit_bytes", "Disk limit of the sandbox.", |s, _| {
-        number(s.disk_limit_bytes)
+    counter("cpu_stalled_seconds", "Time that processes waited for a CPU.", |_, counted| {
+        seconds(counted.stalls.cpu_us)
     }),
-    gauge("processes", "Number of processes.", |s, _| {
-        number(s.processes.map(u64::from))
+    counter("memory_stalled_seconds", "Time that processes waited for memory.", |_, counted| {
+        seconds(counted.stalls.memory_us)
     }),
-    gauge("threads", "Number of threads.", |s, _| {
-        number(s.threads.map(u64::from))
+    counter("io_stalled_seconds", "Time that processes waited for I/O.", |_, counted| {
+        seconds(counted.stalls.io_us)
     }),
-    counter(
-        "network_receive_bytes",
-        "Bytes received by the network of the container.",
-        |s, _| number(s.net_rx_bytes),
-    ),
-    counter(
-        "network_transmit_bytes",
-        "Bytes sent by the network of the container.",
-        |s, _| number(s.net_tx_bytes),
-    ),
+    gauge("disk_used_bytes", "Disk space used by the sandbox.", |s, _| number(s.disk_used_bytes)),
+    gauge("disk_limit_bytes", "Disk limit of the sandbox.", |s, _| number(s.disk_limit_bytes)),
+    gauge("processes", "Number of processes.", |s, _| number(s.processes.map(u64::from))),
+    gauge("threads", "Number of threads.", |s, _| number(s.threads.map(u64::from))),
+    counter("network_receive_bytes", "Bytes received by the network of the container.", |s, _| {
+        number(s.net_rx_bytes)
+    }),
+    counter("network_transmit_bytes", "Bytes sent by the network of the container.", |s, _| {
+        number(s.net_tx_bytes)
+    }),
     counter("io_read_bytes", "Bytes read from disks.", |s, _| {
         io(s, mesos_api::BlkioOperation::Read)
     }),
@@ -177,9 +131,7 @@ const FAMILIES: &[MetricFamily] = &[
 /// Returns the total of an operation over all disks.
 fn io(statistics: &ResourceStatistics, operation: mesos_api::BlkioOperation) -> Option<f64> {
     let throttling = &statistics.blkio_statistics.as_ref()?.throttling;
-    let values = throttling
-        .iter()
-        .flat_map(|device| &device.io_service_bytes);
+    let values = throttling.iter().flat_map(|device| &device.io_service_bytes);
     let fitting = values.filter(|value| value.op == Some(operation));
     number(Some(fitting.filter_map(|value| value.value).sum()))
 }
@@ -247,10 +199,7 @@ fn labels(DescribedContainer { container, .. }: &DescribedContainer) -> String {
         ("container", container.container_id.value.as_str()),
     ];
     let labels = labels.map(|(name, value)| {
-        let value = value
-            .replace('\\', "\\\\")
-            .replace('"', "\\\"")
-            .replace('\n', "\\n");
+        let value = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
         format!("{name}=\"{value}\"")
     });
     labels.join(",")
@@ -266,13 +215,8 @@ mod tests {
     #[test]
     fn unmeasured_statistics_are_omitted() {
         let container = Container {
-            container_id: mesos_api::ContainerId {
-                value: "c".into(),
-                parent: None,
-            },
-            executor_id: Some(mesos_api::ExecutorId {
-                value: "a \"b\"".into(),
-            }),
+            container_id: mesos_api::ContainerId { value: "c".into(), parent: None },
+            executor_id: Some(mesos_api::ExecutorId { value: "a \"b\"".into() }),
             resource_statistics: Some(Box::new(ResourceStatistics {
                 cpus_user_time_secs: Some(1.5),
                 threads: Some(3),
@@ -295,10 +239,7 @@ mod tests {
         let all = [described];
         let mut headers = HeaderMap::new();
         assert_eq!(text(&all, TextFormat::preferred(&headers)), expected);
-        headers.insert(
-            header::ACCEPT,
-            header::HeaderValue::from_static("text/plain"),
-        );
+        headers.insert(header::ACCEPT, header::HeaderValue::from_static("text/plain"));
         let expected = format!(
             "# TYPE container_cpu_user_seconds_total counter\n\
              # HELP container_cpu_user_seconds_total CPU time in user mode.\n\

@@ -37,12 +37,7 @@ pub(super) fn run(
     let mut copies = None;
     let spawned = command.prepare(place).and_then(|mut program| {
         if place.has_image() {
-            copies = Some(OutputCopies::start(
-                &mut program,
-                place,
-                io::stdout(),
-                io::stderr(),
-            )?);
+            copies = Some(OutputCopies::start(&mut program, place, io::stdout(), io::stderr())?);
         }
         match &mut room {
             Some(room) => room.spawn(&mut program),
@@ -107,10 +102,7 @@ fn end_of_first(program: u32, room: &Room) -> ExitStatus {
             Ok(Some(_)) => {}
             Ok(None) => {
                 let signal = raw::next_signal();
-                if ![ASKED, Signal::SIGCHLD]
-                    .map(|it| it as i32)
-                    .contains(&signal)
-                {
+                if ![ASKED, Signal::SIGCHLD].map(|it| it as i32).contains(&signal) {
                     room.signal(signal);
                 }
             }

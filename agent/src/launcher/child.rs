@@ -66,11 +66,7 @@ impl Prepared {
             Some(name) => other_user(name)?,
             None => None,
         };
-        Ok(Prepared {
-            request,
-            sandbox,
-            user,
-        })
+        Ok(Prepared { request, sandbox, user })
     }
 
     /// Returns whether the child reports through a pipe when it has been set up, and its program could be executed.
@@ -101,20 +97,9 @@ impl Prepared {
                 What::Builtin { start } => {
                     drop((self.sandbox, answer.take()));
                     raw::ignore_broken_pipes(true);
-                    let LaunchRequest {
-                        container_id,
-                        sandbox,
-                        environment,
-                        place,
-                        ..
-                    } = self.request;
-                    let start = ExecutorStart {
-                        container_id,
-                        sandbox,
-                        environment,
-                        place,
-                        start,
-                    };
+                    let LaunchRequest { container_id, sandbox, environment, place, .. } =
+                        self.request;
+                    let start = ExecutorStart { container_id, sandbox, environment, place, start };
                     let ended = catch_unwind(AssertUnwindSafe(|| run(start)));
                     let _ = io::stdout().flush(); // the disk may be full
                     deleted_output::restore();
@@ -199,21 +184,13 @@ impl Prepared {
             opened.map_err(|errno| format!("open {}: {}", path.display(), text(errno)))
         };
         match &self.request.io {
-            Io::Files => Ok((
-                None,
-                self.open_output("stdout")?,
-                self.open_output("stderr")?,
-            )),
+            Io::Files => Ok((None, self.open_output("stdout")?, self.open_output("stderr")?)),
             // The first terminal that a session leader opens becomes its controlling terminal.
             Io::Terminal(path) => {
                 let open = || by_path(path, OFlag::O_RDWR);
                 Ok((Some(open()?), open()?, open()?))
             }
-            Io::Pipes {
-                stdin,
-                stdout,
-                stderr,
-            } => {
+            Io::Pipes { stdin, stdout, stderr } => {
                 let stdin = by_path(stdin, OFlag::O_RDONLY)?;
                 let stdout = by_path(stdout, OFlag::O_WRONLY)?;
                 Ok((Some(stdin), stdout, by_path(stderr, OFlag::O_WRONLY)?))
@@ -237,16 +214,9 @@ impl Prepared {
 
 /// Executes a program. Returns only on failure, with the reason.
 fn execute(program: Program) -> String {
-    let Program {
-        shell,
-        value,
-        arguments,
-    } = program;
+    let Program { shell, value, arguments } = program;
     let (program, arguments) = match (shell, arguments.is_empty()) {
-        (true, _) => (
-            "/bin/sh".to_string(),
-            vec!["sh".to_string(), "-c".to_string(), value],
-        ),
+        (true, _) => ("/bin/sh".to_string(), vec!["sh".to_string(), "-c".to_string(), value]),
         (false, true) => (value.clone(), vec![value]),
         (false, false) => (value, arguments),
     };
@@ -267,9 +237,7 @@ fn other_user(name: &str) -> Result<Option<User>, String> {
     match user.uid == me {
         true => Ok(None),
         false if me.is_root() => Ok(Some(user)),
-        false => Err(format!(
-            "could not switch to user {name:?}: the agent does not run as root"
-        )),
+        false => Err(format!("could not switch to user {name:?}: the agent does not run as root")),
     }
 }
 

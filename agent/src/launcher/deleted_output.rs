@@ -27,11 +27,7 @@ fn restore_file(descriptor: i32, name: &str) -> io::Result<()> {
         return Ok(());
     }
     let mut options = File::options();
-    let mut restored = options
-        .write(true)
-        .create_new(true)
-        .mode(0o644)
-        .open(name)?;
+    let mut restored = options.write(true).create_new(true).mode(0o644).open(name)?;
     fchown(&restored, Some(found.uid()), Some(found.gid()))?;
     io::copy(&mut File::open(open)?, &mut restored)?;
     Ok(())

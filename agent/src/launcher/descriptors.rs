@@ -27,12 +27,7 @@ pub(super) fn take_stdin() -> io::Result<UnixStream> {
 pub(super) fn close_others(socket: &UnixStream) -> io::Result<()> {
     let mut open = Vec::new();
     for entry in fs::read_dir("/proc/self/fd")? {
-        open.extend(
-            entry?
-                .file_name()
-                .to_str()
-                .and_then(|name| name.parse::<i32>().ok()),
-        );
+        open.extend(entry?.file_name().to_str().and_then(|name| name.parse::<i32>().ok()));
     }
     for descriptor in open {
         if descriptor > 2 && descriptor != socket.as_raw_fd() {

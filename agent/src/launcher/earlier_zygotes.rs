@@ -57,15 +57,9 @@ fn meet(mut socket: UnixStream) -> io::Result<EarlierZygote> {
     let (mut frames, mut executors) = (Frames::default(), Vec::new());
     loop {
         match hear(&mut socket, &mut frames)? {
-            Report::Runs {
-                container_id,
-                pid,
-                sandbox,
-            } => executors.push(RecoveredExecutor {
-                container_id,
-                pid,
-                sandbox,
-            }),
+            Report::Runs { container_id, pid, sandbox } => {
+                executors.push(RecoveredExecutor { container_id, pid, sandbox })
+            }
             Report::EndOfList => break,
             // Reports for the previous agent.
             Report::Launched { .. }
@@ -76,11 +70,7 @@ fn meet(mut socket: UnixStream) -> io::Result<EarlierZygote> {
         }
     }
     socket.set_nonblocking(true)?;
-    Ok(EarlierZygote {
-        socket,
-        frames,
-        executors,
-    })
+    Ok(EarlierZygote { socket, frames, executors })
 }
 
 /// Sends a request to a zygote, and waits until it has been written.

@@ -207,20 +207,13 @@ impl Executors {
 
     /// Returns the pipes that become readable when a program was executed or has failed.
     pub(super) fn answers(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        self.starting
-            .values()
-            .map(|starting| starting.answer.as_fd())
+        self.starting.values().map(|starting| starting.answer.as_fd())
     }
 
     /// Returns when to call [`Executors::expire`] or [`Executors::reap`] even without an event.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let again = (!self.leaving.is_empty()).then(|| Instant::now() + ORPHANS_AGAIN);
-        self.deadlines
-            .first()
-            .map(|(at, _)| *at)
-            .into_iter()
-            .chain(again)
-            .min()
+        self.deadlines.first().map(|(at, _)| *at).into_iter().chain(again).min()
     }
 
     /// Starts an executor.
@@ -278,10 +271,7 @@ impl Executors {
                 let token = Some(token);
                 self.starting.insert(pid, Starting { token, answer });
             }
-            None => self.reports.push(Report::Launched {
-                token,
-                pid: pid.as_raw() as u32,
-            }),
+            None => self.reports.push(Report::Launched { token, pid: pid.as_raw() as u32 }),
         }
         self.by_container.insert(container_id.clone(), pid);
         self.executors.insert(
@@ -411,10 +401,7 @@ impl Executors {
             return Ok(());
         }
         let executors = &self.executors;
-        if self
-            .orphans
-            .kill(|pid| executors.contains_key(&pid), Instant::now())?
-        {
+        if self.orphans.kill(|pid| executors.contains_key(&pid), Instant::now())? {
             for mut leaving in mem::take(&mut self.leaving) {
                 leaving.clear_up();
                 self.reports.push(leaving.report());
@@ -493,10 +480,7 @@ impl Executors {
             return;
         };
         if error.is_empty() {
-            self.reports.push(Report::Launched {
-                token,
-                pid: pid.as_raw() as u32,
-            });
+            self.reports.push(Report::Launched { token, pid: pid.as_raw() as u32 });
             return;
         }
         if let Some(executor) = executor {

@@ -139,39 +139,18 @@ impl Launcher {
     ) -> io::Result<Launcher> {
         let (zygote, surviving) = (child.id(), former.is_some());
         let mut lines = Vec::new();
-        for EarlierZygote {
-            socket,
-            frames,
-            executors,
-        } in former.into_iter().flatten()
-        {
+        for EarlierZygote { socket, frames, executors } in former.into_iter().flatten() {
             let running = executors.into_iter().map(|known| {
                 let (pid, sandbox) = (known.pid, known.sandbox);
                 (known.container_id, Running { pid, sandbox })
             });
-            let containers = Containers {
-                running: running.collect(),
-                surviving,
-                ..Containers::default()
-            };
-            lines.push(Line::open(
-                socket,
-                frames,
-                containers,
-                None,
-                events.clone(),
-            )?);
+            let containers =
+                Containers { running: running.collect(), surviving, ..Containers::default() };
+            lines.push(Line::open(socket, frames, containers, None, events.clone())?);
         }
-        let containers = Containers {
-            surviving,
-            ..Containers::default()
-        };
+        let containers = Containers { surviving, ..Containers::default() };
         let line = Line::open(socket, frames, containers, Some(child), events)?;
-        Ok(Launcher {
-            line,
-            former: lines,
-            zygote,
-        })
+        Ok(Launcher { line, former: lines, zygote })
     }
 
     /// Returns the process id of the zygote.
@@ -192,31 +171,19 @@ impl Launcher {
             return Err(LaunchError::Busy);
         }
         let token = containers.token;
-        let frame = encode(&Request::Launch {
-            token,
-            request: Box::new(request),
-        })
-        .map_err(|error| match error {
-            WireError::TooLarge(bytes) => LaunchError::TooLarge {
-                bytes,
-                limit: FRAME_BYTES_MAX,
-            },
-            WireError::Malformed(_) => unreachable!("encoding decodes nothing"),
-        })?;
+        let frame =
+            encode(&Request::Launch { token, request: Box::new(request) }).map_err(|error| {
+                match error {
+                    WireError::TooLarge(bytes) => {
+                        LaunchError::TooLarge { bytes, limit: FRAME_BYTES_MAX }
+                    }
+                    WireError::Malformed(_) => unreachable!("encoding decodes nothing"),
+                }
+            })?;
         containers.token += 1;
         let (answer, receiver) = oneshot::channel();
-        containers.waiting.insert(
-            token,
-            Waiting {
-                container_id,
-                sandbox,
-                answer,
-            },
-        );
-        self.line
-            .frames
-            .send(frame)
-            .map_err(|_| LaunchError::ZygoteDied)?;
+        containers.waiting.insert(token, Waiting { container_id, sandbox, answer });
+        self.line.frames.send(frame).map_err(|_| LaunchError::ZygoteDied)?;
         Ok(receiver)
     }
 
@@ -245,12 +212,7 @@ impl Line {
         let (sender, receiver) = mpsc::unbounded_channel();
         let containers = Arc::new(Mutex::new(containers));
         task::spawn_local(write(writer, receiver, Arc::clone(&containers)));
-        task::spawn_local(read(
-            (reader, frames),
-            zygote,
-            Arc::clone(&containers),
-            events,
-        ));
+        task::spawn_local(read((reader, frames), zygote, Arc::clone(&containers), events));
         let frames = sender;
         Ok(Line { frames, containers })
     }
@@ -295,10 +257,7 @@ impl Launch for Launcher {
 
     fn signal(&self, container_id: &str, signal: i32) {
         let container_id = container_id.to_string();
-        self.tell_all(&Request::Signal {
-            container_id,
-            signal,
-        });
+        self.tell_all(&Request::Signal { container_id, signal });
     }
 
     fn keeps_commands(&self) -> bool {
@@ -363,30 +322,18 @@ async fn read(
     let (waiting, running) = {
         let mut containers = lock(&containers);
         containers.zygote_died = true;
-        (
-            std::mem::take(&mut containers.waiting),
-            std::mem::take(&mut containers.running),
-        )
+        (std::mem::take(&mut containers.waiting), std::mem::take(&mut containers.running))
     };
     for (_, Waiting { answer, .. }) in waiting {
         let _ = answer.send(Err(LaunchError::ZygoteDied)); // the caller may have given up
     }
-    let orphans = running
-        .values()
-        .map(|running| (running.pid, running.sandbox.as_path()));
+    let orphans = running.values().map(|running| (running.pid, running.sandbox.as_path()));
     sweep::kill_all(orphans.collect()).await;
-    let mut running: Vec<_> = running
-        .into_iter()
-        .map(|(id, running)| (running.pid, id))
-        .collect();
+    let mut running: Vec<_> = running.into_iter().map(|(id, running)| (running.pid, id)).collect();
     running.sort();
     for (pid, container_id) in running {
         let status = ExitStatus::Unknown;
-        let _ = events.send(LauncherEvent::Exited {
-            container_id,
-            pid,
-            status,
-        });
+        let _ = events.send(LauncherEvent::Exited { container_id, pid, status });
     }
     if own {
         let _ = events.send(LauncherEvent::ZygoteDied);
@@ -408,18 +355,10 @@ async fn read_reports(
                 Report::NotExecuted { token, error } => {
                     lock(containers).refused(token, LaunchError::NotExecuted(error));
                 }
-                Report::Exited {
-                    container_id,
-                    pid,
-                    status,
-                } => {
+                Report::Exited { container_id, pid, status } => {
                     lock(containers).running.remove(&container_id);
                     // The agent is shutting down if there is no receiver.
-                    let _ = events.send(LauncherEvent::Exited {
-                        container_id,
-                        pid,
-                        status,
-                    });
+                    let _ = events.send(LauncherEvent::Exited { container_id, pid, status });
                 }
                 // Only sent before this loop starts.
                 Report::Listening { .. } | Report::Runs { .. } | Report::EndOfList => {}
@@ -433,12 +372,7 @@ async fn read_reports(
 
 impl Containers {
     fn launched(&mut self, token: u64, pid: u32) {
-        if let Some(Waiting {
-            container_id,
-            sandbox,
-            answer,
-        }) = self.waiting.remove(&token)
-        {
+        if let Some(Waiting { container_id, sandbox, answer }) = self.waiting.remove(&token) {
             self.running.insert(container_id, Running { pid, sandbox });
             let _ = answer.send(Ok(pid)); // the caller may have given up
         }

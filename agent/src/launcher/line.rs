@@ -37,11 +37,7 @@ pub(super) struct Line {
 impl Line {
     pub(super) fn new(socket: UnixStream) -> Line {
         let (requests, output) = (Frames::default(), Vec::new());
-        Line {
-            socket,
-            requests,
-            output,
-        }
+        Line { socket, requests, output }
     }
 
     pub(super) fn as_fd(&self) -> BorrowedFd<'_> {

@@ -46,10 +46,7 @@ impl Orphans {
     pub(super) fn open() -> Orphans {
         let me = Pid::this();
         let children = File::open(format!("/proc/self/task/{me}/children")).ok();
-        Orphans {
-            children,
-            killed: BTreeMap::new(),
-        }
+        Orphans { children, killed: BTreeMap::new() }
     }
 
     /// Returns the descriptor, which children must close.
@@ -108,11 +105,9 @@ impl Orphans {
             }
             text.extend_from_slice(&chunk[..length]);
         }
-        let numbers = text.split(|byte| *byte == b' ').filter_map(|word| {
-            std::str::from_utf8(word)
-                .ok()
-                .and_then(|word| word.parse().ok())
-        });
+        let numbers = text
+            .split(|byte| *byte == b' ')
+            .filter_map(|word| std::str::from_utf8(word).ok().and_then(|word| word.parse().ok()));
         Ok(numbers.map(Pid::from_raw).collect())
     }
 }

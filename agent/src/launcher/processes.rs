@@ -64,12 +64,8 @@ fn parse_stat(pid: Pid, stat: &str) -> Option<Process> {
     // The first field after the name is the third one, the state.
     let field = |number: usize| fields.get(number - 3).copied();
     let number = |field: Option<&str>| field?.parse::<i32>().ok();
-    let (state, parent, session, threads) = (
-        field(3)?,
-        number(field(4))?,
-        number(field(6))?,
-        number(field(20))?,
-    );
+    let (state, parent, session, threads) =
+        (field(3)?, number(field(4))?, number(field(6))?, number(field(20))?);
     // If the first thread has ended while others run, the process also has the state of a zombie.
     let is_dead = matches!(state, "Z" | "X") && threads <= 1;
     (!is_dead).then(|| Process {
@@ -96,10 +92,7 @@ mod tests {
     #[test]
     fn process_name_may_contain_parentheses_and_spaces() {
         let stat = "42 (a) R 7 7 (b) S 10 11 12 0 -1 4194304 1 0 0 0 1 2 0 0 20 0 1 0 99";
-        assert_eq!(
-            parse_stat(Pid::from_raw(42), stat),
-            Some(process(42, 10, 12))
-        );
+        assert_eq!(parse_stat(Pid::from_raw(42), stat), Some(process(42, 10, 12)));
         assert_eq!(parse_stat(Pid::from_raw(42), "42 (cut"), None);
     }
 
@@ -107,10 +100,7 @@ mod tests {
     fn zombies_are_skipped_unless_a_thread_is_alive() {
         let stat = |threads| format!("42 (a) Z 10 11 12 0 -1 4 1 0 0 0 1 2 0 0 20 0 {threads} 0");
         assert_eq!(parse_stat(Pid::from_raw(42), &stat(1)), None);
-        assert_eq!(
-            parse_stat(Pid::from_raw(42), &stat(2)),
-            Some(process(42, 10, 12))
-        );
+        assert_eq!(parse_stat(Pid::from_raw(42), &stat(2)), Some(process(42, 10, 12)));
     }
 
     #[test]
@@ -123,10 +113,8 @@ mod tests {
             process(30, 12, 10),
             process(50, 1, 50), // unrelated
         ];
-        let family: Vec<i32> = family(&table, &[Pid::from_raw(10)].into())
-            .into_iter()
-            .map(Pid::as_raw)
-            .collect();
+        let family: Vec<i32> =
+            family(&table, &[Pid::from_raw(10)].into()).into_iter().map(Pid::as_raw).collect();
         assert_eq!(family, [10, 11, 12, 30, 31]);
     }
 
@@ -152,11 +140,7 @@ mod tests {
     #[test]
     fn process_table_contains_this_process() {
         let me = Pid::this();
-        let found = scan()
-            .unwrap()
-            .into_iter()
-            .find(|process| process.pid == me)
-            .unwrap();
+        let found = scan().unwrap().into_iter().find(|process| process.pid == me).unwrap();
         assert_eq!(found.parent, Pid::parent());
     }
 }

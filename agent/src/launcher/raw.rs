@@ -102,10 +102,7 @@ pub(super) fn next_signal() -> i32 {
 /// Replaces the environment of this process.
 ///
 /// Names and values that are not allowed in an environment (with `=` or NUL) are left out.
-#[expect(
-    unsafe_code,
-    reason = "built-in executors continue in the fork and read the environment"
-)]
+#[expect(unsafe_code, reason = "built-in executors continue in the fork and read the environment")]
 pub(super) fn replace_environment(variables: &BTreeMap<String, String>) {
     // SAFETY: there is no other thread that could read the environment meanwhile.
     unsafe {
@@ -121,10 +118,7 @@ pub(super) fn replace_environment(variables: &BTreeMap<String, String>) {
 
 /// Resets all signals to their default handling, as programs expect. Otherwise, tasks of an agent
 /// under `nohup` would ignore the same signals as the agent.
-#[expect(
-    unsafe_code,
-    reason = "signal handlers can only be set with unsafe code"
-)]
+#[expect(unsafe_code, reason = "signal handlers can only be set with unsafe code")]
 pub(super) fn default_signals() {
     // Rust uses these signals to report stack overflows. They are reset when a program is executed.
     let ours = [Signal::SIGSEGV, Signal::SIGBUS];
@@ -136,26 +130,16 @@ pub(super) fn default_signals() {
 }
 
 /// Sets whether SIGPIPE is ignored. Rust programs ignore it; others expect the default handling.
-#[expect(
-    unsafe_code,
-    reason = "signal handlers can only be set with unsafe code"
-)]
+#[expect(unsafe_code, reason = "signal handlers can only be set with unsafe code")]
 pub(super) fn ignore_broken_pipes(ignore: bool) {
-    let handler = if ignore {
-        SigHandler::SigIgn
-    } else {
-        SigHandler::SigDfl
-    };
+    let handler = if ignore { SigHandler::SigIgn } else { SigHandler::SigDfl };
     // SAFETY: neither setting runs code of this process.
     let _ = unsafe { signal::signal(Signal::SIGPIPE, handler) };
 }
 
 /// Ends this process by the default action of a signal, without a core dump, which the program has
 /// already written. Returns if the signal does not end processes.
-#[expect(
-    unsafe_code,
-    reason = "signal handlers can only be set with unsafe code"
-)]
+#[expect(unsafe_code, reason = "signal handlers can only be set with unsafe code")]
 pub(super) fn die_of(signal: Signal) {
     let _ = prctl::set_dumpable(false);
     // SAFETY: `SIG_DFL` runs no code of this process.
@@ -182,9 +166,5 @@ pub(super) fn leave(code: i32) -> ! {
 /// each forked executor would repeat it.
 pub(super) fn prepare_to_spawn() {
     // A directory cannot be executed, so this creates no process.
-    let _ = Command::new("/")
-        .process_group(0)
-        .stdin(Stdio::null())
-        .current_dir("/")
-        .spawn();
+    let _ = Command::new("/").process_group(0).stdin(Stdio::null()).current_dir("/").spawn();
 }

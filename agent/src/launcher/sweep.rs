@@ -80,10 +80,7 @@ fn is_executor(table: &[Process], pid: Pid, sandbox: &Path) -> bool {
     let in_sandbox = |process: &Process| {
         fs::read_link(format!("/proc/{}/cwd", process.pid)).is_ok_and(|cwd| cwd == sandbox)
     };
-    table
-        .iter()
-        .filter(|process| process.session == pid)
-        .any(in_sandbox)
+    table.iter().filter(|process| process.session == pid).any(in_sandbox)
 }
 
 #[cfg(test)]

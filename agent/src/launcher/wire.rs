@@ -17,10 +17,7 @@ const PREFIX_BYTES: usize = 4;
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
     /// Start an executor. The reply contains `token`.
-    Launch {
-        token: u64,
-        request: Box<LaunchRequest>,
-    },
+    Launch { token: u64, request: Box<LaunchRequest> },
     /// End a container.
     Destroy { container_id: String, how: Destroy },
     /// Send a signal to the process group of a container.
@@ -44,19 +41,11 @@ pub(super) enum Report {
     /// A process was forked for this `token`, but could not execute its program.
     NotExecuted { token: u64, error: String },
     /// An executor and all of its processes have exited.
-    Exited {
-        container_id: String,
-        pid: u32,
-        status: ExitStatus,
-    },
+    Exited { container_id: String, pid: u32, status: ExitStatus },
     /// The zygote listens for later agents, unless there is an `error`.
     Listening { error: Option<String> },
     /// An executor with checkpoints. If it has exited, `Exited` follows after `EndOfList`.
-    Runs {
-        container_id: String,
-        pid: u32,
-        sandbox: PathBuf,
-    },
+    Runs { container_id: String, pid: u32, sandbox: PathBuf },
     /// The end of the list of executors.
     #[serde(rename = "Introduced")] // the name in released versions
     EndOfList,
@@ -138,11 +127,7 @@ mod tests {
     use super::*;
 
     fn exited(name: &str) -> Report {
-        Report::Exited {
-            container_id: name.into(),
-            pid: 7,
-            status: ExitStatus::Signaled(9),
-        }
+        Report::Exited { container_id: name.into(), pid: 7, status: ExitStatus::Signaled(9) }
     }
 
     #[test]
@@ -163,22 +148,14 @@ mod tests {
     fn oversized_frame_is_rejected_by_its_length() {
         let mut frames = Frames::default();
         frames.buffer().extend_from_slice(&u32::MAX.to_le_bytes());
-        assert!(matches!(
-            frames.next::<Report>(),
-            Err(WireError::TooLarge(_))
-        ));
+        assert!(matches!(frames.next::<Report>(), Err(WireError::TooLarge(_))));
     }
 
     #[test]
     fn malformed_message_is_an_error() {
         let mut frames = Frames::default();
-        frames
-            .buffer()
-            .extend_from_slice(&[3, 0, 0, 0, 0xc1, 0xff, 0x00]);
-        assert!(matches!(
-            frames.next::<Report>(),
-            Err(WireError::Malformed(_))
-        ));
+        frames.buffer().extend_from_slice(&[3, 0, 0, 0, 0xc1, 0xff, 0x00]);
+        assert!(matches!(frames.next::<Report>(), Err(WireError::Malformed(_))));
     }
 
     #[test]

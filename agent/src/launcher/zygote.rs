@@ -150,10 +150,8 @@ impl Zygote {
     /// Updates the list of descriptors that children must close.
     fn update_inherited(&mut self) {
         let line = self.line.iter().map(Line::descriptor);
-        let zygote_socket = self
-            .zygote_socket
-            .iter()
-            .flat_map(|(zygote_socket, _)| zygote_socket.descriptors());
+        let zygote_socket =
+            self.zygote_socket.iter().flat_map(|(zygote_socket, _)| zygote_socket.descriptors());
         let signals = self.signals.as_fd().as_raw_fd();
         let hidden = self.hidden.iter().map(|hidden| hidden.as_fd().as_raw_fd());
         let own = line.chain(zygote_socket).chain([signals]).chain(hidden);
@@ -177,10 +175,7 @@ impl Zygote {
             }
         }
         match self.phase {
-            Phase::Ending {
-                failure: Some(failure),
-                ..
-            } => Err(failure),
+            Phase::Ending { failure: Some(failure), .. } => Err(failure),
             Phase::Ending { failure: None, .. } | Phase::Serving | Phase::Waiting { .. } => Ok(()),
         }
     }
@@ -205,11 +200,7 @@ impl Zygote {
         if let Some(hidden) = &self.hidden {
             files.push(PollFd::new(hidden.as_fd(), PollFlags::POLLIN));
         }
-        files.extend(
-            self.executors
-                .answers()
-                .map(|pipe| PollFd::new(pipe, PollFlags::POLLIN)),
-        );
+        files.extend(self.executors.answers().map(|pipe| PollFd::new(pipe, PollFlags::POLLIN)));
         let deadline = match self.phase {
             Phase::Serving => self.executors.deadline(),
             Phase::Waiting { until } => {
@@ -217,19 +208,13 @@ impl Zygote {
                 let own = self.executors.deadline().into_iter();
                 own.chain([until, look]).min()
             }
-            Phase::Ending {
-                kill_at, leave_at, ..
-            } => [self.executors.deadline(), kill_at, Some(leave_at)]
-                .into_iter()
-                .flatten()
-                .min(),
+            Phase::Ending { kill_at, leave_at, .. } => {
+                [self.executors.deadline(), kill_at, Some(leave_at)].into_iter().flatten().min()
+            }
         };
         let timeout = deadline.map_or(PollTimeout::NONE, |deadline| {
             // Rounded up, so that the deadline has passed afterwards.
-            let left = deadline
-                .saturating_duration_since(Instant::now())
-                .as_millis()
-                + 1;
+            let left = deadline.saturating_duration_since(Instant::now()).as_millis() + 1;
             PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX)
         });
         match poll(&mut files, timeout) {
@@ -292,10 +277,9 @@ impl Zygote {
             Request::Destroy { container_id, how } => {
                 self.executors.destroy(&container_id, how, Instant::now());
             }
-            Request::Signal {
-                container_id,
-                signal,
-            } => self.executors.signal(&container_id, signal),
+            Request::Signal { container_id, signal } => {
+                self.executors.signal(&container_id, signal)
+            }
             Request::Settled { container_id } => self.executors.settled(&container_id),
             Request::Listen { path, patience } => {
                 let error = self.listen(&path, patience).err();
@@ -364,9 +348,7 @@ impl Zygote {
             return self.end(None);
         }
         let now = Instant::now();
-        self.phase = Phase::Waiting {
-            until: now + *patience,
-        };
+        self.phase = Phase::Waiting { until: now + *patience };
         self.line = None;
         self.update_inherited();
         self.executors.abandon(now, AGENT_GONE_GRACE);
@@ -387,11 +369,7 @@ impl Zygote {
             let kill_at = now + grace;
             let leave_at = kill_at + KILLED_GRACE;
             self.executors.terminate(now);
-            self.phase = Phase::Ending {
-                kill_at: Some(kill_at),
-                leave_at,
-                failure,
-            };
+            self.phase = Phase::Ending { kill_at: Some(kill_at), leave_at, failure };
         }
     }
 
@@ -414,9 +392,7 @@ impl Zygote {
                 }
                 false
             }
-            Phase::Ending {
-                kill_at, leave_at, ..
-            } => {
+            Phase::Ending { kill_at, leave_at, .. } => {
                 if kill_at.is_some_and(|kill_at| now >= kill_at) {
                     *kill_at = None;
                     self.executors.kill();

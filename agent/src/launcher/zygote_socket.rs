@@ -38,11 +38,7 @@ impl ZygoteSocket {
             place.read(true).custom_flags(libc::O_PATH).open(short)
         })?;
         let path = path.to_owned();
-        Ok(ZygoteSocket {
-            listener,
-            place,
-            path,
-        })
+        Ok(ZygoteSocket { listener, place, path })
     }
 
     /// Accepts a connection from an agent, if there is one.

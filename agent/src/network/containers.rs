@@ -112,10 +112,7 @@ impl ContainerNetworks {
             NetworkRequest::Named { name, .. } => name,
             NetworkRequest::Isolated | NetworkRequest::Bridge(_) => "bridge",
         };
-        let mut network = Network {
-            resolv_conf: self.resolv_conf(name),
-            ..Network::default()
-        };
+        let mut network = Network { resolv_conf: self.resolv_conf(name), ..Network::default() };
         let server = names.socket_server(&container_id);
         let serves = service_of(executor).is_some();
         match request {
@@ -133,11 +130,7 @@ impl ContainerNetworks {
                     network.sockets = Some(server.clone());
                 }
             }
-            NetworkRequest::Named {
-                name,
-                ports,
-                request,
-            } => {
+            NetworkRequest::Named { name, ports, request } => {
                 check_ports(&ports, host, state)?;
                 let config = self.plugin_network(&name, !ports.is_empty())?;
                 let options = self.options.as_ref();
@@ -163,9 +156,7 @@ impl ContainerNetworks {
     fn resolv_conf(&self, network: &str) -> String {
         let options = self.options.as_ref();
         let entries = options.map_or(&[][..], |options| &options.dns);
-        let own = entries
-            .iter()
-            .find(|it| it.network.as_deref() == Some(network));
+        let own = entries.iter().find(|it| it.network.as_deref() == Some(network));
         let entry = own.or_else(|| entries.iter().find(|it| it.network.is_none()));
         entry.map_or_else(networks::resolv_conf, |entry| entry.resolv_conf.clone())
     }
@@ -184,10 +175,7 @@ impl ContainerNetworks {
         found.transpose()?.flatten().ok_or_else(|| {
             let mut known = vec!["bridge".to_owned()];
             known.extend(directory.into_iter().flat_map(cni::names));
-            format!(
-                "unknown network {name:?}: this agent has {}",
-                known.join(", ")
-            )
+            format!("unknown network {name:?}: this agent has {}", known.join(", "))
         })
     }
 
@@ -221,11 +209,7 @@ impl ContainerNetworks {
             )
         })?;
         self.last = Some(address);
-        Ok(BridgePort {
-            names: bridge.names,
-            subnet: bridge.subnet,
-            address,
-        })
+        Ok(BridgePort { names: bridge.names, subnet: bridge.subnet, address })
     }
 
     /// Returns whether firewall rules lead connections to services to the forwarder, or will do so in a moment.
@@ -244,10 +228,7 @@ impl ContainerNetworks {
                  --bridge-subnet",
             )
         };
-        let bridge = Bridge {
-            names: names.clone(),
-            subnet: subnet.map_or_else(chosen, Ok)?,
-        };
+        let bridge = Bridge { names: names.clone(), subnet: subnet.map_or_else(chosen, Ok)? };
         bridge.create()?;
         tracing::info!(bridge = names.bridge(), subnet = %bridge.subnet, "created a bridge for containers");
         self.bridge = Some(bridge.clone());

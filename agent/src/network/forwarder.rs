@@ -383,9 +383,7 @@ impl Forwarding {
         if !self.is_running() {
             return;
         }
-        let executors = state
-            .frameworks()
-            .flat_map(|(_, it)| state.executors_of(it));
+        let executors = state.frameworks().flat_map(|(_, it)| state.executors_of(it));
         let tasks = executors.flat_map(|executor| {
             let tasks = executor.tasks.values();
             tasks.map(|task| (&**task, executor.network.as_ref()))
@@ -428,11 +426,8 @@ impl Forwarding {
             scopes.remove(&service.number);
         }
         scopes.extend(message.scopes);
-        let changes = Changes {
-            services: message.services,
-            added: message.added,
-            removed: message.removed,
-        };
+        let changes =
+            Changes { services: message.services, added: message.added, removed: message.removed };
         self.apply(changes, scopes)
     }
 
@@ -464,10 +459,7 @@ impl Forwarding {
             return Some(Action::Kill(kill));
         }
         self.ending.insert(instance.clone(), kill);
-        self.send(Command::Drain {
-            instance: instance.clone(),
-            limit,
-        });
+        self.send(Command::Drain { instance: instance.clone(), limit });
         Some(Action::AwaitDrain(instance, limit))
     }
 }

@@ -197,11 +197,7 @@ impl ServiceNames {
         forwarding: &Forwarding,
     ) -> Option<String> {
         let range = self.services_for(executor.network.as_ref())?;
-        let viewer = Viewer {
-            framework_id,
-            role: &executor.role(),
-            app: app_of(executor),
-        };
+        let viewer = Viewer { framework_id, role: &executor.role(), app: app_of(executor) };
         Some(forwarding.hosts_lines(Some(viewer), range))
     }
 

@@ -24,19 +24,14 @@ pub struct Policy {
 impl Default for Policy {
     /// Keeps sandboxes for one week, and 10% of the disk free.
     fn default() -> Policy {
-        Policy {
-            delay: Duration::from_secs(7 * 24 * 60 * 60),
-            headroom_ppm: WHOLE_PPM / 10,
-        }
+        Policy { delay: Duration::from_secs(7 * 24 * 60 * 60), headroom_ppm: WHOLE_PPM / 10 }
     }
 }
 
 impl Policy {
     /// Returns the maximum age of a directory, given the used part of the disk in millionths.
     pub fn age_max(&self, usage_ppm: u32) -> Duration {
-        let share = WHOLE_PPM
-            .saturating_sub(self.headroom_ppm)
-            .saturating_sub(usage_ppm);
+        let share = WHOLE_PPM.saturating_sub(self.headroom_ppm).saturating_sub(usage_ppm);
         let nanoseconds = self.delay.as_nanos() * u128::from(share) / u128::from(WHOLE_PPM);
         Duration::new(
             (nanoseconds / 1_000_000_000) as u64, // at most the seconds in `delay`
@@ -56,10 +51,7 @@ pub struct Collector {
 impl Collector {
     /// Creates an empty list.
     pub fn new(policy: Policy) -> Collector {
-        Collector {
-            policy,
-            unused: BTreeMap::new(),
-        }
+        Collector { policy, unused: BTreeMap::new() }
     }
 
     /// Marks a directory as unused since `since`, which replaces an earlier time.
@@ -97,10 +89,7 @@ impl Collector {
     /// forgets them.
     pub fn older_than(&mut self, age_max: Duration, now: Duration) -> Vec<PathBuf> {
         let is_due = |since: &Duration| now.saturating_sub(*since) >= age_max;
-        let mut due: Vec<_> = self
-            .unused
-            .extract_if(.., |_, since| is_due(since))
-            .collect();
+        let mut due: Vec<_> = self.unused.extract_if(.., |_, since| is_due(since)).collect();
         due.sort_by_key(|(_, since)| *since);
         due.into_iter().map(|(directory, _)| directory).collect()
     }
@@ -113,36 +102,18 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3600);
 
     fn policy() -> Policy {
-        Policy {
-            delay: 10 * HOUR,
-            headroom_ppm: 100_000,
-        }
+        Policy { delay: 10 * HOUR, headroom_ppm: 100_000 }
     }
 
     #[test]
     fn fuller_disk_shortens_sandbox_retention() {
-        for (usage_ppm, hours) in [
-            (0, 9),
-            (400_000, 5),
-            (800_000, 1),
-            (900_000, 0),
-            (1_000_000, 0),
-            (u32::MAX, 0),
-        ] {
+        for (usage_ppm, hours) in
+            [(0, 9), (400_000, 5), (800_000, 1), (900_000, 0), (1_000_000, 0), (u32::MAX, 0)]
+        {
             assert_eq!(policy().age_max(usage_ppm), hours * HOUR, "{usage_ppm}");
         }
-        assert_eq!(
-            Policy {
-                headroom_ppm: u32::MAX,
-                ..policy()
-            }
-            .age_max(0),
-            Duration::ZERO
-        );
-        let longest = Policy {
-            delay: Duration::MAX,
-            headroom_ppm: 0,
-        };
+        assert_eq!(Policy { headroom_ppm: u32::MAX, ..policy() }.age_max(0), Duration::ZERO);
+        let longest = Policy { delay: Duration::MAX, headroom_ppm: 0 };
         assert_eq!(longest.age_max(0), Duration::MAX);
     }
 

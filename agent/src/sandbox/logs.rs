@@ -47,10 +47,7 @@ pub struct LogLimits {
 impl Default for LogLimits {
     /// Five files of 10 MiB.
     fn default() -> LogLimits {
-        LogLimits {
-            file_bytes: 10 << 20,
-            files: 5,
-        }
+        LogLimits { file_bytes: 10 << 20, files: 5 }
     }
 }
 
@@ -113,10 +110,7 @@ impl Sandbox {
         let metadata = file.metadata().map_err(SandboxError::io("look at", path))?;
         match metadata.is_file() && metadata.nlink() == 1 {
             true => Ok(file),
-            false => Err(SandboxError::Kind {
-                path: path.into(),
-                expected: "file",
-            }),
+            false => Err(SandboxError::Kind { path: path.into(), expected: "file" }),
         }
     }
 }
@@ -147,8 +141,7 @@ fn number(file: &File, attribute: &str) -> u64 {
     let length = fgetxattr(file, attribute, &mut text[..]).unwrap_or(0);
     let text = std::str::from_utf8(&text[..length]).unwrap_or_default();
     // A task may write an invalid attribute, which only affects readers of its own log.
-    text.parse::<u64>()
-        .map_or(0, |number| number.min(u64::MAX / 2))
+    text.parse::<u64>().map_or(0, |number| number.min(u64::MAX / 2))
 }
 
 fn set_number(file: &File, attribute: &str, number: u64) {

@@ -114,13 +114,7 @@ fn quotactl(
     // SAFETY: both commands read or write one `dqblk`, which lives until the call returns.
     let result = unsafe {
         let account = &raw mut account;
-        libc::syscall(
-            libc::SYS_quotactl_fd,
-            within.as_raw_fd(),
-            command,
-            project,
-            account,
-        )
+        libc::syscall(libc::SYS_quotactl_fd, within.as_raw_fd(), command, project, account)
     };
     Errno::result(result)?;
     Ok(account)
@@ -178,9 +172,7 @@ mod tests {
             let script = "head -c 2097152 /dev/zero > more";
             let mut shell = std::process::Command::new("sh");
             let shell = shell.args(["-c", script]).current_dir(directory);
-            std::os::unix::process::CommandExt::uid(shell, 65_534)
-                .output()
-                .unwrap()
+            std::os::unix::process::CommandExt::uid(shell, 65_534).output().unwrap()
         };
         let refused = write(&one);
         assert!(!refused.status.success(), "{refused:?}");

@@ -88,10 +88,7 @@ impl Sandbox {
         let failed = || SandboxError::io("read", path);
         let metadata = file.metadata().map_err(failed())?;
         if !metadata.is_file() {
-            return Err(SandboxError::Kind {
-                path: path.into(),
-                expected: "file",
-            });
+            return Err(SandboxError::Kind { path: path.into(), expected: "file" });
         }
         let size = metadata.size();
         let rest = usize::try_from(size.saturating_sub(offset)).unwrap_or(usize::MAX);
@@ -187,15 +184,11 @@ impl Sandbox {
         match opened.unwrap_or(Err(Errno::EAGAIN)) {
             Ok(file) => Ok(File::from(file)),
             Err(Errno::EXDEV) => Err(SandboxError::Outside(path.into())),
-            Err(Errno::ENOTDIR) if flags.contains(OFlag::O_DIRECTORY) => Err(SandboxError::Kind {
-                path: path.into(),
-                expected: "directory",
-            }),
+            Err(Errno::ENOTDIR) if flags.contains(OFlag::O_DIRECTORY) => {
+                Err(SandboxError::Kind { path: path.into(), expected: "directory" })
+            }
             // A socket, or a device without a driver.
-            Err(Errno::ENXIO) => Err(SandboxError::Kind {
-                path: path.into(),
-                expected: "file",
-            }),
+            Err(Errno::ENXIO) => Err(SandboxError::Kind { path: path.into(), expected: "file" }),
             Err(errno) => Err(SandboxError::io("open", path)(errno.into())),
         }
     }
@@ -258,25 +251,13 @@ mod tests {
         symlink("../secret", root.join("relative")).unwrap();
         symlink(directory.path().join("secret"), root.join("absolute")).unwrap();
         symlink("..", root.join("up")).unwrap();
-        for path in [
-            "relative",
-            "absolute",
-            "up/secret",
-            "../secret",
-            "/etc/passwd",
-        ] {
+        for path in ["relative", "absolute", "up/secret", "../secret", "/etc/passwd"] {
             let result = sandbox.read(Path::new(path), 0, 10);
-            assert!(
-                matches!(result, Err(SandboxError::Outside(_))),
-                "{path}: {result:?}"
-            );
+            assert!(matches!(result, Err(SandboxError::Outside(_))), "{path}: {result:?}");
         }
         for path in ["up", "..", "/"] {
             let result = sandbox.list(Path::new(path));
-            assert!(
-                matches!(result, Err(SandboxError::Outside(_))),
-                "{path}: {result:?}"
-            );
+            assert!(matches!(result, Err(SandboxError::Outside(_))), "{path}: {result:?}");
         }
     }
 
@@ -293,22 +274,10 @@ mod tests {
         mkfifo(&sandbox.directory().join("fifo"), Mode::S_IRWXU).unwrap();
         for path in ["fifo", "."] {
             let result = sandbox.read(Path::new(path), 0, 10);
-            assert!(matches!(
-                result,
-                Err(SandboxError::Kind {
-                    expected: "file",
-                    ..
-                })
-            ));
+            assert!(matches!(result, Err(SandboxError::Kind { expected: "file", .. })));
         }
         let result = sandbox.list(Path::new("stdout"));
-        assert!(matches!(
-            result,
-            Err(SandboxError::Kind {
-                expected: "directory",
-                ..
-            })
-        ));
+        assert!(matches!(result, Err(SandboxError::Kind { expected: "directory", .. })));
     }
 
     #[test]
@@ -328,9 +297,7 @@ mod tests {
         let find = |directory: &str, name: &str| {
             let entries = sandbox.list(Path::new(directory)).unwrap();
             let found = entries.into_iter().find(|entry| entry.name == name);
-            let Entry {
-                kind, target, mode, ..
-            } = found.unwrap();
+            let Entry { kind, target, mode, .. } = found.unwrap();
             (kind, target, mode)
         };
         let (file, directory) = (Some(EntryKind::File), Some(EntryKind::Directory));
@@ -348,10 +315,8 @@ mod tests {
         fs::create_dir(sandbox.directory().join("directory")).unwrap();
         mkfifo(&sandbox.directory().join("fifo"), Mode::S_IRWXU).unwrap();
         let entries = sandbox.list(Path::new("")).unwrap();
-        let entries: Vec<_> = entries
-            .iter()
-            .map(|entry| (entry.name.as_str(), entry.kind))
-            .collect();
+        let entries: Vec<_> =
+            entries.iter().map(|entry| (entry.name.as_str(), entry.kind)).collect();
         assert_eq!(
             entries,
             [

@@ -90,9 +90,6 @@ mod tests {
         fs::create_dir_all(&inner).unwrap();
         fs::set_permissions(&inner, Permissions::from_mode(0o500)).unwrap();
         unlock(directory.path()).unwrap();
-        assert_eq!(
-            fs::metadata(&inner).unwrap().permissions().mode() & 0o777,
-            0o700
-        );
+        assert_eq!(fs::metadata(&inner).unwrap().permissions().mode() & 0o777, 0o700);
     }
 }

@@ -42,8 +42,7 @@ impl Sandbox {
         use std::os::unix::fs::PermissionsExt as _;
         let file = self.open_to_write(path, OFlag::empty())?;
         let permissions = std::fs::Permissions::from_mode(mode & 0o777);
-        file.set_permissions(permissions)
-            .map_err(SandboxError::io("change", path))
+        file.set_permissions(permissions).map_err(SandboxError::io("change", path))
     }
 
     /// Creates a directory and its missing parents, and sets its permissions if `mode` is given.
@@ -72,8 +71,7 @@ impl Sandbox {
     /// As for [`write`](Sandbox::write).
     pub(crate) fn append(&self, path: &Path, data: &[u8]) -> Result<(), SandboxError> {
         let mut file = self.open_to_write(path, OFlag::O_APPEND)?;
-        file.write_all(data)
-            .map_err(SandboxError::io("write", path))
+        file.write_all(data).map_err(SandboxError::io("write", path))
     }
 
     fn open_to_write(&self, path: &Path, flags: OFlag) -> Result<File, SandboxError> {
@@ -81,10 +79,7 @@ impl Sandbox {
         let file = self.open_or_create(path, flags | OFlag::O_CREAT, FILE_MODE)?;
         let metadata = file.metadata().map_err(SandboxError::io("look at", path))?;
         if !metadata.is_file() {
-            return Err(SandboxError::Kind {
-                path: path.into(),
-                expected: "file",
-            });
+            return Err(SandboxError::Kind { path: path.into(), expected: "file" });
         }
         let root = std::fs::metadata(self.directory());
         let root = root.map_err(SandboxError::io("look at", self.directory()))?;
@@ -160,17 +155,11 @@ mod tests {
         for (mode, expected) in [(None, 0o755), (Some(0o2750), 0o750)] {
             sandbox.make_directory(path, mode).unwrap();
             let metadata = fs::metadata(directory.path().join(path)).unwrap();
-            assert_eq!(
-                (metadata.is_dir(), metadata.mode() & 0o7777),
-                (true, expected)
-            );
+            assert_eq!((metadata.is_dir(), metadata.mode() & 0o7777), (true, expected));
         }
         sandbox.write(Path::new("file"), 0, b"x").unwrap();
         for bad in ["file", "file/below", "../out", "/etc"] {
-            assert!(
-                sandbox.make_directory(Path::new(bad), None).is_err(),
-                "{bad}"
-            );
+            assert!(sandbox.make_directory(Path::new(bad), None).is_err(), "{bad}");
         }
     }
 
@@ -187,10 +176,7 @@ mod tests {
         for path in ["link", "up/secret", "../secret", "up/new/file", "pipe", ""] {
             assert!(sandbox.write(Path::new(path), 0, b"x").is_err(), "{path}");
         }
-        assert_eq!(
-            fs::read_to_string(directory.path().join("secret")).unwrap(),
-            "secret"
-        );
+        assert_eq!(fs::read_to_string(directory.path().join("secret")).unwrap(), "secret");
         assert!(!directory.path().join("new").exists());
     }
 }

@@ -98,12 +98,7 @@ impl SandboxCopy {
             true => Path::new(SANDBOX),
             false => sandbox,
         };
-        Request {
-            copy: self.copy,
-            base: sandbox.join(self.below),
-            confined: false,
-        }
-        .program()
+        Request { copy: self.copy, base: sandbox.join(self.below), confined: false }.program()
     }
 }
 
@@ -122,11 +117,7 @@ impl Agent {
             let name = executor.map(|(_, executor)| Name::launched(executor.container_id.as_str()));
             name.is_some_and(|name| self.outer(&name).is_some())
         };
-        let copy = SandboxCopy {
-            copy,
-            sandbox,
-            below,
-        };
+        let copy = SandboxCopy { copy, sandbox, below };
         Ok(match runs {
             true => Copying::InContainer(copy),
             false => Copying::OfSandbox(copy),
@@ -149,11 +140,7 @@ impl Agent {
         let sandbox = copy.sandbox.directory().to_owned();
         let record = Record::new(sandbox.clone(), false, owner);
         self.nested_beside(&name).add(name.clone(), record);
-        let request = Request {
-            copy: copy.copy,
-            base: copy.below,
-            confined: true,
-        };
+        let request = Request { copy: copy.copy, base: copy.below, confined: true };
         // The helper starts as root, because only root can confine itself. It then becomes the owner.
         let request = LaunchRequest {
             container_id: name.to_string(),
@@ -233,9 +220,7 @@ impl Request {
             let stdout = io::stdout().as_fd().try_clone_to_owned();
             let stdout = File::from(stdout.map_err(|error| text(&error))?);
             let mut packer = Packer::new(BufWriter::with_capacity(BUFFER_BYTES, stdout)).sparse();
-            packer
-                .add(source, &name_of(path))
-                .map_err(|error| text(&error))?;
+            packer.add(source, &name_of(path)).map_err(|error| text(&error))?;
             let missing = std::mem::take(&mut packer.missing);
             for skipped in &packer.skipped {
                 eprintln!("skipped '{}': it is not a file", Shown(skipped));
@@ -298,10 +283,7 @@ fn receive_input(to: &Path, missing: MissingDirectories) -> Result<(), String> {
         fs::create_dir_all(parent).map_err(|error| text(&error))?;
     }
     if is_directory {
-        let settings = Settings {
-            whole_files: true,
-            ..Settings::default()
-        };
+        let settings = Settings { whole_files: true, ..Settings::default() };
         let mut tree = Tree::new(to, settings).map_err(|error| text(&error))?;
         untar(&mut input, &mut tree).map_err(|error| text(&error))?;
         tree.finish().map_err(|error| text(&error))?;
@@ -329,13 +311,9 @@ mod tests {
 
     #[test]
     fn relative_paths_stay_in_the_sandbox() {
-        for (path, expected) in [
-            ("", false),
-            ("a/../b", false),
-            ("./a", false),
-            ("..", true),
-            ("a/../../b", true),
-        ] {
+        for (path, expected) in
+            [("", false), ("a/../b", false), ("./a", false), ("..", true), ("a/../../b", true)]
+        {
             assert_eq!(leads_up(Path::new(path)), expected, "{path}");
         }
         for (path, expected) in [("", "."), ("/", "."), ("//out/.", "out/."), ("in/", "in/")] {

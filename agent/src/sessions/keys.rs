@@ -15,11 +15,7 @@ pub(crate) enum Keys {
     /// A process that the agent has started.
     Process(Arc<Input>),
     /// A task, which gets its input from its executor.
-    Task {
-        node: Node,
-        executor: Pid<Executing>,
-        task_id: TaskId,
-    },
+    Task { node: Node, executor: Pid<Executing>, task_id: TaskId },
 }
 
 impl Keys {
@@ -31,11 +27,7 @@ impl Keys {
     pub(crate) async fn write(&self, data: &[u8]) -> io::Result<()> {
         match self {
             Keys::Process(input) => input.write(data).await,
-            Keys::Task {
-                node,
-                executor,
-                task_id,
-            } => {
+            Keys::Task { node, executor, task_id } => {
                 let (task_id, data) = (task_id.clone(), data.to_vec());
                 let written = node.ask(executor, TaskInput { task_id, data }).await;
                 written.map_err(io::Error::other)
@@ -47,11 +39,7 @@ impl Keys {
     pub(crate) fn resize(&self, window: Window) {
         match self {
             Keys::Process(input) => input.resize(window),
-            Keys::Task {
-                node,
-                executor,
-                task_id,
-            } => {
+            Keys::Task { node, executor, task_id } => {
                 let task_id = task_id.clone();
                 node.tell(executor, TaskWindow { task_id, window });
             }

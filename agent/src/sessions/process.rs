@@ -53,12 +53,7 @@ enum Next {
 impl SessionProcess {
     pub(super) fn new(
         name: Option<Name>,
-        Started {
-            input,
-            pieces,
-            end,
-            access,
-        }: Started,
+        Started { input, pieces, end, access }: Started,
         client: Pid<Attending>,
         agent: Local<Agent>,
     ) -> SessionProcess {
@@ -113,10 +108,7 @@ impl SessionProcess {
         self.is_over = true;
         (self.input, self.written) = (None, None);
         self.end_process();
-        let last = Wrote {
-            stream: Stream::Stderr,
-            data: end_message(why),
-        };
+        let last = Wrote { stream: Stream::Stderr, data: end_message(why) };
         let taken = ctx.ask(&self.client, last);
         ctx.defer(taken, |session, _, ctx| {
             let exit = Exit::Unknown;
@@ -235,8 +227,7 @@ impl Handler<Signal> for SessionProcess {
     type Result = ();
     fn handle(&mut self, Signal { signal }: Signal, _: &mut Context<Self>) {
         if let Some(name) = self.name.clone() {
-            self.agent
-                .run(move |agent, _| agent.launch.signal(name.as_str(), signal));
+            self.agent.run(move |agent, _| agent.launch.signal(name.as_str(), signal));
         }
     }
 }

@@ -20,14 +20,7 @@ use crate::nested::Name;
 impl Handler<Exec> for Agent {
     type Result = Later<Result<Pid<Sessioning>, SessionError>>;
     fn handle(&mut self, message: Exec, ctx: &mut Context<Self>) -> Self::Result {
-        let Exec {
-            framework_id,
-            task_id,
-            command,
-            terminal,
-            client,
-            copy,
-        } = message;
+        let Exec { framework_id, task_id, command, terminal, client, copy } = message;
         let (answer, later) = Later::new();
         let of = TaskOf::new(&framework_id, &task_id);
         let requester = self.requester(ctx);
@@ -83,11 +76,7 @@ impl Handler<Exec> for Agent {
 impl Handler<Attach> for Agent {
     type Result = Reply<Result<Attached, SessionError>>;
     fn handle(&mut self, message: Attach, ctx: &mut Context<Self>) -> Self::Result {
-        let Attach {
-            framework_id,
-            task_id,
-            client,
-        } = message;
+        let Attach { framework_id, task_id, client } = message;
         let of = TaskOf::new(&framework_id, &task_id);
         let requester = self.requester(ctx);
         if self.hides_task(&of, &requester) {

@@ -61,10 +61,7 @@ impl Agent {
             let user = user.filter(|_| self.options.switch_user);
             (permission, user.map(str::to_owned))
         });
-        let access = SessionAccess {
-            client,
-            needed: needed.collect(),
-        };
+        let access = SessionAccess { client, needed: needed.collect() };
         access.check().map(|()| access)
     }
 }

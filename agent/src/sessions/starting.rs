@@ -97,16 +97,8 @@ impl Agent {
         let record = self.nested_beside(name).get_mut(name);
         let record = record.ok_or_else(|| NotStarted::NoParent(name.clone()))?;
         record.pid = Some(pid);
-        let mut started = Started {
-            input: None,
-            pieces: None,
-            end: record.end(),
-            access,
-        };
-        if let Some(Ends {
-            input, output, far, ..
-        }) = ends
-        {
+        let mut started = Started { input: None, pieces: None, end: record.end(), access };
+        if let Some(Ends { input, output, far, .. }) = ends {
             drop(far); // the process has its own copies
             let readers = Readers::new();
             match record.has_ended() {
@@ -124,14 +116,7 @@ impl Agent {
         &mut self,
         beside: SessionCommand,
     ) -> Result<(LaunchRequest, Option<Ends>, SessionAccess), NotStarted> {
-        let SessionCommand {
-            name,
-            mut command,
-            task_id,
-            kind,
-            copy,
-            requester,
-        } = beside;
+        let SessionCommand { name, mut command, task_id, kind, copy, requester } = beside;
         if let Some(Copying::OfSandbox(copy)) = copy {
             return self.prepare_copy_of_sandbox(name, copy, requester);
         }
@@ -244,10 +229,7 @@ impl Agent {
         environment.extend(command.environment.0);
         let nested = self.nested_beside(&name);
         nested.remove(&name);
-        nested.add(
-            name.clone(),
-            Record::new(sandbox.clone(), own, user.clone()),
-        );
+        nested.add(name.clone(), Record::new(sandbox.clone(), own, user.clone()));
         let request = LaunchRequest {
             container_id: name.to_string(),
             sandbox,
@@ -285,14 +267,8 @@ pub(super) fn io_of(far: &ChildEnds) -> Io {
     let path = |end: &OwnedFd| PathBuf::from(format!("/proc/{here}/fd/{}", end.as_raw_fd()));
     match far {
         ChildEnds::Terminal(_, path) => Io::Terminal(path.clone()),
-        ChildEnds::Pipes {
-            stdin,
-            stdout,
-            stderr,
-        } => Io::Pipes {
-            stdin: path(stdin),
-            stdout: path(stdout),
-            stderr: path(stderr),
-        },
+        ChildEnds::Pipes { stdin, stdout, stderr } => {
+            Io::Pipes { stdin: path(stdin), stdout: path(stdout), stderr: path(stderr) }
+        }
     }
 }

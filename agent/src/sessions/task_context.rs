@@ -42,11 +42,7 @@ impl TaskContext {
         // A built-in executor was forked without executing a program, so the system reports the
         // environment of its launcher.
         let own = environments.find(|variables| variables.contains_key(CONTAINER_ID));
-        TaskContext {
-            user: user(leader),
-            environment: own.unwrap_or_default(),
-            task,
-        }
+        TaskContext { user: user(leader), environment: own.unwrap_or_default(), task }
     }
 }
 
@@ -54,9 +50,7 @@ impl TaskContext {
 fn writes_for(pid: u32, task_id: &TaskId) -> bool {
     let stdout = fs::read_link(format!("/proc/{pid}/fd/1")).unwrap_or_default();
     let directory = Path::new(TASKS).join(task_id.as_str());
-    stdout
-        .parent()
-        .is_some_and(|parent| parent.ends_with(directory))
+    stdout.parent().is_some_and(|parent| parent.ends_with(directory))
 }
 
 fn user(pid: u32) -> Option<String> {
@@ -78,9 +72,7 @@ fn environment(pid: u32) -> BTreeMap<String, String> {
     }
     let text = String::from_utf8_lossy(&bytes);
     let variables = text.split('\0').filter_map(|line| line.split_once('='));
-    variables
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect()
+    variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
 #[cfg(test)]
@@ -91,12 +83,8 @@ mod tests {
 
     #[test]
     fn health_checks_get_the_environment_of_the_task() {
-        let mut child = Command::new("sleep")
-            .arg("60")
-            .env_clear()
-            .env("OF", "the=task")
-            .spawn()
-            .unwrap();
+        let mut child =
+            Command::new("sleep").arg("60").env_clear().env("OF", "the=task").spawn().unwrap();
         // The child exists shortly before it executes its program.
         let task_context = loop {
             let task_context = TaskContext {

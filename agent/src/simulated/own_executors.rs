@@ -36,11 +36,7 @@ impl OwnExecutors {
         make: impl Fn() -> E + Send + Sync + 'static,
     ) {
         let spawn = move |node: &Node, name: &str, setting: Setting, mut tasks: Tasks| {
-            let Setting {
-                identity,
-                agent,
-                grace,
-            } = setting;
+            let Setting { identity, agent, grace } = setting;
             let process = ExecutorProcess::new(make(), identity, agent, grace)
                 .simulated(move |observed| tasks.observed(observed));
             let pid = node.try_spawn(name, process)?;

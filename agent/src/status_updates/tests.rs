@@ -17,11 +17,7 @@ fn status(task: &str, state: TaskState) -> TaskStatus {
 
 fn forward(status: &TaskStatus, latest: TaskState) -> Forward {
     let framework_id = FrameworkId::new("f").unwrap();
-    Forward {
-        framework_id,
-        status: status.clone(),
-        latest,
-    }
+    Forward { framework_id, status: status.clone(), latest }
 }
 
 fn resumed() -> StatusUpdates {
@@ -32,32 +28,17 @@ fn resumed() -> StatusUpdates {
 
 #[test]
 fn updates_are_sent_one_at_a_time_in_order() {
-    let (running, finished) = (
-        status("t", TaskState::Running),
-        status("t", TaskState::Finished),
-    );
+    let (running, finished) = (status("t", TaskState::Running), status("t", TaskState::Finished));
     let mut updates = resumed();
     let sent = updates.update(&of("t"), running.clone(), 5);
-    assert_eq!(
-        sent,
-        (Taken::Fresh, Some(forward(&running, TaskState::Running)))
-    );
-    assert_eq!(
-        updates.update(&of("t"), finished.clone(), 6),
-        (Taken::Fresh, None)
-    );
+    assert_eq!(sent, (Taken::Fresh, Some(forward(&running, TaskState::Running))));
+    assert_eq!(updates.update(&of("t"), finished.clone(), 6), (Taken::Fresh, None));
     assert_eq!(updates.front(&of("t")), Some(&running));
     let next = Some(forward(&finished, TaskState::Finished));
     let acknowledged = updates.acknowledge(&of("t"), running.update_id.unwrap(), 7);
     assert_eq!(acknowledged, Some(Acknowledged { ended: false, next }));
     let acknowledged = updates.acknowledge(&of("t"), finished.update_id.unwrap(), 8);
-    assert_eq!(
-        acknowledged,
-        Some(Acknowledged {
-            ended: true,
-            next: None
-        })
-    );
+    assert_eq!(acknowledged, Some(Acknowledged { ended: true, next: None }));
     assert!(!updates.has(&of("t")));
     assert_eq!(updates.next_due_ms(), None);
 }
@@ -74,10 +55,7 @@ fn update_retries_back_off_up_to_ten_minutes() {
     for _ in 0..9 {
         let due_ms = updates.next_due_ms().unwrap();
         assert_eq!(updates.due(due_ms - 1), []);
-        assert_eq!(
-            updates.due(due_ms),
-            [forward(&running, TaskState::Finished)]
-        );
+        assert_eq!(updates.due(due_ms), [forward(&running, TaskState::Finished)]);
         pauses.push((due_ms - now_ms) / 1_000);
         now_ms = due_ms;
     }
@@ -86,73 +64,39 @@ fn update_retries_back_off_up_to_ten_minutes() {
 
 #[test]
 fn repeated_and_late_updates_are_not_sent() {
-    let (running, failed) = (
-        status("t", TaskState::Running),
-        status("t", TaskState::Failed),
-    );
+    let (running, failed) = (status("t", TaskState::Running), status("t", TaskState::Failed));
     let mut updates = resumed();
     updates.update(&of("t"), running.clone(), 0);
     assert!(updates.is_known(&of("t"), running.update_id.unwrap()));
-    assert_eq!(
-        updates.update(&of("t"), running.clone(), 0),
-        (Taken::Duplicate, None)
-    );
+    assert_eq!(updates.update(&of("t"), running.clone(), 0), (Taken::Duplicate, None));
     updates.update(&of("t"), failed.clone(), 0);
-    assert_eq!(
-        updates.update(&of("t"), failed, 0),
-        (Taken::Duplicate, None)
-    );
+    assert_eq!(updates.update(&of("t"), failed, 0), (Taken::Duplicate, None));
     let late = status("t", TaskState::Finished);
     assert_eq!(updates.update(&of("t"), late, 0), (Taken::AfterEnd, None));
 }
 
 #[test]
 fn acknowledgement_of_another_update_is_ignored() {
-    let (running, failed) = (
-        status("t", TaskState::Running),
-        status("t", TaskState::Failed),
-    );
+    let (running, failed) = (status("t", TaskState::Running), status("t", TaskState::Failed));
     let mut updates = resumed();
     updates.update(&of("t"), running.clone(), 0);
     updates.update(&of("t"), failed.clone(), 0);
-    assert_eq!(
-        updates.acknowledge(&of("t"), failed.update_id.unwrap(), 1),
-        None
-    );
-    assert_eq!(
-        updates.acknowledge(&of("u"), running.update_id.unwrap(), 1),
-        None
-    );
-    assert!(
-        updates
-            .acknowledge(&of("t"), running.update_id.unwrap(), 1)
-            .is_some()
-    );
-    assert_eq!(
-        updates.acknowledge(&of("t"), running.update_id.unwrap(), 1),
-        None
-    );
+    assert_eq!(updates.acknowledge(&of("t"), failed.update_id.unwrap(), 1), None);
+    assert_eq!(updates.acknowledge(&of("u"), running.update_id.unwrap(), 1), None);
+    assert!(updates.acknowledge(&of("t"), running.update_id.unwrap(), 1).is_some());
+    assert_eq!(updates.acknowledge(&of("t"), running.update_id.unwrap(), 1), None);
 }
 
 #[test]
 fn updates_wait_for_a_master() {
-    let (running, failed) = (
-        status("t", TaskState::Running),
-        status("u", TaskState::Failed),
-    );
+    let (running, failed) = (status("t", TaskState::Running), status("u", TaskState::Failed));
     let mut updates = resumed();
     updates.update(&of("t"), running.clone(), 0);
     updates.pause();
-    assert_eq!(
-        updates.update(&of("u"), failed.clone(), 0),
-        (Taken::Fresh, None)
-    );
+    assert_eq!(updates.update(&of("u"), failed.clone(), 0), (Taken::Fresh, None));
     assert_eq!(updates.next_due_ms(), None);
     assert_eq!(updates.due(u64::MAX), []);
-    let both = [
-        forward(&running, TaskState::Running),
-        forward(&failed, TaskState::Failed),
-    ];
+    let both = [forward(&running, TaskState::Running), forward(&failed, TaskState::Failed)];
     assert_eq!(updates.resume(9), both);
     assert_eq!(updates.next_due_ms(), Some(9 + RETRY_MIN_MS));
 }
@@ -166,10 +110,7 @@ fn update_queue_rejects_excess_updates_except_final_ones() {
     }
     let more = status("t", TaskState::Running);
     assert_eq!(updates.update(&of("t"), more, 0), (Taken::Full, None));
-    assert_eq!(
-        updates.update(&of("t"), status("t", TaskState::Failed), 0),
-        (Taken::Fresh, None)
-    );
+    assert_eq!(updates.update(&of("t"), status("t", TaskState::Failed), 0), (Taken::Fresh, None));
 }
 
 #[test]
@@ -227,12 +168,7 @@ struct Model {
 
 impl Model {
     fn sent(&mut self, forwards: impl IntoIterator<Item = Forward>) {
-        for Forward {
-            framework_id,
-            status,
-            ..
-        } in forwards
-        {
+        for Forward { framework_id, status, .. } in forwards {
             let of = TaskOf::new(&framework_id, &status.task_id);
             let sent = (of, status.update_id.unwrap());
             if !self.seen.contains(&sent) {
@@ -243,10 +179,7 @@ impl Model {
     }
 
     fn of(list: &[(TaskOf, UpdateId)], of: &TaskOf) -> Vec<UpdateId> {
-        list.iter()
-            .filter(|(other, _)| other == of)
-            .map(|(_, id)| *id)
-            .collect()
+        list.iter().filter(|(other, _)| other == of).map(|(_, id)| *id).collect()
     }
 }
 
@@ -271,10 +204,7 @@ fn run(events: Vec<Event>) -> Model {
                 let id = status.update_id.unwrap();
                 // An update after its whole stream was acknowledged begins a new stream.
                 if updates.is_known(&of, id) {
-                    assert_eq!(
-                        updates.update(&of, status, now_ms),
-                        (Taken::Duplicate, None)
-                    );
+                    assert_eq!(updates.update(&of, status, now_ms), (Taken::Duplicate, None));
                 }
             }
             Event::Acknowledge { pick } if !model.sent.is_empty() => {
@@ -321,15 +251,8 @@ fn reconnected_framework_gets_pending_updates_at_once() {
     updates.update(&of("t"), finished.clone(), 0);
     let told = forward(&finished, TaskState::Finished);
     assert_eq!(updates.due(RETRY_MIN_MS), std::slice::from_ref(&told));
-    assert_eq!(
-        updates.tell_again(&FrameworkId::new("other").unwrap(), RETRY_MIN_MS),
-        []
-    );
+    assert_eq!(updates.tell_again(&FrameworkId::new("other").unwrap(), RETRY_MIN_MS), []);
     let back_ms = RETRY_MIN_MS + 1;
     assert_eq!(updates.tell_again(&of("t").framework_id, back_ms), [told]);
-    assert_eq!(
-        updates.next_due_ms(),
-        Some(back_ms + RETRY_MIN_MS),
-        "once, and from the beginning"
-    );
+    assert_eq!(updates.next_due_ms(), Some(back_ms + RETRY_MIN_MS), "once, and from the beginning");
 }

@@ -79,15 +79,8 @@ mod tests {
         let sandbox = tempfile::tempdir().unwrap();
         let make = |target: &str| link(Path::new("/srv/data"), sandbox.path(), Path::new(target));
         make("a/data").unwrap();
-        assert_eq!(
-            fs::read_link(sandbox.path().join("a/data")).unwrap(),
-            Path::new("/srv/data")
-        );
+        assert_eq!(fs::read_link(sandbox.path().join("a/data")).unwrap(), Path::new("/srv/data"));
         assert!(make("a/data").unwrap_err().contains("two volumes"));
-        assert!(
-            make("/data")
-                .unwrap_err()
-                .contains("relative to the sandbox")
-        );
+        assert!(make("/data").unwrap_err().contains("relative to the sandbox"));
     }
 }

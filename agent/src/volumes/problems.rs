@@ -17,11 +17,7 @@ impl Volumes {
     pub(crate) fn problems(&self, total: &Resources, holdings: &[Holding]) -> Vec<AgentProblem> {
         let mut problems = Vec::new();
         let mut add = |code: &str, text| {
-            problems.push(AgentProblem {
-                code: code.to_owned(),
-                text,
-                blocks_tasks: false,
-            });
+            problems.push(AgentProblem { code: code.to_owned(), text, blocks_tasks: false });
         };
         let disks = total.iter().filter_map(|it| self.missing_disk(it));
         for root in disks.collect::<BTreeSet<PathBuf>>() {
@@ -41,10 +37,7 @@ impl Volumes {
         for text in self.missing(holdings) {
             add("volume-missing", text);
         }
-        for text in holdings
-            .iter()
-            .filter_map(|it| full(it.volume()?, &it.files))
-        {
+        for text in holdings.iter().filter_map(|it| full(it.volume()?, &it.files)) {
             add("volume-full", text);
         }
         problems
@@ -52,9 +45,7 @@ impl Volumes {
 
     /// Returns the description of the problem for each volume whose files are missing.
     pub(crate) fn missing(&self, holdings: &[Holding]) -> impl Iterator<Item = String> {
-        let missing = holdings
-            .iter()
-            .filter(|it| it.files == VolumeFiles::Missing);
+        let missing = holdings.iter().filter(|it| it.files == VolumeFiles::Missing);
         let missing = missing.filter_map(Holding::volume);
         let missing = missing.filter(|volume| self.missing_disk(volume).is_none());
         missing.map(|volume| {

@@ -27,13 +27,8 @@ const PAGES: [&str; 7] = [
     "/files/debug",
     "/about",
 ];
-const CALLS: [&str; 5] = [
-    "GET_STATE",
-    "GET_FRAMEWORKS",
-    "GET_EXECUTORS",
-    "GET_TASKS",
-    "GET_CONTAINERS",
-];
+const CALLS: [&str; 5] =
+    ["GET_STATE", "GET_FRAMEWORKS", "GET_EXECUTORS", "GET_TASKS", "GET_CONTAINERS"];
 
 fn knowing_both(options: Options) -> Options {
     Options {
@@ -46,21 +41,13 @@ fn knowing_both(options: Options) -> Options {
 }
 
 fn grant(who: &str, role: &str) -> Grant {
-    Grant {
-        who: who.to_owned(),
-        role: role.parse().unwrap(),
-        level: Level::View,
-        users: [].into(),
-    }
+    Grant { who: who.to_owned(), role: role.parse().unwrap(), level: Level::View, users: [].into() }
 }
 
 /// Starts an agent with a task in the role `shop`, and one in the role [`HIDDEN`].
 async fn shared(rules: Rules) -> Rig {
     let mut rig = Rig::registered_with(knowing_both).await;
-    let rules = Rules {
-        mode: Mode::Enforce,
-        ..rules
-    };
+    let rules = Rules { mode: Mode::Enforce, ..rules };
     rig.node.tell(&rig.agent, SetAccess { rules });
     for name in ["shop", HIDDEN] {
         let role: Role = name.parse().unwrap();
@@ -97,16 +84,10 @@ async fn call(rig: &Rig, who: &str, kind: &str) -> Message {
 fn pages_contain_what_the_client_may_see() {
     real(async {
         let grants = vec![grant("guest", "shop"), grant("other", "*")];
-        let rig = shared(Rules {
-            grants,
-            ..Rules::default()
-        })
-        .await;
+        let rig = shared(Rules { grants, ..Rules::default() }).await;
         let mut shown = 0;
-        for (name, is_call) in PAGES
-            .map(|page| (page, false))
-            .into_iter()
-            .chain(CALLS.map(|call| (call, true)))
+        for (name, is_call) in
+            PAGES.map(|page| (page, false)).into_iter().chain(CALLS.map(|call| (call, true)))
         {
             let [guest, other] = match is_call {
                 true => [call(&rig, GUEST, name).await, call(&rig, OTHER, name).await],
@@ -147,16 +128,10 @@ fn acls_of_mesos_decide_about_pages() {
         .to_string()
         .parse()
         .unwrap();
-        let rig = shared(Rules {
-            acls: Some(acls),
-            ..Rules::default()
-        })
-        .await;
-        for (path, guest, other) in [
-            ("/monitor/statistics", 403, 403),
-            ("/flags", 403, 200),
-            ("/containers", 200, 200),
-        ] {
+        let rig = shared(Rules { acls: Some(acls), ..Rules::default() }).await;
+        for (path, guest, other) in
+            [("/monitor/statistics", 403, 403), ("/flags", 403, 200), ("/containers", 200, 200)]
+        {
             assert_eq!(get(&rig, GUEST, path).await.status, guest, "{path}");
             assert_eq!(get(&rig, OTHER, path).await.status, other, "{path}");
         }

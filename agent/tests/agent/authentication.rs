@@ -79,11 +79,7 @@ fn executor_presents_its_token() {
         let call = || Ask::post(PATH, JSON, body.as_bytes());
         let stranger = call().answer(to).await;
         assert_eq!(stranger.status, 401);
-        assert!(
-            stranger
-                .head
-                .contains("Bearer realm=\"mesos-agent-executor\"")
-        );
+        assert!(stranger.head.contains("Bearer realm=\"mesos-agent-executor\""));
         assert_eq!(call().showing(SOMEBODY).answer(to).await.status, 401);
         let forged = format!("{token}x");
         assert_eq!(call().showing(&forged).answer(to).await.status, 401);
@@ -134,12 +130,7 @@ fn executor_token_is_valid_only_for_the_executor_api() {
         let body = subscribe(json!({})).to_string();
         let call = || Ask::post(PATH, JSON, body.as_bytes());
         assert_eq!(call().answer(to).await.status, 401);
-        for path in [
-            "/state",
-            "/api/v1",
-            "/api/v1/executor/x",
-            "/agent/files/debug",
-        ] {
+        for path in ["/state", "/api/v1", "/api/v1/executor/x", "/agent/files/debug"] {
             let other = Ask::get(path).showing(&token).answer(to).await;
             assert_eq!(other.status, 401, "{path}");
         }

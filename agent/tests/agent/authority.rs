@@ -126,10 +126,8 @@ fn executor_credentials_outlive_the_agent_and_its_secret() {
         rig.node.security().replace(&secret(2)).unwrap();
         let restarted = rig.restart(&store, &nothing, |options| options);
         restarted.await.unwrap();
-        for ((name, error), (_, right)) in say_all(&executor, rig.agent.upid())
-            .await
-            .into_iter()
-            .zip(AGENT)
+        for ((name, error), (_, right)) in
+            say_all(&executor, rig.agent.upid()).await.into_iter().zip(AGENT)
         {
             let expected = (*right != Right::Execute).then_some(Denied::NotForDelegates);
             assert_eq!(denial(error), expected, "{name}");
@@ -161,10 +159,7 @@ impl Actor for Impatient {
     type Context = Context<Self>;
     fn started(&mut self, ctx: &mut Context<Self>) {
         let executor = Pid::assume(ctx.upid().clone());
-        let says = RegisterExecutor {
-            executor,
-            ..self.says.clone()
-        };
+        let says = RegisterExecutor { executor, ..self.says.clone() };
         ctx.tell(&self.agent, says);
     }
 }

@@ -20,13 +20,7 @@ use crate::strange;
 const OF_EACH: usize = 25;
 const OPERATOR: &str = "/api/v1";
 /// Every path that accepts a request body.
-const DOORS: [&str; 5] = [
-    PATH,
-    OPERATOR,
-    "/slave(1)/api/v1/executor",
-    "/state",
-    "/files/read",
-];
+const DOORS: [&str; 5] = [PATH, OPERATOR, "/slave(1)/api/v1/executor", "/state", "/files/read"];
 
 fn recorded(door: &str) -> Vec<Value> {
     let all: Value = serde_json::from_str(include_str!("recorded.json")).unwrap();
@@ -103,12 +97,7 @@ fn invalid_executor_call_error_names_the_field() {
                     continue;
                 };
                 refused += 1;
-                let known = [
-                    "Framework cannot be",
-                    "Executor cannot be",
-                    "ExecutorID",
-                    "uuid",
-                ];
+                let known = ["Framework cannot be", "Executor cannot be", "ExecutorID", "uuid"];
                 let known = known.iter().any(|known| text.contains(known));
                 assert!(
                     known || strange.is_named_in(&text),
@@ -213,17 +202,11 @@ fn oversized_and_truncated_bodies_are_rejected() {
             let head = format!("POST {door} HTTP/1.1\r\nHost: a\r\nContent-Type: {JSON}\r\n");
             let framing = [
                 (format!("Content-Length: {}\r\n\r\n", 64 << 20), "413"),
-                (
-                    "Transfer-Encoding: chunked\r\n\r\nnonsense\r\n".to_owned(),
-                    "400",
-                ),
+                ("Transfer-Encoding: chunked\r\n\r\nnonsense\r\n".to_owned(), "400"),
             ];
             for (rest, status) in framing {
                 let mut stream = TcpStream::connect(rig.node.address()).await.unwrap();
-                stream
-                    .write_all(format!("{head}{rest}").as_bytes())
-                    .await
-                    .unwrap();
+                stream.write_all(format!("{head}{rest}").as_bytes()).await.unwrap();
                 let mut answer = vec![0; 12];
                 stream.read_exact(&mut answer).await.unwrap();
                 assert_eq!(answer, format!("HTTP/1.1 {status}").as_bytes(), "{door}");
@@ -231,10 +214,7 @@ fn oversized_and_truncated_bodies_are_rejected() {
             // Send an incomplete frame and nothing more.
             let mut stream = TcpStream::connect(rig.node.address()).await.unwrap();
             let rest = "Transfer-Encoding: chunked\r\n\r\n40\r\n{\"type\": ";
-            stream
-                .write_all(format!("{head}{rest}").as_bytes())
-                .await
-                .unwrap();
+            stream.write_all(format!("{head}{rest}").as_bytes()).await.unwrap();
         }
         assert_eq!(rig.report().await, before);
     });

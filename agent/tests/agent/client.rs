@@ -61,10 +61,7 @@ impl<'a> Ask<'a> {
     /// Adds an `Authorization` header.
     pub(crate) fn showing(self, authorization: &'a str) -> Ask<'a> {
         let authorization = Some(authorization);
-        Ask {
-            authorization,
-            ..self
-        }
+        Ask { authorization, ..self }
     }
 
     async fn send(self, to: SocketAddr) -> Chunks {

@@ -27,11 +27,7 @@ impl Rig {
 
     fn drain_except(&self, spared: Vec<FrameworkId>, mark_gone: bool) {
         let max_grace_period = Some(Duration::from_secs(1));
-        let config = DrainConfig {
-            max_grace_period,
-            mark_gone,
-            ..DrainConfig::default()
-        };
+        let config = DrainConfig { max_grace_period, mark_gone, ..DrainConfig::default() };
         self.node.tell(&self.agent, Drain { config, spared });
     }
 }
@@ -48,10 +44,7 @@ fn draining_kills_tasks_and_rejects_new_ones() {
 
         rig.run(command("u"));
         let dropped = rig.update().await;
-        assert_eq!(
-            (dropped.task_id.as_str(), dropped.state),
-            ("u", TaskState::Dropped)
-        );
+        assert_eq!((dropped.task_id.as_str(), dropped.state), ("u", TaskState::Dropped));
         assert_eq!(dropped.reason, Some(Reason::AgentDraining));
         rig.acknowledge(&dropped);
 
@@ -76,10 +69,7 @@ fn stopping_agent_rejects_new_tasks() {
         rig.node.tell(&rig.agent, Stop { unregister: false });
         rig.run(command("u"));
         let dropped = rig.update().await;
-        assert_eq!(
-            (dropped.task_id.as_str(), dropped.state),
-            ("u", TaskState::Dropped)
-        );
+        assert_eq!((dropped.task_id.as_str(), dropped.state), ("u", TaskState::Dropped));
         assert_eq!(dropped.reason, Some(Reason::AgentDisconnected));
     });
 }

@@ -120,10 +120,7 @@ fn queued_tasks_follow_the_subscription_in_order() {
         assert_eq!(subscribed["type"], "SUBSCRIBED");
         assert_eq!(body["executor_info"]["executor_id"], json!({"value": "e"}));
         assert_eq!(body["executor_info"]["type"], "CUSTOM");
-        assert_eq!(
-            body["executor_info"]["framework_id"],
-            json!({"value": "F1"})
-        );
+        assert_eq!(body["executor_info"]["framework_id"], json!({"value": "F1"}));
         assert_eq!(body["framework_info"]["id"], json!({"value": "F1"}));
         assert_eq!(body["agent_info"]["id"], json!({"value": "S1"}));
         let container_id = executor.container_id.as_str();
@@ -177,10 +174,7 @@ fn updates_and_messages_reach_executor_and_framework() {
         assert_eq!(container.container_id, Some(executor.container_id.clone()));
         let message = call("MESSAGE", "message", json!({"data": "aGkgc2NoZWR1bGVy"}));
         rig.accepted(&message).await;
-        assert_eq!(
-            rig.master.expect::<ToFramework>().await.data,
-            b"hi scheduler"
-        );
+        assert_eq!(rig.master.expect::<ToFramework>().await.data, b"hi scheduler");
         let to_executor = ToExecutor {
             framework_id: framework_id(),
             executor_id: executor.executor_id.clone(),
@@ -237,10 +231,8 @@ fn resubscription_delivers_updates_and_drops_unreceived_tasks() {
             news.push((status.task_id.to_string(), status.state, status.reason));
         }
         let dropped = (TaskState::Dropped, Some(Reason::AgentRestarted));
-        let expected = [
-            ("b".to_owned(), TaskState::Running, None),
-            ("c".to_owned(), dropped.0, dropped.1),
-        ];
+        let expected =
+            [("b".to_owned(), TaskState::Running, None), ("c".to_owned(), dropped.0, dropped.1)];
         assert_eq!(news, expected);
     });
 }
@@ -254,10 +246,7 @@ fn executor_is_destroyed_after_its_shutdown_grace_period() {
         })
         .await;
         rig.master.expect::<api::master::Register>().await;
-        rig.node.tell(
-            &rig.agent,
-            crate::mastered::registered(crate::mastered::SILENCE),
-        );
+        rig.node.tell(&rig.agent, crate::mastered::registered(crate::mastered::SILENCE));
         let (executor, mut events) = rig.subscribed(&["a"]).await;
         let message = ShutdownExecutor {
             framework_id: framework_id(),
@@ -292,10 +281,7 @@ fn dead_executor_fails_its_tasks_and_closes_its_stream() {
         rig.acknowledge(&failed.status);
         rig.report().await;
         let answer = rig.post(&update("a", "TASK_RUNNING", UUID[0])).await;
-        assert_eq!(
-            (answer.status, answer.text()),
-            (400, "Framework cannot be found")
-        );
+        assert_eq!((answer.status, answer.text()), (400, "Framework cannot be found"));
     });
 }
 
@@ -359,10 +345,7 @@ fn slow_executor_gets_all_events() {
         rig.report().await;
         for number in 0..30 {
             let launch = events.event().await;
-            assert_eq!(
-                launch["launch"]["task"]["task_id"]["value"],
-                format!("t{number}")
-            );
+            assert_eq!(launch["launch"]["task"]["task_id"]["value"], format!("t{number}"));
         }
     });
 }
@@ -376,12 +359,7 @@ fn executor_that_never_reads_is_disconnected() {
             rig.run(heavy(number));
         }
         // Read nothing until the agent has closed the connection for being too slow.
-        while rig
-            .get("/processes")
-            .await
-            .text()
-            .contains("ExecutorStream")
-        {
+        while rig.get("/processes").await.text().contains("ExecutorStream") {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         let mut again = rig.subscribe(&subscribe(json!({}))).await;

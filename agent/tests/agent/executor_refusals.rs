@@ -79,22 +79,10 @@ fn call_errors_match_recorded_ones_of_mesos() {
                 bad_executor.to_string(),
                 "ExecutorID in Call: e does not match ExecutorID in TaskStatus: f",
             ),
-            (
-                update("a", "TASK_STAGING", UUID[0]).to_string(),
-                "TASK_STAGING",
-            ),
-            (
-                update("a", "TASK_RUNNING", "AAAA").to_string(),
-                "update.status.uuid",
-            ),
-            (
-                update("a/b", "TASK_RUNNING", UUID[0]).to_string(),
-                "update.status.task_id",
-            ),
-            (
-                again.to_string(),
-                "subscribe.unacknowledged_updates[0].status.uuid",
-            ),
+            (update("a", "TASK_STAGING", UUID[0]).to_string(), "TASK_STAGING"),
+            (update("a", "TASK_RUNNING", "AAAA").to_string(), "update.status.uuid"),
+            (update("a/b", "TASK_RUNNING", UUID[0]).to_string(), "update.status.task_id"),
+            (again.to_string(), "subscribe.unacknowledged_updates[0].status.uuid"),
         ];
         for (body, text) in cases {
             let ask = Ask::post(PATH, JSON, body.as_bytes());
@@ -105,42 +93,16 @@ fn call_errors_match_recorded_ones_of_mesos() {
         }
         let message = call("MESSAGE", "message", json!({"data": ""})).to_string();
         let good = Ask::post(PATH, JSON, message.as_bytes());
-        let get = Ask {
-            method: "GET",
-            ..good
-        };
-        let put = Ask {
-            method: "PUT",
-            ..good
-        };
-        let (untyped, text) = (
-            Ask {
-                content_type: None,
-                ..good
-            },
-            Ask {
-                content_type: Some("text/plain"),
-                ..good
-            },
-        );
-        let html = Ask {
-            accept: Some("text/html"),
-            ..good
-        };
-        for (ask, status) in [
-            (get, 405),
-            (put, 405),
-            (untyped, 400),
-            (text, 415),
-            (html, 406),
-        ] {
+        let get = Ask { method: "GET", ..good };
+        let put = Ask { method: "PUT", ..good };
+        let (untyped, text) =
+            (Ask { content_type: None, ..good }, Ask { content_type: Some("text/plain"), ..good });
+        let html = Ask { accept: Some("text/html"), ..good };
+        for (ask, status) in [(get, 405), (put, 405), (untyped, 400), (text, 415), (html, 406)] {
             let answer = ask.answer(rig.node.address()).await;
             assert_eq!(answer.status, status, "{}", answer.text());
             assert!(answer.text().starts_with("Expecting '") || status == 405);
-            assert_eq!(
-                answer.head.to_lowercase().contains("allow: post"),
-                status == 405
-            );
+            assert_eq!(answer.head.to_lowercase().contains("allow: post"), status == 405);
         }
     });
 }

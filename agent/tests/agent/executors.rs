@@ -58,10 +58,7 @@ fn killed_queued_task_never_reaches_its_executor() {
         rig.kill("a");
         let (launched, mut executor) = rig.launched().await;
         let killed = rig.update().await;
-        assert_eq!(
-            (killed.task_id.as_str(), killed.state),
-            ("a", TaskState::Killed)
-        );
+        assert_eq!((killed.task_id.as_str(), killed.state), ("a", TaskState::Killed));
         assert_eq!(killed.reason, Some(Reason::TaskKilledDuringLaunch));
         launched.succeed(7);
         rig.register(&executor);
@@ -91,11 +88,9 @@ fn launcher_gets_the_grace_period_of_each_executor() {
     paused(async {
         let mut rig = Rig::registered().await;
         let seconds = |seconds: Option<u64>| seconds.map(Duration::from_secs);
-        for (id, of_executor, of_task, expected) in [
-            ("a", None, None, 5),
-            ("b", None, Some(30), 31),
-            ("c", Some(20), Some(30), 20),
-        ] {
+        for (id, of_executor, of_task, expected) in
+            [("a", None, None, 5), ("b", None, Some(30), 31), ("c", Some(20), Some(30), 20)]
+        {
             let task = custom(id);
             let executor = task.executor.map(|executor| ExecutorInfo {
                 executor_id: ExecutorId::new(id).unwrap(),
@@ -131,8 +126,7 @@ fn custom_executor_gets_its_environment_variables() {
         let node = Node::builder().security(Security::secret(keys));
         let mut rig = Rig::start_on(node.bind("127.0.0.1:0").await?, |options| options);
         rig.master.expect::<Register>().await;
-        rig.node
-            .tell(&rig.agent, registered(Duration::from_secs(60)));
+        rig.node.tell(&rig.agent, registered(Duration::from_secs(60)));
         rig.run(custom("a"));
         let (launched, executor) = rig.launched().await;
         let file = &launched.request.environment["TEPUI_CREDENTIALS_FILE"];
@@ -140,10 +134,7 @@ fn custom_executor_gets_its_environment_variables() {
         let credentials = Delegation::from_bytes(&std::fs::read(file)?).unwrap();
         launched.succeed(7);
         let security = Security::delegated(credentials).unwrap();
-        let node = Node::builder()
-            .security(security)
-            .bind("127.0.0.1:0")
-            .await?;
+        let node = Node::builder().security(security).bind("127.0.0.1:0").await?;
         let (sender, registered) = oneshot::channel();
         let identity = Identity {
             framework_id: framework_id(),
@@ -189,22 +180,13 @@ fn executor_exit_fails_its_tasks_and_is_reported() {
         rig.tells(&mut executor, "a", TaskState::Finished).await;
         rig.exited(&executor, ExitStatus::Exited(3));
         let finished = rig.update().await;
-        assert_eq!(
-            (finished.task_id.as_str(), finished.state),
-            ("a", TaskState::Finished)
-        );
+        assert_eq!((finished.task_id.as_str(), finished.state), ("a", TaskState::Finished));
         let failed: UpdateStatus = rig.master.expect().await;
         assert_eq!(failed.status.task_id.as_str(), "b");
         assert_eq!(failed.status.reason, Some(Reason::ExecutorTerminated));
-        assert_eq!(
-            failed.status.message.as_deref(),
-            Some("Executor exited with status 3")
-        );
+        assert_eq!(failed.status.message.as_deref(), Some("Executor exited with status 3"));
         let exited: ExecutorExited = rig.master.expect().await;
-        assert_eq!(
-            (exited.executor_id.as_str(), exited.exit),
-            ("e", Exit::Code(3))
-        );
+        assert_eq!((exited.executor_id.as_str(), exited.exit), ("e", Exit::Code(3)));
         // Until its last updates are acknowledged, no other executor can use its id.
         rig.run(custom("c"));
         let dropped = rig.update().await;
@@ -238,10 +220,7 @@ fn requested_executor_shutdown_ends_after_the_grace_period() {
         let mut executor = rig.executor().await;
         executor.probe.expect::<Launch>().await;
         let executor_id = executor.executor_id.clone();
-        let message = ShutdownExecutor {
-            framework_id: framework_id(),
-            executor_id,
-        };
+        let message = ShutdownExecutor { framework_id: framework_id(), executor_id };
         rig.node.tell(&rig.agent, message.clone());
         rig.node.tell(&rig.agent, message);
         executor.probe.expect::<Shutdown>().await;
@@ -268,15 +247,9 @@ fn unknown_executors_are_shut_down() {
             tasks: vec![],
         };
         let container_id = ContainerId::new("unknown").unwrap();
-        let unknown = RegisterExecutor {
-            container_id,
-            ..message.clone()
-        };
+        let unknown = RegisterExecutor { container_id, ..message.clone() };
         let framework_id = types::FrameworkId::new("unknown").unwrap();
-        let foreign = RegisterExecutor {
-            framework_id,
-            ..message.clone()
-        };
+        let foreign = RegisterExecutor { framework_id, ..message.clone() };
         for message in [message, unknown, foreign] {
             rig.node.tell(&rig.agent, message);
             stranger.expect::<Shutdown>().await;
@@ -312,17 +285,7 @@ fn messages_reach_framework_and_executor() {
         rig.node.tell(&rig.agent, to_executor);
         assert_eq!(executor.probe.expect::<FromFramework>().await.data, b"down");
         let data = b"up".to_vec();
-        rig.node.tell(
-            &rig.agent,
-            ToFramework {
-                framework_id,
-                executor_id,
-                data,
-            },
-        );
-        assert_eq!(
-            rig.master.expect::<api::master::ToFramework>().await.data,
-            b"up"
-        );
+        rig.node.tell(&rig.agent, ToFramework { framework_id, executor_id, data });
+        assert_eq!(rig.master.expect::<api::master::ToFramework>().await.data, b"up");
     });
 }

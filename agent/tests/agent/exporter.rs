@@ -23,10 +23,7 @@ const READ: [(&str, &str); 4] = [
         "container_destroy_errors filesystem/containers_new_rootfs \
          provisioner/bind/remove_rootfs_errors provisioner/remove_container_errors",
     ),
-    (
-        "gc",
-        "path_removals_failed path_removals_pending path_removals_succeeded",
-    ),
+    ("gc", "path_removals_failed path_removals_pending path_removals_succeeded"),
     (
         "slave",
         "container_launch_errors cpus_percent cpus_revocable_percent cpus_revocable_total \
@@ -44,10 +41,8 @@ const READ: [(&str, &str); 4] = [
 ];
 
 /// Metrics of the ids of project quotas, which the agent does not report.
-const ABSENT: [&str; 2] = [
-    "containerizer/mesos/disk/project_ids_free",
-    "containerizer/mesos/disk/project_ids_total",
-];
+const ABSENT: [&str; 2] =
+    ["containerizer/mesos/disk/project_ids_free", "containerizer/mesos/disk/project_ids_total"];
 
 #[test]
 fn agent_has_every_metric_that_mesos_exporter_reads() {

@@ -12,13 +12,7 @@ use crate::rig::{Rig, command, paused};
 
 async fn read(rig: &Rig, task: &str, path: &str) -> Result<Chunk, FileError> {
     let (framework_id, task_id) = (framework_id(), TaskId::new(task).unwrap());
-    let message = ReadFile {
-        framework_id,
-        task_id,
-        path: path.into(),
-        offset: 1,
-        length: 3,
-    };
+    let message = ReadFile { framework_id, task_id, path: path.into(), offset: 1, length: 3 };
     rig.node.ask(&rig.agent, message).await.unwrap()
 }
 
@@ -29,12 +23,7 @@ fn task_files_are_readable_during_and_after_the_task() {
         rig.run(command("t"));
         let mut executor = rig.executor().await;
         std::fs::write(executor.sandbox.join("stdout"), "hello").unwrap();
-        let chunk = |ended| Chunk {
-            data: b"ell".to_vec(),
-            offset: 1,
-            size: 5,
-            ended,
-        };
+        let chunk = |ended| Chunk { data: b"ell".to_vec(), offset: 1, size: 5, ended };
         assert_eq!(read(&rig, "t", "stdout").await, Ok(chunk(false)));
         rig.tells(&mut executor, "t", TaskState::Finished).await;
         assert_eq!(read(&rig, "t", "/stdout").await, Ok(chunk(false)));
@@ -45,22 +34,12 @@ fn task_files_are_readable_during_and_after_the_task() {
         rig.acknowledge(&finished);
         assert_eq!(read(&rig, "t", "stdout").await, Ok(chunk(true)));
         assert_eq!(read(&rig, "t", "nothing").await, Err(FileError::NotFound));
-        assert_eq!(
-            read(&rig, "t", "../../latest").await,
-            Err(FileError::NotFound)
-        );
+        assert_eq!(read(&rig, "t", "../../latest").await, Err(FileError::NotFound));
         assert_eq!(read(&rig, "u", "stdout").await, Err(FileError::UnknownTask));
         let (framework_id, task_id) = (framework_id(), TaskId::new("t").unwrap());
-        let list = ListFiles {
-            framework_id,
-            task_id,
-            path: String::new(),
-        };
+        let list = ListFiles { framework_id, task_id, path: String::new() };
         let files = rig.node.ask(&rig.agent, list).await.unwrap().unwrap();
-        let names: Vec<_> = files
-            .iter()
-            .map(|f| (f.name.as_str(), f.size, f.directory))
-            .collect();
+        let names: Vec<_> = files.iter().map(|f| (f.name.as_str(), f.size, f.directory)).collect();
         assert_eq!(names, [("stdout", 5, false)]);
     });
 }

@@ -14,12 +14,8 @@ use crate::rig::{Rig, command, custom, paused};
 
 impl Rig {
     fn run_group(&self, executor: ExecutorInfo, tasks: &[TaskInfo]) {
-        let message = RunGroup {
-            framework: framework(),
-            executor,
-            tasks: tasks.to_vec(),
-            role: Role::any(),
-        };
+        let message =
+            RunGroup { framework: framework(), executor, tasks: tasks.to_vec(), role: Role::any() };
         self.node.tell(&self.agent, message);
     }
 }
@@ -31,10 +27,7 @@ fn ours() -> ExecutorInfo {
 
 fn theirs() -> ExecutorInfo {
     let executor = custom("t").executor.unwrap();
-    ExecutorInfo {
-        resources: ours().resources,
-        ..executor
-    }
+    ExecutorInfo { resources: ours().resources, ..executor }
 }
 
 #[test]
@@ -80,10 +73,7 @@ fn killing_a_queued_task_kills_its_group() {
         rig.kill("b");
         for task in ["a", "b"] {
             let killed = rig.update().await;
-            assert_eq!(
-                (killed.task_id.as_str(), killed.state),
-                (task, TaskState::Killed)
-            );
+            assert_eq!((killed.task_id.as_str(), killed.state), (task, TaskState::Killed));
             assert_eq!(killed.reason, Some(Reason::TaskKilledDuringLaunch));
         }
         launched.succeed(7);
@@ -98,17 +88,11 @@ fn killing_a_queued_task_kills_its_group() {
 fn group_that_does_not_fit_is_rejected_as_a_whole() {
     paused(async {
         let mut rig = Rig::registered().await;
-        let large = TaskInfo {
-            resources: Resources::new().cpus(4.0).mem_mib(16),
-            ..command("b")
-        };
+        let large = TaskInfo { resources: Resources::new().cpus(4.0).mem_mib(16), ..command("b") };
         rig.run_group(ours(), &[command("a"), large]);
         for task in ["a", "b"] {
             let dropped = rig.update().await;
-            assert_eq!(
-                (dropped.task_id.as_str(), dropped.state),
-                (task, TaskState::Dropped)
-            );
+            assert_eq!((dropped.task_id.as_str(), dropped.state), (task, TaskState::Dropped));
         }
         let other = |user: &str| {
             let mut task = command(user);
@@ -118,10 +102,7 @@ fn group_that_does_not_fit_is_rejected_as_a_whole() {
         rig.run_group(ours(), &[other("c"), other("d")]);
         for task in ["c", "d"] {
             let refused = rig.update().await;
-            assert_eq!(
-                (refused.task_id.as_str(), refused.state),
-                (task, TaskState::Error)
-            );
+            assert_eq!((refused.task_id.as_str(), refused.state), (task, TaskState::Error));
             assert!(refused.message.unwrap().contains("the same user"));
         }
         // The rejected group left nothing in the agent's state.
@@ -145,10 +126,7 @@ fn custom_executor_gets_launch_group_events() {
         let tasks = &group["launch_group"]["task_group"]["tasks"];
         assert_eq!(tasks[0]["task_id"]["value"], "a");
         assert_eq!(tasks[1]["task_id"]["value"], "b");
-        let task = TaskInfo {
-            executor: Some(theirs()),
-            ..custom("c")
-        };
+        let task = TaskInfo { executor: Some(theirs()), ..custom("c") };
         rig.run(task);
         assert_eq!(events.event().await["type"], "LAUNCH");
     });
@@ -161,10 +139,7 @@ fn single_task_group_is_launched_as_a_task() {
         rig.run_group(theirs(), &[command("a")]);
         let mut executor = rig.executor().await;
         executor.probe.expect::<LaunchGroup>().await;
-        rig.run(TaskInfo {
-            executor: Some(theirs()),
-            ..custom("b")
-        });
+        rig.run(TaskInfo { executor: Some(theirs()), ..custom("b") });
         let launch = executor.probe.expect::<Launch>().await;
         assert_eq!(launch.task.task_id.as_str(), "b");
     });

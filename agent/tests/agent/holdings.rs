@@ -21,18 +21,14 @@ fn reserve(number: u64, resources: &str) -> Convert {
         number,
         framework_id: Some(framework_id()),
         operation_id: Some(OperationId::new("op").unwrap()),
-        operation: Operation::Reserve {
-            resources: reserved(resources),
-        },
+        operation: Operation::Reserve { resources: reserved(resources) },
         repeated: false,
     }
 }
 
 fn release(number: u64, resources: &str) -> Convert {
     Convert {
-        operation: Operation::Unreserve {
-            resources: reserved(resources),
-        },
+        operation: Operation::Unreserve { resources: reserved(resources) },
         ..reserve(number, resources)
     }
 }
@@ -48,10 +44,7 @@ impl Rig {
 
     async fn restarted(&mut self, store: &Store, resources: &str) -> Result<(), AgentError> {
         let resources = Some(resources.parse().unwrap());
-        let change = |options| agent::Options {
-            resources,
-            ..options
-        };
+        let change = |options| agent::Options { resources, ..options };
         self.restart(store, &Survivors::new(), change).await
     }
 }
@@ -77,10 +70,7 @@ fn restarted_agent_keeps_reservations_and_outcomes() {
         assert_eq!(reported.len(), 1);
         assert_eq!(reported[0].framework_id, Some(framework_id()));
         // The master asks again, because it does not know whether its messages have arrived.
-        let again = |number| Convert {
-            repeated: true,
-            ..reserve(number, "cpus:3")
-        };
+        let again = |number| Convert { repeated: true, ..reserve(number, "cpus:3") };
         assert_eq!(rig.converted(again(7)).await.0, first);
         let (lost, total) = rig.converted(again(9)).await;
         assert!(lost.dropped);
@@ -95,10 +85,7 @@ fn agent_refuses_to_start_without_reserved_resources() {
         let mut rig = Rig::lasting(&store).await;
         rig.converted(reserve(1, "cpus:3")).await;
         let refused = rig.restarted(&store, "cpus:2;mem:1024").await;
-        assert!(
-            matches!(refused, Err(AgentError::Uncovered(_))),
-            "{refused:?}"
-        );
+        assert!(matches!(refused, Err(AgentError::Uncovered(_))), "{refused:?}");
     });
 }
 
@@ -114,10 +101,7 @@ fn tasks_need_the_exact_reservation() {
         let refused = rig.update().await;
         assert_eq!(refused.state, TaskState::Dropped, "{refused:?}");
         let resources = reserved("cpus:1") + "mem:16".parse::<Resources>().unwrap();
-        rig.run(TaskInfo {
-            resources,
-            ..command("reserved")
-        });
+        rig.run(TaskInfo { resources, ..command("reserved") });
         let executor = rig.executor().await;
         let (kept, _) = rig.converted(release(2, "cpus:3")).await;
         assert!(kept.error.is_some(), "a task uses them");
@@ -136,8 +120,7 @@ fn agent_without_id_keeps_reservations() {
         let store = Store::memory();
         let mut rig = Rig::lasting(&store).await;
         rig.converted(reserve(1, "cpus:3")).await;
-        rig.node
-            .tell(&rig.agent, api::agent::Refused::because("gone".to_owned()));
+        rig.node.tell(&rig.agent, api::agent::Refused::because("gone".to_owned()));
         rig.settle().await;
         rig.restarted(&store, "cpus:4;mem:1024").await.unwrap();
         let Register { info, .. } = rig.master.await_one::<Register>().await.message;
@@ -154,10 +137,8 @@ fn machine_that_restarts_offers_its_volumes_again() {
         rig.restarted(&store, RESOURCES).await.unwrap();
         rig.taken_back().await;
         let volume = rig.create_volume("data", "data").await;
-        let using = |id: &str| TaskInfo {
-            resources: &command(id).resources + &volume,
-            ..command(id)
-        };
+        let using =
+            |id: &str| TaskInfo { resources: &command(id).resources + &volume, ..command(id) };
         rig.run_lasting(using("first"));
         let executor = rig.executor().await;
         std::fs::write(executor.sandbox.join("data/file"), "kept").unwrap();
@@ -166,9 +147,7 @@ fn machine_that_restarts_offers_its_volumes_again() {
             resources: Some(RESOURCES.parse().unwrap()),
             ..options
         };
-        rig.restart(&store, &Survivors::new(), reboot)
-            .await
-            .unwrap();
+        rig.restart(&store, &Survivors::new(), reboot).await.unwrap();
         let report = rig.taken_back().await;
         assert!(report.info.resources.contains(&volume));
         assert_eq!(rig.next_update().await.state, TaskState::Gone);

@@ -91,9 +91,8 @@ impl Processes {
         }
         while let Ok((id, _)) = rig.destroyed.try_recv() {
             let helpers = self.helpers.extract_if(.., |helper| *helper == id);
-            let executors = self
-                .executors
-                .extract_if(.., |(executor, _)| executor.container_id.as_str() == id);
+            let executors =
+                self.executors.extract_if(.., |(executor, _)| executor.container_id.as_str() == id);
             let executors = executors.map(|(executor, _)| executor.container_id.to_string());
             for id in helpers.chain(executors) {
                 exited(rig, id, ExitStatus::Signaled(9));
@@ -110,42 +109,24 @@ impl Processes {
 }
 
 fn exited(rig: &Rig, container_id: String, status: ExitStatus) {
-    let exited = LauncherEvent::Exited {
-        container_id,
-        pid: 7,
-        status,
-    };
+    let exited = LauncherEvent::Exited { container_id, pid: 7, status };
     rig.events.send(exited).unwrap();
 }
 
 /// Adds files to a task. All tasks want the same one through the cache.
 fn wanting(task: TaskInfo, random: &mut StdRng) -> TaskInfo {
-    let uri = |value: &str, cache| Uri {
-        value: value.to_owned(),
-        cache,
-        ..Uri::default()
-    };
+    let uri = |value: &str, cache| Uri { value: value.to_owned(), cache, ..Uri::default() };
     let uris = match random.random_range(0..3) {
         0 => vec![],
         1 => vec![uri("/plain", false)],
         _ => vec![uri("/plain", false), uri("/shared", true)],
     };
-    let command = CommandInfo {
-        uris,
-        ..CommandInfo::shell("true")
-    };
+    let command = CommandInfo { uris, ..CommandInfo::shell("true") };
     match task.executor {
-        Some(executor) => TaskInfo {
-            executor: Some(ExecutorInfo {
-                command: Some(command),
-                ..executor
-            }),
-            ..task
-        },
-        None => TaskInfo {
-            command: Some(command),
-            ..task
-        },
+        Some(executor) => {
+            TaskInfo { executor: Some(ExecutorInfo { command: Some(command), ..executor }), ..task }
+        }
+        None => TaskInfo { command: Some(command), ..task },
     }
 }
 
@@ -157,10 +138,7 @@ fn run(rig: &Rig, id: &str, random: &mut StdRng) {
         _ => {
             let resources = Resources::new().cpus(0.1).mem_mib(32);
             let group = RunGroup {
-                framework: FrameworkInfo {
-                    checkpoint: true,
-                    ..framework()
-                },
+                framework: FrameworkInfo { checkpoint: true, ..framework() },
                 executor: ExecutorInfo::group(ExecutorId::new("group").unwrap(), resources),
                 tasks: vec![wanting(command(id), random)],
                 role: Role::any(),

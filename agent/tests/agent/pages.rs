@@ -52,10 +52,7 @@ impl Rig {
 
 fn ids(tasks: &Value) -> Vec<&str> {
     let tasks = tasks.as_array().map(Vec::as_slice).unwrap_or_default();
-    tasks
-        .iter()
-        .map(|task| task["id"].as_str().unwrap())
-        .collect()
+    tasks.iter().map(|task| task["id"].as_str().unwrap()).collect()
 }
 
 #[test]
@@ -65,10 +62,7 @@ fn state_page_has_the_format_of_mesos() {
         let state = rig.get("/state").await.ok_json();
         assert_eq!(state["id"], "S1");
         let pid = format!("slave(1)@{}", rig.node.address());
-        assert_eq!(
-            (&state["pid"], &state["hostname"]),
-            (&json!(pid), &json!("host"))
-        );
+        assert_eq!((&state["pid"], &state["hostname"]), (&json!(pid), &json!("host")));
         let total = json!({
             "cpus": 4.0, "mem": 1024.0, "disk": 0.0, "gpus": 0.0, "ports": "[31000-31009]",
         });
@@ -76,24 +70,12 @@ fn state_page_has_the_format_of_mesos() {
         assert_eq!(state["unreserved_resources"], total);
         // One executor and one running task, with 0.5 CPUs each.
         assert_eq!(state["unreserved_resources_allocated"]["cpus"], 1.0);
-        assert_eq!(
-            state["flags"]["port"],
-            json!(rig.node.address().port().to_string())
-        );
+        assert_eq!(state["flags"]["port"], json!(rig.node.address().port().to_string()));
         let framework = &state["frameworks"][0];
-        assert_eq!(
-            (&framework["id"], &framework["name"]),
-            (&json!("F1"), &json!("f"))
-        );
-        assert_eq!(
-            (&framework["roles"], &framework["checkpoint"]),
-            (&json!(["*"]), &json!(false))
-        );
+        assert_eq!((&framework["id"], &framework["name"]), (&json!("F1"), &json!("f")));
+        assert_eq!((&framework["roles"], &framework["checkpoint"]), (&json!(["*"]), &json!(false)));
         let page = &framework["executors"][0];
-        assert_eq!(
-            (&page["id"], &page["type"]),
-            (&json!("e"), &json!("CUSTOM"))
-        );
+        assert_eq!((&page["id"], &page["type"]), (&json!("e"), &json!("CUSTOM")));
         assert_eq!(page["container"], json!(executor.container_id));
         assert_eq!(page["directory"], json!(executor.sandbox));
         assert_eq!(page["resources"]["cpus"], 1.0);
@@ -103,23 +85,14 @@ fn state_page_has_the_format_of_mesos() {
         let network = &task["statuses"][0]["container_status"]["network_infos"][0];
         let address = json!({"protocol": "IPv4", "ip_address": "127.0.0.1"});
         assert_eq!(network["ip_addresses"], json!([address]));
-        assert_eq!(
-            (&task["state"], &task["slave_id"]),
-            (&json!("TASK_RUNNING"), &json!("S1"))
-        );
-        assert_eq!(
-            (&task["executor_id"], &task["framework_id"]),
-            (&json!("e"), &json!("F1"))
-        );
+        assert_eq!((&task["state"], &task["slave_id"]), (&json!("TASK_RUNNING"), &json!("S1")));
+        assert_eq!((&task["executor_id"], &task["framework_id"]), (&json!("e"), &json!("F1")));
         assert_eq!(task["statuses"][0]["state"], "TASK_RUNNING");
         assert!(task["statuses"][0]["timestamp"].is_number());
         rig.exited(&executor, ExitStatus::Exited(0));
         rig.master.await_one::<api::master::ExecutorExited>().await;
         let state = rig.get("/state").await.ok_json();
-        assert_eq!(
-            ids(&state["frameworks"][0]["executors"][0]["tasks"]),
-            ["ended", "runs"]
-        );
+        assert_eq!(ids(&state["frameworks"][0]["executors"][0]["tasks"]), ["ended", "runs"]);
     });
 }
 
@@ -129,19 +102,15 @@ fn framework_without_executors_is_completed() {
         let (mut rig, executor) = Rig::busy().await;
         rig.exited(&executor, ExitStatus::Exited(0));
         rig.master.await_one::<api::master::ExecutorExited>().await;
-        let shutdown = api::agent::ShutdownFramework {
-            framework_id: crate::mastered::framework_id(),
-        };
+        let shutdown =
+            api::agent::ShutdownFramework { framework_id: crate::mastered::framework_id() };
         rig.node.tell(&rig.agent, shutdown);
         rig.report().await;
         let state = rig.get("/state").await.ok_json();
         assert_eq!(state["frameworks"], json!([]));
         let executor = &state["completed_frameworks"][0]["completed_executors"][0];
         assert_eq!(ids(&executor["completed_tasks"]), ["over", "ended", "runs"]);
-        let frameworks = rig
-            .ask_operator(&json!({"type": "GET_FRAMEWORKS"}))
-            .await
-            .ok_json();
+        let frameworks = rig.ask_operator(&json!({"type": "GET_FRAMEWORKS"})).await.ok_json();
         let completed = &frameworks["get_frameworks"]["completed_frameworks"];
         assert_eq!(completed[0]["framework_info"]["id"]["value"], "F1");
     });
@@ -163,27 +132,14 @@ fn pages_are_served_under_all_their_paths() {
         ] {
             assert_eq!(rig.get(path).await.ok_json(), expected, "{path}");
         }
-        for path in [
-            "/slave(1)/no-such",
-            "/slave/state",
-            "/",
-            "/slave(1)",
-            "/nobody/version",
-        ] {
+        for path in ["/slave(1)/no-such", "/slave/state", "/", "/slave(1)", "/nobody/version"] {
             let answer = rig.get(path).await;
-            assert_eq!(
-                (answer.status, answer.text()),
-                (404, "404 Not Found."),
-                "{path}"
-            );
+            assert_eq!((answer.status, answer.text()), (404, "404 Not Found."), "{path}");
         }
         let health = rig.get("/slave(1)/health").await;
         assert_eq!((health.status, health.text()), (200, ""));
         for method in ["POST", "PUT", "HEAD"] {
-            let ask = Ask {
-                method,
-                ..Ask::get("/state")
-            };
+            let ask = Ask { method, ..Ask::get("/state") };
             assert_eq!(ask.status(rig.node.address()).await, 200, "{method}");
         }
     });
@@ -235,10 +191,7 @@ fn metrics_match_the_state_of_agent_and_node() {
         for name in ["slave/uptime_seconds", "slave/recovery_time_secs"] {
             assert!(metrics[name].as_f64().unwrap() >= 0.0, "{name}");
         }
-        assert_eq!(
-            metrics["slave/uptime_secs"],
-            metrics["slave/uptime_seconds"]
-        );
+        assert_eq!(metrics["slave/uptime_secs"], metrics["slave/uptime_seconds"]);
         assert!(metrics["system/mem_total_bytes"].as_f64().unwrap() > 0.0);
         assert!(metrics["libproc/processes"].as_u64().unwrap() > 0);
         let page = rig.get("/metrics").await;
@@ -260,16 +213,9 @@ fn metrics_match_the_state_of_agent_and_node() {
         // Add a process called `system` to the node; it is asked for its state when another node
         // connects.
         let _system = rig.node.probe::<api::executor::Executing>("system");
-        for page in [
-            "/system/stats",
-            "/system/stats.json",
-            "/slave(1)/system/stats",
-        ] {
+        for page in ["/system/stats", "/system/stats.json", "/slave(1)/system/stats"] {
             let stats = rig.get(page).await;
-            assert!(
-                stats.ok_json()["cpus_total"].as_f64().unwrap() > 0.0,
-                "{page}"
-            );
+            assert!(stats.ok_json()["cpus_total"].as_f64().unwrap() > 0.0, "{page}");
         }
         let bad = rig.get("/metrics/snapshot?timeout=soon").await;
         assert_eq!(bad.status, 400);
@@ -300,10 +246,7 @@ fn containers_are_measured() {
         let container_id = json!(executor.container_id);
         assert_eq!(container["container_id"], container_id);
         assert_eq!(container["status"]["container_id"]["value"], container_id);
-        assert_eq!(
-            container["status"]["executor_pid"],
-            json!(std::process::id())
-        );
+        assert_eq!(container["status"]["executor_pid"], json!(std::process::id()));
         assert_eq!(container["statistics"]["cpus_soft_limit"], 1.0);
         assert_eq!(container["statistics"]["mem_limit_bytes"], json!(16 << 20));
         assert!(container["statistics"]["mem_rss_bytes"].as_u64().unwrap() > 0);
@@ -336,10 +279,7 @@ fn only_sandbox_files_can_be_read() {
             let read = async |rest: &str| {
                 let path = format!("/files/read?path={root}/out{rest}");
                 let page = rig.get(&path).await.ok_json();
-                (
-                    page["data"].as_str().unwrap().to_owned(),
-                    page["offset"].as_u64().unwrap(),
-                )
+                (page["data"].as_str().unwrap().to_owned(), page["offset"].as_u64().unwrap())
             };
             assert_eq!(read("&offset=2&length=3").await, ("234".to_owned(), 2));
             assert_eq!(read("&offset=8&length=-1").await, ("89".to_owned(), 8));
@@ -355,32 +295,16 @@ fn only_sandbox_files_can_be_read() {
         let found = format!("/files/find?path={latest}/out&text=345");
         let found = rig.get(&found).await.ok_json();
         assert_eq!(found["shown"][0]["text"], "0123456789");
-        let listed = rig
-            .get(&format!("/files/browse?path={latest}/"))
-            .await
-            .ok_json();
+        let listed = rig.get(&format!("/files/browse?path={latest}/")).await.ok_json();
         let names: Vec<_> = listed.as_array().unwrap().iter().collect();
-        let names: Vec<_> = names
-            .iter()
-            .map(|entry| entry["path"].as_str().unwrap())
-            .collect();
+        let names: Vec<_> = names.iter().map(|entry| entry["path"].as_str().unwrap()).collect();
         let expected =
             ["circle", "large", "link", "out", "sub"].map(|name| format!("{latest}/{name}"));
         assert_eq!(names, expected);
-        assert_eq!(
-            (&listed[3]["size"], &listed[3]["nlink"]),
-            (&json!(10), &json!(1))
-        );
+        assert_eq!((&listed[3]["size"], &listed[3]["nlink"]), (&json!(10), &json!(1)));
         assert_eq!(&listed[3]["mode"].as_str().unwrap()[..3], "-rw");
-        assert_eq!(
-            rig.get(&format!("/files/browse?path={latest}/out"))
-                .await
-                .ok_json(),
-            json!([])
-        );
-        let download = rig
-            .get(&format!("/files/download?path={latest}/large"))
-            .await;
+        assert_eq!(rig.get(&format!("/files/browse?path={latest}/out")).await.ok_json(), json!([]));
+        let download = rig.get(&format!("/files/download?path={latest}/large")).await;
         assert_eq!(download.body.len(), 200_000);
         assert_contains!(download.head, "attachment; filename=\"large\"");
         let debug = rig.get("/files/debug").await.ok_json();
@@ -395,10 +319,7 @@ fn only_sandbox_files_can_be_read() {
             (&format!("find?path={latest}/link/passwd"), 404),
             (&format!("read?path={latest}/out&offset=x"), 400),
             (&format!("read?path={latest}/out&offset=0&length=-2"), 400),
-            (
-                &format!("read?path={latest}/out&offset=99999999999999999999"),
-                400,
-            ),
+            (&format!("read?path={latest}/out&offset=99999999999999999999"), 400),
             (&format!("read?path={latest}/sub&offset=0"), 400),
             (&format!("read?path={latest}/none"), 404),
             (&format!("read?path={latest}/../../../x"), 404),
@@ -438,38 +359,19 @@ fn corrupted_requests_are_answered_without_effect() {
             let text = calls[round % calls.len()].to_string().into_bytes();
             let (content_type, mut body) = match round / 4 % 2 {
                 0 => (JSON, text),
-                _ => (
-                    PROTOBUF,
-                    Call::from_json(&text).unwrap().to_protobuf().to_vec(),
-                ),
+                _ => (PROTOBUF, Call::from_json(&text).unwrap().to_protobuf().to_vec()),
             };
             mangle(&mut body, &mut rng);
             let ask = Ask::post("/api/v1", content_type, &body);
             let status = ask.status(rig.node.address()).await;
             assert!(status < 500 || status == 501, "{status} for {body:?}");
         }
-        let pages = [
-            "state",
-            "files/read",
-            "files/browse",
-            "metrics/snapshot",
-            "containers",
-        ];
+        let pages = ["state", "files/read", "files/browse", "metrics/snapshot", "containers"];
         for round in 0..200 {
             let page = pages[round % pages.len()];
             let mut query = format!("path={path}&offset=0&length=9&jsonp=f&timeout=1secs");
             let at = rng.random_range(0..query.len());
-            let letters = [
-                "%00",
-                "%",
-                "&",
-                "=",
-                "-",
-                "/",
-                "%ff",
-                "99999999999999999999",
-                "..",
-            ];
+            let letters = ["%00", "%", "&", "=", "-", "/", "%ff", "99999999999999999999", ".."];
             query.insert_str(at, letters[rng.random_range(0..letters.len())]);
             let target = format!("/{page}?{query}");
             let status = Ask::get(&target).status(rig.node.address()).await;

@@ -46,9 +46,7 @@ impl Rig {
 
 fn ids(report: &Reregister) -> Vec<(&str, TaskState)> {
     let tasks = report.tasks.iter();
-    tasks
-        .map(|task| (task.task_id.as_str(), task.state))
-        .collect()
+    tasks.map(|task| (task.task_id.as_str(), task.state)).collect()
 }
 
 #[test]
@@ -121,10 +119,7 @@ fn agent_on_a_copied_disk_gets_a_new_id() {
             let claim = message.claim.unwrap();
             assert_eq!(claim.registered_at, Some(rig.node.address()));
         }
-        let refused = Refused {
-            reason: "copied".to_owned(),
-            anew: true,
-        };
+        let refused = Refused { reason: "copied".to_owned(), anew: true };
         rig.node.tell(&rig.agent, refused.clone());
         assert_eq!(rig.master.expect::<Register>().await.info.id, None);
         // A late answer to another attempt changes nothing.
@@ -152,10 +147,7 @@ fn reboot_keeps_the_agent_id_and_ends_its_tasks() {
         rig.tells(&mut executor, "t", TaskState::Finished).await;
         rig.run_lasting(custom("u"));
         executor.probe.expect::<Launch>().await;
-        let boot = |options| agent::Options {
-            boot_id: Some("another".to_owned()),
-            ..options
-        };
+        let boot = |options| agent::Options { boot_id: Some("another".to_owned()), ..options };
         rig.restart(&store, &Survivors::new(), boot).await.unwrap();
         rig.taken_back().await;
         // Completed tasks are reported completed, in order and once. The others are reported lost.
@@ -193,10 +185,7 @@ fn undelivered_task_is_dropped_but_a_queued_one_is_delivered() {
         executor.probe.expect::<Reconnect>().await;
         rig.register_with(&executor, &["t"]);
         let update = rig.update().await;
-        assert_eq!(
-            (update.task_id.as_str(), update.state),
-            ("never", TaskState::Dropped)
-        );
+        assert_eq!((update.task_id.as_str(), update.state), ("never", TaskState::Dropped));
         assert_eq!(update.reason, Some(Reason::AgentRestarted));
         executor.probe.expect::<Registered>().await;
 
@@ -225,17 +214,12 @@ fn executors_without_checkpointing_are_not_recovered() {
         let mut rig = Rig::lasting(&store).await;
         rig.run(command("bound"));
         let executor = rig.executor().await;
-        let left = Destroy::After {
-            grace: Duration::from_secs(5),
-        };
+        let left = Destroy::After { grace: Duration::from_secs(5) };
         let survivors = Survivors::from([("stranger".to_owned(), 9)]);
         let mut former =
             std::mem::replace(&mut rig.destroyed, tokio::sync::mpsc::unbounded_channel().1);
         rig.restart_unchanged(&store, &survivors).await;
-        assert_eq!(
-            former.recv().await,
-            Some((executor.container_id.to_string(), left))
-        );
+        assert_eq!(former.recv().await, Some((executor.container_id.to_string(), left)));
         assert_eq!(ids(&rig.taken_back().await), []);
         let ended = rig.destroyed.recv().await;
         assert_eq!(ended, Some(("stranger".to_owned(), Destroy::Now)));
@@ -249,18 +233,10 @@ fn shrunken_agent_names_the_missing_resources() {
         let mut rig = Rig::lasting(&store).await;
         let executor = rig.running("t").await;
         let less = |options| agent::Options {
-            resources: Some(
-                Resources::new()
-                    .cpus(0.1)
-                    .mem_mib(1024)
-                    .ports(31000..=31009),
-            ),
+            resources: Some(Resources::new().cpus(0.1).mem_mib(1024).ports(31000..=31009)),
             ..options
         };
-        let refused = rig
-            .restart(&store, &alive(&executor), less)
-            .await
-            .unwrap_err();
+        let refused = rig.restart(&store, &alive(&executor), less).await.unwrap_err();
         let AgentError::Blocked(blocked) = refused else {
             panic!("{refused}");
         };
@@ -276,10 +252,7 @@ fn http_executor_resubscribes_with_unacknowledged_updates() {
         rig.run_lasting(custom("t"));
         let (launched, executor) = rig.launched().await;
         assert_eq!(launched.request.environment["MESOS_CHECKPOINT"], "1");
-        assert_eq!(
-            launched.request.environment["MESOS_RECOVERY_TIMEOUT"],
-            "15mins"
-        );
+        assert_eq!(launched.request.environment["MESOS_RECOVERY_TIMEOUT"], "15mins");
         assert!(launched.request.outlives_agent);
         launched.succeed(7);
         let mut events = rig.subscribe(&subscribe(json!({}))).await;
@@ -347,13 +320,9 @@ fn names_of_services_are_removed_from_a_file_that_is_not_used_any_more() {
                 services: ServiceRange::ON_BRIDGE,
                 machine_names: machine_names.cloned(),
             };
-            let with_forwarder = |options: Options| Options {
-                forwarder: Some(forwarder),
-                ..options
-            };
-            rig.restart(&store, &Survivors::new(), with_forwarder)
-                .await
-                .unwrap();
+            let with_forwarder =
+                |options: Options| Options { forwarder: Some(forwarder), ..options };
+            rig.restart(&store, &Survivors::new(), with_forwarder).await.unwrap();
             rig.report().await;
             let found = [&first, &second].map(|file| std::fs::read_to_string(file).unwrap());
             assert!(found.iter().all(|text| text.contains("localhost")));

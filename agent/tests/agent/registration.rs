@@ -13,20 +13,12 @@ use crate::rig::{Rig, command, custom, paused};
 
 /// Repeats registrations as often as agents do by default.
 fn repeating(options: Options) -> Options {
-    Options {
-        registration_backoff_factor: Duration::from_secs(1),
-        ..options
-    }
+    Options { registration_backoff_factor: Duration::from_secs(1), ..options }
 }
 
 fn reregistered(unknown: Vec<TaskOf>) -> Reregistered {
     let agent_id = AgentId::new("S1").unwrap();
-    Reregistered {
-        agent_id,
-        master: master_info(),
-        silence: SILENCE,
-        unknown,
-    }
+    Reregistered { agent_id, master: master_info(), silence: SILENCE, unknown }
 }
 
 #[test]
@@ -34,18 +26,11 @@ fn agent_registers_at_once_with_its_resources() {
     paused(async {
         let started = Instant::now();
         let mut rig = Rig::start_with(repeating).await;
-        let Register {
-            info,
-            agent,
-            version,
-        } = rig.master.expect().await;
+        let Register { info, agent, version } = rig.master.expect().await;
         assert!(started.elapsed() < Duration::from_millis(10));
         assert_eq!((agent, version.as_str()), (rig.agent.clone(), api::VERSION));
         assert_eq!((info.id, info.hostname.as_str()), (None, "host"));
-        assert_eq!(
-            info.resources.to_string(),
-            "cpus:4; mem:1024; ports:[31000-31009]"
-        );
+        assert_eq!(info.resources.to_string(), "cpus:4; mem:1024; ports:[31000-31009]");
     });
 }
 
@@ -70,14 +55,10 @@ fn silent_master_makes_the_agent_reregister() {
     paused(async {
         let mut rig = Rig::start_with(repeating).await;
         rig.master.expect::<Register>().await;
-        rig.node
-            .tell(&rig.agent, registered(Duration::from_secs(75)));
+        rig.node.tell(&rig.agent, registered(Duration::from_secs(75)));
         for _ in 0..10 {
             rig.master.expect_nothing(Duration::from_secs(60)).await;
-            rig.node
-                .ask(&rig.agent, Ping { registered: true })
-                .await
-                .unwrap();
+            rig.node.ask(&rig.agent, Ping { registered: true }).await.unwrap();
         }
         rig.master.expect_nothing(Duration::from_secs(74)).await;
         let Reregister { info, .. } = rig.master.expect().await;
@@ -91,35 +72,18 @@ fn silent_master_makes_the_agent_reregister() {
 fn agent_reregisters_at_once_when_the_master_is_lost() {
     paused(async {
         let mut rig = Rig::registered_with(repeating).await;
-        rig.node
-            .ask(&rig.agent, Ping { registered: true })
-            .await
-            .unwrap();
+        rig.node.ask(&rig.agent, Ping { registered: true }).await.unwrap();
         let lost = Instant::now();
         rig.lose_master().await;
         rig.find_master();
         rig.master.expect::<Reregister>().await;
-        assert!(
-            lost.elapsed() < Duration::from_millis(100),
-            "{:?}",
-            lost.elapsed()
-        );
+        assert!(lost.elapsed() < Duration::from_millis(100), "{:?}", lost.elapsed());
         rig.node.tell(&rig.agent, reregistered(vec![]));
-        rig.node
-            .ask(&rig.agent, Ping { registered: true })
-            .await
-            .unwrap();
+        rig.node.ask(&rig.agent, Ping { registered: true }).await.unwrap();
         let lost = Instant::now();
-        rig.node
-            .ask(&rig.agent, Ping { registered: false })
-            .await
-            .unwrap();
+        rig.node.ask(&rig.agent, Ping { registered: false }).await.unwrap();
         rig.master.expect::<Reregister>().await;
-        assert!(
-            lost.elapsed() < Duration::from_millis(100),
-            "{:?}",
-            lost.elapsed()
-        );
+        assert!(lost.elapsed() < Duration::from_millis(100), "{:?}", lost.elapsed());
     });
 }
 
@@ -132,11 +96,7 @@ fn late_master_is_found_within_a_second() {
         rig.find_master();
         let there = Instant::now();
         rig.master.expect::<Register>().await;
-        assert!(
-            there.elapsed() < Duration::from_millis(500),
-            "{:?}",
-            there.elapsed()
-        );
+        assert!(there.elapsed() < Duration::from_millis(500), "{:?}", there.elapsed());
     });
 }
 
@@ -163,43 +123,24 @@ fn restarted_agent_keeps_tasks_and_updates() {
         });
         let expected = [
             ("c", TaskState::Staging, (None, None)),
-            (
-                "t",
-                TaskState::Finished,
-                (Some(TaskState::Running), Some(running)),
-            ),
+            ("t", TaskState::Finished, (Some(TaskState::Running), Some(running))),
         ];
         assert_eq!(tasks.collect::<Vec<_>>(), expected);
 
         // The agent has not received the confirmation of its registration, so it must not send
         // updates.
         let task_id = TaskId::new("lost").unwrap();
-        let lost = TaskOf {
-            framework_id: framework_id(),
-            task_id,
-        };
-        let known = TaskOf {
-            task_id: TaskId::new("t").unwrap(),
-            ..lost.clone()
-        };
+        let lost = TaskOf { framework_id: framework_id(), task_id };
+        let known = TaskOf { task_id: TaskId::new("t").unwrap(), ..lost.clone() };
         rig.node.tell(&rig.agent, reregistered(vec![lost, known]));
         let status = rig.update().await;
-        assert_eq!(
-            (status.state, status.update_id),
-            (TaskState::Running, Some(running))
-        );
+        assert_eq!((status.state, status.update_id), (TaskState::Running, Some(running)));
         rig.acknowledge(&status);
         let status = rig.update().await;
-        assert_eq!(
-            (status.task_id.as_str(), status.state),
-            ("lost", TaskState::Dropped)
-        );
+        assert_eq!((status.task_id.as_str(), status.state), ("lost", TaskState::Dropped));
         assert_eq!(status.reason, Some(Reason::Reconciliation));
         let status = rig.update().await;
-        assert_eq!(
-            (status.task_id.as_str(), status.state),
-            ("t", TaskState::Finished)
-        );
+        assert_eq!((status.task_id.as_str(), status.state), ("t", TaskState::Finished));
     });
 }
 
@@ -274,13 +215,7 @@ fn agent_ignores_messages_with_another_agent_id() {
         rig.node.tell(&rig.agent, Ping { registered: false });
         rig.master.expect::<Reregister>().await;
         let agent_id = AgentId::new("S2").unwrap();
-        rig.node.tell(
-            &rig.agent,
-            Reregistered {
-                agent_id,
-                ..reregistered(vec![])
-            },
-        );
+        rig.node.tell(&rig.agent, Reregistered { agent_id, ..reregistered(vec![]) });
         let Reregister { info, .. } = rig.master.expect().await;
         assert_eq!(info.id.as_ref().map(AgentId::as_str), Some("S1"));
     });

@@ -97,23 +97,10 @@ impl Rig {
         let (launches, launched) = mpsc::unbounded_channel();
         let (destroys, destroyed) = mpsc::unbounded_channel();
         let (events, heard) = mpsc::unbounded_channel();
-        let launch = Box::new(FakeLaunch {
-            launches,
-            destroyed: destroys,
-        });
+        let launch = Box::new(FakeLaunch { launches, destroyed: destroys });
         let agent = agent::start(&node, change(options), launch, heard).unwrap();
         let launches = launched;
-        Rig {
-            mastered: Mastered {
-                node,
-                master,
-                agent,
-            },
-            launches,
-            destroyed,
-            events,
-            work_dir,
-        }
+        Rig { mastered: Mastered { node, master, agent }, launches, destroyed, events, work_dir }
     }
 
     /// Starts a registered agent that writes its state to `store`.
@@ -151,10 +138,7 @@ impl Rig {
         let (launches, launched) = mpsc::unbounded_channel();
         let (destroys, destroyed) = mpsc::unbounded_channel();
         let (events, heard) = mpsc::unbounded_channel();
-        let launch = Box::new(FakeLaunch {
-            launches,
-            destroyed: destroys,
-        });
+        let launch = Box::new(FakeLaunch { launches, destroyed: destroys });
         (self.launches, self.destroyed, self.events) = (launched, destroyed, events);
         let options = change(options(&self.master, &self.work_dir));
         let launch = (launch as Box<dyn Launch>, survivors);
@@ -175,10 +159,7 @@ impl Rig {
 
     /// Runs a task of a framework that has checkpointing enabled.
     pub(crate) fn run_lasting(&self, task: TaskInfo) {
-        let framework = FrameworkInfo {
-            checkpoint: true,
-            ..framework()
-        };
+        let framework = FrameworkInfo { checkpoint: true, ..framework() };
         self.run_for(framework, task);
     }
 
@@ -221,10 +202,7 @@ impl Rig {
             executor_id: executor.executor_id.clone(),
             container_id: executor.container_id.clone(),
             executor: executor.probe.pid(),
-            tasks: tasks
-                .iter()
-                .map(|task| TaskId::new(*task).unwrap())
-                .collect(),
+            tasks: tasks.iter().map(|task| TaskId::new(*task).unwrap()).collect(),
         };
         self.node.tell(&self.agent, message);
     }
@@ -246,25 +224,12 @@ impl Rig {
 
     pub(crate) fn tell_status(&self, executor: &StandIn, status: TaskStatus) {
         let (framework_id, executor_id) = (framework_id(), executor.executor_id.clone());
-        self.node.tell(
-            &self.agent,
-            ExecutorUpdate {
-                framework_id,
-                executor_id,
-                status,
-            },
-        );
+        self.node.tell(&self.agent, ExecutorUpdate { framework_id, executor_id, status });
     }
 
     pub(crate) fn exited(&self, executor: &StandIn, status: ExitStatus) {
         let container_id = executor.container_id.to_string();
-        self.events
-            .send(LauncherEvent::Exited {
-                container_id,
-                pid: 7,
-                status,
-            })
-            .unwrap();
+        self.events.send(LauncherEvent::Exited { container_id, pid: 7, status }).unwrap();
     }
 
     /// Waits until nothing happens any more without the clock advancing. Requires virtual time.
@@ -298,17 +263,12 @@ impl Launched {
     }
 
     pub(crate) fn fail(self, text: &str) {
-        self.answer
-            .send(Err(LaunchError::Refused(text.to_owned())))
-            .unwrap();
+        self.answer.send(Err(LaunchError::Refused(text.to_owned()))).unwrap();
     }
 }
 
 fn options(master: &Probe<Mastering>, work_dir: &tempfile::TempDir) -> Options {
-    let resources = Resources::new()
-        .cpus(4.0)
-        .mem_mib(1024)
-        .ports(31000..=31009);
+    let resources = Resources::new().cpus(4.0).mem_mib(1024).ports(31000..=31009);
     Options {
         resources: Some(resources),
         hostname: Some("host".to_owned()),
@@ -332,11 +292,7 @@ pub(crate) fn custom(id: &str) -> TaskInfo {
         resources: Resources::new().cpus(0.5),
         ..ExecutorInfo::custom(executor_id, CommandInfo::shell("executor"))
     };
-    TaskInfo {
-        command: None,
-        executor: Some(executor),
-        ..command(id)
-    }
+    TaskInfo { command: None, executor: Some(executor), ..command(id) }
 }
 
 pub(crate) fn status(task: &str, state: TaskState) -> TaskStatus {

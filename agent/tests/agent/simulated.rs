@@ -31,24 +31,13 @@ impl Simulation {
         };
         let (launcher, events) = SimulatedLauncher::new(&node);
         let agent = agent::start(&node, options, Box::new(launcher.clone()), events).unwrap();
-        let mut mastered = Mastered {
-            node,
-            master,
-            agent,
-        };
+        let mut mastered = Mastered { node, master, agent };
         mastered.admit().await;
-        Simulation {
-            mastered,
-            launcher,
-            _work_dir: work_dir,
-        }
+        Simulation { mastered, launcher, _work_dir: work_dir }
     }
 
     fn run(&self, id: &str, line: &str) {
-        let task = TaskInfo {
-            command: Some(CommandInfo::shell(line)),
-            ..command(id)
-        };
+        let task = TaskInfo { command: Some(CommandInfo::shell(line)), ..command(id) };
         self.mastered.run(task);
     }
 
@@ -66,10 +55,7 @@ fn simulated_command_ends_after_its_duration_with_its_status() {
         let running = Instant::now();
         let failed = simulation.update().await;
         assert_eq!(running.elapsed().as_secs(), 1_800);
-        assert_eq!(
-            (failed.state, failed.exit_code),
-            (TaskState::Failed, Some(3))
-        );
+        assert_eq!((failed.state, failed.exit_code), (TaskState::Failed, Some(3)));
         simulation.run("u", "true");
         assert_eq!(simulation.update().await.state, TaskState::Running);
         assert_eq!(simulation.update().await.state, TaskState::Finished);
@@ -95,10 +81,7 @@ fn simulated_command_can_be_killed_and_can_crash() {
         };
         assert_eq!(crashed.state, TaskState::Failed);
         assert_eq!(crashed.reason, Some(Reason::CommandExecutorFailed));
-        assert_eq!(
-            crashed.message.as_deref(),
-            Some("Executor terminated with signal 11")
-        );
+        assert_eq!(crashed.message.as_deref(), Some("Executor terminated with signal 11"));
     });
 }
 

@@ -25,11 +25,7 @@ fn command_gets_its_own_executor_and_sandbox() {
         let (launched, executor) = rig.launched().await;
         let request = &launched.request;
         assert!(executor.sandbox.is_dir());
-        assert!(
-            executor
-                .sandbox
-                .ends_with(format!("t/runs/{}", executor.container_id))
-        );
+        assert!(executor.sandbox.ends_with(format!("t/runs/{}", executor.container_id)));
         assert_eq!(request.environment["MESOS_FRAMEWORK_ID"], "F1");
         assert_eq!(request.environment["MESOS_SLAVE_ID"], "S1");
         assert_eq!(request.environment["TEPUI_AGENT"], rig.agent.to_string());
@@ -58,38 +54,21 @@ fn updates_are_sent_one_at_a_time_until_acknowledged() {
         assert_eq!(first.agent_id.as_str(), "S1");
         assert_eq!(first.framework_id, framework_id());
         let status = &first.status;
-        assert_eq!(
-            (status.state, status.source),
-            (TaskState::Running, Source::Executor)
-        );
+        assert_eq!((status.state, status.source), (TaskState::Running, Source::Executor));
         assert_eq!(status.agent_id.as_ref().map(AgentId::as_str), Some("S1"));
-        assert_eq!(
-            status.executor_id.as_ref().map(ExecutorId::as_str),
-            Some("t")
-        );
+        assert_eq!(status.executor_id.as_ref().map(ExecutorId::as_str), Some("t"));
         let container = status.container.clone().unwrap();
         assert_eq!(container.container_id, Some(executor.container_id.clone()));
         assert_eq!(container.pid, Some(7));
         assert!(status.timestamp_ms > 0);
 
-        rig.master
-            .expect_nothing(Duration::from_millis(9_900))
-            .await;
+        rig.master.expect_nothing(Duration::from_millis(9_900)).await;
         let again: UpdateStatus = rig.master.expect().await;
-        assert_eq!(
-            again,
-            UpdateStatus {
-                latest: TaskState::Finished,
-                ..first
-            }
-        );
+        assert_eq!(again, UpdateStatus { latest: TaskState::Finished, ..first });
         rig.acknowledge(&again.status);
         rig.acknowledge(&again.status);
         let last: UpdateStatus = rig.master.expect().await;
-        assert_eq!(
-            (last.status.state, last.latest),
-            (TaskState::Finished, TaskState::Finished)
-        );
+        assert_eq!((last.status.state, last.latest), (TaskState::Finished, TaskState::Finished));
         rig.acknowledge(&last.status);
         rig.exited(&executor, ExitStatus::Exited(0));
         rig.master.expect_nothing(Duration::from_secs(3_600)).await;
@@ -140,13 +119,7 @@ fn oversized_status_loses_its_message_but_keeps_its_state() {
         rig.run(command("t"));
         let executor = rig.executor().await;
         let data = vec![0; types::MAX_DATA_BYTES + 1];
-        rig.tell_status(
-            &executor,
-            TaskStatus {
-                data,
-                ..status("t", TaskState::Failed)
-            },
-        );
+        rig.tell_status(&executor, TaskStatus { data, ..status("t", TaskState::Failed) });
         let failed = rig.update().await;
         assert_eq!((failed.state, failed.data.len()), (TaskState::Failed, 0));
     });
@@ -165,10 +138,7 @@ fn task_killed_before_registration_ends_with_its_executor() {
         executor.probe.expect::<Shutdown>().await;
         rig.exited(&executor, ExitStatus::Signaled(9));
         let killed = rig.update().await;
-        assert_eq!(
-            (killed.state, killed.source),
-            (TaskState::Killed, Source::Agent)
-        );
+        assert_eq!((killed.state, killed.source), (TaskState::Killed, Source::Agent));
         assert_eq!(killed.reason, Some(Reason::TaskKilledDuringLaunch));
     });
 }
@@ -210,10 +180,7 @@ fn failed_launch_fails_the_task_with_the_cause() {
         let failed = rig.update().await;
         assert_eq!(failed.state, TaskState::Failed);
         assert_eq!(failed.reason, Some(Reason::ContainerLaunchFailed));
-        assert_eq!(
-            failed.message.as_deref(),
-            Some("launch refused: no such user")
-        );
+        assert_eq!(failed.message.as_deref(), Some("launch refused: no such user"));
         rig.run(command("u"));
         rig.executor().await;
     });
@@ -229,10 +196,7 @@ fn early_executor_exit_fails_its_task() {
         let failed = rig.update().await;
         assert_eq!(failed.state, TaskState::Failed);
         assert_eq!(failed.reason, Some(Reason::CommandExecutorFailed));
-        assert_eq!(
-            failed.message.as_deref(),
-            Some("Executor terminated with signal 11")
-        );
+        assert_eq!(failed.message.as_deref(), Some("Executor terminated with signal 11"));
     });
 }
 
@@ -240,18 +204,12 @@ fn early_executor_exit_fails_its_task() {
 fn task_waits_for_free_resources() {
     paused(async {
         let mut rig = Rig::registered().await;
-        let large = |id| TaskInfo {
-            resources: Resources::new().cpus(3.0),
-            ..command(id)
-        };
+        let large = |id| TaskInfo { resources: Resources::new().cpus(3.0), ..command(id) };
         rig.run(large("t"));
         let mut executor = rig.executor().await;
         rig.run(large("u"));
         let dropped = rig.update().await;
-        assert_eq!(
-            (dropped.task_id.as_str(), dropped.state),
-            ("u", TaskState::Dropped)
-        );
+        assert_eq!((dropped.task_id.as_str(), dropped.state), ("u", TaskState::Dropped));
         assert_eq!(dropped.reason, Some(Reason::ResourcesUnknown));
         rig.tells(&mut executor, "t", TaskState::Finished).await;
         rig.run(large("v"));
@@ -263,10 +221,8 @@ fn task_waits_for_free_resources() {
 fn port_cannot_be_used_by_two_tasks() {
     paused(async {
         let mut rig = Rig::registered().await;
-        let ports = |id, ports| TaskInfo {
-            resources: Resources::new().ports(ports),
-            ..command(id)
-        };
+        let ports =
+            |id, ports| TaskInfo { resources: Resources::new().ports(ports), ..command(id) };
         rig.run(ports("t", 31000..=31004));
         let _launched = rig.launched().await;
         rig.run(ports("u", 31004..=31005));
@@ -283,21 +239,9 @@ fn rejected_task_is_lost_without_partition_awareness() {
     paused(async {
         let mut rig = Rig::registered().await;
         let mut framework = framework();
-        framework
-            .capabilities
-            .remove(&FrameworkCapability::PartitionAware);
-        let task = TaskInfo {
-            resources: Resources::new().cpus(99.0),
-            ..command("t")
-        };
-        rig.node.tell(
-            &rig.agent,
-            RunTask {
-                framework,
-                task,
-                role: Role::any(),
-            },
-        );
+        framework.capabilities.remove(&FrameworkCapability::PartitionAware);
+        let task = TaskInfo { resources: Resources::new().cpus(99.0), ..command("t") };
+        rig.node.tell(&rig.agent, RunTask { framework, task, role: Role::any() });
         assert_eq!(rig.update().await.state, TaskState::Lost);
     });
 }
@@ -340,15 +284,9 @@ fn unsupported_task_field_is_rejected_by_name() {
         let mut rig = Rig::registered().await;
         let volume = json!({"mode": "RW", "container_path": "data", "host_path": "/srv"});
         for (asked, named) in [
-            (
-                json!({"network_infos": [{"name": "overlay"}]}),
-                "container.network_infos.name: ",
-            ),
+            (json!({"network_infos": [{"name": "overlay"}]}), "container.network_infos.name: "),
             (json!({"volumes": [volume]}), "container.volumes: "),
-            (
-                json!({"docker": {"image": "a", "privileged": true}}),
-                "container.docker.",
-            ),
+            (json!({"docker": {"image": "a", "privileged": true}}), "container.docker."),
         ] {
             let mut container = asked;
             container["type"] = json!("MESOS");
@@ -372,28 +310,12 @@ fn unsupported_task_field_is_rejected_by_name() {
 fn invalid_task_is_an_error() {
     paused(async {
         let mut rig = Rig::registered().await;
-        rig.run(TaskInfo {
-            command: None,
-            ..command("t")
-        });
+        rig.run(TaskInfo { command: None, ..command("t") });
         let error = rig.update().await;
-        assert_eq!(
-            (error.state, error.reason),
-            (TaskState::Error, Some(Reason::TaskInvalid))
-        );
-        let anonymous = FrameworkInfo {
-            id: None,
-            ..framework()
-        };
+        assert_eq!((error.state, error.reason), (TaskState::Error, Some(Reason::TaskInvalid)));
+        let anonymous = FrameworkInfo { id: None, ..framework() };
         let task = command("u");
-        rig.node.tell(
-            &rig.agent,
-            RunTask {
-                framework: anonymous,
-                task,
-                role: Role::any(),
-            },
-        );
+        rig.node.tell(&rig.agent, RunTask { framework: anonymous, task, role: Role::any() });
         rig.run(command("v"));
         assert_eq!(rig.launched().await.1.executor_id.as_str(), "v");
     });
@@ -402,24 +324,13 @@ fn invalid_task_is_an_error() {
 #[test]
 fn task_of_another_user_needs_switch_user() {
     paused(async {
-        let mut rig = Rig::start_with(|options| agent::Options {
-            switch_user: false,
-            ..options
-        })
-        .await;
+        let mut rig =
+            Rig::start_with(|options| agent::Options { switch_user: false, ..options }).await;
         rig.master.expect::<api::master::Register>().await;
-        rig.node.tell(
-            &rig.agent,
-            crate::mastered::registered(crate::mastered::SILENCE),
-        );
-        let command_of = CommandInfo {
-            user: Some("somebody".into()),
-            ..CommandInfo::shell("true")
-        };
-        rig.run(TaskInfo {
-            command: Some(command_of),
-            ..command("t")
-        });
+        rig.node.tell(&rig.agent, crate::mastered::registered(crate::mastered::SILENCE));
+        let command_of =
+            CommandInfo { user: Some("somebody".into()), ..CommandInfo::shell("true") };
+        rig.run(TaskInfo { command: Some(command_of), ..command("t") });
         let failed = rig.update().await;
         assert_eq!(failed.reason, Some(Reason::ContainerLaunchFailed));
         assert!(failed.message.unwrap().contains("the user somebody"));
@@ -437,12 +348,7 @@ fn framework_shutdown_ends_its_executors() {
         let mut rude = rig.executor().await;
         let (launched, late) = rig.launched().await;
         launched.succeed(9);
-        rig.node.tell(
-            &rig.agent,
-            ShutdownFramework {
-                framework_id: framework_id(),
-            },
-        );
+        rig.node.tell(&rig.agent, ShutdownFramework { framework_id: framework_id() });
         polite.probe.expect::<Shutdown>().await;
         rude.probe.expect::<Launch>().await;
         rude.probe.expect::<Shutdown>().await;
@@ -458,10 +364,7 @@ fn framework_shutdown_ends_its_executors() {
         assert_eq!(exited.executor_id.as_str(), "e");
         rig.master.expect_nothing(Duration::from_secs(3_600)).await;
         // All resources of the task are free again.
-        let all = TaskInfo {
-            resources: Resources::new().cpus(4.0),
-            ..command("all")
-        };
+        let all = TaskInfo { resources: Resources::new().cpus(4.0), ..command("all") };
         rig.run(all);
         rig.launched().await;
     });

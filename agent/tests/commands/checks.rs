@@ -37,18 +37,12 @@ pub(super) fn unhealthy_task_is_killed() {
         assert_eq!(cluster.heard().await.state, TaskState::Running);
         for _ in 0..2 {
             let sick = cluster.heard().await;
-            assert_eq!(
-                (sick.state, sick.healthy),
-                (TaskState::Running, Some(false))
-            );
+            assert_eq!((sick.state, sick.healthy), (TaskState::Running, Some(false)));
             assert_eq!(sick.reason, Some(Reason::TaskHealthCheckStatusUpdated));
         }
         assert_eq!(cluster.heard().await.state, TaskState::Killing);
         let killed = cluster.heard().await;
-        assert_eq!(
-            (killed.state, killed.healthy),
-            (TaskState::Killed, Some(false))
-        );
+        assert_eq!((killed.state, killed.healthy), (TaskState::Killed, Some(false)));
         cluster
     });
 }

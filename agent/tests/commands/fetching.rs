@@ -8,11 +8,7 @@ use types::Uri;
 use super::*;
 
 fn uri(value: String) -> Uri {
-    Uri {
-        value,
-        extract: true,
-        ..Uri::default()
-    }
+    Uri { value, extract: true, ..Uri::default() }
 }
 
 /// Starts a server that answers a single request. Returns its URL.
@@ -57,19 +53,13 @@ pub(crate) fn failed_download_fails_the_command() {
     with_agent(async |mut cluster: Cluster| {
         let served = serve_once("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n");
         for (id, value) in [("t", served), ("u", "hdfs://x/y".to_owned())] {
-            let command = CommandInfo {
-                uris: vec![uri(value)],
-                ..CommandInfo::shell("true")
-            };
+            let command = CommandInfo { uris: vec![uri(value)], ..CommandInfo::shell("true") };
             cluster.run(task(id, command));
             let failed = cluster.heard().await;
             assert_eq!(failed.state, TaskState::Failed);
             assert_eq!(failed.reason, Some(Reason::ContainerLaunchFailed));
             let message = failed.message.unwrap();
-            assert!(
-                message.starts_with("Failed to fetch all URIs for container"),
-                "{message}"
-            );
+            assert!(message.starts_with("Failed to fetch all URIs for container"), "{message}");
             let why = cluster.read_all(id, "stderr").await;
             assert!(why.contains("fetcher: failed to fetch"), "{why}");
         }
@@ -82,10 +72,7 @@ pub(crate) fn command_is_killed_while_its_files_are_fetched() {
         // A server that accepts connections and never responds.
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let value = format!("http://{}/x", silent.local_addr().unwrap());
-        let command = CommandInfo {
-            uris: vec![uri(value)],
-            ..CommandInfo::shell("true")
-        };
+        let command = CommandInfo { uris: vec![uri(value)], ..CommandInfo::shell("true") };
         cluster.run(task("t", command));
         cluster.kill("t");
         let killed = cluster.heard().await;
@@ -96,17 +83,11 @@ pub(crate) fn command_is_killed_while_its_files_are_fetched() {
 }
 
 fn cached(value: String) -> Uri {
-    Uri {
-        cache: true,
-        ..uri(value)
-    }
+    Uri { cache: true, ..uri(value) }
 }
 
 fn wanting(uris: Vec<Uri>, script: &str) -> CommandInfo {
-    CommandInfo {
-        uris,
-        ..CommandInfo::shell(script)
-    }
+    CommandInfo { uris, ..CommandInfo::shell(script) }
 }
 
 pub(crate) fn cacheable_files_are_downloaded_once() {
@@ -131,10 +112,7 @@ pub(crate) fn cacheable_files_are_downloaded_once() {
 pub(crate) fn task_waiting_for_a_shared_download_can_be_killed_or_take_over() {
     with_agent(async |mut cluster: Cluster| {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let wanted = vec![cached(format!(
-            "http://{}/x",
-            listener.local_addr().unwrap()
-        ))];
+        let wanted = vec![cached(format!("http://{}/x", listener.local_addr().unwrap()))];
         let command = wanting(wanted, "cat x");
         cluster.run(task("first", command.clone()));
         let asked = tokio::task::spawn_blocking(move || {
@@ -146,16 +124,10 @@ pub(crate) fn task_waiting_for_a_shared_download_can_be_killed_or_take_over() {
         cluster.run(task("third", command));
         cluster.kill("second");
         let killed = cluster.heard().await;
-        assert_eq!(
-            (killed.task_id.as_str(), killed.state),
-            ("second", TaskState::Killed)
-        );
+        assert_eq!((killed.task_id.as_str(), killed.state), ("second", TaskState::Killed));
         cluster.kill("first");
         let killed = cluster.heard().await;
-        assert_eq!(
-            (killed.task_id.as_str(), killed.state),
-            ("first", TaskState::Killed)
-        );
+        assert_eq!((killed.task_id.as_str(), killed.state), ("first", TaskState::Killed));
         drop(silent);
         let served = tokio::task::spawn_blocking(move || {
             let (mut stream, _) = listener.accept().unwrap();
@@ -190,10 +162,7 @@ pub(crate) fn running_executor_fetches_the_files_of_a_group() {
         // A missing file fails only the tasks that request it.
         cluster.run_group("pod", vec![task("lost", wants("/no/such/file".to_owned()))]);
         let failed = cluster.heard().await;
-        assert_eq!(
-            (failed.task_id.as_str(), failed.state),
-            ("lost", TaskState::Failed)
-        );
+        assert_eq!((failed.task_id.as_str(), failed.state), ("lost", TaskState::Failed));
         assert_eq!(failed.reason, Some(Reason::ContainerLaunchFailed));
         cluster.kill("first");
         let told = cluster.until_over(1).await;

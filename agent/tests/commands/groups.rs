@@ -29,10 +29,7 @@ pub(crate) fn group_shares_a_sandbox_and_its_tasks_end_separately() {
         cluster.run_group(
             "pod",
             vec![
-                task(
-                    "writer",
-                    CommandInfo::shell("echo hello > shared; echo wrote"),
-                ),
+                task("writer", CommandInfo::shell("echo hello > shared; echo wrote")),
                 task(
                     "reader",
                     CommandInfo::shell("until [ -s shared ]; do sleep 0.01; done; cat shared"),
@@ -46,10 +43,7 @@ pub(crate) fn group_shares_a_sandbox_and_its_tasks_end_separately() {
         assert_eq!(cluster.read_all("reader", "stdout").await, "hello\n");
         assert_eq!(cluster.read_all("writer", "stdout").await, "wrote\n");
         assert_eq!(cluster.read_all("writer", "../../shared").await, "hello\n");
-        assert_eq!(
-            cluster.read("writer", "../../../x").await,
-            Err(FileError::NotFound)
-        );
+        assert_eq!(cluster.read("writer", "../../../x").await, Err(FileError::NotFound));
         cluster
     });
 }
@@ -71,10 +65,7 @@ pub(crate) fn killing_a_task_kills_only_its_own_group() {
             told.push((status.task_id.to_string(), status.state));
         }
         let killed = [TaskState::Killing, TaskState::Killed];
-        assert_eq!(
-            (of(&told, "a"), of(&told, "b")),
-            (killed.into(), killed.into())
-        );
+        assert_eq!((of(&told, "a"), of(&told, "b")), (killed.into(), killed.into()));
         cluster.kill("c");
         assert_eq!(of(&cluster.until_over(1).await, "c"), killed);
         cluster

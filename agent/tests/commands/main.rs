@@ -76,9 +76,7 @@ fn volume_is_a_link_in_the_sandbox() {
             while !cluster.next_update().await.state.is_terminal() {}
         }
         assert_eq!(cluster.read_all("two", "stdout").await, "kept\n");
-        let destroyed = cluster
-            .convert(types::Operation::Destroy { volumes: volume })
-            .await;
+        let destroyed = cluster.convert(types::Operation::Destroy { volumes: volume }).await;
         assert_eq!(destroyed.error, None);
         cluster
     });
@@ -106,19 +104,11 @@ fn failed_command_reports_its_exit_status() {
         assert_eq!(failed.state, TaskState::Failed);
         assert_eq!(failed.exit_code, Some(3));
         assert_eq!(failed.reason, Some(Reason::CommandExecutorFailed));
-        assert_eq!(
-            failed.message.as_deref(),
-            Some("Command exited with status 3")
-        );
+        assert_eq!(failed.message.as_deref(), Some("Command exited with status 3"));
         cluster.run(task("u", CommandInfo::argv(["no-such-program"])));
         let failed = cluster.heard().await;
         assert_eq!(failed.state, TaskState::Failed);
-        assert!(
-            failed
-                .message
-                .unwrap()
-                .starts_with("Failed to launch the command")
-        );
+        assert!(failed.message.unwrap().starts_with("Failed to launch the command"));
         cluster
     });
 }
@@ -132,29 +122,12 @@ fn command_output_can_be_read() {
         assert_eq!(cluster.heard().await.state, TaskState::Running);
         assert_eq!(cluster.heard().await.state, TaskState::Finished);
         assert_eq!(cluster.read_all("t", "stdout").await, "hello t\n");
-        assert!(
-            cluster
-                .read_all("t", "/here")
-                .await
-                .contains("/executors/t/runs/")
-        );
+        assert!(cluster.read_all("t", "/here").await.contains("/executors/t/runs/"));
         assert_eq!(cluster.read("t", "../x").await, Err(FileError::NotFound));
-        assert_eq!(
-            cluster.read("u", "stdout").await,
-            Err(FileError::UnknownTask)
-        );
+        assert_eq!(cluster.read("u", "stdout").await, Err(FileError::UnknownTask));
         let (framework_id, task_id) = (framework().id.unwrap(), TaskId::new("t").unwrap());
-        let list = ListFiles {
-            framework_id,
-            task_id,
-            path: String::new(),
-        };
-        let files = cluster
-            .node
-            .ask(&cluster.agent, list)
-            .await
-            .unwrap()
-            .unwrap();
+        let list = ListFiles { framework_id, task_id, path: String::new() };
+        let files = cluster.node.ask(&cluster.agent, list).await.unwrap().unwrap();
         let names: Vec<_> = files.iter().map(|file| file.name.as_str()).collect();
         assert_eq!(names, ["here", "stderr", "stdout"]);
         cluster
@@ -182,23 +155,11 @@ fn tasks_inherit_the_umask_of_the_agent() {
 
 fn killed_command_is_reported_killed() {
     with_agent(async |mut cluster: Cluster| {
-        cluster.run(task(
-            "t",
-            CommandInfo::shell("trap '' TERM; sleep 1000 & wait; wait; wait"),
-        ));
+        cluster.run(task("t", CommandInfo::shell("trap '' TERM; sleep 1000 & wait; wait; wait")));
         assert_eq!(cluster.heard().await.state, TaskState::Running);
-        let kill_policy = Some(KillPolicy {
-            grace_period: Duration::from_millis(10),
-        });
+        let kill_policy = Some(KillPolicy { grace_period: Duration::from_millis(10) });
         let (framework_id, task_id) = (framework().id.unwrap(), TaskId::new("t").unwrap());
-        cluster.node.tell(
-            &cluster.agent,
-            KillTask {
-                framework_id,
-                task_id,
-                kill_policy,
-            },
-        );
+        cluster.node.tell(&cluster.agent, KillTask { framework_id, task_id, kill_policy });
         assert_eq!(cluster.heard().await.state, TaskState::Killing);
         assert_eq!(cluster.heard().await.state, TaskState::Killed);
         cluster
@@ -296,11 +257,7 @@ fn custom_executor_runs_its_tasks() {
         for id in ["t", "u"] {
             let executor = Some(executor.clone());
             let idle = task(id, CommandInfo::default());
-            cluster.run(TaskInfo {
-                command: None,
-                executor,
-                ..idle
-            });
+            cluster.run(TaskInfo { command: None, executor, ..idle });
         }
         let mut states = Vec::new();
         for _ in 0..4 {
@@ -319,10 +276,7 @@ fn custom_executor_runs_its_tasks() {
         };
         cluster.node.tell(&cluster.agent, stop);
         let exited: ExecutorExited = cluster.master.expect().await;
-        assert_eq!(
-            (exited.executor_id.as_str(), exited.exit),
-            ("counter", Exit::Code(0))
-        );
+        assert_eq!((exited.executor_id.as_str(), exited.exit), ("counter", Exit::Code(0)));
         cluster
     });
 }
@@ -333,15 +287,9 @@ fn pages_list_running_tasks() {
         assert_eq!(cluster.heard().await.state, TaskState::Running);
         assert_eq!(cluster.get("health").await.status, 200);
         let state = cluster.get("state").await.json();
-        assert_eq!(
-            (&state["id"], &state["registered"]),
-            (&"S1".into(), &true.into())
-        );
+        assert_eq!((&state["id"], &state["registered"]), (&"S1".into(), &true.into()));
         let task = &state["frameworks"][0]["executors"][0]["tasks"][0];
-        assert_eq!(
-            (&task["id"], &task["state"]),
-            (&"t".into(), &"TASK_RUNNING".into())
-        );
+        assert_eq!((&task["id"], &task["state"]), (&"t".into(), &"TASK_RUNNING".into()));
         let path = "files/read?path=/frameworks/F1/executors/t/runs/latest/stdout&length=2";
         let expected = r#"{"data":"he","offset":0}"#;
         while cluster.get(&format!("{path}&offset=0")).await.text() != expected {}
@@ -357,10 +305,7 @@ fn many_commands_run_concurrently() {
         let started = Instant::now();
         for round in 0..ROUNDS {
             for number in 0..AT_ONCE {
-                cluster.run(task(
-                    &format!("t{round}.{number}"),
-                    CommandInfo::argv(["true"]),
-                ));
+                cluster.run(task(&format!("t{round}.{number}"), CommandInfo::argv(["true"])));
             }
             let mut finished = 0;
             while finished < AT_ONCE {
@@ -370,10 +315,7 @@ fn many_commands_run_concurrently() {
                 }
             }
         }
-        println!(
-            "{} tasks/s",
-            (ROUNDS * AT_ONCE) as f64 / started.elapsed().as_secs_f64()
-        );
+        println!("{} tasks/s", (ROUNDS * AT_ONCE) as f64 / started.elapsed().as_secs_f64());
         cluster
     });
 }

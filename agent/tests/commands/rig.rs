@@ -16,10 +16,7 @@ use crate::mastered::{self, REGISTRATION_BACKOFF, framework_id};
 /// Runs `test` with a registered agent that has four CPUs.
 pub(crate) fn with_agent<F: Future<Output = Cluster>>(test: impl FnOnce(Cluster) -> F) {
     let run = async {
-        let (ours, theirs) = (
-            Node::bind("127.0.0.1:0").await?,
-            Node::bind("127.0.0.1:0").await?,
-        );
+        let (ours, theirs) = (Node::bind("127.0.0.1:0").await?, Node::bind("127.0.0.1:0").await?);
         let master = ours.probe::<Mastering>("master");
         let work_dir = tempfile::tempdir()?;
         let options = Options {
@@ -32,11 +29,7 @@ pub(crate) fn with_agent<F: Future<Output = Cluster>>(test: impl FnOnce(Cluster)
         let executable = std::env::current_exe()?;
         let (launcher, events) = Launcher::start(Path::new(&executable), &["zygote"])?;
         let agent = agent::start(&theirs, options, Box::new(launcher), events).unwrap();
-        let mut cluster = Cluster {
-            node: ours,
-            master,
-            agent,
-        };
+        let mut cluster = Cluster { node: ours, master, agent };
         cluster.admit().await;
         let cluster = test(cluster).await;
         agent::stop(&theirs, &cluster.agent, false).await;
@@ -56,13 +49,7 @@ impl Cluster {
     pub(crate) async fn read(&self, task: &str, path: &str) -> Result<Chunk, FileError> {
         let (framework_id, task_id) = (framework_id(), TaskId::new(task).unwrap());
         let path = path.to_owned();
-        let message = ReadFile {
-            framework_id,
-            task_id,
-            path,
-            offset: 0,
-            length: 100,
-        };
+        let message = ReadFile { framework_id, task_id, path, offset: 0, length: 100 };
         self.node.ask(&self.agent, message).await.unwrap()
     }
 

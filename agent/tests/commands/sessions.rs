@@ -43,10 +43,7 @@ impl Cluster {
     }
 
     async fn status(&self, call: Value) -> u16 {
-        self.call(&call, "Accept: application/json")
-            .await
-            .head
-            .status
+        self.call(&call, "Accept: application/json").await.head.status
     }
 
     /// Starts a task. Returns its container id.
@@ -144,11 +141,7 @@ pub(super) fn terminal_session_takes_input_and_reports_its_exit() {
         socket.write(rest).await.unwrap();
         read(&mut session, None).await;
         assert_eq!(socket.head().await.status, 200);
-        let waited = cluster
-            .call(&wait, "Accept: application/json")
-            .await
-            .body()
-            .await;
+        let waited = cluster.call(&wait, "Accept: application/json").await.body().await;
         assert!(waited.contains(r#""exit_status":1024"#), "{waited}");
         assert_eq!(cluster.status(remove).await, 200);
         assert_eq!(cluster.status(wait).await, 404);
@@ -175,17 +168,9 @@ pub(super) fn nested_container_has_a_sandbox_and_ends_with_its_parent() {
             },
         });
         assert_eq!(cluster.status(launch.clone()).await, 200);
-        assert_eq!(
-            cluster.status(launch.clone()).await,
-            202,
-            "it is there already"
-        );
+        assert_eq!(cluster.status(launch.clone()).await, 202, "it is there already");
         let containers = json!({"type": "GET_CONTAINERS", "get_containers": {"show_nested": true}});
-        let containers = cluster
-            .call(&containers, "Accept: application/json")
-            .await
-            .body()
-            .await;
+        let containers = cluster.call(&containers, "Accept: application/json").await.body().await;
         assert!(containers.contains(r#""value":"side""#), "{containers}");
         let kill = |signal: i32| {
             json!({
@@ -195,17 +180,9 @@ pub(super) fn nested_container_has_a_sandbox_and_ends_with_its_parent() {
         assert_eq!(cluster.status(kill(99)).await, 400);
         let wait = json!({"type": "WAIT_CONTAINER", "wait_container": {"container_id": id}});
         // The signal may arrive before the shell has installed its trap.
-        let asked = cluster
-            .call(&kill(10), "Accept: application/json")
-            .await
-            .head
-            .status;
+        let asked = cluster.call(&kill(10), "Accept: application/json").await.head.status;
         assert_eq!(asked, 200);
-        let waited = cluster
-            .call(&wait, "Accept: application/json")
-            .await
-            .body()
-            .await;
+        let waited = cluster.call(&wait, "Accept: application/json").await.body().await;
         assert!(waited.contains("exit_status"), "{waited}");
         assert_eq!(cluster.status(kill(9)).await, 404);
 

@@ -34,10 +34,7 @@ pub(crate) fn scripted(id: &str, script: &str) -> TaskInfo {
 
 fn with_options(id: &str, script: &str, options: &Value) -> TaskInfo {
     let docker = json!({"image": "shell:1", "parameters": options});
-    contained(
-        words(id, false, &[script]),
-        json!({"type": "DOCKER", "docker": docker}),
-    )
+    contained(words(id, false, &[script]), json!({"type": "DOCKER", "docker": docker}))
 }
 
 fn alone(task: TaskInfo) -> TaskInfo {
@@ -104,11 +101,7 @@ pub(crate) fn first_process_without_handler_ends_after_its_children() {
         wait_for(cluster, id, "ready").await;
         cluster.kill_within(id, ENDLESS);
         let end = &cluster.ends(1).await[id];
-        assert_eq!(
-            (end.state, end.signal),
-            (TaskState::Killed, Some(15)),
-            "{end:?}"
-        );
+        assert_eq!((end.state, end.signal), (TaskState::Killed, Some(15)), "{end:?}");
         assert_eq!(cluster.read(id, "stdout"), "ready\nchild\n");
     });
 }
@@ -121,11 +114,7 @@ pub(crate) fn first_process_that_ignores_signals_is_killed() {
         wait_for(cluster, id, "ready").await;
         cluster.kill_within(id, Duration::from_millis(1));
         let end = &cluster.ends(1).await[id];
-        assert_eq!(
-            (end.state, end.signal),
-            (TaskState::Killed, Some(9)),
-            "{end:?}"
-        );
+        assert_eq!((end.state, end.signal), (TaskState::Killed, Some(9)), "{end:?}");
     });
 }
 
@@ -168,11 +157,7 @@ pub(crate) fn options_of_docker_run_change_the_container() {
         let expected = "/srv/app\nweb\n77\nshared\n10.0.0.7\tdb\n700\nwritten\nrefused\nCapBnd:\t0000000000000000\n";
         assert_eq!(cluster.read("options", "stdout"), expected);
 
-        let task = with_options(
-            "init",
-            "echo $$",
-            &json!([{"key": "init", "value": "true"}]),
-        );
+        let task = with_options("init", "echo $$", &json!([{"key": "init", "value": "true"}]));
         assert_finished(&cluster.end_of(task).await);
         assert_ne!(cluster.read("init", "stdout"), "1\n");
 
@@ -182,9 +167,7 @@ pub(crate) fn options_of_docker_run_change_the_container() {
         assert_eq!(cluster.read("user", "stdout"), "1000\n1001\n");
 
         let forbidden = json!([{"key": "cap-add", "value": "SYS_ADMIN"}]);
-        let end = cluster
-            .end_of(with_options("added", "true", &forbidden))
-            .await;
+        let end = cluster.end_of(with_options("added", "true", &forbidden)).await;
         let message = end.message.unwrap_or_default();
         assert!(message.contains("--bounding_capabilities"), "{message}");
     });

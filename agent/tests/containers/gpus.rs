@@ -27,11 +27,7 @@ fn gpus(more: &str) -> DeviceOptions {
     let registry = Registry::read(&[folder.path().to_owned()], folder.path());
     assert_eq!(registry.problems(), [""; 0]);
     let offered = offer(&registry, &[], true).unwrap();
-    DeviceOptions {
-        registry,
-        offered,
-        found_gpus: true,
-    }
+    DeviceOptions { registry, offered, found_gpus: true }
 }
 
 fn with_gpus(count: u64, task: TaskInfo) -> TaskInfo {
@@ -72,11 +68,7 @@ pub(crate) fn image_task_has_the_files_and_hooks_of_its_gpu() {
                   config=$(cat \"$bundle/config.json\"); root=${config#*\\\"path\\\":\\\"}; root=${root%%\\\"*}\n\
                   cat \"$root/srv/driver\" > \"$root/from-hook\"; echo \"$1\" >> \"$root/from-hook\"\n";
     fs::write(&program, script).unwrap();
-    fs::set_permissions(
-        &program,
-        std::os::unix::fs::PermissionsExt::from_mode(0o755),
-    )
-    .unwrap();
+    fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let driver = hook.path().join("driver");
     fs::write(&driver, "library\n").unwrap();
     let more = format!(
@@ -93,16 +85,10 @@ pub(crate) fn image_task_has_the_files_and_hooks_of_its_gpu() {
         let task = with_gpus(1, within("tools:1", shell("image", &line)));
         let end = cluster.end_of(task).await;
         assert_finished(&end);
-        assert_eq!(
-            cluster.read("image", "stdout"),
-            "library\nlinked\nyes\nzero\ngpus=0\n"
-        );
+        assert_eq!(cluster.read("image", "stdout"), "library\nlinked\nyes\nzero\ngpus=0\n");
         // The hook ran outside of the container, and changed no other files.
         assert!(!Path::new("/from-hook").exists());
-        let neighbour = within(
-            "tools:1",
-            shell("plain", &format!("cd $MESOS_SANDBOX; {CHECK}")),
-        );
+        let neighbour = within("tools:1", shell("plain", &format!("cd $MESOS_SANDBOX; {CHECK}")));
         assert_finished(&cluster.end_of(neighbour).await);
         assert_eq!(cluster.read("plain", "stdout"), "gpus=\n");
     });

@@ -53,10 +53,7 @@ pub(crate) fn task_gets_files_and_program_of_its_image() {
         let said = cluster.read("a", "stdout");
         assert_eq!(said, "hello from the image\n/srv/app\nhi /bin\n");
         assert_eq!(cluster.read("a", "file"), "kept\n");
-        let silent = TaskInfo {
-            command: Some(CommandInfo::default()),
-            ..shell("b", "")
-        };
+        let silent = TaskInfo { command: Some(CommandInfo::default()), ..shell("b", "") };
         assert_finished(&cluster.end_of(within("tools:1", silent)).await);
         assert_eq!(cluster.read("b", "stdout"), "its own words\n");
     });
@@ -77,10 +74,7 @@ pub(crate) fn words(id: &str, shell: bool, arguments: &[&str]) -> TaskInfo {
         arguments: arguments.iter().map(|word| (*word).to_owned()).collect(),
         ..CommandInfo::default()
     };
-    TaskInfo {
-        command: Some(command),
-        ..self::shell(id, "")
-    }
+    TaskInfo { command: Some(command), ..self::shell(id, "") }
 }
 
 pub(crate) fn arguments_follow_the_entrypoint_of_an_image() {
@@ -89,18 +83,8 @@ pub(crate) fn arguments_follow_the_entrypoint_of_an_image() {
         let docker = json!({"type": "DOCKER", "docker": {"image": "tools:1"}});
         for (id, container, task, said) in [
             ("a", &mesos, words("a", true, &[]), "its own words\n"),
-            (
-                "b",
-                &mesos,
-                words("b", false, &["new", "words"]),
-                "its new words\n",
-            ),
-            (
-                "c",
-                &docker,
-                words("c", false, &["new", "words"]),
-                "its new words\n",
-            ),
+            ("b", &mesos, words("b", false, &["new", "words"]), "its new words\n"),
+            ("c", &docker, words("c", false, &["new", "words"]), "its new words\n"),
         ] {
             let task = contained(task, container.clone());
             assert_finished(&cluster.end_of(task).await);
@@ -135,10 +119,8 @@ pub(crate) fn tasks_of_a_group_have_their_own_images_and_volumes() {
         assert_eq!(said("silent"), "its own words\n");
         assert_eq!(said("outside"), "word\n");
 
-        let tasks = vec![
-            shell("first", "sleep 1000"),
-            within("nothing:1", shell("second", "true")),
-        ];
+        let tasks =
+            vec![shell("first", "sleep 1000"), within("nothing:1", shell("second", "true"))];
         cluster.run_group("nowhere", tasks);
         let ends = cluster.ends(2).await;
         for task in ["first", "second"] {
@@ -156,10 +138,7 @@ pub(crate) fn image_cannot_redefine_users_of_the_host() {
                 user: Some("nobody".to_owned()),
                 ..CommandInfo::shell("cat /proc/self/status")
             };
-            let task = TaskInfo {
-                command: Some(command),
-                ..shell(id, "")
-            };
+            let task = TaskInfo { command: Some(command), ..shell(id, "") };
             within("tools:1", task)
         };
         assert_finished(&cluster.end_of(as_nobody("alone")).await);
@@ -167,10 +146,7 @@ pub(crate) fn image_cannot_redefine_users_of_the_host() {
         assert_finished(&cluster.ends(1).await["member"]);
         for (sandbox, file) in [("alone", "stdout"), ("pod", "tasks/member/stdout")] {
             let said = cluster.read(sandbox, file);
-            assert!(
-                said.contains("Uid:") && !said.contains("Uid:\t0\t"),
-                "{said}"
-            );
+            assert!(said.contains("Uid:") && !said.contains("Uid:\t0\t"), "{said}");
         }
     });
 }
@@ -206,10 +182,7 @@ pub(crate) fn nested_command_runs_in_the_image_of_its_task() {
     with_image(async |cluster: &mut Cluster| {
         nested_command_runs_in("tools:1", cluster).await;
         let endless = "while :; do sleep 1; done";
-        let tasks = vec![
-            shell("outside", endless),
-            within("tools:1", shell("inside", endless)),
-        ];
+        let tasks = vec![shell("outside", endless), within("tools:1", shell("inside", endless))];
         cluster.run_group("pod", tasks);
         let mut running = 0;
         while running < 2 {
@@ -247,10 +220,8 @@ pub(crate) fn nested_command_has_a_user_and_a_terminal_of_the_image() {
         assert_eq!(cluster.next_update().await.state, TaskState::Running);
         // `tty` fails if the terminal has no name in the container.
         let line = "/bin/busybox tty | grep /dev/pts/ && id -u >> $MESOS_SANDBOX/stdout";
-        let command = CommandInfo {
-            user: Some("0:0".to_owned()),
-            ..CommandInfo::argv(["sh", "-c", line])
-        };
+        let command =
+            CommandInfo { user: Some("0:0".to_owned()), ..CommandInfo::argv(["sh", "-c", line]) };
         let _client = exec_on(cluster, "host", command, Some(Window::USUAL)).await;
         while cluster.read("host", "stdout") != "0\n" {
             pause().await;
@@ -281,9 +252,7 @@ pub(crate) fn stop_signal_of_the_image_ends_its_task() {
 
 pub(crate) fn missing_image_fails_the_task_with_the_reason() {
     with_agent(ISOLATION, async |cluster: &mut Cluster| {
-        let failed = cluster
-            .end_of(within("nothing:1", shell("a", "true")))
-            .await;
+        let failed = cluster.end_of(within("nothing:1", shell("a", "true"))).await;
         assert_eq!(failed.state, TaskState::Failed);
         assert_eq!(failed.reason, Some(Reason::ContainerLaunchFailed));
         let message = failed.message.unwrap();

@@ -40,10 +40,7 @@ fn groups() -> Vec<PathBuf> {
     let hierarchies = Hierarchies::detect().unwrap();
     let ours = Cgroup::new(&hierarchies, &Controller::ALL, &ControlGroups::name());
     let agents = ours.seats.values().map(|seat| directories(&seat.directory));
-    agents
-        .flatten()
-        .flat_map(|agent| directories(&agent))
-        .collect()
+    agents.flatten().flat_map(|agent| directories(&agent)).collect()
 }
 
 impl Cluster {
@@ -76,19 +73,9 @@ fn fetching_in_image(task: TaskInfo) -> TaskInfo {
 }
 
 fn fetching(task: TaskInfo) -> TaskInfo {
-    let uri = Uri {
-        value: "/etc/hostname".to_owned(),
-        cache: true,
-        ..Uri::default()
-    };
-    let command = CommandInfo {
-        uris: vec![uri],
-        ..task.command.clone().unwrap()
-    };
-    TaskInfo {
-        command: Some(command),
-        ..task
-    }
+    let uri = Uri { value: "/etc/hostname".to_owned(), cache: true, ..Uri::default() };
+    let command = CommandInfo { uris: vec![uri], ..task.command.clone().unwrap() };
+    TaskInfo { command: Some(command), ..task }
 }
 
 pub(crate) fn containers_killed_at_any_stage_leave_no_processes_groups_or_images() {
@@ -98,12 +85,7 @@ pub(crate) fn containers_killed_at_any_stage_leave_no_processes_groups_or_images
             changes.push(fetching_in_image);
         }
         for (number, change) in changes.into_iter().enumerate() {
-            for moment in [
-                Moment::Sent,
-                Moment::Prepared,
-                Moment::Launched,
-                Moment::Running,
-            ] {
+            for moment in [Moment::Sent, Moment::Prepared, Moment::Launched, Moment::Running] {
                 let id = format!("{number}-{moment:?}");
                 cluster.run(change(shell(&id, "sleep 1000")));
                 cluster.reach(moment, &id).await;

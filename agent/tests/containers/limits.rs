@@ -17,11 +17,7 @@ pub(crate) fn exceeding_the_memory_limit_is_the_reason_of_failure() {
         let failed = cluster.end_of(shell("hog", &hog(200))).await;
         let message = failed.message.unwrap();
         assert_eq!(failed.state, TaskState::Failed, "{message}");
-        assert_eq!(
-            failed.reason,
-            Some(Reason::ContainerLimitationMemory),
-            "{message}"
-        );
+        assert_eq!(failed.reason, Some(Reason::ContainerLimitationMemory), "{message}");
         assert!(message.starts_with("Memory limit exceeded: "), "{message}");
         assert!(message.contains("of 32.0 MiB"), "{message}");
         assert_finished(&cluster.end_of(shell("modest", &hog(1))).await);
@@ -33,10 +29,7 @@ pub(crate) fn exceeding_the_memory_limit_is_the_reason_of_failure() {
 pub(crate) fn task_may_use_resources_up_to_its_limits() {
     with_agent(ISOLATION, async |cluster| {
         let limits = ResourceLimits::new().with(ResourceName::MEM, Scalar::from_units(300));
-        let bursting = TaskInfo {
-            limits,
-            ..shell("bursting", &hog(40))
-        };
+        let bursting = TaskInfo { limits, ..shell("bursting", &hog(40)) };
         assert_finished(&cluster.end_of(bursting).await);
     });
 }
@@ -47,10 +40,7 @@ pub(crate) fn fork_bomb_does_not_affect_other_tasks() {
         // could not.
         let line = "bomb() { bomb | bomb & }; sleep 1000 & (bomb) & wait";
         let resources = Resources::new().cpus(0.5).mem_mib(256);
-        cluster.run(TaskInfo {
-            resources,
-            ..shell("bomb", line)
-        });
+        cluster.run(TaskInfo { resources, ..shell("bomb", line) });
         assert_eq!(cluster.next_update().await.state, TaskState::Running);
         assert_finished(&cluster.end_of(shell("neighbour", "true")).await);
         cluster.kill_within("bomb", std::time::Duration::ZERO);
@@ -64,11 +54,7 @@ pub(crate) fn exceeding_the_disk_limit_is_the_reason_of_failure() {
         let line = "head -c 20M /dev/zero > file; sync; sleep 1000";
         let failed = cluster.end_of(shell("filler", line)).await;
         let message = failed.message.unwrap();
-        assert_eq!(
-            failed.reason,
-            Some(Reason::ContainerLimitationDisk),
-            "{message}"
-        );
+        assert_eq!(failed.reason, Some(Reason::ContainerLimitationDisk), "{message}");
         assert!(message.ends_with("exceeds quota (8 MiB)"), "{message}");
     });
 }

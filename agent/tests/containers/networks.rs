@@ -35,20 +35,14 @@ pub(crate) fn checks_run_in_the_network_of_their_task() {
             delay_seconds: 0.0,
             interval_seconds: 0.1,
             kind: Some(HealthCheckType::Tcp),
-            tcp: Some(TcpHealthCheck {
-                port: PORT,
-                ..TcpHealthCheck::default()
-            }),
+            tcp: Some(TcpHealthCheck { port: PORT, ..TcpHealthCheck::default() }),
             ..HealthCheck::default()
         }));
         message.check = Some(Box::new(CheckInfo {
             delay_seconds: 0.0,
             interval_seconds: 0.1,
             kind: Some(CheckType::Http),
-            http: Some(HttpCheck {
-                port: PORT,
-                ..HttpCheck::default()
-            }),
+            http: Some(HttpCheck { port: PORT, ..HttpCheck::default() }),
             ..CheckInfo::default()
         }));
         cluster.run(message.try_into().unwrap());
@@ -77,10 +71,7 @@ const LISTENER: &str = "exec perl -MIO::Socket::INET -e \
 
 pub(crate) fn group_shares_a_network_but_not_its_limits() {
     with_agent(ISOLATION, async |cluster| {
-        cluster.run_group(
-            "talk",
-            vec![shell("speaker", SPEAKER), shell("listener", LISTENER)],
-        );
+        cluster.run_group("talk", vec![shell("speaker", SPEAKER), shell("listener", LISTENER)]);
         let ends = cluster.ends(2).await;
         assert_finished(&ends["speaker"]);
         assert_finished(&ends["listener"]);
@@ -91,10 +82,7 @@ pub(crate) fn group_shares_a_network_but_not_its_limits() {
             resources: Resources::new().cpus(0.1).mem_mib(400),
             ..shell("large", "sleep 1000")
         };
-        let hog = TaskInfo {
-            limits,
-            ..shell("hog", &crate::limits::hog(100))
-        };
+        let hog = TaskInfo { limits, ..shell("hog", &crate::limits::hog(100)) };
         cluster.run_group("room", vec![large, hog]);
         let ends = cluster.ends(2).await;
         let reason = ends["hog"].reason;
@@ -106,11 +94,7 @@ pub(crate) fn group_shares_a_network_but_not_its_limits() {
 /// Returns a task on the bridge of the agent, whose port 7 is published as `host_port`.
 fn published(task: &TaskInfo, host_port: u16) -> TaskInfo {
     let mut message = mesos_api::TaskInfo::from(task);
-    let mapping = PortMapping {
-        host_port: host_port.into(),
-        container_port: PORT,
-        protocol: None,
-    };
+    let mapping = PortMapping { host_port: host_port.into(), container_port: PORT, protocol: None };
     message.container = Some(Box::new(ContainerInfo {
         kind: ContainerType::Mesos,
         network_infos: vec![NetworkInfo {
@@ -188,15 +172,10 @@ pub(crate) fn container_on_the_bridge_has_names_and_reaches_others() {
         return;
     }
     with_agent(ISOLATION, async |cluster| {
-        cluster.run(published(
-            &shell("server", &format!("{GREETER} server")),
-            8001,
-        ));
+        cluster.run(published(&shell("server", &format!("{GREETER} server")), 8001));
         let status = cluster.next_update().await;
         assert_eq!(status.state, TaskState::Running, "{:?}", status.message);
-        let status = mesos_api::TaskStatus::from(&status)
-            .container_status
-            .unwrap();
+        let status = mesos_api::TaskStatus::from(&status).container_status.unwrap();
         let address = status.network_infos[0].ip_addresses[0].ip_address.clone();
         let address: Ipv4Addr = address.unwrap().parse().unwrap();
         let [a, b, ..] = address.octets();
@@ -253,17 +232,13 @@ pub(crate) fn port_in_use_fails_the_task_with_the_reason() {
     with_agent(ISOLATION, async |cluster| {
         let other = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = other.local_addr().unwrap().port();
-        let status = cluster
-            .end_of(published(&shell("late", "true"), port))
-            .await;
+        let status = cluster.end_of(published(&shell("late", "true"), port)).await;
         let message = status.message.unwrap();
         assert_eq!(status.state, TaskState::Failed);
         assert!(message.contains("is used by another program"), "{message}");
         cluster.run(published(&shell("first", "sleep 1000"), 8001));
         assert_eq!(cluster.next_update().await.state, TaskState::Running);
-        let status = cluster
-            .end_of(published(&shell("second", "true"), 8001))
-            .await;
+        let status = cluster.end_of(published(&shell("second", "true"), 8001)).await;
         let message = status.message.unwrap();
         let expected = "port 8001 of host is used by the task first";
         assert!(message.starts_with(expected), "{message}");
@@ -275,10 +250,7 @@ pub(crate) fn published_port_survives_a_restart_of_the_agent() {
         return;
     }
     with_successive_agents(rig::options(ISOLATION), async |agents| {
-        let framework = FrameworkInfo {
-            checkpoint: true,
-            ..framework()
-        };
+        let framework = FrameworkInfo { checkpoint: true, ..framework() };
         let server = shell("server", &format!("{GREETER} server"));
         agents.run_for(framework, published(&server, 8001));
         assert_eq!(agents.next_update().await.state, TaskState::Running);
@@ -309,10 +281,7 @@ pub(crate) fn agent_that_ends_all_tasks_removes_their_network() {
         agents.stop().await;
         agents.tasks_outlive_agent = false;
         agents.start_next().await;
-        let framework = FrameworkInfo {
-            checkpoint: true,
-            ..framework()
-        };
+        let framework = FrameworkInfo { checkpoint: true, ..framework() };
         agents.run_for(framework, published(&shell("server", "sleep 1000"), 8001));
         assert_eq!(agents.next_update().await.state, TaskState::Running);
         assert!(tables().contains("tepui-"));
@@ -362,10 +331,7 @@ pub(crate) fn in_network(name: &str, task: &TaskInfo) -> TaskInfo {
     let mut message = mesos_api::TaskInfo::from(task);
     message.container = Some(Box::new(ContainerInfo {
         kind: ContainerType::Mesos,
-        network_infos: vec![NetworkInfo {
-            name: Some(name.to_owned()),
-            ..NetworkInfo::default()
-        }],
+        network_infos: vec![NetworkInfo { name: Some(name.to_owned()), ..NetworkInfo::default() }],
         ..ContainerInfo::default()
     }));
     message.try_into().unwrap()
@@ -389,22 +355,15 @@ pub(crate) fn plugins_connect_containers_and_disconnect_them() {
         ..rig::options(ISOLATION)
     };
     rig::with_containers(options, async |cluster| {
-        cluster.run(in_network(
-            "overlay",
-            &shell("server", &format!("{GREETER} server")),
-        ));
+        cluster.run(in_network("overlay", &shell("server", &format!("{GREETER} server"))));
         let status = cluster.next_update().await;
         assert_eq!(status.state, TaskState::Running, "{:?}", status.message);
-        let status = mesos_api::TaskStatus::from(&status)
-            .container_status
-            .unwrap();
+        let status = mesos_api::TaskStatus::from(&status).container_status.unwrap();
         let address = status.network_infos[0].ip_addresses[0].ip_address.clone();
         let address = address.unwrap();
         assert!(address.starts_with("10.99.0."), "{address}");
         let line = format!("{CLIENT} {address}:7 > heard && cat /etc/hosts > hosts");
-        let client = cluster
-            .end_of(in_network("overlay", &shell("client", &line)))
-            .await;
+        let client = cluster.end_of(in_network("overlay", &shell("client", &line))).await;
         assert_finished(&client);
         assert_eq!(cluster.read("client", "heard"), "hello from server");
         assert!(cluster.read("client", "hosts").contains("10.99.0."));
@@ -413,18 +372,11 @@ pub(crate) fn plugins_connect_containers_and_disconnect_them() {
         // Leases are files named after their address.
         let is_lease =
             |entry: std::fs::DirEntry| entry.file_name().to_string_lossy().starts_with("10.");
-        let leased = || {
-            std::fs::read_dir(leases.join("overlay"))
-                .unwrap()
-                .flatten()
-                .any(is_lease)
-        };
+        let leased = || std::fs::read_dir(leases.join("overlay")).unwrap().flatten().any(is_lease);
         while leased() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        let status = cluster
-            .end_of(in_network("other", &shell("lost", "true")))
-            .await;
+        let status = cluster.end_of(in_network("other", &shell("lost", "true"))).await;
         assert_eq!(status.state, TaskState::Error);
         let message = status.message.unwrap();
         assert_contains!(message, "this agent has bridge, overlay");

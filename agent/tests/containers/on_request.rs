@@ -29,11 +29,7 @@ pub(crate) fn plain_task_runs_outside_of_containers() {
         let own = |file: &str| fs::read_link(format!("/proc/self/ns/{file}")).unwrap();
         let cgroup = fs::read_to_string("/proc/self/cgroup").unwrap();
         let (mounts, pids) = (own("mnt"), own("pid"));
-        let expected = format!(
-            "{}\n{}\n{cgroup}104857600\n",
-            mounts.display(),
-            pids.display()
-        );
+        let expected = format!("{}\n{}\n{cgroup}104857600\n", mounts.display(), pids.display());
         assert_eq!(cluster.read("plain", "stdout"), expected);
     });
 }
@@ -41,10 +37,7 @@ pub(crate) fn plain_task_runs_outside_of_containers() {
 pub(crate) fn image_and_limits_need_no_option() {
     with_containers(default_options(), async |cluster| {
         let limits = ResourceLimits::new().with(ResourceName::MEM, Scalar::from_units(64));
-        let limited = |id: &str, mib| TaskInfo {
-            limits: limits.clone(),
-            ..shell(id, &hog(mib))
-        };
+        let limited = |id: &str, mib| TaskInfo { limits: limits.clone(), ..shell(id, &hog(mib)) };
         assert_finished(&cluster.end_of(limited("modest", 1)).await);
         let failed = cluster.end_of(limited("hog", 200)).await;
         assert_eq!(failed.state, TaskState::Failed);
@@ -53,30 +46,17 @@ pub(crate) fn image_and_limits_need_no_option() {
             return;
         }
         let line = "cat /greeting; echo $$ >&2";
-        assert_finished(
-            &cluster
-                .end_of(within("tools:1", shell("image", line)))
-                .await,
-        );
+        assert_finished(&cluster.end_of(within("tools:1", shell("image", line))).await);
         assert_eq!(cluster.read("image", "stdout"), "hello from the image\n");
         let command = CommandInfo {
             user: Some("nobody".to_owned()),
             ..CommandInfo::shell("grep NoNewPrivs /proc/self/status")
         };
-        let task = TaskInfo {
-            command: Some(command),
-            ..shell("nobody", "")
-        };
+        let task = TaskInfo { command: Some(command), ..shell("nobody", "") };
         assert_finished(&cluster.end_of(within("tools:1", task)).await);
         assert_eq!(cluster.read("nobody", "stdout"), "NoNewPrivs:\t1\n");
         // The first process of a namespace has the id 1 and holds it.
-        let pid: u32 = cluster
-            .read("image", "stderr")
-            .lines()
-            .last()
-            .unwrap()
-            .parse()
-            .unwrap();
+        let pid: u32 = cluster.read("image", "stderr").lines().last().unwrap().parse().unwrap();
         assert!(pid < 10, "{pid}");
     });
 }
@@ -86,10 +66,7 @@ pub(crate) fn group_is_isolated_if_one_of_its_tasks_has_an_image() {
         if !save(&cluster.archives()) {
             return;
         }
-        cluster.run_group(
-            "plain",
-            vec![shell("one", "true"), shell("long", "sleep 1000")],
-        );
+        cluster.run_group("plain", vec![shell("one", "true"), shell("long", "sleep 1000")]);
         assert_finished(&cluster.ends(1).await["one"]);
         // Its executor cannot make containers any more.
         cluster.run_group("plain", vec![within("tools:1", shell("late", "true"))]);

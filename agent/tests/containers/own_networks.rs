@@ -39,11 +39,7 @@ pub(crate) fn as_user(
 ) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--mount", "sh", "-c", PREPARE]).arg(program);
-    command.args([
-        user.uid.to_string(),
-        user.gid.to_string(),
-        argument.to_owned(),
-    ]);
+    command.args([user.uid.to_string(), user.gid.to_string(), argument.to_owned()]);
     command
 }
 
@@ -54,10 +50,7 @@ pub(crate) const FORWARDER: &str = "forwarder";
 pub(crate) fn forwarder(work_dir: &std::path::Path) -> Option<ForwarderOptions> {
     (!geteuid().is_root()).then(|| ForwarderOptions {
         program: std::env::current_exe().unwrap(),
-        arguments: vec![
-            FORWARDER.to_owned(),
-            work_dir.join(FORWARDER).display().to_string(),
-        ],
+        arguments: vec![FORWARDER.to_owned(), work_dir.join(FORWARDER).display().to_string()],
         variables: Vec::new(),
         ip: Ipv4Addr::LOCALHOST.into(),
         services: ServiceRange::ON_BRIDGE,
@@ -75,9 +68,7 @@ pub(crate) fn run_forwarder() {
     };
     let control = std::io::stdin().as_fd().try_clone_to_owned().unwrap();
     let run = forwarder::run(options, Security::none(), UnixStream::from(control));
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.unwrap().block_on(run).unwrap();
 }
 
@@ -93,10 +84,7 @@ fn checked(task: &TaskInfo, check: &serde_json::Value) -> TaskInfo {
 fn published(id: &str, script: &str, host_port: u16) -> TaskInfo {
     let mapping = json!([{"host_port": host_port, "container_port": 80}]);
     let docker = json!({"image": "shell:1", "network": "BRIDGE", "port_mappings": mapping});
-    contained(
-        words(id, false, &[script]),
-        json!({"type": "DOCKER", "docker": docker}),
-    )
+    contained(words(id, false, &[script]), json!({"type": "DOCKER", "docker": docker}))
 }
 
 /// Requests a page until a server answers.
@@ -132,9 +120,7 @@ pub(crate) async fn containers_have_networks_of_their_own(cluster: &mut Cluster)
     let end = cluster.end_of(published("three", "true", 8001)).await;
     let why = end.message.unwrap();
     assert_contains!(why, "port 8001 of host is used by the task one");
-    let other = TcpListener::bind((Ipv4Addr::LOCALHOST, 8003))
-        .await
-        .unwrap();
+    let other = TcpListener::bind((Ipv4Addr::LOCALHOST, 8003)).await.unwrap();
     let end = cluster.end_of(published("four", "true", 8003)).await;
     let why = end.message.unwrap();
     assert!(why.contains("could not publish port 8003"), "{why}");
@@ -171,10 +157,8 @@ pub(crate) async fn isolated_container_is_checked_in_its_network(cluster: &mut C
     for (name, port, healthy) in [("inside", 80, true), ("outside", port, false)] {
         let script = "exec busybox httpd -f -p 80 -h /";
         let docker = json!({"image": "shell:1", "network": "NONE"});
-        let task = contained(
-            words(name, false, &[script]),
-            json!({"type": "DOCKER", "docker": docker}),
-        );
+        let task =
+            contained(words(name, false, &[script]), json!({"type": "DOCKER", "docker": docker}));
         let check = json!({"type": "TCP", "delay_seconds": 0.0, "interval_seconds": 0.1, "grace_period_seconds": 0.0,
             "consecutive_failures": 1_000, "tcp": {"port": port}});
         cluster.run(checked(&task, &check));

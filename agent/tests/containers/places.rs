@@ -14,23 +14,11 @@ pub(crate) fn task_sees_only_its_own_processes() {
                     cat /proc/net/dev | tail -n +3 | wc -l; pwd > here";
         assert_finished(&cluster.end_of(shell("alone", line)).await);
         let found = cluster.read("alone", "stdout");
-        let numbers: Vec<u32> = found
-            .lines()
-            .map(|line| line.trim().parse().unwrap())
-            .collect();
-        let [processes, shared, interfaces] = numbers[..] else {
-            panic!("{found}")
-        };
+        let numbers: Vec<u32> = found.lines().map(|line| line.trim().parse().unwrap()).collect();
+        let [processes, shared, interfaces] = numbers[..] else { panic!("{found}") };
         // Two processes: the shell, and the pipeline that lists them.
-        assert!(
-            (2..=5).contains(&processes) && (shared, interfaces) == (0, 1),
-            "{found}"
-        );
-        assert!(
-            cluster
-                .read("alone", "here")
-                .contains("/executors/alone/runs/")
-        );
+        assert!((2..=5).contains(&processes) && (shared, interfaces) == (0, 1), "{found}");
+        assert!(cluster.read("alone", "here").contains("/executors/alone/runs/"));
     });
 }
 
@@ -49,20 +37,14 @@ pub(crate) fn background_processes_end_with_their_task() {
 
 pub(crate) fn task_that_ignores_signals_is_killed() {
     with_agent(ISOLATION, async |cluster| {
-        cluster.run(shell(
-            "deaf",
-            "trap '' TERM; echo > ready; while :; do sleep 0.1; done",
-        ));
+        cluster.run(shell("deaf", "trap '' TERM; echo > ready; while :; do sleep 0.1; done"));
         assert_eq!(cluster.next_update().await.state, TaskState::Running);
         cluster.run(shell("polite", "exec sleep 1000"));
         assert_eq!(cluster.next_update().await.state, TaskState::Running);
         cluster.kill_within("deaf", Duration::from_millis(100));
         cluster.kill_within("polite", Duration::from_secs(1000));
         let ends = cluster.ends(2).await;
-        assert_eq!(
-            [&ends["deaf"], &ends["polite"]].map(|end| end.state),
-            [TaskState::Killed; 2]
-        );
+        assert_eq!([&ends["deaf"], &ends["polite"]].map(|end| end.state), [TaskState::Killed; 2]);
         assert_eq!(ends["polite"].signal, Some(15));
     });
 }
@@ -93,19 +75,10 @@ pub(crate) fn task_runs_as_its_user_with_restricted_capabilities() {
         let line = "id -un; grep -E 'CapBnd|NoNewPrivs' /proc/self/status; touch mine";
         assert_finished(&cluster.end_of(shell("root", line)).await);
         let found = cluster.read("root", "stdout");
-        assert!(
-            found.starts_with("root\n") && found.contains("00000000a00425fb"),
-            "{found}"
-        );
+        assert!(found.starts_with("root\n") && found.contains("00000000a00425fb"), "{found}");
         assert!(found.contains("NoNewPrivs:\t1"), "{found}");
-        let command = CommandInfo {
-            user: Some("nobody".to_owned()),
-            ..CommandInfo::shell(line)
-        };
-        let task = TaskInfo {
-            command: Some(command),
-            ..shell("nobody", "")
-        };
+        let command = CommandInfo { user: Some("nobody".to_owned()), ..CommandInfo::shell(line) };
+        let task = TaskInfo { command: Some(command), ..shell("nobody", "") };
         assert_finished(&cluster.end_of(task).await);
         assert!(cluster.read("nobody", "stdout").starts_with("nobody\n"));
     });
@@ -158,14 +131,9 @@ pub(crate) fn replaced_secret_stays_hidden_in_running_containers() {
 
 pub(crate) fn failed_container_setup_reports_the_cause() {
     with_agent(ISOLATION, async |cluster| {
-        let command = CommandInfo {
-            user: Some("no-such-user".to_owned()),
-            ..CommandInfo::shell("true")
-        };
-        let task = TaskInfo {
-            command: Some(command),
-            ..shell("stranger", "")
-        };
+        let command =
+            CommandInfo { user: Some("no-such-user".to_owned()), ..CommandInfo::shell("true") };
+        let task = TaskInfo { command: Some(command), ..shell("stranger", "") };
         let failed = cluster.end_of(task).await;
         assert_eq!(failed.reason, Some(Reason::ContainerLaunchFailed));
         assert!(failed.message.unwrap().contains("no-such-user"));
@@ -206,10 +174,7 @@ pub(crate) fn missing_source_of_a_volume_is_named_with_the_remedy() {
             let failed = cluster.end_of(task).await;
             let message = failed.message.unwrap();
             assert_eq!(failed.state, TaskState::Failed);
-            assert!(
-                message.contains(path) && message.ends_with(&remedy),
-                "{message}"
-            );
+            assert!(message.contains(path) && message.ends_with(&remedy), "{message}");
         }
         assert!(!Path::new(&missing).exists());
     });

@@ -64,9 +64,7 @@ impl Recorded {
     /// Returns the calls with this command, in their order.
     fn calls(&self, command: &str) -> Vec<Value> {
         let text = fs::read_to_string(self.path().join("calls")).unwrap_or_default();
-        let complete = text
-            .split_inclusive('\n')
-            .filter(|line| line.ends_with('\n'));
+        let complete = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
         let calls = complete.map(|line| serde_json::from_str::<Value>(line).unwrap());
         calls.filter(|call| call["command"] == command).collect()
     }
@@ -79,14 +77,8 @@ impl Recorded {
 }
 
 async fn run(agents: &mut Successive, checkpoint: bool) {
-    let framework = FrameworkInfo {
-        checkpoint,
-        ..framework()
-    };
-    agents.run_for(
-        framework,
-        in_network("recorded", &shell("server", "sleep 1000")),
-    );
+    let framework = FrameworkInfo { checkpoint, ..framework() };
+    agents.run_for(framework, in_network("recorded", &shell("server", "sleep 1000")));
     let status = agents.next_update().await;
     assert_eq!(status.state, TaskState::Running, "{:?}", status.message);
 }

@@ -103,18 +103,12 @@ pub(crate) fn with_devices(
         ..options
     };
     let run = async {
-        let (ours, theirs) = (
-            Node::bind("127.0.0.1:0").await?,
-            Node::bind("127.0.0.1:0").await?,
-        );
+        let (ours, theirs) = (Node::bind("127.0.0.1:0").await?, Node::bind("127.0.0.1:0").await?);
         let master = ours.probe::<Mastering>("master");
         let directory = tempfile::tempdir()?;
         let work_dir = directory.path().to_owned();
         // Tasks of other users must be able to reach their sandboxes below this directory.
-        std::fs::set_permissions(
-            &work_dir,
-            std::os::unix::fs::PermissionsExt::from_mode(0o755),
-        )?;
+        std::fs::set_permissions(&work_dir, std::os::unix::fs::PermissionsExt::from_mode(0o755))?;
         let watches_disks = !options.on_request;
         let mut options = of_agent(options, master.pid(), &work_dir);
         options.disk_watch_interval = options.disk_watch_interval.filter(|_| watches_disks);
@@ -127,17 +121,9 @@ pub(crate) fn with_devices(
         let executable = std::env::current_exe()?;
         let (launcher, events) = Launcher::start(Path::new(&executable), &["zygote"])?;
         let agent = agent::start(&theirs, options, Box::new(launcher), events).unwrap();
-        let mastered = Mastered {
-            node: ours,
-            master,
-            agent,
-        };
+        let mastered = Mastered { node: ours, master, agent };
         let secret = secret.path().to_owned();
-        let mut cluster = Cluster {
-            mastered,
-            work_dir,
-            secret,
-        };
+        let mut cluster = Cluster { mastered, work_dir, secret };
         cluster.admit().await;
         in_time(test(&mut cluster)).await;
         agent::stop(&theirs, &cluster.agent, false).await;

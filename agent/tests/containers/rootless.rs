@@ -21,9 +21,7 @@ pub(crate) const AS_USER: &str = "as-ordinary-user";
 
 pub(crate) fn ordinary_users_have_containers() {
     let subordinate = fs::read_to_string("/etc/subuid").unwrap_or_default();
-    let with_others = subordinate
-        .lines()
-        .filter_map(|line| line.split(':').next());
+    let with_others = subordinate.lines().filter_map(|line| line.split(':').next());
     let users = ["nobody"].into_iter().chain(with_others.take(1));
     for user in users.filter_map(|name| User::from_name(name).unwrap()) {
         let program = std::env::current_exe().unwrap();
@@ -56,35 +54,24 @@ pub(crate) fn run_as_user() {
         let volume = |container_path: &str, mode| {
             host_volume(container_path, outside.path().display().to_string(), mode)
         };
-        let volumes = vec![
-            volume("data", v1::VolumeMode::Rw),
-            volume("fixed", v1::VolumeMode::Ro),
-        ];
+        let volumes = vec![volume("data", v1::VolumeMode::Rw), volume("fixed", v1::VolumeMode::Ro)];
         let line = "id -u; cat data/word; echo no 2>&- > fixed/word || echo refused; echo $$ > pid";
         let task = with_volumes(shell("volumes", line), volumes);
         assert_finished(&cluster.end_of(task).await);
         let expected = format!("{me}\nhello\nrefused\n");
         assert_eq!(cluster.read("volumes", "stdout"), expected);
-        assert!(
-            cluster.read("volumes", "pid").trim().len() < 3,
-            "its own process ids"
-        );
+        assert!(cluster.read("volumes", "pid").trim().len() < 3, "its own process ids");
 
         if !save(&cluster.archives()) {
             return;
         }
         let line =
             "/bin/busybox id -u; cat /greeting; echo new > /greeting; echo x > /dev/null; exit 7";
-        let ended = cluster
-            .end_of(within("tools:1", shell("image", line)))
-            .await;
+        let ended = cluster.end_of(within("tools:1", shell("image", line))).await;
         assert_eq!(ended.exit_code, Some(7), "{ended:?}");
         assert_eq!(cluster.read("image", "stdout"), "0\nhello from the image\n");
         let command = CommandInfo::shell("kill -TERM $$");
-        let task = TaskInfo {
-            command: Some(command),
-            ..shell("killed", "")
-        };
+        let task = TaskInfo { command: Some(command), ..shell("killed", "") };
         let ended = cluster.end_of(within("tools:1", task)).await;
         assert_eq!((ended.state, ended.signal), (TaskState::Failed, Some(15)));
         nested_command_runs_in("tools:1", cluster).await;
@@ -104,10 +91,7 @@ pub(crate) fn run_as_user() {
         own_networks::containers_know_their_clients(cluster).await;
         own_networks::isolated_container_is_checked_in_its_network(cluster).await;
 
-        let (base, own) = (
-            saved::base().unwrap(),
-            saved::layer(&[("data/", 0o700, 999, "")]),
-        );
+        let (base, own) = (saved::base().unwrap(), saved::layer(&[("data/", 0o700, 999, "")]));
         let config = json!({"Env": ["PATH=/bin"], "User": "999:999"});
         saved::save(&cluster.archives(), "database", &config, &[&base, &own]);
         let line = "id -u; touch /data/file $MESOS_SANDBOX/file && echo written";

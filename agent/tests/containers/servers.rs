@@ -44,31 +44,16 @@ pub(crate) fn redis_keeps_its_data_in_a_volume() {
                           fi\n\
                           exec \"$@\"\n";
         let own = saved::layer(&[
-            (
-                "/usr/local/bin/redis-server",
-                0o777,
-                0,
-                &format!("-> {REDIS}"),
-            ),
+            ("/usr/local/bin/redis-server", 0o777, 0, &format!("-> {REDIS}")),
             ("/usr/local/bin/docker-entrypoint.sh", 0o755, 0, entrypoint),
-            (
-                "/etc/passwd",
-                0o644,
-                0,
-                "redis:x:999:999::/home/redis:/bin/false\n",
-            ),
+            ("/etc/passwd", 0o644, 0, "redis:x:999:999::/home/redis:/bin/false\n"),
             ("/data/", 0o755, 999, ""),
         ]);
         let config = json!({
             "Env": ["PATH=/usr/local/bin:/bin"], "Entrypoint": ["docker-entrypoint.sh"],
             "Cmd": ["redis-server"], "WorkingDir": "/data", "Volumes": {"/data": {}},
         });
-        saved::save(
-            &cluster.archives(),
-            "redis",
-            &config,
-            &[&base, &programs.finish(), &own],
-        );
+        saved::save(&cluster.archives(), "redis", &config, &[&base, &programs.finish(), &own]);
         let volume = json!({"mode": "RW", "container_path": "/data", "host_path": "data"});
         let container =
             json!({"type": "DOCKER", "docker": {"image": "redis:1"}, "volumes": [volume]});

@@ -53,11 +53,7 @@ pub(crate) fn with_successive_agents(
         let (work_dir, pid) = (directory.path(), master.pid());
         let first = rig::of_agent(options.clone(), pid, work_dir);
         let (theirs, agent) = start(first, "127.0.0.1:0").await;
-        let mastered = Mastered {
-            node,
-            master,
-            agent,
-        };
+        let mastered = Mastered { node, master, agent };
         let mut agents = Successive {
             mastered,
             directory,

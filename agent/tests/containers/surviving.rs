@@ -57,19 +57,13 @@ fn request_with(
         grace: None,
         io: Io::Files,
         place: place.unwrap(),
-        what: What::Command(Program {
-            shell: true,
-            value: line.to_owned(),
-            arguments: Vec::new(),
-        }),
+        what: What::Command(Program { shell: true, value: line.to_owned(), arguments: Vec::new() }),
     }
 }
 
 /// Returns the existing control groups of a container.
 fn groups(request: &LaunchRequest) -> Vec<PathBuf> {
-    let ProcessPlacement::New(container) = &request.place else {
-        panic!("a container of its own")
-    };
+    let ProcessPlacement::New(container) = &request.place else { panic!("a container of its own") };
     let seats = container.cgroup.as_ref().unwrap().seats.values();
     let directories = seats.map(|seat| seat.directory.clone());
     directories.filter(|directory| directory.exists()).collect()
@@ -125,10 +119,7 @@ pub(crate) fn unknown_containers_are_removed() {
         containerizer.begin(&BTreeSet::new()).unwrap();
         assert_eq!(groups(&request), Vec::<PathBuf>::new());
         launcher.destroy("left", Destroy::Now); // may have ended already
-        assert!(matches!(
-            events.recv().await,
-            Some(LauncherEvent::Exited { .. })
-        ));
+        assert!(matches!(events.recv().await, Some(LauncherEvent::Exited { .. })));
         Ok(())
     };
     libproc::run_alone(run).unwrap();
@@ -139,10 +130,7 @@ pub(crate) fn plain_command_keeps_its_sandbox_when_hidden_files_are_replaced() {
         let work_dir = tempfile::tempdir()?;
         let at = |path: &str| work_dir.path().join(path);
         std::fs::write(at("checkpoints"), "first")?;
-        let on_request = LinuxOptions {
-            on_request: true,
-            ..options(ISOLATION)
-        };
+        let on_request = LinuxOptions { on_request: true, ..options(ISOLATION) };
         let containerizer = Linux::new(on_request, work_dir.path()).unwrap();
         containerizer.begin(&BTreeSet::new()).unwrap();
         let (plain, isolated) = (at("slaves/agent/plain"), at("slaves/agent/isolated"));
@@ -153,10 +141,7 @@ pub(crate) fn plain_command_keeps_its_sandbox_when_hidden_files_are_replaced() {
         let go = plain.join("go").display().to_string();
         // A relative path would lead to the sandbox even if it was hidden.
         let line = format!("while ! [ -e go ]; do sleep 0.01; done; test -e {go}");
-        let hosts = HostsFile {
-            path: at("hosts"),
-            services: String::new(),
-        };
+        let hosts = HostsFile { path: at("hosts"), services: String::new() };
         let named = request_with(&containerizer, "plain", &plain, &line, Some(hosts));
         launcher.launch(named).await.unwrap();
         let checkpoints = at("checkpoints").display().to_string();

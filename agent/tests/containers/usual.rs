@@ -58,12 +58,7 @@ fn usual() -> [Usual; 15] {
                 "StopSignal": "SIGINT", "Volumes": data("/var/lib/postgresql/data"),
             }),
             files: &[
-                (
-                    "/etc/passwd",
-                    0o644,
-                    0,
-                    "postgres:x:999:999::/var/lib/postgresql:/bin/sh\n",
-                ),
+                ("/etc/passwd", 0o644, 0, "postgres:x:999:999::/var/lib/postgresql:/bin/sh\n"),
                 ("/var/lib/postgresql/data/", 0o1777, 999, ""),
             ],
             entrypoint: "if [ $(id -u) = 0 ]; then\n\
@@ -127,12 +122,7 @@ fn usual() -> [Usual; 15] {
         Usual {
             name: "node",
             config: json!({"Cmd": ["node"]}),
-            files: &[(
-                "/usr/local/bin/node",
-                0o755,
-                0,
-                "#!/bin/sh\necho node \"$@\"",
-            )],
+            files: &[("/usr/local/bin/node", 0o755, 0, "#!/bin/sh\necho node \"$@\"")],
             entrypoint: "[ \"${1#-}\" = \"$1\" ] || set -- node \"$@\"; exec \"$@\"",
             arguments: &["--version"],
             output: "node --version\n",
@@ -154,12 +144,7 @@ fn usual() -> [Usual; 15] {
             name: "prometheus",
             config: json!({"User": "nobody", "WorkingDir": "/prometheus", "Volumes": data("/prometheus")}),
             files: &[
-                (
-                    "/etc/passwd",
-                    0o644,
-                    0,
-                    "nobody:x:65534:65534::/home:/bin/false\n",
-                ),
+                ("/etc/passwd", 0o644, 0, "nobody:x:65534:65534::/home:/bin/false\n"),
                 ("/prometheus/", 0o755, 65534, ""),
             ],
             entrypoint: "touch queries.active && id -u",
@@ -189,12 +174,7 @@ fn usual() -> [Usual; 15] {
             name: "wordpress",
             config: json!({"WorkingDir": "/var/www/html", "Volumes": data("/var/www/html"), "Cmd": ["apache2-foreground"]}),
             files: &[
-                (
-                    "/etc/passwd",
-                    0o644,
-                    0,
-                    "www-data:x:33:33::/var/www:/bin/false\n",
-                ),
+                ("/etc/passwd", 0o644, 0, "www-data:x:33:33::/var/www:/bin/false\n"),
                 ("/etc/group", 0o644, 0, "www-data:x:33:\n"),
                 ("/usr/src/wordpress/index.php", 0o644, 33, "<?php\n"),
                 ("/var/www/html/", 0o1777, 33, ""),
@@ -229,9 +209,7 @@ fn container(cluster: &Cluster, base: &[u8], image: &Usual) -> Value {
     let mut config = image.config.clone();
     let fields = config.as_object_mut().unwrap();
     fields.entry("Env").or_insert(json!([PATH]));
-    fields
-        .entry("Entrypoint")
-        .or_insert(json!(["docker-entrypoint.sh"]));
+    fields.entry("Entrypoint").or_insert(json!(["docker-entrypoint.sh"]));
     let script = format!("#!/bin/sh\n{}\n", image.entrypoint);
     let entrypoint = ("/usr/local/bin/docker-entrypoint.sh", 0o755, 0, &*script);
     let layers = [saved::layer(image.files), saved::layer(&[entrypoint])];
@@ -262,32 +240,14 @@ pub(crate) fn image_with_an_invalid_entrypoint_says_how_to_repair_it() {
         let Some(base) = saved::base() else { return };
         let files = saved::layer(&[("/run.sh", 0o644, 0, "#!/bin/sh\n")]);
         for (name, config, reason) in [
-            (
-                "mode",
-                json!({"Entrypoint": ["/run.sh"]}),
-                "chmod 755 /run.sh",
-            ),
-            (
-                "missing",
-                json!({"Entrypoint": ["/start.sh"]}),
-                "'/start.sh'",
-            ),
-            (
-                "user",
-                json!({"User": "app", "Cmd": ["/bin/sh"]}),
-                "/etc/passwd",
-            ),
-            (
-                "nothing",
-                json!({}),
-                "neither the task nor its image has a command",
-            ),
+            ("mode", json!({"Entrypoint": ["/run.sh"]}), "chmod 755 /run.sh"),
+            ("missing", json!({"Entrypoint": ["/start.sh"]}), "'/start.sh'"),
+            ("user", json!({"User": "app", "Cmd": ["/bin/sh"]}), "/etc/passwd"),
+            ("nothing", json!({}), "neither the task nor its image has a command"),
         ] {
             saved::save(&cluster.archives(), name, &config, &[&base, &files]);
             let docker = json!({"type": "DOCKER", "docker": {"image": format!("{name}:1")}});
-            let end = cluster
-                .end_of(contained(words(name, false, &[]), docker))
-                .await;
+            let end = cluster.end_of(contained(words(name, false, &[]), docker)).await;
             let message = end.message.unwrap_or_default();
             assert_eq!(end.state, TaskState::Failed, "{name}");
             assert!(message.contains(reason), "{name}: {message}");

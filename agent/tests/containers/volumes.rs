@@ -13,10 +13,7 @@ use crate::saved;
 /// Returns a task that uses a volume.
 fn using(volume: &Resources, id: &str, line: &str) -> TaskInfo {
     let plain = shell(id, line);
-    TaskInfo {
-        resources: &plain.resources + volume,
-        ..plain
-    }
+    TaskInfo { resources: &plain.resources + volume, ..plain }
 }
 
 pub(crate) fn volume_keeps_its_files_and_is_hidden_from_others() {
@@ -77,11 +74,7 @@ pub(crate) fn volume_gets_the_first_content_of_an_image() {
         saved::save(&cluster.archives(), "db", &config, &[&base, &files]);
         let volume = cluster.create_volume("data", "/var/lib/db").await;
         let line = "cat /var/lib/db/seed; stat -c %u /var/lib/db/seed; echo new > /var/lib/db/seed";
-        assert_finished(
-            &cluster
-                .end_of(within("db:1", using(&volume, "first", line)))
-                .await,
-        );
+        assert_finished(&cluster.end_of(within("db:1", using(&volume, "first", line))).await);
         assert_eq!(cluster.read("first", "stdout"), "from the image\n7\n");
         let again = within("db:1", using(&volume, "second", "cat /var/lib/db/seed"));
         assert_finished(&cluster.end_of(again).await);
@@ -99,10 +92,7 @@ pub(crate) fn volume_inside_another_one_is_visible_with_the_files_of_the_image()
         saved::save(&cluster.archives(), "app", &config, &[&base, &files]);
         let volume = cluster.create_volume("modules", "/app/modules").await;
         let of_sandbox = |source: &str, target: &str| json!({"mode": "RW", "host_path": source, "container_path": target});
-        let volumes = [
-            of_sandbox("inner", "/app/logs"),
-            of_sandbox("outer", "/app"),
-        ];
+        let volumes = [of_sandbox("inner", "/app/logs"), of_sandbox("outer", "/app")];
         let image = json!({"image": {"type": "DOCKER", "docker": {"name": "app:1"}}});
         let container = json!({"type": "MESOS", "mesos": image, "volumes": volumes});
         let line = "cat /app/modules/seed; echo a > /app/logs/file; echo b > /app/file";

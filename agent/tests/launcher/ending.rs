@@ -29,9 +29,7 @@ pub(crate) const TREE: &str = "exec 3>fifo; sleep 1000 & setsid sh -c 'sleep 100
 
 /// Reads the pids that `TREE` writes.
 pub(crate) fn read_tree(pipe: &mut File) -> Vec<i32> {
-    (0..3)
-        .map(|_| read_line(pipe).parse().expect("a pid"))
-        .collect()
+    (0..3).map(|_| read_line(pipe).parse().expect("a pid")).collect()
 }
 
 pub(crate) async fn killing_an_executor_kills_its_process_tree(mut cluster: Cluster) {
@@ -47,12 +45,8 @@ pub(crate) async fn killing_an_executor_kills_its_process_tree(mut cluster: Clus
 }
 
 pub(crate) async fn background_processes_end_with_the_executor(mut cluster: Cluster) {
-    cluster
-        .launch("a", shell("exec 3>fifo; setsid sleep 1000 & echo $! >&3"))
-        .await;
-    let left = read_line(&mut cluster.fifo("a").await)
-        .parse()
-        .expect("a pid");
+    cluster.launch("a", shell("exec 3>fifo; setsid sleep 1000 & echo $! >&3")).await;
+    let left = read_line(&mut cluster.fifo("a").await).parse().expect("a pid");
     assert_eq!(cluster.exit().await, ("a".into(), ExitStatus::Exited(0)));
     assert!(is_gone(left));
 }
@@ -61,44 +55,22 @@ pub(crate) async fn orphans_of_one_container_do_not_affect_another(mut cluster: 
     cluster.launch("a", shell(TREE)).await;
     let mut pipe = cluster.fifo("a").await;
     let pids = read_tree(&mut pipe);
-    cluster
-        .launch("b", shell("setsid sleep 1000 & exit 0"))
-        .await;
+    cluster.launch("b", shell("setsid sleep 1000 & exit 0")).await;
     assert_eq!(cluster.exit().await, ("b".into(), ExitStatus::Exited(0)));
     assert!(pids.into_iter().all(|pid| !is_gone(pid)));
 }
 
 pub(crate) async fn container_is_killed_after_its_grace_period(mut cluster: Cluster) {
-    cluster
-        .launch(
-            "heeds",
-            shell("trap 'exit 5' TERM; echo > fifo; sleep 1000 & wait"),
-        )
-        .await;
+    cluster.launch("heeds", shell("trap 'exit 5' TERM; echo > fifo; sleep 1000 & wait")).await;
     cluster.ready("heeds").await;
-    cluster
-        .launcher
-        .destroy("heeds", Destroy::After { grace: TEST_MAX });
-    assert_eq!(
-        cluster.exit().await,
-        ("heeds".into(), ExitStatus::Exited(5))
-    );
+    cluster.launcher.destroy("heeds", Destroy::After { grace: TEST_MAX });
+    assert_eq!(cluster.exit().await, ("heeds".into(), ExitStatus::Exited(5)));
 
-    cluster
-        .launch(
-            "ignores",
-            shell("trap '' TERM; echo > fifo; sleep 1000 & wait"),
-        )
-        .await;
+    cluster.launch("ignores", shell("trap '' TERM; echo > fifo; sleep 1000 & wait")).await;
     cluster.ready("ignores").await;
     let grace = Duration::from_millis(10);
-    cluster
-        .launcher
-        .destroy("ignores", Destroy::After { grace });
-    assert_eq!(
-        cluster.exit().await,
-        ("ignores".into(), ExitStatus::Signaled(9))
-    );
+    cluster.launcher.destroy("ignores", Destroy::After { grace });
+    assert_eq!(cluster.exit().await, ("ignores".into(), ExitStatus::Signaled(9)));
     cluster.launcher.destroy("unknown", Destroy::Now);
 }
 
@@ -116,9 +88,7 @@ pub(crate) async fn children_of_a_shell_keep_the_rest_of_the_grace_period(mut cl
     cluster.launch("patient", task(0.2)).await;
     cluster.ready("patient").await;
     let grace = TEST_MAX;
-    cluster
-        .launcher
-        .destroy("patient", Destroy::After { grace });
+    cluster.launcher.destroy("patient", Destroy::After { grace });
     let ended = ("patient".into(), ExitStatus::Signaled(15));
     assert_eq!(cluster.exit().await, ended);
     assert_eq!(cluster.output("patient", "stdout"), "done\n");
@@ -156,8 +126,5 @@ pub(crate) async fn shutdown_of_the_machine_leaves_each_container_its_grace_peri
     let killed = ("ignores".into(), ExitStatus::Signaled(9));
     assert_eq!(cluster.exit().await, killed);
     fs::write(sandbox.join("end"), "").expect("a file");
-    assert_eq!(
-        cluster.exit().await,
-        ("asked".into(), ExitStatus::Exited(1))
-    );
+    assert_eq!(cluster.exit().await, ("asked".into(), ExitStatus::Exited(1)));
 }

@@ -93,11 +93,7 @@ fn run_executor(start: ExecutorStart) -> i32 {
         Some(("panic", why)) => panic!("{why}"),
         Some(("raise", "SIGKILL")) => raise(Signal::SIGKILL).map_or(1, |()| 0),
         Some(("sh", line)) => {
-            let status = Command::new("/bin/sh")
-                .arg("-c")
-                .arg(line)
-                .status()
-                .expect("a shell");
+            let status = Command::new("/bin/sh").arg("-c").arg(line).status().expect("a shell");
             status.code().unwrap_or(1)
         }
         Some(("look", _)) => {
@@ -112,16 +108,11 @@ fn run_executor(start: ExecutorStart) -> i32 {
 }
 
 fn run_test<F: Future<Output = ()>>(test: fn(Cluster) -> F) {
-    let runtime = runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .expect("a runtime");
+    let runtime = runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let local = task::LocalSet::new();
     local.block_on(&runtime, async {
         let test = test(Cluster::start());
-        time::timeout(TEST_MAX, test)
-            .await
-            .expect("the test ends in time");
+        time::timeout(TEST_MAX, test).await.expect("the test ends in time");
     });
 }
 
@@ -135,11 +126,7 @@ struct Cluster {
 impl Cluster {
     fn start() -> Cluster {
         let (launcher, events) = Launcher::start(&executable(), &["zygote"]).expect("a zygote");
-        Cluster {
-            launcher,
-            events,
-            directory: tempfile::tempdir().expect("a directory"),
-        }
+        Cluster { launcher, events, directory: tempfile::tempdir().expect("a directory") }
     }
 
     /// Returns a launch request with a sandbox that contains a named pipe `fifo`.
@@ -166,10 +153,7 @@ impl Cluster {
     }
 
     async fn launch(&self, id: &str, what: What) -> u32 {
-        self.launcher
-            .launch(self.request(id, what))
-            .await
-            .expect("a launch")
+        self.launcher.launch(self.request(id, what)).await.expect("a launch")
     }
 
     async fn refusal(&self, request: LaunchRequest) -> String {
@@ -182,11 +166,7 @@ impl Cluster {
     /// Waits for the next event, which must be the exit of a container.
     async fn exit(&mut self) -> (String, ExitStatus) {
         match self.events.recv().await {
-            Some(LauncherEvent::Exited {
-                container_id,
-                status,
-                ..
-            }) => (container_id, status),
+            Some(LauncherEvent::Exited { container_id, status, .. }) => (container_id, status),
             other => panic!("{other:?}"),
         }
     }
@@ -198,10 +178,7 @@ impl Cluster {
     /// Opens a container's pipe for reading. Waits until a process opens it for writing.
     async fn fifo(&self, id: &str) -> File {
         let path = self.directory.path().join(id).join("fifo");
-        task::spawn_blocking(|| File::open(path))
-            .await
-            .expect("no panic")
-            .expect("a pipe")
+        task::spawn_blocking(|| File::open(path)).await.expect("no panic").expect("a pipe")
     }
 
     /// Waits until a container has written a line to its pipe.
@@ -215,26 +192,16 @@ fn executable() -> PathBuf {
 }
 
 fn builtin(start: &str) -> What {
-    What::Builtin {
-        start: start.into(),
-    }
+    What::Builtin { start: start.into() }
 }
 
 fn shell(line: &str) -> What {
-    What::Command(Program {
-        shell: true,
-        value: line.into(),
-        arguments: vec![],
-    })
+    What::Command(Program { shell: true, value: line.into(), arguments: vec![] })
 }
 
 fn program(value: &str, arguments: &[&str]) -> What {
     let arguments = arguments.iter().map(ToString::to_string).collect();
-    What::Command(Program {
-        shell: false,
-        value: value.into(),
-        arguments,
-    })
+    What::Command(Program { shell: false, value: value.into(), arguments })
 }
 
 fn read_line(pipe: &mut File) -> String {

@@ -13,10 +13,8 @@ async fn next(cluster: &mut Cluster) -> Survivors {
 
 /// Starts the launcher of the next agent.
 fn take_over(cluster: &mut Cluster) -> Survivors {
-    let survival = Survival {
-        directory: cluster.directory.path().join("launchers"),
-        patience: TEST_MAX,
-    };
+    let survival =
+        Survival { directory: cluster.directory.path().join("launchers"), patience: TEST_MAX };
     let started = Launcher::start_surviving(&executable(), &["zygote"], &survival);
     let (launcher, events, survivors) = started.expect("a zygote");
     (cluster.launcher, cluster.events) = (launcher, events);
@@ -32,10 +30,7 @@ async fn leave(cluster: &mut Cluster) {
 }
 
 async fn launch_surviving(cluster: &Cluster, id: &str, what: What) -> u32 {
-    let request = LaunchRequest {
-        outlives_agent: true,
-        ..cluster.request(id, what)
-    };
+    let request = LaunchRequest { outlives_agent: true, ..cluster.request(id, what) };
     cluster.launcher.launch(request).await.expect("a launch")
 }
 
@@ -43,19 +38,14 @@ pub(crate) async fn surviving_executors_are_found_by_the_next_agent(mut cluster:
     assert_eq!(next(&mut cluster).await, Survivors::new());
     let pid = launch_surviving(&cluster, "a", shell("echo > fifo; exec sleep 1000")).await;
     cluster.ready("a").await;
-    let bound = cluster
-        .launch("b", shell("echo > fifo; exec sleep 1000"))
-        .await;
+    let bound = cluster.launch("b", shell("echo > fifo; exec sleep 1000")).await;
     cluster.ready("b").await;
     let former = cluster.launcher.zygote();
     leave(&mut cluster).await;
     while !is_gone(bound as i32) {
         time::sleep(Duration::from_millis(10)).await; // no launcher is left to report the exit
     }
-    assert_eq!(
-        next(&mut cluster).await,
-        Survivors::from([("a".into(), pid)])
-    );
+    assert_eq!(next(&mut cluster).await, Survivors::from([("a".into(), pid)]));
     assert_ne!(cluster.launcher.zygote(), former);
     cluster.launch("c", builtin("exit 3")).await;
     assert_eq!(cluster.exit().await, ("c".into(), ExitStatus::Exited(3)));
@@ -76,10 +66,7 @@ pub(crate) async fn unobserved_exit_is_reported_until_recorded(mut cluster: Clus
     let writing = task::spawn_blocking(|| fs::write(pipe, "\n"));
     writing.await.expect("no panic").expect("a pipe");
     for _ in 0..2 {
-        assert_eq!(
-            next(&mut cluster).await,
-            Survivors::from([("a".into(), pid)])
-        );
+        assert_eq!(next(&mut cluster).await, Survivors::from([("a".into(), pid)]));
         assert_eq!(cluster.exit().await, ("a".into(), ExitStatus::Exited(5)));
     }
     cluster.launcher.settled("a");
@@ -91,11 +78,8 @@ pub(crate) async fn failed_start_is_reported_to_the_next_agent(mut cluster: Clus
     let mut request = cluster.request("a", program("/no/such/program", &[]));
     let pipe = request.sandbox.join("fifo");
     // The program is executed when the pipe is opened below.
-    request.io = Io::Pipes {
-        stdin: pipe.clone(),
-        stdout: "/dev/null".into(),
-        stderr: "/dev/null".into(),
-    };
+    request.io =
+        Io::Pipes { stdin: pipe.clone(), stdout: "/dev/null".into(), stderr: "/dev/null".into() };
     request.outlives_agent = true;
     let launching = cluster.launcher.launch(request);
     let launched = time::timeout(Duration::from_millis(20), launching).await;

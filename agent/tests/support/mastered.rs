@@ -43,11 +43,7 @@ impl Mastered {
     }
 
     pub(crate) fn run_for(&self, framework: FrameworkInfo, task: TaskInfo) {
-        let run = RunTask {
-            framework,
-            task,
-            role: Role::any(),
-        };
+        let run = RunTask { framework, task, role: Role::any() };
         self.node.tell(&self.agent, run);
     }
 
@@ -121,13 +117,8 @@ impl Mastered {
         let volume = Resource::persistent_volume(id, 10, path, reservation).unwrap();
         let volumes = Resources::try_from(vec![volume]).unwrap();
         let resources = space.unwrap();
-        assert_eq!(
-            self.convert(Operation::Reserve { resources }).await.error,
-            None
-        );
-        let create = Operation::Create {
-            volumes: volumes.clone(),
-        };
+        assert_eq!(self.convert(Operation::Reserve { resources }).await.error, None);
+        let create = Operation::Create { volumes: volumes.clone() };
         assert_eq!(self.convert(create).await.error, None);
         volumes
     }
@@ -143,11 +134,7 @@ impl Mastered {
 }
 
 pub(crate) fn registered(silence: Duration) -> Registered {
-    Registered {
-        agent_id: AgentId::new("S1").unwrap(),
-        master: master_info(),
-        silence,
-    }
+    Registered { agent_id: AgentId::new("S1").unwrap(), master: master_info(), silence }
 }
 
 pub(crate) fn master_info() -> MasterInfo {
@@ -165,11 +152,7 @@ pub(crate) fn framework_id() -> FrameworkId {
 }
 
 pub(crate) fn framework() -> FrameworkInfo {
-    FrameworkInfo {
-        id: Some(framework_id()),
-        checkpoint: false,
-        ..FrameworkInfo::new("f")
-    }
+    FrameworkInfo { id: Some(framework_id()), checkpoint: false, ..FrameworkInfo::new("f") }
 }
 
 /// Returns a task for this agent.

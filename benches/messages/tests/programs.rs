@@ -21,10 +21,7 @@ fn rows(path: &Path) -> Vec<Value> {
 #[test]
 fn actors_benchmark_writes_a_table_json_and_a_plot() {
     let directory = tempfile::tempdir().unwrap();
-    let (json, plot) = (
-        directory.path().join("a.json"),
-        directory.path().join("a.svg"),
-    );
+    let (json, plot) = (directory.path().join("a.json"), directory.path().join("a.svg"));
     let arguments = [
         ["--rounds", "2"],
         ["--scale", "0.002"],
@@ -50,14 +47,7 @@ fn remote_benchmark_starts_and_stops_its_own_server() {
     let directory = tempfile::tempdir().unwrap();
     let json = directory.path().join("r.json");
     let path = json.to_str().unwrap();
-    let what = [
-        "--rounds",
-        "1",
-        "--scale",
-        "0.01",
-        "--cases",
-        "round-trip,one-way-100",
-    ];
+    let what = ["--rounds", "1", "--scale", "0.01", "--cases", "round-trip,one-way-100"];
     let arguments = [&["run"][..], &what, &["--json", path]].concat();
     let output = run(env!("CARGO_BIN_EXE_remote"), &arguments);
     assert!(output.status.success(), "{output:?}");

@@ -4,10 +4,7 @@ use tonic_build::manual::{Builder, Method, Service};
 
 fn main() {
     let method = |name: &str, route: &str| {
-        Method::builder()
-            .name(name)
-            .route_name(route)
-            .codec_path("tonic_prost::ProstCodec")
+        Method::builder().name(name).route_name(route).codec_path("tonic_prost::ProstCodec")
     };
     let service = Service::builder()
         .package("bench")

@@ -42,25 +42,15 @@ fn make(made: Made, here: &Path, target: &Path) -> Result<(), String> {
             let mut erlc = Command::new("erlc");
             erlc.arg("-o").arg(target.join("erlang"));
             erlc.arg(here.join("erlang").join("beam_peer.erl"));
-            run(
-                &mut erlc,
-                "Erlang is missing: run apt-get install erlang-base",
-            )
+            run(&mut erlc, "Erlang is missing: run apt-get install erlang-base")
         }
         Made::Caf => {
             directory(&target.join("caf"))?;
             let mut compiler = Command::new("c++");
-            compiler
-                .args(["-std=c++17", "-O2", "-o"])
-                .arg(target.join("caf").join("peer"));
-            compiler
-                .arg(here.join("caf").join("peer.cpp"))
-                .args(["-lcaf_io", "-lcaf_core"]);
+            compiler.args(["-std=c++17", "-O2", "-o"]).arg(target.join("caf").join("peer"));
+            compiler.arg(here.join("caf").join("peer.cpp")).args(["-lcaf_io", "-lcaf_core"]);
             compiler.arg("-lpthread");
-            run(
-                &mut compiler,
-                "CAF 0.17 is missing: run apt-get install g++ libcaf-dev",
-            )
+            run(&mut compiler, "CAF 0.17 is missing: run apt-get install g++ libcaf-dev")
         }
     }
 }

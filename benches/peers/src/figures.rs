@@ -47,17 +47,8 @@ pub struct Figures(BTreeMap<Key, Rounds>);
 impl Figures {
     /// Adds the result of one round.
     pub fn add(&mut self, remote: bool, threads: usize, peer: &str, figure: Figure) {
-        let Figure {
-            name,
-            value,
-            percentiles,
-        } = figure;
-        let key = Key {
-            remote,
-            name,
-            threads,
-            peer: peer.to_owned(),
-        };
+        let Figure { name, value, percentiles } = figure;
+        let key = Key { remote, name, threads, peer: peer.to_owned() };
         let rounds = self.0.entry(key).or_default();
         rounds.values.push(value);
         rounds.percentiles.extend(percentiles);
@@ -85,10 +76,7 @@ impl Figures {
     #[must_use]
     pub fn best<'p>(&self, key: &Key, part: Part, peers: &[&'p str]) -> Option<(&'p str, f64)> {
         let figure = |peer: &&'p str| {
-            let key = Key {
-                peer: (*peer).to_owned(),
-                ..key.clone()
-            };
+            let key = Key { peer: (*peer).to_owned(), ..key.clone() };
             Some((*peer, self.of(&key, part)?))
         };
         let all = peers.iter().filter_map(figure);
@@ -102,12 +90,7 @@ mod tests {
 
     fn key(peer: &str) -> Key {
         let (name, peer) = ("ring".to_owned(), peer.to_owned());
-        Key {
-            remote: false,
-            name,
-            threads: 1,
-            peer,
-        }
+        Key { remote: false, name, threads: 1, peer }
     }
 
     #[test]
@@ -115,11 +98,7 @@ mod tests {
         let mut figures = Figures::default();
         for (peer, values) in [("caf", [9.0, 1.0, 8.0]), ("erlang", [5.0, 6.0, 7.0])] {
             for value in values {
-                let figure = Figure {
-                    name: "ring".to_owned(),
-                    value,
-                    percentiles: None,
-                };
+                let figure = Figure { name: "ring".to_owned(), value, percentiles: None };
                 figures.add(false, 1, peer, figure);
             }
         }

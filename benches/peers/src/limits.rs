@@ -39,33 +39,15 @@ struct Limit {
 }
 
 const fn local(name: &'static str, most: f64) -> Limit {
-    Limit {
-        remote: false,
-        name,
-        part: Part::Value,
-        rivals: &LOCAL_RIVALS,
-        most,
-    }
+    Limit { remote: false, name, part: Part::Value, rivals: &LOCAL_RIVALS, most }
 }
 
 const fn remote(name: &'static str, rivals: &'static [&'static str], most: f64) -> Limit {
-    Limit {
-        remote: true,
-        name,
-        part: Part::Value,
-        rivals,
-        most,
-    }
+    Limit { remote: true, name, part: Part::Value, rivals, most }
 }
 
 const fn percentile(part: Part, rivals: &'static [&'static str], most: f64) -> Limit {
-    Limit {
-        remote: true,
-        name: "round-trip",
-        part,
-        rivals,
-        most,
-    }
+    Limit { remote: true, name: "round-trip", part, rivals, most }
 }
 
 const THIRD: f64 = 1.0 / 3.0;
@@ -85,14 +67,8 @@ const LIMITS: &[Limit] = &[
     local("ask-100-task", 1.0),
     local("one-way", 0.5),
     local("fan-in", 0.5),
-    Limit {
-        rivals: &[TOKIO],
-        ..local("one-way", 1.0)
-    },
-    Limit {
-        rivals: &[TOKIO],
-        ..local("fan-in", 1.0)
-    },
+    Limit { rivals: &[TOKIO], ..local("one-way", 1.0) },
+    Limit { rivals: &[TOKIO], ..local("fan-in", 1.0) },
     local("fork-join", THIRD),
     remote("one-way-100", &REMOTE_RIVALS, 1.0 / 15.0),
     remote("one-way-1024", &REMOTE_RIVALS, 1.0 / 8.0),
@@ -122,24 +98,12 @@ pub fn verdicts(figures: &Figures, threads: &[usize]) -> Vec<Verdict> {
             let beside = format!("{IDLE_BYTES} B");
             let what = "memory, named and linked".to_owned();
             let ratio = bytes / IDLE_BYTES;
-            verdicts.push(Verdict {
-                what,
-                threads,
-                beside,
-                ratio,
-                limit: 1.0,
-            });
+            verdicts.push(Verdict { what, threads, beside, ratio, limit: 1.0 });
         }
         if let (Some(many), Some(none)) = (ours("timers-100k"), ours("timers-none")) {
             let (what, beside) = ("ask, 100,000 timers".to_owned(), "none".to_owned());
             let ratio = many / none;
-            verdicts.push(Verdict {
-                what,
-                threads,
-                beside,
-                ratio,
-                limit: TIMERS,
-            });
+            verdicts.push(Verdict { what, threads, beside, ratio, limit: TIMERS });
         }
     }
     verdicts
@@ -147,12 +111,7 @@ pub fn verdicts(figures: &Figures, threads: &[usize]) -> Vec<Verdict> {
 
 fn key(remote: bool, name: &str, threads: usize) -> Key {
     let (name, peer) = (name.to_owned(), LIBPROC.to_owned());
-    Key {
-        remote,
-        name,
-        threads,
-        peer,
-    }
+    Key { remote, name, threads, peer }
 }
 
 fn verdict(figures: &Figures, limit: &Limit, threads: usize) -> Option<Verdict> {
@@ -183,11 +142,7 @@ mod tests {
     #[test]
     fn limit_refers_to_the_best_rival() {
         let mut figures = Figures::default();
-        let ring = |value| Figure {
-            name: "ring".to_owned(),
-            value,
-            percentiles: None,
-        };
+        let ring = |value| Figure { name: "ring".to_owned(), value, percentiles: None };
         figures.add(false, 1, LIBPROC, ring(100.0));
         assert_eq!(verdicts(&figures, &[1]), []);
         figures.add(false, 1, "caf", ring(400.0));

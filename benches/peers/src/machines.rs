@@ -118,10 +118,6 @@ fn ip(arguments: &[&str]) -> anyhow::Result<()> {
     let ended = ended.context("`ip` is missing: run apt-get install iproute2")?;
     let errors = String::from_utf8_lossy(&ended.stderr);
     let call = arguments.join(" ");
-    ensure!(
-        ended.status.success(),
-        "`ip {call}` failed: {}",
-        errors.trim()
-    );
+    ensure!(ended.status.success(), "`ip {call}` failed: {}", errors.trim());
     Ok(())
 }

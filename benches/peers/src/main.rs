@@ -78,10 +78,7 @@ fn main() -> anyhow::Result<()> {
             std::hint::spin_loop();
         }
     }
-    ensure!(
-        args.scale.is_finite() && args.scale > 0.0,
-        "--scale must be above 0"
-    );
+    ensure!(args.scale.is_finite() && args.scale > 0.0, "--scale must be above 0");
     ensure!(args.rounds > 0, "--rounds must be at least 1");
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let target = here.join("target");
@@ -99,12 +96,7 @@ fn main() -> anyhow::Result<()> {
     let progress = Progress::new(turns.len() * args.rounds);
     for _ in 0..args.rounds {
         for turn in &turns {
-            let Turn {
-                peer,
-                remote,
-                name,
-                threads,
-            } = turn;
+            let Turn { peer, remote, name, threads } = turn;
             progress.next(&format!("{} of {} on {threads}", name, peer.name));
             let measured = match remote {
                 true => runs::remote(peer, &target, name, args.scale, between.as_ref()),
@@ -162,24 +154,14 @@ fn turns(args: &Args, present: &[&'static Peer]) -> Vec<Turn> {
         for &threads in &args.threads {
             for &peer in present.iter().filter(|peer| peer.local) {
                 if peer.name == LIBPROC || !OURS_ALONE.contains(&name) {
-                    turns.push(Turn {
-                        peer,
-                        remote: false,
-                        name,
-                        threads,
-                    });
+                    turns.push(Turn { peer, remote: false, name, threads });
                 }
             }
         }
     }
     for &name in cases.iter().filter(wanted) {
         for &peer in present.iter().filter(|peer| peer.count(name) > 0) {
-            turns.push(Turn {
-                peer,
-                remote: true,
-                name,
-                threads: 1,
-            });
+            turns.push(Turn { peer, remote: true, name, threads: 1 });
         }
     }
     turns
@@ -190,10 +172,7 @@ fn spin(cores: usize) -> anyhow::Result<Vec<Ending>> {
     let this = std::env::current_exe()?;
     let start = |_| {
         let mut nice = Command::new("nice");
-        nice.args(["-n", "19"])
-            .arg(&this)
-            .arg("--spin")
-            .stdin(Stdio::null());
+        nice.args(["-n", "19"]).arg(&this).arg("--spin").stdin(Stdio::null());
         nice.spawn().map(Ending).context("could not start `nice`")
     };
     (0..cores).map(start).collect()
@@ -225,13 +204,7 @@ impl<'a> One<'a> {
     fn of(key: &'a Key, rounds: &'a Rounds) -> One<'a> {
         let Key { name, peer, .. } = key;
         let (remote, threads) = (key.remote, key.threads);
-        One {
-            remote,
-            name,
-            threads,
-            peer,
-            rounds,
-        }
+        One { remote, name, threads, peer, rounds }
     }
 }
 
@@ -246,45 +219,17 @@ fn show(
         let one = |(key, rounds)| One::of(key, rounds);
         let figures = figures.iter().map(one).collect();
         let (rounds, busy, limits) = (args.rounds, args.busy, &verdicts[..]);
-        write_json(
-            path,
-            &Written {
-                machine,
-                rounds,
-                busy,
-                figures,
-                limits,
-                missing,
-            },
-        )?;
+        write_json(path, &Written { machine, rounds, busy, figures, limits, missing })?;
         if path == Path::new("-") {
             return Ok(());
         }
     }
-    let (rounds, busy) = (
-        args.rounds,
-        if args.busy { "; cores kept busy" } else { "" },
-    );
+    let (rounds, busy) = (args.rounds, if args.busy { "; cores kept busy" } else { "" });
     println!("{}; medians of {rounds} rounds{busy}\n", machine.line());
-    print!(
-        "{}",
-        table::medians(
-            figures,
-            false,
-            &names(figures, false, &PATTERNS),
-            &args.threads
-        )
-    );
+    print!("{}", table::medians(figures, false, &names(figures, false, &PATTERNS), &args.threads));
     println!();
-    let cases = if args.between_machines {
-        MACHINE_CASES
-    } else {
-        CASES
-    };
-    print!(
-        "{}",
-        table::medians(figures, true, &names(figures, true, cases), &[1])
-    );
+    let cases = if args.between_machines { MACHINE_CASES } else { CASES };
+    print!("{}", table::medians(figures, true, &names(figures, true, cases), &[1]));
     println!();
     if !args.between_machines {
         print!("{}", table::limits(&verdicts));

@@ -47,32 +47,15 @@ pub enum Machines {
 }
 
 const fn local(name: &'static str, made: Made) -> Peer {
-    Peer {
-        name,
-        made,
-        local: true,
-        remote: None,
-        bulk: false,
-        machines: Machines::Never,
-    }
+    Peer { name, made, local: true, remote: None, bulk: false, machines: Machines::Never }
 }
 
 const fn remote(name: &'static str, made: Made, counts: [u64; 4]) -> Peer {
-    Peer {
-        name,
-        made,
-        local: false,
-        remote: Some(counts),
-        bulk: false,
-        machines: Machines::Never,
-    }
+    Peer { name, made, local: false, remote: Some(counts), bulk: false, machines: Machines::Never }
 }
 
 const fn between_machines(name: &'static str, made: Made, tls: bool, counts: [u64; 4]) -> Peer {
-    Peer {
-        machines: Machines::Only { tls },
-        ..remote(name, made, counts)
-    }
+    Peer { machines: Machines::Only { tls }, ..remote(name, made, counts) }
 }
 
 /// tepui's own runtime.
@@ -88,13 +71,8 @@ pub const ZENOH: &str = "zenoh";
 /// Peers that determine the limits within one OS process.
 pub const LOCAL_RIVALS: [&str; 4] = ["erlang", "caf", "ractor", "kameo"];
 /// Peers that determine the limits between two OS processes.
-pub const REMOTE_RIVALS: [&str; 5] = [
-    "erlang-dist",
-    "caf-io",
-    "ractor-cluster",
-    "kameo-remote",
-    "coerce-remote",
-];
+pub const REMOTE_RIVALS: [&str; 5] =
+    ["erlang-dist", "caf-io", "ractor-cluster", "kameo-remote", "coerce-remote"];
 
 const OURS: Made = Made::Cargo("peer-libproc");
 const QUICK: [u64; 4] = [2_000_000, 500_000, 20_000, 500_000];
@@ -114,11 +92,7 @@ pub const PEERS: &[Peer] = &[
         machines: Machines::Also,
     },
     between_machines("libproc-tls", OURS, true, QUICK),
-    Peer {
-        bulk: true,
-        machines: Machines::Also,
-        ..remote(FLOOR, OURS, QUICK)
-    },
+    Peer { bulk: true, machines: Machines::Also, ..remote(FLOOR, OURS, QUICK) },
     remote(ECHO, OURS, [0, 0, 20_000, 0]),
     local(TOKIO, Made::Cargo("peer-tokio")),
     local("tokio-bounded", Made::Cargo("peer-tokio")),
@@ -129,23 +103,11 @@ pub const PEERS: &[Peer] = &[
     local("erlang", Made::Erlang),
     local("caf", Made::Caf),
     remote("ractor-cluster", Made::Cargo("peer-ractor-cluster"), USUAL),
-    remote(
-        "kameo-remote",
-        Made::Cargo("peer-kameo-remote"),
-        [10_000, 10_000, 3_000, 10_000],
-    ),
-    remote(
-        "coerce-remote",
-        Made::Cargo("peer-coerce-remote"),
-        [50_000, 30_000, 10_000, 50_000],
-    ),
+    remote("kameo-remote", Made::Cargo("peer-kameo-remote"), [10_000, 10_000, 3_000, 10_000]),
+    remote("coerce-remote", Made::Cargo("peer-coerce-remote"), [50_000, 30_000, 10_000, 50_000]),
     Peer {
         bulk: true,
-        ..remote(
-            ZENOH,
-            Made::Cargo("peer-zenoh"),
-            [2_000_000, 500_000, 20_000, 100_000],
-        )
+        ..remote(ZENOH, Made::Cargo("peer-zenoh"), [2_000_000, 500_000, 20_000, 100_000])
     },
     remote("erlang-dist", Made::Erlang, USUAL),
     remote("caf-io", Made::Caf, [100_000, 50_000, 3_000, 50_000]),
@@ -191,13 +153,8 @@ pub const CASES: &[&str] = &[
 ];
 
 /// Cases between two machines, in the order of the tables.
-pub const MACHINE_CASES: &[&str] = &[
-    "one-way-100",
-    "senders-16",
-    "one-way-65536",
-    "ask-100",
-    "round-trip",
-];
+pub const MACHINE_CASES: &[&str] =
+    &["one-way-100", "senders-16", "one-way-65536", "ask-100", "round-trip"];
 
 /// Number of messages of 1 KiB that take as long as one of 64 KiB.
 const LARGE: u64 = 20;

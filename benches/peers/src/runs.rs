@@ -94,10 +94,7 @@ fn free_port() -> io::Result<u16> {
 
 /// Waits until `child` prints that it is listening.
 fn listening(child: &mut Child) -> anyhow::Result<()> {
-    let stdout = child
-        .stdout
-        .take()
-        .context("its standard output is a pipe")?;
+    let stdout = child.stdout.take().context("its standard output is a pipe")?;
     let (say, said) = mpsc::channel();
     thread::spawn(move || {
         for line in BufReader::new(stdout).lines().map_while(Result::ok) {
@@ -108,16 +105,12 @@ fn listening(child: &mut Child) -> anyhow::Result<()> {
             }
         }
     });
-    said.recv_timeout(LISTEN_MAX)
-        .context("the server did not start listening in time")
+    said.recv_timeout(LISTEN_MAX).context("the server did not start listening in time")
 }
 
 /// Runs `command`, and returns its results if it succeeds.
 fn output(mut command: Command) -> anyhow::Result<Vec<Figure>> {
-    command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = Ending(command.spawn().context("could not start")?);
     let read = |from: Option<Box<dyn io::Read + Send>>| {
         thread::spawn(move || {
@@ -154,11 +147,7 @@ fn figure(line: &str) -> Option<Figure> {
     };
     let value = number(3).filter(|value| value.is_finite())?;
     let name = (*words.get(1)?).to_owned();
-    Some(Figure {
-        name,
-        value,
-        percentiles,
-    })
+    Some(Figure { name, value, percentiles })
 }
 
 #[cfg(test)]

@@ -11,24 +11,14 @@ use crate::peers::{LIBPROC, PEERS};
 /// Returns a table of medians, with a row for each name and number of threads.
 #[must_use]
 pub fn medians(figures: &Figures, remote: bool, names: &[String], threads: &[usize]) -> String {
-    let took_part = |name: &str| {
-        figures
-            .iter()
-            .any(|(key, _)| key.remote == remote && key.peer == name)
-    };
-    let peers: Vec<&str> = PEERS
-        .iter()
-        .map(|peer| peer.name)
-        .filter(|name| took_part(name))
-        .collect();
+    let took_part =
+        |name: &str| figures.iter().any(|(key, _)| key.remote == remote && key.peer == name);
+    let peers: Vec<&str> =
+        PEERS.iter().map(|peer| peer.name).filter(|name| took_part(name)).collect();
     if peers.is_empty() {
         return String::new();
     }
-    let rivals: Vec<&str> = peers
-        .iter()
-        .copied()
-        .filter(|peer| *peer != LIBPROC)
-        .collect();
+    let rivals: Vec<&str> = peers.iter().copied().filter(|peer| *peer != LIBPROC).collect();
     let mut text = String::from("| | threads |");
     peers.iter().for_each(|peer| text += &format!(" {peer} |"));
     text += " best peer |\n|---|---|";
@@ -38,12 +28,7 @@ pub fn medians(figures: &Figures, remote: bool, names: &[String], threads: &[usi
         for &threads in threads {
             let key = |peer: &str| {
                 let (name, peer) = (name.clone(), peer.to_owned());
-                Key {
-                    remote,
-                    name,
-                    threads,
-                    peer,
-                }
+                Key { remote, name, threads, peer }
             };
             let Some(row) = row(figures, &peers, &rivals, key) else {
                 continue;
@@ -98,22 +83,10 @@ pub fn limits(verdicts: &[Verdict]) -> String {
     let mut text = String::from("| limit | threads | compared with | ratio | maximum | |\n");
     text += "|---|---|---|---|---|---|\n";
     for verdict in verdicts {
-        let Verdict {
-            what,
-            threads,
-            beside,
-            ratio,
-            limit,
-        } = verdict;
-        let word = if verdict.holds() {
-            "holds"
-        } else {
-            "**fails**"
-        };
-        let _ = writeln!(
-            text,
-            "| {what} | {threads} | {beside} | {ratio:.3} | {limit:.3} | {word} |"
-        );
+        let Verdict { what, threads, beside, ratio, limit } = verdict;
+        let word = if verdict.holds() { "holds" } else { "**fails**" };
+        let _ =
+            writeln!(text, "| {what} | {threads} | {beside} | {ratio:.3} | {limit:.3} | {word} |");
     }
     text
 }

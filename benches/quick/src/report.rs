@@ -27,9 +27,7 @@ pub(crate) async fn print() -> Outcome {
         writeln!(stdout(), "{name:10} {what:36} {figures}")?;
     }
     let (name, what) = IDLE;
-    let bytes = bytes.map_or("unknown without /proc".to_owned(), |bytes| {
-        format!("{bytes:6} B")
-    });
+    let bytes = bytes.map_or("unknown without /proc".to_owned(), |bytes| format!("{bytes:6} B"));
     writeln!(stdout(), "{name:10} {what:36} {bytes}")?;
     let more =
         "More patterns and threads: `tepui bench actors`. Between nodes: `tepui bench remote`.";
@@ -59,9 +57,7 @@ async fn bytes_each() -> Outcome<Option<u64>> {
 /// Returns the resident memory of this OS process, without its code.
 fn resident_bytes() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("RssAnon:"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
     let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
     Some(kib * 1024)
 }

@@ -90,10 +90,7 @@ impl Guest {
         if let Some(done) = self.done.take_if(|_| self.left == 0) {
             return done.send(());
         }
-        self.random = self
-            .random
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
+        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         let other = &self.all[((self.random >> 33) % GUESTS) as usize];
         ctx.tell(other, Ping { from: ctx.pid() });
     }
@@ -103,12 +100,7 @@ impl Guest {
 pub(crate) async fn big(node: &Node, count: u64) -> Outcome {
     let spawn = |random| {
         let (done, finished) = Later::new();
-        let guest = Guest {
-            all: Vec::new(),
-            left: count / GUESTS + 1,
-            random,
-            done: Some(done),
-        };
+        let guest = Guest { all: Vec::new(), left: count / GUESTS + 1, random, done: Some(done) };
         (node.spawn_anonymous(guest), finished)
     };
     let (all, finished): (Vec<_>, Vec<_>) = (0..GUESTS).map(spawn).unzip();

@@ -78,9 +78,7 @@ impl Framework for Bursts {
             }
             (self.since, self.running) = (Instant::now(), self.burst);
             let task = || Task::new(&need).executor(self.executor.clone());
-            let filters = Filters {
-                refuse: Duration::ZERO,
-            };
+            let filters = Filters { refuse: Duration::ZERO };
             calls.accept_with_filters(&offer, (0..self.burst).map(|_| task()), filters);
         }
     }

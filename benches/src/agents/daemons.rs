@@ -56,11 +56,7 @@ impl Memory {
 
 impl fmt::Display for Memory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Memory {
-            resident_mb,
-            proportional_mb,
-            private_mb,
-        } = self;
+        let Memory { resident_mb, proportional_mb, private_mb } = self;
         write!(
             f,
             "{resident_mb:.2} MB resident, {proportional_mb:.2} proportional, {private_mb:.2} private"
@@ -87,10 +83,7 @@ fn start(tepui: &Path, words: &[&str]) -> anyhow::Result<(Child, String)> {
     command.args(words).stdin(Stdio::null());
     command.stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = command.spawn().context("could not start tepui")?;
-    let output = child
-        .stdout
-        .take()
-        .context("its standard output is a pipe")?;
+    let output = child.stdout.take().context("its standard output is a pipe")?;
     let line = BufReader::new(output).lines().next();
     let line = line.with_context(|| format!("tepui {} ended", words[0]))??;
     let (_, address) = line.split_once('@').context("an address")?;
@@ -147,22 +140,13 @@ impl Daemons {
         loop {
             let running = self.ask()?.map_or(0, |report| {
                 let tasks = report.tasks.iter();
-                let running = tasks
-                    .filter(|task| task.state == TaskState::Running)
-                    .count();
-                if report.registered && report.awaited == 0 {
-                    running
-                } else {
-                    0
-                }
+                let running = tasks.filter(|task| task.state == TaskState::Running).count();
+                if report.registered && report.awaited == 0 { running } else { 0 }
             });
             if running == tasks {
                 return Ok(());
             }
-            ensure!(
-                Instant::now() < until,
-                "only {running} of {tasks} tasks are running"
-            );
+            ensure!(Instant::now() < until, "only {running} of {tasks} tasks are running");
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -222,17 +206,7 @@ fn start_agent(
 ) -> anyhow::Result<(Child, String)> {
     let (master, port) = (format!("--master={master}"), format!("--port={port}"));
     let work_dir = format!("--work-dir={}", place.display());
-    start(
-        tepui,
-        &[
-            "agent",
-            "--ip=127.0.0.1",
-            &port,
-            &master,
-            &work_dir,
-            RESOURCES,
-        ],
-    )
+    start(tepui, &["agent", "--ip=127.0.0.1", &port, &master, &work_dir, RESOURCES])
 }
 
 impl Drop for Daemons {

@@ -83,12 +83,7 @@ fn measure(tepui: &Path, args: &Args) -> anyhow::Result<Report> {
     drop(sleepers);
     let bursts = match args.bursts {
         0 => Vec::new(),
-        count => bursts::measure(
-            tepui,
-            daemons.master(),
-            daemons.agent(),
-            (count, args.burst),
-        )?,
+        count => bursts::measure(tepui, daemons.master(), daemons.agent(), (count, args.burst))?,
     };
     ensure!(bursts.len() == args.bursts, "a burst did not complete");
     Ok(Report {
@@ -106,22 +101,10 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let tasks = self.tasks;
         writeln!(f, "agent, idle                       {}", self.idle)?;
-        writeln!(
-            f,
-            "agent, {tasks} sleeping tasks       {} (limit 40 MB resident)",
-            self.full
-        )?;
+        writeln!(f, "agent, {tasks} sleeping tasks       {} (limit 40 MB resident)", self.full)?;
         writeln!(f, "its zygote                        {}", self.zygote)?;
-        writeln!(
-            f,
-            "each executor, without its task   {} (limit 1 MB proportional)",
-            self.shim
-        )?;
-        write!(
-            f,
-            "recovery after a crash            {:.0} ms (limit 2000)",
-            self.recovery_ms
-        )?;
+        writeln!(f, "each executor, without its task   {} (limit 1 MB proportional)", self.shim)?;
+        write!(f, "recovery after a crash            {:.0} ms (limit 2000)", self.recovery_ms)?;
         for (number, burst) in self.bursts.iter().enumerate() {
             write!(f, "\nburst {:>2}: {burst}", number + 1)?;
         }

@@ -21,10 +21,7 @@ impl Sleepers {
     /// Starts a framework with `tasks` tasks.
     pub(super) fn start(master: &str, tasks: usize) -> Sleepers {
         let over = Arc::new(AtomicBool::new(false));
-        let sleeping = Sleeping {
-            left: tasks,
-            over: Arc::clone(&over),
-        };
+        let sleeping = Sleeping { left: tasks, over: Arc::clone(&over) };
         let options = sdk::Options::from_env().master(master);
         let mut info = FrameworkInfo::new("sleepers");
         info.checkpoint = true;
@@ -33,10 +30,7 @@ impl Sleepers {
                 eprintln!("sleepers: {error}"); // the number of running tasks will show this too
             }
         });
-        Sleepers {
-            over,
-            framework: Some(framework),
-        }
+        Sleepers { over, framework: Some(framework) }
     }
 }
 

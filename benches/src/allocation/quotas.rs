@@ -33,10 +33,7 @@ fn quota(text: &str) -> Quota {
     let limit = |limits: ResourceLimits, (name, amount): (&ResourceName, _)| {
         limits.with(name.clone(), amount)
     };
-    Quota {
-        limits: guarantees.iter().fold(ResourceLimits::new(), limit),
-        guarantees,
-    }
+    Quota { limits: guarantees.iter().fold(ResourceLimits::new(), limit), guarantees }
 }
 
 /// Five of six roles are guaranteed half of an agent, the others two agents.
@@ -81,10 +78,9 @@ pub(super) fn sort_clients((agents, clients): (usize, usize), lines: &mut Vec<Li
         let levels = (0..10).map(|level| ((number >> level) & 1).to_string());
         role(levels.collect::<Vec<_>>().join("/"))
     });
-    for (step, mut allocator) in [
-        ("sort one role", cluster(agents, one)),
-        ("sort a tree of roles", cluster(agents, tree)),
-    ] {
+    for (step, mut allocator) in
+        [("sort one role", cluster(agents, one)), ("sort a tree of roles", cluster(agents, tree))]
+    {
         allocator.allocate_all(0);
         let heavier = Weight::from_f64(2.0).expect("a valid weight");
         allocator.update_weights([(role("0".to_owned()), heavier)]);

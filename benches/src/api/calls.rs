@@ -74,14 +74,8 @@ pub fn run(tepui: &Path, args: &Args) -> anyhow::Result<()> {
     let headers = [("Content-Type", JSON), ("Accept", JSON)];
     events.send(&request(PATH, &headers, subscribe.to_string().as_bytes()))?;
     let head = events.head()?;
-    ensure!(
-        head.status == 200,
-        "unexpected response to SUBSCRIBE: {}",
-        head.status
-    );
-    let stream_id = head
-        .stream_id
-        .context("the response has no Mesos-Stream-Id")?;
+    ensure!(head.status == 200, "unexpected response to SUBSCRIBE: {}", head.status);
+    let stream_id = head.stream_id.context("the response has no Mesos-Stream-Id")?;
     ensure!(events.chunk()?, "the stream ended before the first event");
     let record = events.body.splitn(2, |byte| *byte == b'\n').nth(1);
     let subscribed: Value = serde_json::from_slice(record.context("a record")?)?;
@@ -92,10 +86,9 @@ pub fn run(tepui: &Path, args: &Args) -> anyhow::Result<()> {
     let (mut ours, mut theirs, mut limit) = (Vec::new(), Vec::new(), Vec::new());
     let progress = Progress::new(3 * args.rounds.max(1));
     for _ in 0..args.rounds.max(1) {
-        for (encoding, requests, rates) in [
-            ("JSON", &json, &mut ours),
-            ("protobuf", &protobuf, &mut theirs),
-        ] {
+        for (encoding, requests, rates) in
+            [("JSON", &json, &mut ours), ("protobuf", &protobuf, &mut theirs)]
+        {
             progress.next(encoding);
             let cpu = master.cpu_seconds()?;
             let per_second = storm(master.address(), requests, args)?;
@@ -111,11 +104,7 @@ pub fn run(tepui: &Path, args: &Args) -> anyhow::Result<()> {
     drop(progress);
     let row = |what, rounds: Vec<(f64, f64)>| {
         let (rates, cpu): (Vec<f64>, Vec<f64>) = rounds.into_iter().unzip();
-        Row {
-            what,
-            per_second: median(rates),
-            per_cpu_second: sent(args) as f64 / median(cpu),
-        }
+        Row { what, per_second: median(rates), per_cpu_second: sent(args) as f64 / median(cpu) }
     };
     let report = Report {
         rows: vec![row("JSON", ours), row("protobuf", theirs)],
@@ -163,9 +152,8 @@ fn sent(args: &Args) -> usize {
 /// Sends calls on all connections. Returns the number of calls per second.
 fn storm(address: SocketAddr, requests: &[Vec<u8>], args: &Args) -> anyhow::Result<f64> {
     let in_flight = args.in_flight.max(1);
-    let batch: Vec<u8> = (0..in_flight)
-        .flat_map(|number| requests[number % requests.len()].clone())
-        .collect();
+    let batch: Vec<u8> =
+        (0..in_flight).flat_map(|number| requests[number % requests.len()].clone()).collect();
     let each = sent(args) / args.connections.max(1);
     let mut clients = Vec::new();
     for _ in 0..args.connections.max(1) {

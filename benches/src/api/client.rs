@@ -117,11 +117,7 @@ impl Client {
             None => while self.chunk()? {},
         }
         if head.status != 200 {
-            bail!(
-                "the master answered {}: {}",
-                head.status,
-                String::from_utf8_lossy(&self.body)
-            );
+            bail!("the master answered {}: {}", head.status, String::from_utf8_lossy(&self.body));
         }
         let whole = began.elapsed();
         Ok(Came { first_byte, whole })

@@ -52,12 +52,7 @@ pub(crate) struct Size {
 impl Size {
     /// Returns a size with one machine and ten frameworks.
     pub(crate) fn new(agents: usize, tasks: usize) -> Size {
-        Size {
-            agents,
-            tasks,
-            machines: 1,
-            frameworks: 10,
-        }
+        Size { agents, tasks, machines: 1, frameworks: 10 }
     }
 }
 
@@ -142,9 +137,8 @@ impl Crowd {
             )?;
             registered();
         }
-        let (addresses, began) = beginning
-            .recv()
-            .context("the simulated agents did not register")?;
+        let (addresses, began) =
+            beginning.recv().context("the simulated agents did not register")?;
         Ok(Crowd {
             addresses,
             took: began.elapsed(),
@@ -198,10 +192,7 @@ impl Report {
 
     /// Returns the registration message.
     fn words(&self, node: &Node) -> master::Reregister {
-        let resources = Resources::new()
-            .cpus(64.0)
-            .mem_mib(64 << 10)
-            .disk_mib(1 << 20);
+        let resources = Resources::new().cpus(64.0).mem_mib(64 << 10).disk_mib(1 << 20);
         let upid = Upid::new(name(self.number), node.address()).expect("a valid id");
         master::Reregister {
             info: AgentInfo {
@@ -239,10 +230,7 @@ impl Report {
         let first = self.size.tasks + self.number * ENDED;
         let ended = (first..first + ENDED).map(|number| {
             let mut task = self.task(number);
-            let status = TaskStatus {
-                state: TaskState::Finished,
-                ..running(&task.task_id)
-            };
+            let status = TaskStatus { state: TaskState::Finished, ..running(&task.task_id) };
             task.remember(&status);
             task.state = status.state;
             task
@@ -474,9 +462,7 @@ impl Cycler {
             offer_ids: vec![offer.id],
             operations: vec![Operation::Launch { tasks: vec![task] }],
             operation_ids: Vec::new(),
-            filters: Filters {
-                refuse: Duration::ZERO,
-            },
+            filters: Filters { refuse: Duration::ZERO },
         };
         ctx.tell(&self.master, accept);
     }
@@ -541,12 +527,8 @@ impl Handler<scheduler::Update> for Cycler {
             return;
         };
         if let Some(update_id) = status.update_id {
-            let acknowledge = master::Acknowledge {
-                framework_id,
-                agent_id,
-                task_id: status.task_id,
-                update_id,
-            };
+            let acknowledge =
+                master::Acknowledge { framework_id, agent_id, task_id: status.task_id, update_id };
             ctx.tell(&self.master, acknowledge);
         }
         if let Some((_, runs)) = &mut self.accepted {

@@ -39,11 +39,7 @@ pub(super) struct Counted {
 
 impl Counted {
     pub(super) const fn new() -> Counted {
-        Counted {
-            cycles_ms: Vec::new(),
-            pages: 0,
-            seconds: 0.0,
-        }
+        Counted { cycles_ms: Vec::new(), pages: 0, seconds: 0.0 }
     }
 
     /// Measures cycles for some time while `readers` read pages.
@@ -83,11 +79,7 @@ pub(super) struct Readers {
 
 impl Readers {
     pub(super) fn none() -> Readers {
-        Readers {
-            over: Arc::default(),
-            pages: Arc::default(),
-            threads: Vec::new(),
-        }
+        Readers { over: Arc::default(), pages: Arc::default(), threads: Vec::new() }
     }
 
     /// Starts `count` clients, which wait for `pause` between two pages.

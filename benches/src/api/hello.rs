@@ -45,11 +45,7 @@ impl Hello {
             })
         });
         let address = address.recv().context("hyper did not start")?;
-        Ok(Hello {
-            address,
-            over,
-            thread,
-        })
+        Ok(Hello { address, over, thread })
     }
 
     /// Stops the server. Returns its CPU time in seconds.

@@ -17,22 +17,12 @@ pub(super) struct Master {
 impl Master {
     /// Starts a master with the program `tepui`, on a free port.
     pub(super) fn start(tepui: &Path) -> anyhow::Result<Master> {
-        ensure!(
-            tepui.exists(),
-            "{} does not exist: run cargo build --release",
-            tepui.display()
-        );
+        ensure!(tepui.exists(), "{} does not exist: run cargo build --release", tepui.display());
         let mut command = Command::new(tepui);
         command.args(["master", "--port=0", "--ip=127.0.0.1", "--child"]);
-        command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null());
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut child = command.spawn().context("could not start tepui master")?;
-        let output = child
-            .stdout
-            .take()
-            .context("its standard output is a pipe")?;
+        let output = child.stdout.take().context("its standard output is a pipe")?;
         let mut line = String::new();
         BufReader::new(output).read_line(&mut line)?;
         let upid = line.trim().parse();

@@ -116,10 +116,7 @@ fn bytes_each(master: &Master, count: usize) -> anyhow::Result<f64> {
 /// Measures the time until a scheduler knows the states of all its tasks, which run on 100 agents.
 fn reconcile(tepui: &Path, tasks: usize) -> anyhow::Result<Duration> {
     let master = Master::start(tepui)?;
-    let size = Size {
-        frameworks: 1,
-        ..Size::new(100, tasks)
-    };
+    let size = Size { frameworks: 1, ..Size::new(100, tasks) };
     let _crowd = Crowd::gather(&master.upid, size, false)?;
     let id = framework_id(0);
     let mut client = Client::connect(master.address())?;
@@ -132,10 +129,7 @@ fn reconcile(tepui: &Path, tasks: usize) -> anyhow::Result<Duration> {
     let mut known = 0;
     while known < tasks {
         client.body.clear();
-        ensure!(
-            client.chunk()?,
-            "the stream ended after {known} of {tasks} tasks"
-        );
+        ensure!(client.chunk()?, "the stream ended after {known} of {tasks} tasks");
         let event = client.body.windows(8).take(64);
         known += usize::from(event.into_iter().any(|part| part == b"\"UPDATE\""));
     }
@@ -144,10 +138,7 @@ fn reconcile(tepui: &Path, tasks: usize) -> anyhow::Result<Duration> {
 
 /// Sends a call of a subscribed scheduler.
 fn send(address: SocketAddr, stream_id: &str, call: &serde_json::Value) -> anyhow::Result<()> {
-    let headers = [
-        ("Content-Type", "application/json"),
-        ("Mesos-Stream-Id", stream_id),
-    ];
+    let headers = [("Content-Type", "application/json"), ("Mesos-Stream-Id", stream_id)];
     let mut client = Client::connect(address)?;
     client.send(&request(PATH, &headers, call.to_string().as_bytes()))?;
     let (kind, status) = (&call["type"], client.head()?.status);
@@ -170,11 +161,7 @@ fn subscribe(client: &mut Client, name: &str, id: Option<&FrameworkId>) -> anyho
     let headers = [("Content-Type", json), ("Accept", json)];
     client.send(&request(PATH, &headers, call.to_string().as_bytes()))?;
     let head = client.head()?;
-    ensure!(
-        head.status == 200,
-        "unexpected response to SUBSCRIBE: {}",
-        head.status
-    );
+    ensure!(head.status == 200, "unexpected response to SUBSCRIBE: {}", head.status);
     client.body.clear();
     ensure!(client.chunk()?, "the stream ended before the first event");
     Ok(head.stream_id.unwrap_or_default())

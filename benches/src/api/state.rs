@@ -104,15 +104,9 @@ fn pages() -> [(&'static str, Vec<u8>); 5] {
     [
         ("/state", request("GET /master/state", &[], b"")),
         ("/state-summary", summary),
-        (
-            "/metrics/snapshot",
-            request("GET /metrics/snapshot", &[], b""),
-        ),
+        ("/metrics/snapshot", request("GET /metrics/snapshot", &[], b"")),
         ("GET_STATE JSON", call("GET_STATE", "application/json")),
-        (
-            "GET_STATE protobuf",
-            call("GET_STATE", "application/x-protobuf"),
-        ),
+        ("GET_STATE protobuf", call("GET_STATE", "application/x-protobuf")),
     ]
 }
 
@@ -120,9 +114,7 @@ fn measure(tepui: &Path, args: &Args) -> anyhow::Result<Report> {
     let Args { agents, tasks, .. } = *args;
     let rounds = args.rounds.max(1);
     let progress = Progress::new(1 + pages().len() + rounds * MEANWHILE.len());
-    progress.next(&format!(
-        "{agents} agents with {tasks} tasks are registering"
-    ));
+    progress.next(&format!("{agents} agents with {tasks} tasks are registering"));
     let master = Master::start(tepui)?;
     let crowd = Crowd::gather(&master.upid, Size::new(agents, tasks), true)?;
     progress.done();
@@ -161,9 +153,7 @@ fn measure(tepui: &Path, args: &Args) -> anyhow::Result<Report> {
         pages: reads,
         bare_socket_mb_per_second: median(sockets),
         serde_json_mb_per_second: median(written),
-        cycles: cycles
-            .map(|((meanwhile, _), counted)| counted.finish(meanwhile))
-            .collect(),
+        cycles: cycles.map(|((meanwhile, _), counted)| counted.finish(meanwhile)).collect(),
     })
 }
 
@@ -252,32 +242,17 @@ impl fmt::Display for Report {
                 page.mb_per_cpu_second
             )?;
         }
-        let (socket, json) = (
-            self.bare_socket_mb_per_second,
-            self.serde_json_mb_per_second,
-        );
-        writeln!(
-            f,
-            "baselines: raw socket {socket:.0} MB/s, serde_json {json:.0} MB/s"
-        )?;
+        let (socket, json) = (self.bare_socket_mb_per_second, self.serde_json_mb_per_second);
+        writeln!(f, "baselines: raw socket {socket:.0} MB/s, serde_json {json:.0} MB/s")?;
         if let Some(state) = self.pages.first() {
             let share = 100.0 * state.mb_per_second;
             let (of_socket, of_json) = (share / socket, share / json);
-            writeln!(
-                f,
-                "/state is {of_socket:.0} % of the socket, {of_json:.0} % of serde_json"
-            )?;
+            writeln!(f, "/state is {of_socket:.0} % of the socket, {of_json:.0} % of serde_json")?;
         }
         writeln!(f, "offer, accept, running:")?;
         let alone = self.cycles.first().map_or(f64::NAN, |cycles| cycles.p99_ms);
         for cycles in &self.cycles {
-            let Cycles {
-                meanwhile,
-                cycles,
-                p50_ms,
-                p99_ms,
-                pages_per_second,
-            } = cycles;
+            let Cycles { meanwhile, cycles, p50_ms, p99_ms, pages_per_second } = cycles;
             let times = p99_ms / alone;
             writeln!(
                 f,
@@ -286,11 +261,7 @@ impl fmt::Display for Report {
             )?;
         }
         writeln!(f, "CPU time of the master per cycle, by watcher")?;
-        for Watched {
-            by,
-            cpu_us_per_cycle,
-        } in &self.watched
-        {
+        for Watched { by, cpu_us_per_cycle } in &self.watched {
             writeln!(f, "  {by:<26} {cpu_us_per_cycle:>6.0} us")?;
         }
         write!(

@@ -31,11 +31,7 @@ pub(super) fn measure(
     let headers = [("Content-Type", "application/json")];
     let subscribe = request("POST /api/v1", &headers, br#"{"type": "SUBSCRIBE"}"#);
     let console = request("GET /console/events", &[], b"");
-    let all = [
-        ("none", None),
-        ("SUBSCRIBE", Some(subscribe)),
-        ("the console", Some(console)),
-    ];
+    let all = [("none", None), ("SUBSCRIBE", Some(subscribe)), ("the console", Some(console))];
     let watched = all.into_iter().map(|(by, request)| {
         let watcher = request.map(|request| Watcher::start(master.address(), &request));
         let _watcher = watcher.transpose()?;
@@ -43,10 +39,7 @@ pub(super) fn measure(
         let before = master.cpu_seconds()?;
         let cycles = crowd.cycles(time)?.len();
         let spent = master.cpu_seconds()? - before;
-        Ok(Watched {
-            by,
-            cpu_us_per_cycle: 1e6 * spent / cycles as f64,
-        })
+        Ok(Watched { by, cpu_us_per_cycle: 1e6 * spent / cycles as f64 })
     });
     watched.collect()
 }
@@ -66,10 +59,7 @@ impl Watcher {
             let mut bytes = vec![0; 256 << 10];
             while reading.read(&mut bytes).is_ok_and(|read| read > 0) {}
         });
-        Ok(Watcher {
-            stream,
-            thread: Some(thread),
-        })
+        Ok(Watcher { stream, thread: Some(thread) })
     }
 }
 

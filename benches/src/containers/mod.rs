@@ -95,10 +95,7 @@ pub fn measure(tepui: &Path, size: &Args) -> anyhow::Result<Report> {
                 bridged.record(micros(running))?;
             }
         }
-        rates.push(storm::tasks_per_second(
-            cluster.master(),
-            10 * size.containers,
-        )?);
+        rates.push(storm::tasks_per_second(cluster.master(), 10 * size.containers)?);
         runc_rates.push(two_at_a_time(size.containers)?);
     }
     let ms = |histogram: &Histogram<u64>, q| histogram.value_at_quantile(q) as f64 / 1e3;
@@ -126,9 +123,7 @@ fn two_at_a_time(count: u32) -> anyhow::Result<f64> {
     std::thread::scope(|scope| {
         let other = scope.spawn(half);
         half()?;
-        other
-            .join()
-            .map_err(|_| anyhow::anyhow!("a thread panicked"))?
+        other.join().map_err(|_| anyhow::anyhow!("a thread panicked"))?
     })?;
     Ok(f64::from(count / 2 * 2) / began.elapsed().as_secs_f64())
 }
@@ -139,24 +134,10 @@ fn micros(duration: Duration) -> u64 {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            f,
-            "{:<28} {:>10} {:>10} {:>8}",
-            "", "tepui", "runc", "faster"
-        )?;
+        writeln!(f, "{:<28} {:>10} {:>10} {:>8}", "", "tepui", "runc", "faster")?;
         let lines = [
-            (
-                "launch to running, p50, ms",
-                self.running_p50_ms,
-                self.runc_running_p50_ms,
-                true,
-            ),
-            (
-                "launch to running, p99, ms",
-                self.running_p99_ms,
-                self.runc_running_p99_ms,
-                true,
-            ),
+            ("launch to running, p50, ms", self.running_p50_ms, self.runc_running_p50_ms, true),
+            ("launch to running, p99, ms", self.running_p99_ms, self.runc_running_p99_ms, true),
             (
                 "with a port, p50, ms",
                 self.publishing_p50_ms,
@@ -169,23 +150,14 @@ impl fmt::Display for Report {
                 self.runc_bridge_p99_ms.unwrap_or(f64::NAN),
                 true,
             ),
-            (
-                "containers a second",
-                self.per_second,
-                self.runc_per_second,
-                false,
-            ),
+            ("containers a second", self.per_second, self.runc_per_second, false),
         ];
         for (what, ours, theirs, is_time) in lines {
             if theirs.is_nan() {
                 writeln!(f, "{what:<28} {ours:>10.1} {:>10}", "-")?;
                 continue;
             }
-            let ratio = if is_time {
-                theirs / ours
-            } else {
-                ours / theirs
-            };
+            let ratio = if is_time { theirs / ours } else { ours / theirs };
             writeln!(f, "{what:<28} {ours:>10.1} {theirs:>10.1} {ratio:>7.1}x")?;
         }
         Ok(())

@@ -22,17 +22,11 @@ const PLUGINS: &str = "/usr/lib/cni";
 impl Bundle {
     pub(super) fn new() -> anyhow::Result<Bundle> {
         let directory = tempfile::tempdir()?;
-        fs::write(
-            directory.path().join("config.json"),
-            config(None).to_string(),
-        )?;
+        fs::write(directory.path().join("config.json"), config(None).to_string())?;
         fs::create_dir(directory.path().join("state"))?;
         put_in(PROGRAM, &directory.path().join("root"))?;
         let launched = 0;
-        Ok(Bundle {
-            directory,
-            launched,
-        })
+        Ok(Bundle { directory, launched })
     }
 
     /// Measures the time until `runc run --detach` returns, when the program is running.
@@ -120,9 +114,7 @@ impl Bundle {
 }
 
 fn succeed(command: &mut Command) -> anyhow::Result<()> {
-    let status = command
-        .status()
-        .with_context(|| format!("could not run {command:?}"))?;
+    let status = command.status().with_context(|| format!("could not run {command:?}"))?;
     ensure!(status.success(), "{command:?}: {status}");
     Ok(())
 }
@@ -132,9 +124,7 @@ fn succeed(command: &mut Command) -> anyhow::Result<()> {
 fn put_in(program: &str, root: &Path) -> anyhow::Result<()> {
     let output = Command::new("ldd").arg(program).output();
     let needs = String::from_utf8(output.context("could not run ldd")?.stdout)?;
-    let libraries = needs
-        .split_whitespace()
-        .filter(|word| word.starts_with('/'));
+    let libraries = needs.split_whitespace().filter(|word| word.starts_with('/'));
     for file in libraries.chain([program]) {
         let copy = root.join(file.trim_start_matches('/'));
         fs::create_dir_all(copy.parent().unwrap_or(root))?;
@@ -146,11 +136,8 @@ fn put_in(program: &str, root: &Path) -> anyhow::Result<()> {
 /// Returns a runc configuration with the same isolation as `tepui agent --containerizer=linux`, in an existing network
 /// namespace or in that of the machine.
 fn config(network: Option<&str>) -> Value {
-    let mut namespaces = vec![
-        json!({"type": "pid"}),
-        json!({"type": "ipc"}),
-        json!({"type": "mount"}),
-    ];
+    let mut namespaces =
+        vec![json!({"type": "pid"}), json!({"type": "ipc"}), json!({"type": "mount"})];
     namespaces.extend(network.map(|path| json!({"type": "network", "path": path})));
     let mount = |at: &str, kind: &str, options: &[&str]| json!({"destination": at, "type": kind, "source": kind, "options": options});
     let quiet = ["nosuid", "noexec", "nodev"];

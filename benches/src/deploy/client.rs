@@ -105,12 +105,7 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn new(address: SocketAddr, keys: u32) -> Result<Client> {
-        Ok(Client {
-            runtime: runtime()?,
-            address,
-            keys,
-            deposited: 0,
-        })
+        Ok(Client { runtime: runtime()?, address, keys, deposited: 0 })
     }
 
     /// Sends requests for some time. The rate includes the time until the receivers of transfers have them.
@@ -140,10 +135,7 @@ impl Client {
             );
         }
         let per_second = latency.count() as f64 / elapsed.as_secs_f64();
-        Ok(Measured {
-            per_second,
-            latency,
-        })
+        Ok(Measured { per_second, latency })
     }
 
     async fn load(&self, workload: Workload, connections: u32, until: Instant) -> Result<Latency> {

@@ -22,13 +22,7 @@ pub(super) fn enter(is_inside: bool) -> Result<()> {
         unshare.arg("--map-root-user");
     }
     unshare
-        .args([
-            "--net",
-            "sh",
-            "-c",
-            r#"ip link set lo up && exec "$@""#,
-            "sh",
-        ])
+        .args(["--net", "sh", "-c", r#"ip link set lo up && exec "$@""#, "sh"])
         .arg(env::current_exe()?)
         .args(env::args_os().skip(1))
         .arg("--isolated");

@@ -79,10 +79,8 @@ impl Rates {
         client.measure(Workload::Transfer, WARM_UP, time / 2)?;
         for workload in [Workload::Counter, Workload::Transfer] {
             for &connections in &args.connections {
-                let Measured {
-                    per_second,
-                    latency,
-                } = client.measure(workload, connections, time)?;
+                let Measured { per_second, latency } =
+                    client.measure(workload, connections, time)?;
                 let (rates, all) = self.0.entry((workload, connections)).or_default();
                 rates.push(per_second);
                 all.merge(&latency);

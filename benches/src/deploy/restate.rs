@@ -59,11 +59,8 @@ fn local(port: u16) -> SocketAddr {
 impl Restate {
     /// Starts a cluster whose log confirms a record when a majority of the nodes has flushed it.
     pub(super) fn start(directory: &Path, nodes: u16) -> Result<Restate> {
-        let mut restate = Restate {
-            address: local(INGRESS),
-            programs: Vec::new(),
-            files: tempfile::tempdir()?,
-        };
+        let mut restate =
+            Restate { address: local(INGRESS), programs: Vec::new(), files: tempfile::tempdir()? };
         let mut service = Command::new("node");
         service
             .arg(directory.join("bank.js"))
@@ -90,10 +87,7 @@ impl Restate {
                 ("RESTATE_DEFAULT_REPLICATION", (nodes / 2 + 1).to_string()),
                 ("RESTATE_ADMIN__BIND_ADDRESS", address(ADMIN)),
                 ("RESTATE_INGRESS__BIND_ADDRESS", address(INGRESS)),
-                (
-                    "RESTATE_METADATA_CLIENT__ADDRESSES",
-                    format!(r#"["http://{}"]"#, local(FABRIC)),
-                ),
+                ("RESTATE_METADATA_CLIENT__ADDRESSES", format!(r#"["http://{}"]"#, local(FABRIC))),
             ]);
             restate.spawn(node)?;
         }

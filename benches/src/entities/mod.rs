@@ -31,12 +31,7 @@ const CHECK: Duration = Duration::from_millis(5);
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
     /// Workloads to run
-    #[arg(
-        long,
-        value_enum,
-        value_delimiter = ',',
-        default_value = "counter,transfer"
-    )]
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "counter,transfer")]
     pub workloads: Vec<Workload>,
     /// Numbers of concurrent requests
     #[arg(long, value_delimiter = ',', default_value = "1,512", value_parser = clap::value_parser!(u32).range(1..=65_536))]
@@ -120,25 +115,15 @@ pub fn run(args: &Args) -> Result<()> {
     let place = tempfile::tempdir_in(&parent);
     let place =
         place.with_context(|| format!("could not create a directory in {}", parent.display()))?;
-    let (per_second, latency) = floor::measure(
-        place.path(),
-        PLAIN_WRITE,
-        Duration::from_secs(args.seconds) / 5,
-    )?;
+    let (per_second, latency) =
+        floor::measure(place.path(), PLAIN_WRITE, Duration::from_secs(args.seconds) / 5)?;
     say(
         args,
-        &format!(
-            "plain write and flush: {per_second:.0} per second; {}",
-            quantiles_text(&latency)
-        ),
+        &format!("plain write and flush: {per_second:.0} per second; {}", quantiles_text(&latency)),
     )?;
     let mut measured = Vec::new();
     for (number, workload) in args.workloads.iter().enumerate() {
-        measured.extend(measure(
-            args,
-            *workload,
-            &place.path().join(number.to_string()),
-        )?);
+        measured.extend(measure(args, *workload, &place.path().join(number.to_string()))?);
     }
     if args.json {
         let bare = rated(per_second, &latency);
@@ -188,10 +173,7 @@ fn measure(args: &Args, workload: Workload, place: &Path) -> Result<Vec<Json>> {
                 }
             };
             let found = sum(&accounts, args.keys).await?;
-            ensure!(
-                found == expected,
-                "the totals add up to {found} instead of {expected}"
-            );
+            ensure!(found == expected, "the totals add up to {found} instead of {expected}");
             say(args, &line)?;
             measured.push(figures);
         }
@@ -220,10 +202,7 @@ async fn load(
                 }
                 let to = (workload == Workload::Transfer)
                     .then(|| ((number + keys / 2) % keys).to_string());
-                let change = Change {
-                    to,
-                    sent_ns: now_ns(),
-                };
+                let change = Change { to, sent_ns: now_ns() };
                 match once {
                     true => accounts.ask_once(&key, RequestId::new(), change).await?,
                     false => accounts.ask(&key, change).await?,

@@ -39,9 +39,7 @@ pub(super) fn with_cluster<A: Entity, T>(
                 libproc::run_alone(async {
                     let began = async {
                         let node = bind(Some(seed)).await?;
-                        serve::<A>(&node, instance, place)
-                            .await
-                            .map(|store| (node, store))
+                        serve::<A>(&node, instance, place).await.map(|store| (node, store))
                     };
                     // The client may have failed, and no longer waits.
                     match timeout(PATIENCE, began)
@@ -59,14 +57,9 @@ pub(super) fn with_cluster<A: Entity, T>(
         let measured = async {
             let node = bind(None).await?;
             for instances in [1..=REPLICAS, REPLICAS + 1..=REPLICAS + hosts] {
-                instances
-                    .clone()
-                    .for_each(|instance| start(instance, node.address()));
+                instances.clone().for_each(|instance| start(instance, node.address()));
                 for _ in instances {
-                    started
-                        .recv()
-                        .await
-                        .ok_or_else(|| anyhow!("a node has ended"))??;
+                    started.recv().await.ok_or_else(|| anyhow!("a node has ended"))??;
                 }
                 Store::of_members(&node).create().await?;
             }

@@ -109,9 +109,7 @@ async fn ask(to: SocketAddr, open: &mut Option<TcpStream>) -> std::io::Result<()
             open.insert(stream)
         }
     };
-    stream
-        .write_all(b"GET / HTTP/1.1\r\nHost: bench\r\n\r\n")
-        .await?;
+    stream.write_all(b"GET / HTTP/1.1\r\nHost: bench\r\n\r\n").await?;
     let mut answer = [0; HELLO.len()];
     stream.read_exact(&mut answer).await?;
     Ok(())
@@ -136,17 +134,8 @@ pub(super) fn stream(from: SocketAddr, bytes: u64) -> anyhow::Result<f64> {
 
 impl fmt::Display for Seen {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Seen {
-            failed,
-            per_second,
-            p50_ms,
-            p99_ms,
-            ..
-        } = self;
-        write!(
-            f,
-            "{per_second:.0} requests/s (p50 {p50_ms:.2} ms, p99 {p99_ms:.2} ms"
-        )?;
+        let Seen { failed, per_second, p50_ms, p99_ms, .. } = self;
+        write!(f, "{per_second:.0} requests/s (p50 {p50_ms:.2} ms, p99 {p99_ms:.2} ms")?;
         match failed {
             0 => f.write_str(")"),
             failed => write!(f, ", {failed} failed)"),

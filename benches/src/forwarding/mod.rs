@@ -65,10 +65,7 @@ struct Cost {
 pub fn run(tepui: &Path, args: &Args) -> anyhow::Result<()> {
     let time = Duration::from_secs(args.seconds.max(1));
     let upgrades = [true, false].map(|keep_alive| {
-        let load = Load {
-            connections: args.connections,
-            keep_alive,
-        };
+        let load = Load { connections: args.connections, keep_alive };
         upgrade::measure(tepui, load)
     });
     let report = Report {
@@ -94,10 +91,7 @@ fn costs(tepui: &Path, args: &Args, time: Duration) -> anyhow::Result<Vec<Cost>>
     let proxies = Proxies::start(tepui).context("could not start the forwarders")?;
     let mut costs = Vec::new();
     for (way, address) in proxies.ways() {
-        let load = |keep_alive| Load {
-            connections: args.connections,
-            keep_alive,
-        };
+        let load = |keep_alive| Load { connections: args.connections, keep_alive };
         costs.push(Cost {
             way,
             requests: load(true).run_for(address, time)?,
@@ -110,12 +104,7 @@ fn costs(tepui: &Path, args: &Args, time: Duration) -> anyhow::Result<Vec<Cost>>
 
 impl fmt::Display for Cost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Cost {
-            way,
-            requests,
-            connections,
-            stream_mb_s,
-        } = self;
+        let Cost { way, requests, connections, stream_mb_s } = self;
         write!(
             f,
             "{way:<16}{requests}; each on a new connection: {connections}; one large stream: {stream_mb_s:.0} MB/s"

@@ -133,19 +133,13 @@ impl Machine {
 
 /// Publishes a service on the first machine, whose instance runs on the last one. Returns its address.
 async fn publish(machines: &[Machine], server: SocketAddr) -> anyhow::Result<SocketAddr> {
-    let (near, far) = machines
-        .first()
-        .zip(machines.last())
-        .context("no machine")?;
+    let (near, far) = machines.first().zip(machines.last()).context("no machine")?;
     let address = free_address()?;
     near.forwarder.send(Order::SetPorts(vec![Published {
         port: address.port(),
         protocol: Protocol::Tcp,
         ips: vec![address.ip()],
-        to: Destination::Service {
-            number: 1,
-            port: TARGET,
-        },
+        to: Destination::Service { number: 1, port: TARGET },
         within: None,
     }]));
     near.forwarder.send(Order::SetBackends(vec![Backend {
@@ -153,12 +147,7 @@ async fn publish(machines: &[Machine], server: SocketAddr) -> anyhow::Result<Soc
         instance: "web".into(),
         forwarder: far.address,
     }]));
-    let program = Program {
-        addresses: vec![server],
-        network: None,
-        clients: None,
-        proxy: false,
-    };
+    let program = Program { addresses: vec![server], network: None, clients: None, proxy: false };
     far.forwarder.send(Order::SetInstances(vec![Instance {
         id: "web".into(),
         ready: true,
@@ -167,10 +156,7 @@ async fn publish(machines: &[Machine], server: SocketAddr) -> anyhow::Result<Soc
     }]));
     let until = Instant::now() + START;
     while tokio::net::TcpStream::connect(address).await.is_err() {
-        ensure!(
-            Instant::now() < until,
-            "a forwarder does not listen on {address}"
-        );
+        ensure!(Instant::now() < until, "a forwarder does not listen on {address}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     Ok(address)
@@ -179,10 +165,7 @@ async fn publish(machines: &[Machine], server: SocketAddr) -> anyhow::Result<Soc
 /// Creates a certificate for all machines. Returns the variables that name its files.
 fn certificate(directory: &Path) -> anyhow::Result<Vec<(&'static str, PathBuf)>> {
     let authority = Authority::new("bench")?;
-    let names = Names {
-        addresses: vec![Ipv4Addr::LOCALHOST.into()],
-        ..Names::default()
-    };
+    let names = Names { addresses: vec![Ipv4Addr::LOCALHOST.into()], ..Names::default() };
     let issued = authority.issue(&names, from_now(VALID))?;
     let files = [
         ("TEPUI_TLS_CERT", issued.certificate_pem),
@@ -191,11 +174,7 @@ fn certificate(directory: &Path) -> anyhow::Result<Vec<(&'static str, PathBuf)>>
     ];
     let written = files.into_iter().map(|(variable, text)| {
         let path = directory.join(variable);
-        let mut file = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&path)?;
+        let mut file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
         file.write_all(text.as_bytes())?;
         Ok((variable, path))
     });
@@ -220,21 +199,11 @@ fn free_address() -> std::io::Result<SocketAddr> {
 
 /// Starts a program, and waits until it listens.
 fn start(program: &mut Command, address: SocketAddr) -> anyhow::Result<Running> {
-    program
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
-    let running = Running(
-        program
-            .spawn()
-            .with_context(|| format!("could not start {program:?}"))?,
-    );
+    program.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    let running = Running(program.spawn().with_context(|| format!("could not start {program:?}"))?);
     let until = Instant::now() + START;
     while TcpStream::connect(address).is_err() {
-        ensure!(
-            Instant::now() < until,
-            "{program:?} does not listen on {address}"
-        );
+        ensure!(Instant::now() < until, "{program:?} does not listen on {address}");
         std::thread::sleep(Duration::from_millis(10));
     }
     Ok(running)

@@ -32,33 +32,18 @@ pub(super) fn measure(tepui: &Path, load: Load) -> anyhow::Result<Upgrade> {
     let scheduler = Program::start(tepui, &["start", "--port=0", "--master", cluster.master()])?;
     let line = scheduler.line(|line| line.starts_with("services@"))?;
     let services = line.trim_start_matches("services@").to_owned();
-    let port = std::net::TcpListener::bind("127.0.0.1:0")?
-        .local_addr()?
-        .port();
+    let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
     let this = std::env::current_exe()?;
     let command = format!("exec '{}' web-server --port=$PORT0", this.display());
     let run = |words: &[&str]| {
         let mut program = Command::new(tepui);
-        program
-            .arg("services")
-            .args(&words[..1])
-            .args(["--services", &services])
-            .args(&words[1..]);
+        program.arg("services").args(&words[..1]).args(["--services", &services]).args(&words[1..]);
         let done = program.stdout(Stdio::null()).status()?;
         ensure!(done.success(), "tepui services {} failed", words.join(" "));
         Ok(())
     };
     let (published, instances) = (format!("-p={port}:80"), format!("--instances={INSTANCES}"));
-    run(&[
-        "run",
-        "--wait",
-        "--cpus=0.1",
-        "--mem=16",
-        &published,
-        &instances,
-        "web",
-        &command,
-    ])?;
+    run(&["run", "--wait", "--cpus=0.1", "--mem=16", &published, &instances, "web", &command])?;
     let stop = Arc::new(AtomicBool::new(false));
     let loading = thread::spawn({
         let stop = stop.clone();
@@ -68,11 +53,7 @@ pub(super) fn measure(tepui: &Path, load: Load) -> anyhow::Result<Upgrade> {
     stop.store(true, Relaxed);
     let seen = loading.join().ok().context("the load failed")??;
     restarted?;
-    Ok(Upgrade {
-        keep_alive: load.keep_alive,
-        restarts: RESTARTS * INSTANCES as usize,
-        load: seen,
-    })
+    Ok(Upgrade { keep_alive: load.keep_alive, restarts: RESTARTS * INSTANCES as usize, load: seen })
 }
 
 impl fmt::Display for Upgrade {
@@ -81,9 +62,7 @@ impl fmt::Display for Upgrade {
             true => "on open connections",
             false => "each on a new connection",
         };
-        let Seen {
-            requests, failed, ..
-        } = self.load;
+        let Seen { requests, failed, .. } = self.load;
         let restarts = self.restarts;
         write!(
             f,

@@ -49,10 +49,7 @@ pub fn run(tepui: &Path, args: &Args) -> anyhow::Result<()> {
         true => None,
         false => Some(rate::measure(tepui, args)?),
     };
-    let report = Report {
-        rate,
-        queue: queue::measure(args.longest)?,
-    };
+    let report = Report { rate, queue: queue::measure(args.longest)? };
     match args.json {
         true => output::line(serde_json::to_string_pretty(&report)?)?,
         false => output::line(report)?,

@@ -44,14 +44,8 @@ fn at(waiting: u64) -> anyhow::Result<Costs> {
         calls.take();
     }
     let bytes_each = resident()?.saturating_sub(before) / waiting;
-    let mut costs = Costs {
-        waiting,
-        submit_us: 0.0,
-        list_us: 0.0,
-        launch_us: 0.0,
-        end_us: 0.0,
-        bytes_each,
-    };
+    let mut costs =
+        Costs { waiting, submit_us: 0.0, list_us: 0.0, launch_us: 0.0, end_us: 0.0, bytes_each };
     let (mut submits, mut lists, mut launches, mut ends) = (vec![], vec![], vec![], vec![]);
     for part in 0..PARTS {
         let count = SAMPLE / PARTS;

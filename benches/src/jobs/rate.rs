@@ -42,10 +42,7 @@ pub(super) fn measure(tepui: &Path, args: &Args) -> anyhow::Result<Rate> {
     let (mut shares, mut shares_two) = (Vec::new(), Vec::new());
     for round in 0..args.rounds.max(1) {
         eprintln!("round {} of {}", round + 1, args.rounds.max(1));
-        let (one, both) = (
-            bare::one_after_the_other(2_000)?,
-            bare::two_at_a_time(2_000)?,
-        );
+        let (one, both) = (bare::one_after_the_other(2_000)?, bare::two_at_a_time(2_000)?);
         let rate = queue.jobs_per_second(tepui, args)?;
         shares.push(rate / one);
         shares_two.push(rate / both);
@@ -88,10 +85,7 @@ impl Queue {
         let words = std::iter::once("wait").chain(last.iter().map(String::as_str));
         self.ask(tepui, &words.collect::<Vec<_>>())?;
         let elapsed = began.elapsed();
-        let open = self.ask(
-            tepui,
-            &["list", "--state=queued", "--state=started", "--json"],
-        )?;
+        let open = self.ask(tepui, &["list", "--state=queued", "--state=started", "--json"])?;
         let open: Vec<serde_json::Value> = serde_json::from_slice(&open)?;
         ensure!(open.is_empty(), "{} jobs have not ended", open.len());
         std::fs::remove_file(&file)?;
@@ -100,10 +94,7 @@ impl Queue {
 
     fn ask(&self, tepui: &Path, words: &[&str]) -> anyhow::Result<Vec<u8>> {
         let mut command = Command::new(tepui);
-        command
-            .arg("jobs")
-            .args(words)
-            .args(["--jobs", &self.0.address]);
+        command.arg("jobs").args(words).args(["--jobs", &self.0.address]);
         let done = command.stdin(Stdio::null()).output()?;
         let errors = String::from_utf8_lossy(&done.stderr);
         ensure!(done.status.success(), "tepui jobs {words:?}: {errors}");
@@ -120,14 +111,8 @@ impl fmt::Display for Rate {
             share_of_bare,
             share_of_bare_two,
         } = self;
-        writeln!(
-            f,
-            "fork, exec and wait of true      {bare_per_second:>8.0}/s"
-        )?;
-        writeln!(
-            f,
-            "the same with two threads        {bare_two_per_second:>8.0}/s"
-        )?;
+        writeln!(f, "fork, exec and wait of true      {bare_per_second:>8.0}/s")?;
+        writeln!(f, "the same with two threads        {bare_two_per_second:>8.0}/s")?;
         let (one, two) = (100.0 * share_of_bare, 100.0 * share_of_bare_two);
         writeln!(
             f,

@@ -81,10 +81,7 @@ pub(super) fn measure(args: &Args, place: &Path) -> Result<Json> {
                 quantiles_text(&shared.latency())
             ),
         )?;
-        let single = args
-            .outstanding
-            .iter()
-            .position(|outstanding| *outstanding == 1);
+        let single = args.outstanding.iter().position(|outstanding| *outstanding == 1);
         let single = single.map(|at| log[at].per_second);
         let mut measured = Vec::new();
         for (outstanding, done) in args.outstanding.iter().zip(&log) {
@@ -98,9 +95,7 @@ pub(super) fn measure(args: &Args, place: &Path) -> Result<Json> {
                     done.per_second,
                     of_bare * 100.0,
                     done.per_second * size as f64 / 1e6,
-                    times_single
-                        .map(|times| format!(", {times:.1}x one"))
-                        .unwrap_or_default(),
+                    times_single.map(|times| format!(", {times:.1}x one")).unwrap_or_default(),
                     quantiles_text(&done.latency())
                 ),
             )?;

@@ -19,16 +19,11 @@ pub(super) fn measure(args: &Args, place: &Path) -> Result<Json> {
     let mut replicas = Replicas::start(&directory, 3)?;
     let leader = replicas.leader()?;
     let nodes = replicas.nodes();
-    let late = *nodes
-        .iter()
-        .find(|node| **node != leader)
-        .unwrap_or(&leader);
+    let late = *nodes.iter().find(|node| **node != leader).unwrap_or(&leader);
     replicas.kill(late)?;
     std::fs::remove_dir_all(replicas.directory(late))?;
     let count = (args.mib << 20) / ENTRY as u64;
-    replicas.on(leader, async move |_, log| {
-        restart::fill(log, ENTRY, count).await
-    })??;
+    replicas.on(leader, async move |_, log| restart::fill(log, ENTRY, count).await)??;
     let end = replicas.status(leader)?.commit;
     let began = Instant::now();
     replicas.revive(late)?;
@@ -43,12 +38,6 @@ pub(super) fn measure(args: &Args, place: &Path) -> Result<Json> {
     replicas.end()?;
     std::fs::remove_dir_all(&directory)?;
     let rate = count as f64 * ENTRY as f64 / 1e6 / took;
-    say(
-        args,
-        &format!(
-            "an empty replica copied {} MiB in {took:.2} s: {rate:.0} MB/s",
-            args.mib
-        ),
-    )?;
+    say(args, &format!("an empty replica copied {} MiB in {took:.2} s: {rate:.0} MB/s", args.mib))?;
     Ok(json!({"mib": args.mib, "entry_bytes": ENTRY, "seconds": took, "mb_per_second": rate}))
 }

@@ -23,10 +23,7 @@ pub(super) fn measure(args: &Args, place: &Path) -> Result<Json> {
     for _ in 0..args.rounds {
         let leader = replicas.leader()?;
         let nodes = replicas.nodes();
-        let other = *nodes
-            .iter()
-            .find(|node| **node != leader)
-            .unwrap_or(&leader);
+        let other = *nodes.iter().find(|node| **node != leader).unwrap_or(&leader);
         replicas.on(leader, async |_, log| append(log).await)?;
         let since = Instant::now();
         replicas.kill(leader)?;
@@ -35,10 +32,7 @@ pub(super) fn measure(args: &Args, place: &Path) -> Result<Json> {
         replicas.revive(leader)?;
         let until = Instant::now() + PATIENCE;
         while replicas.status(leader)?.commit < end {
-            ensure!(
-                Instant::now() < until,
-                "the killed replica did not catch up"
-            );
+            ensure!(Instant::now() < until, "the killed replica did not catch up");
             std::thread::sleep(AGAIN);
         }
     }

@@ -30,9 +30,7 @@ pub(super) fn measure_together(
     let files = files.collect::<Result<Vec<File>>>()?;
     let (mut per_second, mut latency) = (0.0, Latency::new());
     std::thread::scope(|scope| {
-        let threads = files
-            .iter()
-            .map(|file| scope.spawn(move || write(file, size, time)));
+        let threads = files.iter().map(|file| scope.spawn(move || write(file, size, time)));
         for thread in threads.collect::<Vec<_>>() {
             let (rate, own) = thread.join().map_err(|_| anyhow!("a writer panicked"))??;
             per_second += rate / writers as f64;

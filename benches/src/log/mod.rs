@@ -86,11 +86,7 @@ pub enum Part {
 /// Fails if files cannot be created, or if the log does not behave as expected.
 pub fn run(args: &Args) -> Result<()> {
     let name = format!("tepui-log-bench-{}", std::process::id());
-    let place = args
-        .dir
-        .clone()
-        .unwrap_or_else(std::env::temp_dir)
-        .join(name);
+    let place = args.dir.clone().unwrap_or_else(std::env::temp_dir).join(name);
     fs::create_dir_all(&place).with_context(|| format!("could not create {}", place.display()))?;
     let outcome = measure(args, &place);
     let removed = fs::remove_dir_all(&place);

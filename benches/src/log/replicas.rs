@@ -42,11 +42,8 @@ impl Replicas {
             held.push(listener);
         }
         drop(held);
-        let mut replicas = Replicas {
-            place: place.to_owned(),
-            addresses,
-            running: BTreeMap::new(),
-        };
+        let mut replicas =
+            Replicas { place: place.to_owned(), addresses, running: BTreeMap::new() };
         for node in 1..=count {
             replicas.revive(NodeId(node))?;
         }
@@ -80,10 +77,7 @@ impl Replicas {
 
     /// Stops a replica without notice: its sockets are closed.
     pub(super) fn kill(&mut self, node: NodeId) -> Result<()> {
-        let running = self
-            .running
-            .remove(&node)
-            .context("the replica is not running")?;
+        let running = self.running.remove(&node).context("the replica is not running")?;
         drop(running.jobs);
         let ended = running.thread.join();
         ended.map_err(|_| anyhow!("replica {node} panicked"))?
@@ -103,15 +97,10 @@ impl Replicas {
                 let _ = answer.send(job(node, log).await);
             })
         });
-        let running = self
-            .running
-            .get(&node)
-            .context("the replica is not running")?;
+        let running = self.running.get(&node).context("the replica is not running")?;
         let sent = running.jobs.send(job);
         sent.map_err(|_| anyhow!("replica {node} has ended"))?;
-        answered
-            .recv()
-            .with_context(|| format!("replica {node} has ended"))
+        answered.recv().with_context(|| format!("replica {node} has ended"))
     }
 
     pub(super) fn status(&self, node: NodeId) -> Result<ReplicaStatus> {
@@ -155,10 +144,7 @@ fn serve(
 ) -> Result<()> {
     libproc::run_alone(async {
         Ok(async {
-            let node = Node::builder()
-                .workers(1)
-                .bind(&address.to_string())
-                .await?;
+            let node = Node::builder().workers(1).bind(&address.to_string()).await?;
             let log = Log::open(&node, options).await?;
             // The caller waits for this.
             let _ = ready.send(());

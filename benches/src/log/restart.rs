@@ -51,10 +51,8 @@ pub(super) fn measure(args: &Args, place: &Path) -> Result<Json> {
             filled.as_secs_f64()
         ),
     )?;
-    Ok(
-        json!({"records": chosen.0, "bytes": ENTRY, "running_s": opened, "leading_s": led,
-              "filled_s": filled.as_secs_f64()}),
-    )
+    Ok(json!({"records": chosen.0, "bytes": ENTRY, "running_s": opened, "leading_s": led,
+              "filled_s": filled.as_secs_f64()}))
 }
 
 /// Appends `count` entries, many at the same time.

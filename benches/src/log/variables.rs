@@ -105,17 +105,9 @@ async fn set(
     value: Bytes,
 ) -> Result<Version> {
     let (name, version) = (name.to_owned(), Version::fresh());
-    let entry = Entry {
-        name,
-        version,
-        value,
-    };
-    let stored = storage
-        .commit(vec![Change::Set { entry, expected }])
-        .await?;
-    stored
-        .then_some(version)
-        .context("the variable was changed concurrently")
+    let entry = Entry { name, version, value };
+    let stored = storage.commit(vec![Change::Set { entry, expected }]).await?;
+    stored.then_some(version).context("the variable was changed concurrently")
 }
 
 /// Results for a large set of variables.
@@ -150,11 +142,7 @@ async fn large(node: Node, log: Log, mib: u64) -> Result<Large> {
     }
     let per_second = CHANGES as f64 / began.elapsed().as_secs_f64();
     let growth = storage.growth().saturating_sub(grown) as f64 / CHANGES as f64;
-    Ok(Large {
-        filled,
-        per_second,
-        growth,
-    })
+    Ok(Large { filled, per_second, growth })
 }
 
 /// Returns the seconds until a new store has loaded all variables.

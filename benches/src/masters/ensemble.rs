@@ -45,13 +45,10 @@ impl Ensemble {
     /// Starts `count` masters, and waits until one accepts a write.
     pub(super) fn start(tepui: &Path, count: usize, place: &Path) -> anyhow::Result<Ensemble> {
         // Keep all listeners open until every master has a port, so that none is assigned twice.
-        let held: Vec<TcpListener> = (0..count)
-            .map(|_| TcpListener::bind("127.0.0.1:0"))
-            .collect::<std::io::Result<_>>()?;
-        let addresses: Vec<SocketAddr> = held
-            .iter()
-            .map(TcpListener::local_addr)
-            .collect::<std::io::Result<_>>()?;
+        let held: Vec<TcpListener> =
+            (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<std::io::Result<_>>()?;
+        let addresses: Vec<SocketAddr> =
+            held.iter().map(TcpListener::local_addr).collect::<std::io::Result<_>>()?;
         drop(held);
         let upid = Upid::new(api::MASTER, addresses[0])?;
         let mut ensemble = Ensemble {
@@ -127,18 +124,11 @@ impl Ensemble {
             .stderr(log)
             .spawn()
             .context("could not start tepui master")?;
-        let output = child
-            .stdout
-            .take()
-            .context("its standard output is a pipe")?;
+        let output = child.stdout.take().context("its standard output is a pipe")?;
         self.running[index] = Some(child);
         let mut line = String::new();
         BufReader::new(output).read_line(&mut line)?;
-        ensure!(
-            line.starts_with("master@"),
-            "unexpected output of a master: '{}'",
-            line.trim()
-        );
+        ensure!(line.starts_with("master@"), "unexpected output of a master: '{}'", line.trim());
         Ok(())
     }
 
@@ -168,10 +158,7 @@ impl Ensemble {
         let until = Instant::now() + PATIENCE;
         let end = commit(self.addresses[self.leader])?.unwrap_or_default();
         while commit(self.addresses[index])?.is_none_or(|commit| commit < end) {
-            ensure!(
-                Instant::now() < until,
-                "the stopped master did not catch up"
-            );
+            ensure!(Instant::now() < until, "the stopped master did not catch up");
             sleep(AGAIN * 10);
         }
         Ok(())

@@ -108,11 +108,7 @@ struct Returned {
 pub fn run(tepui: &Path, args: &Args) -> anyhow::Result<()> {
     ensure!(args.masters > 2, "a failover needs at least three masters");
     let name = format!("tepui-failover-bench-{}", std::process::id());
-    let place = args
-        .dir
-        .clone()
-        .unwrap_or_else(std::env::temp_dir)
-        .join(name);
+    let place = args.dir.clone().unwrap_or_else(std::env::temp_dir).join(name);
     std::fs::create_dir_all(&place)
         .with_context(|| format!("could not create {}", place.display()))?;
     let report = measure(tepui, args, &place);
@@ -148,10 +144,7 @@ fn measure(tepui: &Path, args: &Args, place: &Path) -> anyhow::Result<Report> {
 }
 
 fn come_back(ensemble: &mut Ensemble, agents: usize, args: &Args) -> anyhow::Result<Returned> {
-    let size = Size {
-        machines: args.machines.clamp(1, agents),
-        ..Size::new(agents, args.tasks)
-    };
+    let size = Size { machines: args.machines.clamp(1, agents), ..Size::new(agents, args.tasks) };
     let returns = args.returns.max(1);
     let progress = Progress::new(agents * (1 + returns));
     progress.next("agents register for the first time");
@@ -193,35 +186,19 @@ fn come_back(ensemble: &mut Ensemble, agents: usize, args: &Args) -> anyhow::Res
 
 impl fmt::Display for Writes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Writes {
-            rounds,
-            p50_ms,
-            p99_ms,
-            max_ms,
-        } = self;
-        write!(
-            f,
-            "{rounds} times: p50 {p50_ms:.0} ms, p99 {p99_ms:.0} ms, max {max_ms:.0} ms"
-        )
+        let Writes { rounds, p50_ms, p99_ms, max_ms } = self;
+        write!(f, "{rounds} times: p50 {p50_ms:.0} ms, p99 {p99_ms:.0} ms, max {max_ms:.0} ms")
     }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let masters = self.masters;
-        writeln!(
-            f,
-            "{masters} masters; time until another accepted a write, with"
-        )?;
+        writeln!(f, "{masters} masters; time until another accepted a write, with")?;
         writeln!(f, "the leader killed {} (limit 2000)", self.killed)?;
         write!(f, "the leader stopped with SIGTERM {}", self.told_to_end)?;
         if let Some(returned) = &self.returned {
-            let Returned {
-                agents,
-                tasks,
-                machines,
-                ..
-            } = returned;
+            let Returned { agents, tasks, machines, .. } = returned;
             write!(
                 f,
                 "\n{agents} agents with {tasks} tasks on {machines} machines registered again: median {:.0} ms, \

@@ -37,11 +37,7 @@ pub(super) fn measure(tepui: &Path, rounds: usize) -> anyhow::Result<Recovery> {
         first.push(seen.first_ms);
         all.push(seen.all_ms);
     }
-    Ok(Recovery {
-        lost: median(lost),
-        first_ms: median(first),
-        all_ms: median(all),
-    })
+    Ok(Recovery { lost: median(lost), first_ms: median(first), all_ms: median(all) })
 }
 
 fn once(tepui: &Path) -> anyhow::Result<Recovery> {
@@ -60,11 +56,7 @@ fn once(tepui: &Path) -> anyhow::Result<Recovery> {
         "web",
         "exec sleep 100000",
     ];
-    let done = Command::new(tepui)
-        .arg("services")
-        .args(run)
-        .stdout(Stdio::null())
-        .status()?;
+    let done = Command::new(tepui).arg("services").args(run).stdout(Stdio::null()).status()?;
     ensure!(done.success(), "the app did not start");
     let events = Program::start(tepui, &["events", "--all", "--services", &address])?;
     let agent = cluster.stop_an_agent()?;
@@ -114,17 +106,9 @@ impl Program {
     pub(crate) fn start(tepui: &Path, words: &[&str]) -> anyhow::Result<Program> {
         let mut command = Command::new(tepui);
         command.arg("services").args(words);
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null());
-        let mut child = command
-            .spawn()
-            .with_context(|| format!("could not start {words:?}"))?;
-        let output = child
-            .stdout
-            .take()
-            .context("its standard output is a pipe")?;
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+        let mut child = command.spawn().with_context(|| format!("could not start {words:?}"))?;
+        let output = child.stdout.take().context("its standard output is a pipe")?;
         let lines = BufReader::new(output).into();
         Ok(Program { child, lines })
     }
@@ -152,11 +136,7 @@ impl Drop for Program {
 
 impl fmt::Display for Recovery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Recovery {
-            lost,
-            first_ms,
-            all_ms,
-        } = self;
+        let Recovery { lost, first_ms, all_ms } = self;
         write!(
             f,
             "an agent is lost with {lost:.0} instances: once that is known, the first runs elsewhere \

@@ -38,10 +38,7 @@ pub(super) fn watch(instances: u32, least: f64, over: f64) -> anyhow::Result<See
         let all = Resources::new().cpus(f64::from(instances)).mem_mib(1 << 24);
         stage = stage.agent(&format!("agent-{agent}"), all);
     }
-    let mut stage = stage.script(|_, _| Played {
-        after: LIMIT * 10,
-        end: TaskState::Finished,
-    });
+    let mut stage = stage.script(|_, _| Played { after: LIMIT * 10, end: TaskState::Finished });
     for version in ["1", "2"] {
         let app = json!({
             "id": "/web", "cmd": "serve", "cpus": 1, "mem": 32, "instances": instances,
@@ -58,11 +55,7 @@ pub(super) fn watch(instances: u32, least: f64, over: f64) -> anyhow::Result<See
     let (states, lowest, highest) = (Cell::new(0), Cell::new(usize::MAX), Cell::new(0));
     let began = Instant::now();
     let ended = stage.until(LIMIT, |scheduler| {
-        let ready = scheduler
-            .instances()
-            .values()
-            .filter(|instance| instance.is_ready())
-            .count();
+        let ready = scheduler.instances().values().filter(|instance| instance.is_ready()).count();
         states.set(states.get() + 1);
         lowest.set(lowest.get().min(ready));
         highest.set(highest.get().max(scheduler.instances().len()));
@@ -79,10 +72,7 @@ pub(super) fn watch(instances: u32, least: f64, over: f64) -> anyhow::Result<See
         most_running: highest.get(),
         seconds,
     };
-    let service = stage
-        .framework()
-        .service(&"/web".parse()?)
-        .context("the app exists")?;
+    let service = stage.framework().service(&"/web".parse()?).context("the app exists")?;
     ensure!(service.members.len() == instances as usize, "not all run");
     Ok(seen)
 }
@@ -90,10 +80,8 @@ pub(super) fn watch(instances: u32, least: f64, over: f64) -> anyhow::Result<See
 impl fmt::Display for Seen {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let wanted = f64::from(self.instances);
-        let (least, most) = (
-            wanted * self.minimum_health_capacity,
-            wanted * (1.0 + self.maximum_over_capacity),
-        );
+        let (least, most) =
+            (wanted * self.minimum_health_capacity, wanted * (1.0 + self.maximum_over_capacity));
         write!(
             f,
             "upgrade of {}: in {} states at least {} worked ({least:.0} promised) and at most {} \

@@ -38,10 +38,7 @@ impl Cluster {
         agents: u32,
         resources: &str,
     ) -> anyhow::Result<Cluster> {
-        let soon = [
-            ("MESOS_AGENT_PING_TIMEOUT", "1secs"),
-            ("MESOS_MAX_AGENT_PING_TIMEOUTS", "2"),
-        ];
+        let soon = [("MESOS_AGENT_PING_TIMEOUT", "1secs"), ("MESOS_MAX_AGENT_PING_TIMEOUTS", "2")];
         Cluster::start_as(tepui, agents, resources, &soon)
     }
 
@@ -61,10 +58,7 @@ impl Cluster {
         let agents = format!("--agents={agents}");
         command.args(["up", "--port=0", "--no-schedulers", &agents, &resources]);
         command.envs(variables.iter().copied());
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null());
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut up = command.spawn().context("could not start tepui up")?;
         let output = up.stdout.take().context("its standard output is a pipe")?;
         let mut lines = BufReader::new(output).lines();
@@ -77,10 +71,7 @@ impl Cluster {
                 return Ok(Cluster { up, master });
             }
         }
-        bail!(
-            "tepui up exited before the cluster was ready: {}",
-            up.wait()?
-        )
+        bail!("tepui up exited before the cluster was ready: {}", up.wait()?)
     }
 
     pub(crate) fn master(&self) -> &str {
@@ -139,9 +130,7 @@ impl Drop for Cluster {
 }
 
 fn signal(name: &str, pid: u32) -> anyhow::Result<()> {
-    let done = Command::new("kill")
-        .args([name, &pid.to_string()])
-        .status()?;
+    let done = Command::new("kill").args([name, &pid.to_string()]).status()?;
     match done.success() {
         true => Ok(()),
         false => bail!("could not signal process {pid}"),
@@ -152,10 +141,7 @@ pub(crate) fn children(pid: u32) -> anyhow::Result<Vec<u32>> {
     let mut children = Vec::new();
     for task in fs::read_dir(format!("/proc/{pid}/task"))? {
         let text = fs::read_to_string(task?.path().join("children"))?;
-        children.extend(
-            text.split_whitespace()
-                .filter_map(|pid| pid.parse::<u32>().ok()),
-        );
+        children.extend(text.split_whitespace().filter_map(|pid| pid.parse::<u32>().ok()));
     }
     Ok(children)
 }
@@ -163,8 +149,6 @@ pub(crate) fn children(pid: u32) -> anyhow::Result<Vec<u32>> {
 fn resident(pid: u32) -> anyhow::Result<f64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib = line
-        .and_then(|line| line.split_whitespace().next())
-        .context("a resident size")?;
+    let kib = line.and_then(|line| line.split_whitespace().next()).context("a resident size")?;
     Ok(kib.parse::<f64>()? / 1024.0)
 }

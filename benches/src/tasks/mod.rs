@@ -85,11 +85,7 @@ pub struct Report {
 /// # Errors
 /// Fails if the cluster does not start, or if a task does not succeed.
 pub fn measure(tepui: &Path, size: &Args) -> anyhow::Result<Report> {
-    ensure!(
-        tepui.exists(),
-        "{} does not exist: run cargo build --release",
-        tepui.display()
-    );
+    ensure!(tepui.exists(), "{} does not exist: run cargo build --release", tepui.display());
     let cluster = Cluster::start(tepui)?;
     let (master_idle_mib, agent_idle_mib) = cluster.resident_mib()?;
     let mut run = Histogram::<u64>::new(3)?;
@@ -136,9 +132,7 @@ fn micros(duration: Duration) -> u64 {
 fn run_true(tepui: &Path, master: &str) -> anyhow::Result<Duration> {
     let began = Instant::now();
     let mut command = Command::new(tepui);
-    command
-        .args(["run", "--master", master, "true"])
-        .stdin(Stdio::null());
+    command.args(["run", "--master", master, "true"]).stdin(Stdio::null());
     let status = command.status().context("could not run tepui")?;
     ensure!(status.success(), "tepui run true {status}");
     Ok(began.elapsed())
@@ -150,18 +144,11 @@ impl fmt::Display for Report {
             writeln!(f, "{what:<36} {value:>12}   {beside}")
         };
         let bare = format!("{:.2} ms", self.bare_ms);
-        line(
-            "fork, exec and wait of true",
-            bare,
-            format!("{:.0}/s", self.bare_per_second),
-        )?;
+        line("fork, exec and wait of true", bare, format!("{:.0}/s", self.bare_per_second))?;
         let two = format!("{:.0}/s", self.bare_two_per_second);
         line("the same with two threads", two, String::new())?;
         let run = format!("{:.1} ms", self.run_p50_ms);
-        let limit = format!(
-            "p99 {:.1} ms; limit {:.1} ms",
-            self.run_p99_ms, self.run_limit_ms
-        );
+        let limit = format!("p99 {:.1} ms; limit {:.1} ms", self.run_p99_ms, self.run_limit_ms);
         line("tepui run true, p50", run, format!("{limit}; Mesos 660 ms"))?;
         let running = format!("{:.1} ms", self.accept_to_running_p50_ms);
         let p99 = format!("p99 {:.1} ms", self.accept_to_running_p99_ms);
@@ -169,18 +156,10 @@ impl fmt::Display for Report {
         let rate = format!("{:.0}/s", self.tasks_per_second);
         let shares = (100.0 * self.share_of_bare, 100.0 * self.share_of_bare_two);
         let beside = format!("{:.0} % of one thread, {:.0} % of two", shares.0, shares.1);
-        line(
-            "tasks that run true, one agent",
-            rate,
-            format!("{beside}; Mesos 5 to 12/s"),
-        )?;
+        line("tasks that run true, one agent", rate, format!("{beside}; Mesos 5 to 12/s"))?;
         let master = format!("{:.1} MiB", self.master_idle_mib);
         line("idle master, resident", master, "limit 25 MB".to_owned())?;
         let agent = format!("{:.1} MiB", self.agent_idle_mib);
-        line(
-            "idle agent, resident",
-            agent,
-            "limit 25 MB, its zygote included".to_owned(),
-        )
+        line("idle agent, resident", agent, "limit 25 MB, its zygote included".to_owned())
     }
 }

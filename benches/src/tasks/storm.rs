@@ -49,9 +49,7 @@ impl Framework for Storm {
                     false => task,
                 }
             };
-            let filters = Filters {
-                refuse: Duration::ZERO,
-            };
+            let filters = Filters { refuse: Duration::ZERO };
             let ids = calls.accept_with_filters(&offer, (0..count).map(task), filters);
             self.accepted.extend(ids.into_iter().map(|id| (id, now)));
         }
@@ -106,20 +104,13 @@ fn run(master: &str, count: u32, in_flight_max: u32, publishes: bool) -> anyhow:
     };
     let options = sdk::Options::from_env().master(master);
     // As most schedulers of Apache Mesos: agents store nothing about the tasks.
-    let info = FrameworkInfo {
-        checkpoint: false,
-        ..FrameworkInfo::new("storm")
-    };
+    let info = FrameworkInfo { checkpoint: false, ..FrameworkInfo::new("storm") };
     sdk::run_with(storm, info, options).map_err(|error| anyhow!(error))?;
     let measured = std::mem::take(&mut *measured.lock().map_err(|_| anyhow!("it panicked"))?);
     if let Some(failed) = measured.failed {
         return Err(anyhow!(failed));
     }
-    ensure!(
-        measured.finished == count,
-        "{} of {count} tasks finished",
-        measured.finished
-    );
+    ensure!(measured.finished == count, "{} of {count} tasks finished", measured.finished);
     Ok(measured)
 }
 
@@ -136,8 +127,5 @@ pub(crate) fn publishing(master: &str, count: u32) -> anyhow::Result<Vec<Duratio
 
 /// Returns the number of tasks per second, from the first offer to the end of the last task.
 pub(crate) fn tasks_per_second(master: &str, count: u32) -> anyhow::Result<f64> {
-    Ok(f64::from(count)
-        / run(master, count, IN_FLIGHT.min(count), false)?
-            .elapsed
-            .as_secs_f64())
+    Ok(f64::from(count) / run(master, count, IN_FLIGHT.min(count), false)?.elapsed.as_secs_f64())
 }

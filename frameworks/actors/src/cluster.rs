@@ -135,13 +135,10 @@ impl Cluster {
             is_team,
         };
         let (spawned, places) = oneshot::channel();
-        self.overseer
-            .run(move |overseer, ctx| overseer.spawn(spawn, spawned, ctx));
+        self.overseer.run(move |overseer, ctx| overseer.spawn(spawn, spawned, ctx));
         let Addresses { first, addresses } = places.await.map_err(|_| SpawnError::Ending)??;
         let places = (first..).zip(addresses);
-        Ok(places
-            .map(|(number, at)| pid(A::KIND, number, at))
-            .collect())
+        Ok(places.map(|(number, at)| pid(A::KIND, number, at)).collect())
     }
 
     /// Returns the current address of an actor, given any earlier address. Waits while the actor is
@@ -251,8 +248,7 @@ impl Cluster {
     /// host was lost, or because they failed.
     pub fn losses(&self) -> Losses {
         let (listener, losses) = losses::listener();
-        self.overseer
-            .run(move |overseer, _| overseer.listen(listener));
+        self.overseer.run(move |overseer, _| overseer.listen(listener));
         losses
     }
 
@@ -268,8 +264,7 @@ impl Cluster {
 
     /// Sets the minimum number of hosts, which are kept even if they are idle.
     pub fn keep_hosts(&self, least: u32) {
-        self.overseer
-            .run(move |overseer, ctx| overseer.scale(least, ctx));
+        self.overseer.run(move |overseer, ctx| overseer.scale(least, ctx));
     }
 
     /// Returns the state of the program and its hosts.
@@ -278,8 +273,7 @@ impl Cluster {
     /// Returns [`SpawnError::Ending`] if the program is shutting down.
     pub async fn stats(&self) -> Result<crate::fleet::ProgramView, SpawnError> {
         let (tell, told) = oneshot::channel();
-        self.overseer
-            .run(move |overseer, _| drop(tell.send(overseer.fleet().view())));
+        self.overseer.run(move |overseer, _| drop(tell.send(overseer.fleet().view())));
         told.await.map_err(|_| SpawnError::Ending)
     }
 
@@ -297,10 +291,7 @@ fn encode<T: serde::Serialize>(args: T) -> Result<Args, SpawnError> {
     let bytes = rmp_serde::to_vec_named(&args);
     let bytes = bytes.map_err(|error| SpawnError::BadArgs(error.to_string()))?;
     if bytes.len() > ARGS_MAX {
-        let why = format!(
-            "they have {} bytes, and the limit is {ARGS_MAX}",
-            bytes.len()
-        );
+        let why = format!("they have {} bytes, and the limit is {ARGS_MAX}", bytes.len());
         return Err(SpawnError::BadArgs(why));
     }
     Ok(bytes.into())

@@ -29,13 +29,7 @@ const PUBLISH_LABEL: &str = "tepui.publish";
 /// Entry of the program's key among the secrets of an app.
 const KEY_ENTRY: &str = "tepui.key";
 /// Variables that hosts get from the cluster.
-const RESERVED: [&str; 5] = [
-    Settings::VARIABLE,
-    KEY_VARIABLE,
-    "TEPUI_PEERS",
-    "PORT0",
-    "PORT1",
-];
+const RESERVED: [&str; 5] = [Settings::VARIABLE, KEY_VARIABLE, "TEPUI_PEERS", "PORT0", "PORT1"];
 /// Number of hosts of a new program, and of one that was scaled to 0.
 const DEFAULT_HOSTS: u32 = 3;
 /// Maximum length of a program's name in bytes.
@@ -124,9 +118,7 @@ impl StoreShape {
         size: Option<u64>,
     ) -> Result<StoreShape, Invalid> {
         let replicas = replicas.or(before.map(|it| it.replicas)).unwrap_or(3);
-        let size = size
-            .or(before.map(|it| it.size))
-            .unwrap_or(ReplicaOptions::SIZE);
+        let size = size.or(before.map(|it| it.size)).unwrap_or(ReplicaOptions::SIZE);
         if ![1, 3, 5].contains(&replicas) {
             return Err(Invalid::Replicas(replicas));
         }
@@ -230,21 +222,12 @@ impl Deployment {
         app["instances"] = json!(replicas);
         app["labels"][REPLICAS_LABEL] = json!(replicas.to_string());
         app["labels"][SIZE_LABEL] = json!(size.to_string());
-        raise(
-            &mut app["mem"],
-            (3 * size).div_ceil(MIB).max(REPLICA_MEM_MIN),
-        );
+        raise(&mut app["mem"], (3 * size).div_ceil(MIB).max(REPLICA_MEM_MIN));
         if let Some(persistent) = app.pointer_mut("/container/volumes/0/persistent") {
-            raise(
-                &mut persistent["size"],
-                (5 * size).div_ceil(MIB).max(VOLUME_MIN),
-            );
+            raise(&mut persistent["size"], (5 * size).div_ceil(MIB).max(VOLUME_MIN));
         }
         // Agents without uploads have a version without `tepui actors store`.
-        let own = vec![
-            json!(["hostname", "UNIQUE"]),
-            words(&Constraint::supports_uploads()),
-        ];
+        let own = vec![json!(["hostname", "UNIQUE"]), words(&Constraint::supports_uploads())];
         let is_own = |constraint: &Value| own.contains(constraint);
         app["constraints"] = json!([chosen(&app, constraints, is_own), own.clone()].concat());
         app

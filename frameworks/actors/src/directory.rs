@@ -67,10 +67,7 @@ impl Directory {
         let host = || node.local::<Host>(&Pid::assume(upid(HOST)?));
         let source = program.map(Source::Program);
         let source = source.or_else(|| host().map(Source::Host));
-        Directory {
-            node: node.clone(),
-            source: source.unwrap_or(Source::Missing),
-        }
+        Directory { node: node.clone(), source: source.unwrap_or(Source::Missing) }
     }
 
     /// Returns the current address of an actor: see [`Cluster::find`](crate::Cluster::find).

@@ -72,8 +72,7 @@ impl EntityKinds {
 
     /// Hosts all kinds on the node of `store`.
     pub(crate) fn host(&self, store: &Store) -> std::result::Result<(), StoreError> {
-        self.iter()
-            .try_for_each(|kind| (kind.host)(store, kind.single.as_deref()))
+        self.iter().try_for_each(|kind| (kind.host)(store, kind.single.as_deref()))
     }
 
     fn get(&self, name: &str) -> Option<&EntityKind> {

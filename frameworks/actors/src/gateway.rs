@@ -123,16 +123,9 @@ impl Gateway {
                 if head.method != Method::POST {
                     return Err(Failure::method("POST", "send messages with POST"));
                 }
-                Ok(Route::Message(
-                    send,
-                    key.clone(),
-                    request_id(&head.headers)?,
-                ))
+                Ok(Route::Message(send, key.clone(), request_id(&head.headers)?))
             }
-            _ => Err(Failure::new(
-                StatusCode::NOT_FOUND,
-                format!("unknown path: {USAGE}"),
-            )),
+            _ => Err(Failure::new(StatusCode::NOT_FOUND, format!("unknown path: {USAGE}"))),
         }
     }
 
@@ -189,9 +182,7 @@ impl Gateway {
                 let kinds =
                     kinds.map(|(name, kind)| ((*name).to_owned(), json!(kind.calls.names())));
                 let kinds: serde_json::Map<_, _> = kinds.collect();
-                Ok(json!({"name": self.served.name, "kinds": kinds})
-                    .to_string()
-                    .into_bytes())
+                Ok(json!({"name": self.served.name, "kinds": kinds}).to_string().into_bytes())
             }
             Route::State(calls, key) => {
                 let state = timeout(REPLY, calls.state(key)).await;
@@ -206,29 +197,18 @@ impl Gateway {
 
     /// Succeeds if all workers run. Does not depend on the store, because replacing hosts would not repair that.
     async fn health(&self) -> Outcome {
-        let Served {
-            node, witnesses, ..
-        } = &self.served;
+        let Served { node, witnesses, .. } = &self.served;
         let ask = |witness| node.ask_within(witness, ListKinds {}, WORKER);
-        match join_all(witnesses.iter().map(ask))
-            .await
-            .iter()
-            .all(Result::is_ok)
-        {
+        match join_all(witnesses.iter().map(ask)).await.iter().all(Result::is_ok) {
             true => Ok(b"null".to_vec()),
-            false => Err(Failure::unavailable(
-                "a handler blocks a thread of this host",
-            )),
+            false => Err(Failure::unavailable("a handler blocks a thread of this host")),
         }
     }
 }
 
 fn decode(part: &str) -> Result<String, Failure> {
     let invalid = |_| Failure::invalid("the path is not valid UTF-8: encode keys as UTF-8");
-    Ok(percent_decode_str(part)
-        .decode_utf8()
-        .map_err(invalid)?
-        .into_owned())
+    Ok(percent_decode_str(part).decode_utf8().map_err(invalid)?.into_owned())
 }
 
 /// Returns the id in `Idempotency-Key`, which may be in quotes.
@@ -238,9 +218,7 @@ fn request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Failure> {
         return Ok(None);
     };
     let text = std::str::from_utf8(value.as_bytes()).unwrap_or_default();
-    let unquoted = text
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'));
+    let unquoted = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     match unquoted.unwrap_or(text) {
         name if !name.is_empty() && values.next().is_none() => Ok(Some(RequestId::named(name))),
         _ => Err(Failure::invalid(

@@ -83,11 +83,7 @@ impl Host {
 
     fn join(&mut self, ctx: &mut Context<Self>) {
         ctx.link(&self.overseer.upid().clone());
-        let join = Join {
-            host: self.number,
-            pid: ctx.pid(),
-            build: self.build.clone(),
-        };
+        let join = Join { host: self.number, pid: ctx.pid(), build: self.build.clone() };
         let joined = ctx.ask(&self.overseer, join);
         ctx.defer(joined, |host, joined, _| match joined {
             Ok(true) => tracing::info!(host = host.number, "registered with the program"),
@@ -153,11 +149,7 @@ impl Host {
         self.is_telling = true;
         let started = std::mem::take(&mut self.started);
         let ended = std::mem::take(&mut self.ended);
-        let report = Report {
-            host: self.number,
-            started: started.clone(),
-            ended: ended.clone(),
-        };
+        let report = Report { host: self.number, started: started.clone(), ended: ended.clone() };
         let told = ctx.ask(&self.overseer, report);
         ctx.defer(told, move |host, told, ctx| {
             host.is_telling = false;

@@ -73,11 +73,7 @@ impl Settings {
 
     /// Creates settings with which hosts check the stored entities.
     pub fn new(name: impl Into<String>, protection: Protection) -> Settings {
-        Settings {
-            name: name.into(),
-            protection,
-            force: false,
-        }
+        Settings { name: name.into(), protection, force: false }
     }
 
     /// Returns the value of [`VARIABLE`](Settings::VARIABLE).

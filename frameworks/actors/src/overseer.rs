@@ -217,15 +217,7 @@ impl Handler<Join> for Overseer {
 
 impl Handler<Report> for Overseer {
     type Result = ();
-    fn handle(
-        &mut self,
-        Report {
-            host,
-            started,
-            ended,
-        }: Report,
-        ctx: &mut Context<Self>,
-    ) {
+    fn handle(&mut self, Report { host, started, ended }: Report, ctx: &mut Context<Self>) {
         self.step(ctx, |fleet, now| ((), fleet.started(host, started, now)));
         let why = |reason| match reason {
             ExitReason::Stopped => None,

@@ -313,11 +313,8 @@ impl Program {
     ) -> Result<(Cluster, libproc::Local<Overseer>)> {
         let (node, trust) = self.bind(beside, scheduler.master(), masters).await?;
         self.kinds.offer(&node);
-        let mut source = Source::new(
-            &self.own_words,
-            self.command.as_deref(),
-            self.fetch.as_deref(),
-        );
+        let mut source =
+            Source::new(&self.own_words, self.command.as_deref(), self.fetch.as_deref());
         // A program without kinds of actors only starts the hosts that it asks for.
         let builds = if has_executable && (self.kinds.has_actors() || self.limits.least > 0) {
             Box::pin(source.prepare(&scheduler, &self.info)).await?
@@ -329,32 +326,16 @@ impl Program {
             certainty: 2 * self.silence + Duration::from_secs(1),
             ..self.limits.clone()
         };
-        let launcher = Launcher {
-            source: source.clone(),
-            silence: self.silence,
-            trust,
-        };
+        let launcher = Launcher { source: source.clone(), silence: self.silence, trust };
         let (ready, overseer) = oneshot::channel();
-        let process = Overseer::new(
-            Fleet::new(limits),
-            launcher,
-            builds,
-            scheduler.clone(),
-            ready,
-        );
+        let process = Overseer::new(Fleet::new(limits), launcher, builds, scheduler.clone(), ready);
         node.spawn(OVERSEER, process);
         let overseer = overseer.await?;
         let local = overseer.clone();
-        scheduler
-            .ask(move |scheduler, _| scheduler.serve(local, &source))
-            .await;
+        scheduler.ask(move |scheduler, _| scheduler.serve(local, &source)).await;
         let kinds = self.kinds.clone();
-        let cluster = Cluster {
-            directory: Directory::of(&node),
-            node,
-            overseer: overseer.clone(),
-            kinds,
-        };
+        let cluster =
+            Cluster { directory: Directory::of(&node), node, overseer: overseer.clone(), kinds };
         Ok((cluster, overseer))
     }
 
@@ -424,8 +405,7 @@ impl Program {
     /// completes when its task is killed.
     #[doc(hidden)]
     pub async fn pretend_host(self, task: &TaskInfo, stopped: impl Future) -> Result {
-        self.pretend_signalled_host(task, stopped, pending::<()>())
-            .await
+        self.pretend_signalled_host(task, stopped, pending::<()>()).await
     }
 
     /// Like [`pretend_host`](Program::pretend_host). `signal` completes when the host receives SIGTERM.
@@ -465,10 +445,8 @@ impl Program {
         quit: Quit,
     ) -> Result<Node> {
         let config: HostConfig = serde_json::from_str(config)?;
-        let builder = Node::builder()
-            .workers(1 + config.workers)
-            .reserve_worker()
-            .silence(config.silence);
+        let builder =
+            Node::builder().workers(1 + config.workers).reserve_worker().silence(config.silence);
         let builder = match (config.deployment, key) {
             (None, _) => builder.security(config.pass.security()?),
             (Some(protection), Some(key)) => builder

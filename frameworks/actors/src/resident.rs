@@ -143,14 +143,7 @@ impl Resident {
 
     /// Checks the stored entities, hosts all kinds, and waits for a lease.
     async fn start(&mut self, workers: usize) -> Result {
-        let Served {
-            name,
-            node,
-            store,
-            kinds,
-            witnesses,
-            ..
-        } = &mut self.served;
+        let Served { name, node, store, kinds, witnesses, .. } = &mut self.served;
         let checked = kinds.for_check();
         let waiting = |why: &dyn std::fmt::Display| {
             tracing::warn!("waiting for the store of {name}: {why}");

@@ -46,11 +46,7 @@ enum Origin {
     /// Agents have the executable at the same path as this machine. Contains the reason why it is not sent.
     SamePath(Option<String>),
     /// The executable is an upload.
-    Sent {
-        digest: UploadDigest,
-        name: String,
-        constraints: Vec<Constraint>,
-    },
+    Sent { digest: UploadDigest, name: String, constraints: Vec<Constraint> },
 }
 
 impl Source {
@@ -200,11 +196,7 @@ async fn upload(master: &MasterClient, role: &Role, name: &str) -> Result<Origin
     }
     let mut constraints = executable.constraints();
     constraints.push(Constraint::supports_uploads());
-    Ok(Origin::Sent {
-        digest: content.digest(),
-        name: name.to_owned(),
-        constraints,
-    })
+    Ok(Origin::Sent { digest: content.digest(), name: name.to_owned(), constraints })
 }
 
 /// Returns the agents. `None`: the master does not support the request, like that of Apache Mesos.
@@ -242,13 +234,7 @@ mod tests {
     #[test]
     fn unusual_names_are_replaced_in_the_sandbox() {
         assert_eq!(file_name("/src/target/debug/my_app-2"), "my_app-2");
-        for path in [
-            "/bin/app (deleted)",
-            "/bin/stdout",
-            "/bin/..",
-            "/bin/größe",
-            "",
-        ] {
+        for path in ["/bin/app (deleted)", "/bin/stdout", "/bin/..", "/bin/größe", ""] {
             assert_eq!(file_name(path), HOST, "{path}");
         }
     }

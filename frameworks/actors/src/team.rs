@@ -70,10 +70,7 @@ impl<P: 'static> Team<P> {
 
 impl<P> Clone for Team<P> {
     fn clone(&self) -> Team<P> {
-        Team {
-            directory: self.directory.clone(),
-            pids: self.pids.clone(),
-        }
+        Team { directory: self.directory.clone(), pids: self.pids.clone() }
     }
 }
 

@@ -36,11 +36,7 @@ pub(crate) enum Trust {
 pub(crate) enum HostCredentials {
     None,
     Secret(String),
-    Tls {
-        certificate: String,
-        key: String,
-        authority: String,
-    },
+    Tls { certificate: String, key: String, authority: String },
 }
 
 impl Trust {
@@ -129,11 +125,7 @@ impl HostCredentials {
         match self {
             HostCredentials::None => Ok(Security::none()),
             HostCredentials::Secret(secret) => Ok(Security::secret(Keys::from_bytes(&[secret])?)),
-            HostCredentials::Tls {
-                certificate,
-                key,
-                authority,
-            } => {
+            HostCredentials::Tls { certificate, key, authority } => {
                 let identity = Identity::from_pem(certificate.as_bytes(), key.as_bytes())?;
                 Security::tls(identity, Authorities::from_pem(authority.as_bytes())?)
             }

@@ -85,8 +85,7 @@ impl Handler<Exited> for Worker {
     fn handle(&mut self, Exited { upid, reason }: Exited, _: &mut Context<Self>) {
         if let Some(number) = self.actors.remove(&upid) {
             self.addresses.remove(&number);
-            self.host
-                .run(move |host, ctx| host.actor_ended(number, reason, ctx));
+            self.host.run(move |host, ctx| host.actor_ended(number, reason, ctx));
         }
     }
 }

@@ -38,11 +38,7 @@ pub(crate) fn parse<T: FromStr<Err: ToString>>(text: &str) -> Result<T> {
 /// # Errors
 /// Fails if the address is invalid.
 pub fn followed(text: &str) -> Result<Option<Masters>> {
-    let one = || {
-        text.parse()
-            .ok()
-            .filter(|masters: &Masters| !masters.is_fixed())
-    };
+    let one = || text.parse().ok().filter(|masters: &Masters| !masters.is_fixed());
     Ok(elected(text)?.or_else(one))
 }
 
@@ -61,9 +57,7 @@ pub async fn look_up_one(masters: &Masters) -> Result<SocketAddr> {
 /// Panics if the id is invalid.
 pub fn pid_at<P>(id: &str, address: SocketAddr) -> Pid<P> {
     let upid = Upid::new(id, address).expect("the ids of masters and agents are ids");
-    upid.to_string()
-        .parse()
-        .expect("a printed address reads back")
+    upid.to_string().parse().expect("a printed address reads back")
 }
 
 /// Resolves the address of a server, as [`resolve`] does. If its name has several addresses, returns the first one that
@@ -100,10 +94,7 @@ fn resolve_all(text: &str, default_port: u16) -> Result<Vec<SocketAddr>> {
             "`{text}`: expected the host:port of a single node, not a ZooKeeper URL"
         )));
     }
-    let bare = text
-        .strip_prefix("http://")
-        .unwrap_or(text)
-        .trim_end_matches('/');
+    let bare = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
     let bare = bare.rsplit_once('@').map_or(bare, |(_, address)| address);
     if let Ok(address) = bare.parse::<SocketAddr>() {
         return Ok(vec![address]);
@@ -163,13 +154,7 @@ mod tests {
 
     #[test]
     fn invalid_address_is_refused_with_reason() {
-        for bad in [
-            "",
-            ":5050",
-            "host:port",
-            "zk://h:2181/mesos",
-            "1.2.3.4:99999",
-        ] {
+        for bad in ["", ":5050", "host:port", "zk://h:2181/mesos", "1.2.3.4:99999"] {
             assert!(resolve(bad, 5050).is_err(), "{bad}");
         }
         let error = resolve("zk://h:2181/mesos", 5050).unwrap_err();

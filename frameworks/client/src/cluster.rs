@@ -103,11 +103,7 @@ impl ClusterClient {
             is_settled: AtomicBool::new(false),
         });
         let node = route.node.clone();
-        ClusterClient {
-            node,
-            route,
-            shared,
-        }
+        ClusterClient { node, route, shared }
     }
 
     /// Returns the address of the master as the user wrote it.

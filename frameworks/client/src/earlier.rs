@@ -59,21 +59,11 @@ mod tests {
 
     #[test]
     fn lines_get_codes_unless_the_scheduler_has_sent_some() {
-        let lines = [
-            "failed (x), next attempt in 2 s",
-            "waits for /db, which is deployed first",
-            "waits",
-        ]
-        .map(String::from);
-        let read = [
-            (Wait::RETRY, "failed (x)"),
-            (Wait::TURN, &lines[1]),
-            (Wait::OTHER, "waits"),
-        ];
-        assert_eq!(
-            reasons(&[], &lines),
-            read.map(|(code, text)| Wait::new(code, text))
-        );
+        let lines =
+            ["failed (x), next attempt in 2 s", "waits for /db, which is deployed first", "waits"]
+                .map(String::from);
+        let read = [(Wait::RETRY, "failed (x)"), (Wait::TURN, &lines[1]), (Wait::OTHER, "waits")];
+        assert_eq!(reasons(&[], &lines), read.map(|(code, text)| Wait::new(code, text)));
         let sent = [Wait::new(Wait::PORT, "")];
         assert_eq!(reasons(&sent, &lines), sent);
     }
@@ -88,15 +78,9 @@ mod tests {
                 "the queue of jobs is shutting down: retry to reach its successor",
                 ErrorKind::Unreachable,
             ),
-            (
-                "could not ask the agent at 10.0.0.1:5051",
-                ErrorKind::AgentUnreachable,
-            ),
+            ("could not ask the agent at 10.0.0.1:5051", ErrorKind::AgentUnreachable),
             ("there is no job 7", ErrorKind::NotFound),
-            (
-                "there is no job a to depend on: submit it first",
-                ErrorKind::Failed,
-            ),
+            ("there is no job a to depend on: submit it first", ErrorKind::Failed),
         ] {
             assert_eq!(refusal::<Queue>(text), kind, "{text}");
         }

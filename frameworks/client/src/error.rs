@@ -46,11 +46,7 @@ pub enum ErrorKind {
 
 impl ErrorKind {
     pub(crate) fn error(self, text: impl Into<String>) -> Error {
-        Error {
-            kind: self,
-            text: text.into(),
-            unanswered: None,
-        }
+        Error { kind: self, text: text.into(), unanswered: None }
     }
 
     /// Returns an error whose text is followed by its causes.
@@ -112,10 +108,7 @@ impl Error {
             | AskError::Timeout => ErrorKind::Unreachable.error(silent),
             _ => ErrorKind::Failed.error(silent),
         };
-        Error {
-            unanswered: Some(error),
-            ..explained
-        }
+        Error { unanswered: Some(error), ..explained }
     }
 
     /// Replaces the text of an unanswered message, if `advice` has a better one for this receiver.

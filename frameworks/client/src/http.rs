@@ -41,9 +41,6 @@ pub(crate) async fn authorization_for(address: SocketAddr, security: &Security) 
     // Nodes prove it when they connect, so any answer will do. Only some masters have this process.
     let process: Pid<Electing> = pid_at(election::ELECTION, address);
     let answer = node.ask_within(&process, WhoLeads {}, PROOF).await;
-    let is_proved = matches!(
-        answer,
-        Ok(_) | Err(AskError::NoProcess | AskError::NotAccepted)
-    );
+    let is_proved = matches!(answer, Ok(_) | Err(AskError::NoProcess | AskError::NotAccepted));
     is_proved.then_some(authorization)
 }

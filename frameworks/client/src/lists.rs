@@ -88,10 +88,7 @@ impl ClusterClient {
         let message = GetTasks {
             framework_id: Some(framework_id.clone()),
             ended: true,
-            select: TaskSelection {
-                task_id: Some(task_id.clone()),
-                ..TaskSelection::default()
-            },
+            select: TaskSelection { task_id: Some(task_id.clone()), ..TaskSelection::default() },
         };
         let mut tasks = self.ask(message).await?.into_iter();
         // Masters of earlier versions return others, too.
@@ -134,11 +131,8 @@ async fn read(
     let (mut all, mut seen) = (Vec::new(), HashSet::new());
     let mut select = TaskSelection::default();
     loop {
-        let message = GetTasks {
-            framework_id: framework_id.clone(),
-            ended,
-            select: select.clone(),
-        };
+        let message =
+            GetTasks { framework_id: framework_id.clone(), ended, select: select.clone() };
         let page = match ask(message).await {
             // Large tasks: fewer of them fit into an answer.
             Err(error) if error.is_too_large() && select.limit != Some(1) => {

@@ -82,10 +82,7 @@ async fn masters_by(node: &Node, address: SocketAddr) -> Followed {
         Ok(master) => {
             let known = leader.upid().address();
             let others = master.masters.into_iter().filter(|other| *other != known);
-            std::iter::once(known)
-                .chain(others)
-                .map(HostPort::from)
-                .collect()
+            std::iter::once(known).chain(others).map(HostPort::from).collect()
         }
         // There is no leader, or another one takes over.
         Err(_) => {
@@ -168,25 +165,9 @@ fn explain(replies: &[(HostPort, Reply)]) -> Error {
     };
     let names = named(|_| true).join(",");
     let there = named(|reply| matches!(reply, Reply::Running { .. }));
-    let full = named(|reply| {
-        matches!(
-            reply,
-            Reply::Running {
-                disk_full: true,
-                ..
-            }
-        )
-    });
+    let full = named(|reply| matches!(reply, Reply::Running { disk_full: true, .. }));
     let lost = named(|reply| matches!(reply, Reply::Running { log_lost: true, .. })).len();
-    let with_log = named(|reply| {
-        matches!(
-            reply,
-            Reply::Running {
-                log_lost: false,
-                ..
-            }
-        )
-    });
+    let with_log = named(|reply| matches!(reply, Reply::Running { log_lost: false, .. }));
     let refused = replies.iter().find_map(|(place, reply)| match reply {
         Reply::Denied(why) => Some((place, *why)),
         _ => None,
@@ -213,11 +194,7 @@ fn explain(replies: &[(HostPort, Reply)]) -> Error {
             full.join(", ")
         ));
     }
-    let kind = if there.is_empty() {
-        Unreachable
-    } else {
-        NoLeader
-    };
+    let kind = if there.is_empty() { Unreachable } else { NoLeader };
     kind.error(match there.len() {
         count if has_new && count < replies.len() => format!(
             "no master leads yet: {}: {}",
@@ -255,21 +232,10 @@ mod tests {
     #[test]
     fn missing_leader_is_explained_by_what_the_masters_reply() {
         let places = ["a", "b", "c"].map(|name| name.parse::<HostPort>().unwrap());
-        let running = |log_lost, disk_full| Reply::Running {
-            log_lost,
-            disk_full,
-            is_new: false,
-        };
-        let new = Reply::Running {
-            log_lost: false,
-            disk_full: false,
-            is_new: true,
-        };
-        let (well, full, lost) = (
-            running(false, false),
-            running(false, true),
-            running(true, false),
-        );
+        let running = |log_lost, disk_full| Reply::Running { log_lost, disk_full, is_new: false };
+        let new = Reply::Running { log_lost: false, disk_full: false, is_new: true };
+        let (well, full, lost) =
+            (running(false, false), running(false, true), running(true, false));
         let denied = Reply::Denied(Denied::WrongSecret);
         for (replies, part) in [
             ([Reply::Nothing; 3], "no master is running at a:5050,b:5050"),

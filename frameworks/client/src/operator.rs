@@ -29,10 +29,7 @@ impl Operator {
     /// # Errors
     /// Fails if a secret is set, and the server is not a master of its cluster.
     pub async fn new(client: &ClusterClient) -> Result<Operator> {
-        Ok(Operator {
-            master: client.http_master().await?,
-            client: client.clone(),
-        })
+        Ok(Operator { master: client.http_master().await?, client: client.clone() })
     }
 
     /// Sends a request without arguments, such as `GET_QUOTA`, and returns its result.
@@ -68,9 +65,7 @@ impl Operator {
     }
 
     async fn send(&self, request: Builder, body: Bytes) -> Result<Bytes> {
-        let request = request
-            .header(header::ACCEPT, "application/json")
-            .body(body);
+        let request = request.header(header::ACCEPT, "application/json").body(body);
         let request = request.map_err(|why| ErrorKind::Invalid.caused("invalid path", &why))?;
         let (kind, error) = match self.master.send(request, PATIENCE).await {
             Ok(body) => return Ok(body),

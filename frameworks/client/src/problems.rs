@@ -34,10 +34,7 @@ impl ClusterClient {
 
     /// Adds the problems of services that the master could not check.
     async fn with_earlier_schedulers(&self, mut list: ProblemList) -> Result<ProblemList> {
-        let unchecked = list
-            .problems
-            .iter()
-            .filter(|it| it.code == SCHEDULER_UNCHECKED);
+        let unchecked = list.problems.iter().filter(|it| it.code == SCHEDULER_UNCHECKED);
         let unchecked: Vec<_> = unchecked.map(|it| it.framework_id.clone()).collect();
         if unchecked.is_empty() {
             return Ok(list);
@@ -50,8 +47,7 @@ impl ClusterClient {
         list.problems
             .retain(|it| it.code != SCHEDULER_UNCHECKED || !it.framework_id.iter().any(is_read));
         list.problems.splice(0..0, facts.problems());
-        list.problems
-            .sort_by_key(|it| it.severity == Severity::Notice);
+        list.problems.sort_by_key(|it| it.severity == Severity::Notice);
         Ok(list)
     }
 
@@ -93,34 +89,23 @@ async fn services(operator: &Operator, id: &FrameworkId) -> Result<WorkReport, U
         ErrorKind::Forbidden => Unlisted::Forbidden,
         _ => Unlisted::Failed(error.to_string()),
     })?;
-    let apps = answer["apps"]
-        .as_array()
-        .and_then(|apps| apps.iter().map(service).collect());
+    let apps = answer["apps"].as_array().and_then(|apps| apps.iter().map(service).collect());
     let mut report = WorkReport::default();
     report.work =
         apps.ok_or_else(|| Unlisted::Failed("the answer is not a list of apps".to_owned()))?;
     for volume in answer["undecidedVolumes"].as_array().into_iter().flatten() {
         let [id, app, host, unused] =
             ["id", "app", "hostname", "unused"].map(|it| volume[it].as_str().unwrap_or_default());
-        report
-            .work
-            .push(WorkStatus::of_volume(id, app, host, unused == "removed"));
+        report.work.push(WorkStatus::of_volume(id, app, host, unused == "removed"));
     }
     Ok(report)
 }
 
 fn service(app: &Value) -> Option<WorkStatus> {
     let has = |list: &str| app[list].as_array().is_some_and(|all| !all.is_empty());
-    let counted = if has("healthChecks") {
-        "tasksHealthy"
-    } else {
-        "tasksRunning"
-    };
+    let counted = if has("healthChecks") { "tasksHealthy" } else { "tasksRunning" };
     let ready = app["tasksReady"].as_u64().or(app[counted].as_u64())?;
-    let counts = (
-        ready + app["tasksComplete"].as_u64().unwrap_or(0),
-        app["instances"].as_u64()?,
-    );
+    let counts = (ready + app["tasksComplete"].as_u64().unwrap_or(0), app["instances"].as_u64()?);
     let failure = &app["lastTaskFailure"];
     let is_current = failure["version"] == app["versionInfo"]["lastConfigChangeAt"];
     let failure = failure["message"].as_str().filter(|_| is_current);
@@ -153,9 +138,6 @@ mod tests {
             state_with("lastTaskFailure", json!({"message": "", "version": "1"})),
             "deploying"
         );
-        assert_eq!(
-            state_with("versionInfo", json!({"lastConfigChangeAt": "1"})),
-            "failing"
-        );
+        assert_eq!(state_with("versionInfo", json!({"lastConfigChangeAt": "1"})), "failing");
     }
 }

@@ -40,12 +40,7 @@ impl ClusterClient {
         framework_id: FrameworkId,
         task_id: TaskId,
     ) -> Sandbox {
-        Sandbox {
-            client: self.clone(),
-            agent: pid_at(api::AGENT, agent),
-            framework_id,
-            task_id,
-        }
+        Sandbox { client: self.clone(), agent: pid_at(api::AGENT, agent), framework_id, task_id }
     }
 
     /// Returns the sandbox of a task that the master lists.
@@ -147,11 +142,7 @@ impl Sandbox {
     /// Fails if the agent does not answer, or refuses.
     pub async fn files(&self) -> Result<Vec<String>> {
         let (framework_id, task_id) = (self.framework_id.clone(), self.task_id.clone());
-        let message = ListFiles {
-            framework_id,
-            task_id,
-            path: String::new(),
-        };
+        let message = ListFiles { framework_id, task_id, path: String::new() };
         let entries = self.ask(message).await??;
         Ok(entries.into_iter().map(|entry| entry.name).collect())
     }
@@ -198,10 +189,7 @@ impl Follower {
     /// Leaves messages about the agent to another follower of the same task.
     #[must_use]
     pub fn without_notes(self) -> Follower {
-        Follower {
-            has_notes: false,
-            ..self
-        }
+        Follower { has_notes: false, ..self }
     }
 
     /// Reads the files of a task that the master may no longer know.
@@ -223,9 +211,8 @@ impl Follower {
         let (framework_id, task) = (self.framework_id.clone(), &self.task_id);
         match self.agent {
             Some(agent) => Ok(self.client.sandbox(agent, framework_id, task.clone())),
-            None => Err(ErrorKind::Unreachable.error(format!(
-                "the agent of {task} is not connected: its files cannot be read"
-            ))),
+            None => Err(ErrorKind::Unreachable
+                .error(format!("the agent of {task} is not connected: its files cannot be read"))),
         }
     }
 
@@ -250,9 +237,7 @@ impl Follower {
                 return Err(error);
             }
             if since.is_none() && away && self.has_notes {
-                self.client
-                    .options()
-                    .note(&format!("{error}; trying again"));
+                self.client.options().note(&format!("{error}; trying again"));
             }
             let since = *since.get_or_insert_with(Instant::now);
             tokio::time::sleep(pause).await;

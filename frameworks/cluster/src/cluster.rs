@@ -70,10 +70,7 @@ impl Cluster {
     pub(crate) fn new(world: World, node: Node, shape: Shape, way: Way) -> Cluster {
         let work_dir = tempfile::tempdir().expect("temporary directories can be created");
         let disk = |host: String| (host, MemoryDisk::new());
-        let keeping = shape
-            .agent_hosts()
-            .into_iter()
-            .filter(|_| shape.checkpoints);
+        let keeping = shape.agent_hosts().into_iter().filter(|_| shape.checkpoints);
         let store = || match shape.checkpoint_delay {
             Duration::ZERO => Store::memory(),
             delay => Store::slow(delay),
@@ -130,19 +127,14 @@ impl Cluster {
     }
 
     pub(crate) fn may_end(&self, host: &str) -> bool {
-        self.0
-            .hosts
-            .borrow()
-            .get(host)
-            .is_some_and(|host| host.may_end)
+        self.0.hosts.borrow().get(host).is_some_and(|host| host.may_end)
     }
 
     /// Returns the hosts that should be running and have not crashed.
     pub(crate) fn hosts_up(&self) -> Vec<String> {
         let hosts = self.0.hosts.borrow();
-        let up = hosts
-            .iter()
-            .filter(|(name, host)| !host.retired && !self.0.world.is_crashed(name));
+        let up =
+            hosts.iter().filter(|(name, host)| !host.retired && !self.0.world.is_crashed(name));
         up.map(|(name, _)| name.clone()).collect()
     }
 }
@@ -241,10 +233,7 @@ impl Cluster {
     pub async fn eventually(&self, what: &str, within: Duration, is_so: impl Fn() -> bool) {
         let until = tokio::time::Instant::now() + within;
         while !is_so() {
-            assert!(
-                tokio::time::Instant::now() < until,
-                "not true within {within:?}: {what}"
-            );
+            assert!(tokio::time::Instant::now() < until, "not true within {within:?}: {what}");
             tokio::time::sleep(LOOK).await;
         }
     }
@@ -293,11 +282,7 @@ impl Cluster {
         state: Option<State>,
         make: impl Fn() -> F + 'static,
     ) -> Scheduler<F> {
-        let before = self
-            .0
-            .hosts
-            .borrow_mut()
-            .insert(name.to_owned(), Host::default());
+        let before = self.0.hosts.borrow_mut().insert(name.to_owned(), Host::default());
         assert!(before.is_none(), "the host {name} exists");
         let remote = Rc::new(RefCell::new(None));
         let scheduler = Scheduler { remote };
@@ -386,10 +371,7 @@ impl Cluster {
         };
         let id = id.or(info.id.clone());
         let info = FrameworkInfo { id, ..info };
-        let starting = Starting {
-            state,
-            ..Starting::default()
-        };
+        let starting = Starting { state, ..Starting::default() };
         let master = self.master_from(&node);
         let mut handle = sdk::start_with(&node, master, framework, info, starting)?;
         slot.replace(Some(handle.remote()));
@@ -412,11 +394,7 @@ impl Cluster {
 
     /// Returns whether a framework has ended, or its host was [retired](Cluster::retire).
     pub fn is_retired(&self, host: &str) -> bool {
-        self.0
-            .hosts
-            .borrow()
-            .get(host)
-            .is_none_or(|host| host.retired)
+        self.0.hosts.borrow().get(host).is_none_or(|host| host.retired)
     }
 }
 
@@ -450,9 +428,7 @@ impl<F: Framework> Scheduler<F> {
         let remote = self.remote.borrow().clone()?;
         let asked = remote.ask(move |taped, calls| {
             let mut result = None;
-            taped.visited(calls, |framework, calls| {
-                result = Some(visit(framework, calls))
-            });
+            taped.visited(calls, |framework, calls| result = Some(visit(framework, calls)));
             result
         });
         asked.await.flatten()

@@ -89,11 +89,7 @@ pub fn episodes(
             Fault::Hold(..) if rng.random() => rng.random_range(REPEATING_MS.0..REPEATING_MS.1),
             _ => lasting_ms as u64,
         };
-        Episode {
-            at,
-            lasting: Duration::from_millis(lasting_ms),
-            fault,
-        }
+        Episode { at, lasting: Duration::from_millis(lasting_ms), fault }
     };
     let mut episodes: Vec<_> = (0..count).map(|_| episode()).collect();
     episodes.sort_by_key(|episode| episode.at);
@@ -119,12 +115,8 @@ fn fault(rng: &mut StdRng, center: String, other: String) -> Fault {
 /// Causes these faults, and returns when the last one is over.
 pub async fn play(cluster: &Cluster, episodes: &[Episode]) {
     let begin = Instant::now();
-    let starts = episodes
-        .iter()
-        .map(|episode| (episode.at, Turn::Begin(&episode.fault)));
-    let ends = episodes
-        .iter()
-        .map(|e| (e.at + e.lasting, Turn::End(&e.fault)));
+    let starts = episodes.iter().map(|episode| (episode.at, Turn::Begin(&episode.fault)));
+    let ends = episodes.iter().map(|e| (e.at + e.lasting, Turn::End(&e.fault)));
     let mut turns: Vec<_> = starts.chain(ends).collect();
     turns.sort_by_key(|(at, _)| *at);
     for (at, turn) in turns {

@@ -118,17 +118,13 @@ impl Shape {
     pub fn master_hosts(&self) -> Vec<String> {
         match self.masters {
             1 => vec![MASTER_HOST.to_owned()],
-            several => (1..=several)
-                .map(|number| format!("{MASTER_HOST}-{number}"))
-                .collect(),
+            several => (1..=several).map(|number| format!("{MASTER_HOST}-{number}")).collect(),
         }
     }
 
     /// Returns the names of the agents' hosts.
     pub fn agent_hosts(&self) -> Vec<String> {
-        (1..=self.agents)
-            .map(|number| format!("agent-{number}"))
-            .collect()
+        (1..=self.agents).map(|number| format!("agent-{number}")).collect()
     }
 }
 
@@ -151,10 +147,7 @@ impl Way {
 
 /// Returns the address of a master, as in the list of masters.
 pub(crate) fn host_port(host: &str) -> HostPort {
-    HostPort {
-        host: turmoil::lookup(host).to_string(),
-        port: api::MASTER_PORT,
-    }
+    HostPort { host: turmoil::lookup(host).to_string(), port: api::MASTER_PORT }
 }
 
 /// Returns the log options of one of several masters. Entries and files are small, so that a

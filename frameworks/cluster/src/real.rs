@@ -47,12 +47,7 @@ pub async fn real(shape: Shape) -> Result<Real, RealError> {
         start_agent(&node, &host, &way, &shape, directory, None, &record)?;
         nodes.push(node);
     }
-    Ok(Real {
-        nodes,
-        master,
-        record,
-        _work_dir: work_dir,
-    })
+    Ok(Real { nodes, master, record, _work_dir: work_dir })
 }
 
 impl Real {

@@ -69,11 +69,7 @@ impl Cluster {
     async fn snapshot(&self) -> Result<Snapshot, AskError> {
         let agents = self.ask(GetAgents {}).await?;
         let frameworks = self.ask(GetFrameworks {}).await?;
-        let all = GetTasks {
-            framework_id: None,
-            ended: false,
-            select: TaskSelection::default(),
-        };
+        let all = GetTasks { framework_id: None, ended: false, select: TaskSelection::default() };
         let tasks = self.ask(all).await?;
         let mut reports = BTreeMap::new();
         for host in self.agent_hosts_up() {
@@ -81,20 +77,12 @@ impl Cluster {
             reports.insert(host, report);
         }
         let tasks = tasks.into_iter().map(|summary| summary.task).collect();
-        Ok(Snapshot {
-            agents,
-            frameworks,
-            tasks,
-            reports,
-        })
+        Ok(Snapshot { agents, frameworks, tasks, reports })
     }
 
     fn agent_hosts_up(&self) -> Vec<String> {
         let agents: BTreeSet<_> = self.shape().agent_hosts().into_iter().collect();
-        self.hosts_up()
-            .into_iter()
-            .filter(|host| agents.contains(host))
-            .collect()
+        self.hosts_up().into_iter().filter(|host| agents.contains(host)).collect()
     }
 
     /// Returns all differences from a stable cluster.
@@ -119,10 +107,8 @@ impl Cluster {
             };
             // A framework that has ended acknowledges nothing. The agent drops its updates when it
             // is notified.
-            let mut waiting = report
-                .unacknowledged
-                .iter()
-                .filter(|of| snapshot.has(&of.framework_id));
+            let mut waiting =
+                report.unacknowledged.iter().filter(|of| snapshot.has(&of.framework_id));
             if let Some(of) = waiting.next() {
                 wrong.push(format!(
                     "{host} has unacknowledged updates for {of:?} and {} more",
@@ -131,10 +117,8 @@ impl Cluster {
             }
             let (ours, theirs) = (living(&snapshot.tasks, id), living(&report.tasks, id));
             if ours != theirs {
-                let (more, less): (Vec<_>, Vec<_>) = (
-                    ours.difference(&theirs).collect(),
-                    theirs.difference(&ours).collect(),
-                );
+                let (more, less): (Vec<_>, Vec<_>) =
+                    (ours.difference(&theirs).collect(), theirs.difference(&ours).collect());
                 wrong.push(format!(
                     "tasks of {host}: only the master knows {more:?}, only the agent knows {less:?}"
                 ));
@@ -152,27 +136,17 @@ impl Cluster {
                 ));
             }
         }
-        let active = snapshot
-            .agents
-            .iter()
-            .filter(|agent| agent.state == AgentState::Active);
+        let active = snapshot.agents.iter().filter(|agent| agent.state == AgentState::Active);
         if active.count() != snapshot.reports.len() {
             wrong.push("the master has agents that no longer exist".to_owned());
         }
     }
 
     fn compare_frameworks(&self, snapshot: &Snapshot, wrong: &mut Vec<String>) {
-        let connected: BTreeSet<&AgentId> = snapshot
-            .reports
-            .values()
-            .filter_map(|report| report.info.id.as_ref())
-            .collect();
+        let connected: BTreeSet<&AgentId> =
+            snapshot.reports.values().filter_map(|report| report.info.id.as_ref()).collect();
         let agents: BTreeSet<_> = self.fixed_hosts().into_iter().collect();
-        for host in self
-            .hosts_up()
-            .into_iter()
-            .filter(|host| !agents.contains(host))
-        {
+        for host in self.hosts_up().into_iter().filter(|host| !agents.contains(host)) {
             let Some(id) = self.tape(&host, |tape| tape.id().cloned()) else {
                 wrong.push(format!("{host} was never subscribed"));
                 continue;
@@ -184,10 +158,8 @@ impl Cluster {
             self.tape(&host, |tape| {
                 for (task, told) in tape.tasks() {
                     let runs = running.contains_key(&(id.clone(), task.clone()));
-                    let here = told
-                        .agent_id
-                        .as_ref()
-                        .is_some_and(|agent| connected.contains(agent));
+                    let here =
+                        told.agent_id.as_ref().is_some_and(|agent| connected.contains(agent));
                     let fine = match told.last() {
                         Some(state) if state.is_terminal() => !runs,
                         Some(TaskState::Unreachable) => !runs && !here,
@@ -239,10 +211,6 @@ impl Cluster {
 
 /// Returns the tasks of an agent that have not ended.
 fn living(tasks: &[Task], agent: &AgentId) -> BTreeSet<State> {
-    let living = tasks
-        .iter()
-        .filter(|task| task.agent_id == *agent && !task.state.is_terminal());
-    living
-        .map(|task| (task.framework_id.clone(), task.task_id.clone(), task.state))
-        .collect()
+    let living = tasks.iter().filter(|task| task.agent_id == *agent && !task.state.is_terminal());
+    living.map(|task| (task.framework_id.clone(), task.task_id.clone(), task.state)).collect()
 }

@@ -50,11 +50,7 @@ where
         report(&cluster);
         (world.elapsed(), cluster.truth(|truth| truth.started()))
     });
-    let outcome = Outcome {
-        history: history(),
-        elapsed,
-        tasks,
-    };
+    let outcome = Outcome { history: history(), elapsed, tasks };
     println!("seed {seed}: {outcome:?}");
     outcome
 }
@@ -84,9 +80,7 @@ async fn start(world: World, shape: Shape) -> Cluster {
 /// Prints the violations in the record. Returns whether there are any.
 fn report(cluster: &Cluster) -> bool {
     let violations = cluster.record().pages().violations.clone();
-    violations
-        .iter()
-        .for_each(|what| cluster.world().fail(what));
+    violations.iter().for_each(|what| cluster.world().fail(what));
     !violations.is_empty()
 }
 
@@ -112,9 +106,7 @@ async fn run_host(cluster: Cluster, host: String) -> turmoil::Result {
         }
         let master = master::start(&node, cluster.shape().master.clone());
         let reason = node.exit_of(master.upid()).await;
-        cluster
-            .record()
-            .violation(format!("the master ended: {reason}"));
+        cluster.record().violation(format!("the master ended: {reason}"));
     } else {
         let node = node_at(&host, api::AGENT_PORT).await?;
         cluster.world().is_up(&host, &node);
@@ -125,9 +117,7 @@ async fn run_host(cluster: Cluster, host: String) -> turmoil::Result {
         let reason = node.exit_of(agent.upid()).await;
         let panicked = matches!(reason, ExitReason::Panicked(_));
         if panicked || !cluster.may_end(&host) {
-            cluster
-                .record()
-                .violation(format!("the agent on {host} ended: {reason}"));
+            cluster.record().violation(format!("the agent on {host} ended: {reason}"));
         }
     }
     pending().await

@@ -100,10 +100,7 @@ impl Tape {
 
     /// Returns the number of tasks whose last state is `state`.
     pub fn count(&self, state: TaskState) -> usize {
-        self.tasks
-            .values()
-            .filter(|told| told.last() == Some(state))
-            .count()
+        self.tasks.values().filter(|told| told.last() == Some(state)).count()
     }
 
     /// Accepts any id at the next subscription.
@@ -128,9 +125,7 @@ impl Tape {
             told.agent_id.clone_from(&update.agent_id);
         }
         if let Some(end) = before.filter(|end| *end != state) {
-            return Err(format!(
-                "task {task} changed from the final state {end} to {state}"
-            ));
+            return Err(format!("task {task} changed from the final state {end} to {state}"));
         }
         let Some(id) = self.id.clone().filter(|_| is_end(state)) else {
             return Ok(());
@@ -144,9 +139,7 @@ impl Tape {
         }
         let really = truth.ended(&key);
         if state == TaskState::Finished && really != Some(End::Exited(0)) {
-            return Err(format!(
-                "task {task} was reported as {state}, but ended as {really:?}"
-            ));
+            return Err(format!("task {task} was reported as {state}, but ended as {really:?}"));
         }
         if !matches!(state, TaskState::Finished | TaskState::Failed) {
             return Ok(());
@@ -162,9 +155,9 @@ impl Tape {
                 "task {task} was reported as {state} with the exit code {:?}, and not {code}",
                 update.exit_code
             )),
-            Some(End::Exited(_)) if update.data != self.tasks[task].data => Err(format!(
-                "task {task} was reported as {state} without its data"
-            )),
+            Some(End::Exited(_)) if update.data != self.tasks[task].data => {
+                Err(format!("task {task} was reported as {state} without its data"))
+            }
             _ => Ok(()),
         }
     }
@@ -304,9 +297,7 @@ impl<F: Framework> Framework for Taped<F> {
         self.record.tape_mut(&self.name, |tape, truth| {
             if is_end(update.state) && !ended.insert(update.task_id.clone()) {
                 let (task, state) = (&update.task_id, update.state);
-                return Err(format!(
-                    "the end of task {task} was reported twice, last as {state}"
-                ));
+                return Err(format!("the end of task {task} was reported twice, last as {state}"));
             }
             tape.updated(&update, truth)
         });
@@ -374,11 +365,7 @@ mod tests {
     #[test]
     fn final_states_can_only_be_repeated() {
         let mut tape = Tape::default();
-        for state in [
-            TaskState::Running,
-            TaskState::Unreachable,
-            TaskState::Running,
-        ] {
+        for state in [TaskState::Running, TaskState::Unreachable, TaskState::Running] {
             assert_eq!(tell(&mut tape, state), Ok(()));
         }
         assert_eq!(tell(&mut tape, TaskState::Failed), Ok(()));

@@ -61,10 +61,7 @@ impl Truth {
             Happening::Started(framework_id, task) => {
                 let key = (framework_id.clone(), task.task_id.clone());
                 if let Some(other) = self.running.get(&key) {
-                    return Err(format!(
-                        "task {} runs on both {} and {host}",
-                        key.1, other.host
-                    ));
+                    return Err(format!("task {} runs on both {} and {host}", key.1, other.host));
                 }
                 if let Some(end) = self.ended.get(&key) {
                     return Err(format!(
@@ -73,10 +70,7 @@ impl Truth {
                     ));
                 }
                 self.started += 1;
-                let running = Running {
-                    host: host.to_owned(),
-                    resources: task.resources.clone(),
-                };
+                let running = Running { host: host.to_owned(), resources: task.resources.clone() };
                 self.running.insert(key, running);
                 self.check_roles(framework_id, task)?;
                 self.check_room(host)
@@ -84,11 +78,7 @@ impl Truth {
             Happening::Ended(framework_id, task_id, code) => {
                 let key = (framework_id.clone(), task_id.clone());
                 // The tasks of a crashed host have been removed already.
-                if self
-                    .running
-                    .get(&key)
-                    .is_some_and(|running| running.host == host)
-                {
+                if self.running.get(&key).is_some_and(|running| running.host == host) {
                     self.running.remove(&key);
                     self.ended.insert(key, code.map_or(End::Ended, End::Exited));
                 }
@@ -112,10 +102,7 @@ impl Truth {
             Happening::Read(task, volume, found) => {
                 let id = volume.persistence_id().unwrap_or_default();
                 let role = volume.reservation_role().cloned().unwrap_or_default();
-                let known = self
-                    .volumes
-                    .entry((host.to_owned(), role, id.to_owned()))
-                    .or_default();
+                let known = self.volumes.entry((host.to_owned(), role, id.to_owned())).or_default();
                 let lost = *known != found;
                 let text = format!("the volume {id} on {host} has {found:?}, not {known:?}");
                 *known += &format!("{}\n", task.task_id);
@@ -163,9 +150,7 @@ impl Truth {
 
     /// Removes all tasks of a crashed host.
     pub(crate) fn crashed(&mut self, host: &str) {
-        let here = self
-            .running
-            .extract_if(.., |_, running| running.host == host);
+        let here = self.running.extract_if(.., |_, running| running.host == host);
         let lost = here.map(|(key, _)| (key, End::Lost));
         self.ended.extend(lost);
     }
@@ -200,12 +185,7 @@ mod tests {
     fn task(id: &str, cpus: f64) -> TaskInfo {
         let agent = AgentId::new("a").unwrap();
         let resources = Resources::new().cpus(cpus);
-        TaskInfo::command(
-            TaskId::new(id).unwrap(),
-            agent,
-            CommandInfo::shell("true"),
-            resources,
-        )
+        TaskInfo::command(TaskId::new(id).unwrap(), agent, CommandInfo::shell("true"), resources)
     }
 
     #[test]
@@ -214,9 +194,8 @@ mod tests {
         let mut truth = Truth::default();
         let role = |name: &str| Role::new(name).unwrap();
         truth.has_roles(framework.clone(), vec![role("db/eu")]);
-        for (number, (reserved, is_own)) in [("db", true), ("db/eu", true), ("web", false)]
-            .into_iter()
-            .enumerate()
+        for (number, (reserved, is_own)) in
+            [("db", true), ("db/eu", true), ("web", false)].into_iter().enumerate()
         {
             let reservation = Reservation::dynamic(role(reserved), None);
             let mut task = task(&number.to_string(), 1.0);
@@ -232,31 +211,13 @@ mod tests {
         let mut truth = Truth::default();
         truth.add_host("agent-1", Resources::new().cpus(2.0));
         let (one, two) = (task("one", 1.5), task("two", 1.0));
-        assert_eq!(
-            truth.happened("agent-1", Happening::Started(&framework, &one)),
-            Ok(())
-        );
-        assert!(
-            truth
-                .happened("agent-2", Happening::Started(&framework, &one))
-                .is_err()
-        );
-        assert!(
-            truth
-                .happened("agent-1", Happening::Started(&framework, &two))
-                .is_err()
-        );
+        assert_eq!(truth.happened("agent-1", Happening::Started(&framework, &one)), Ok(()));
+        assert!(truth.happened("agent-2", Happening::Started(&framework, &one)).is_err());
+        assert!(truth.happened("agent-1", Happening::Started(&framework, &two)).is_err());
         let ended = Happening::Ended(&framework, &one.task_id, Some(3));
         assert_eq!(truth.happened("agent-1", ended), Ok(()));
-        assert_eq!(
-            truth.ended(&(framework.clone(), one.task_id.clone())),
-            Some(End::Exited(3))
-        );
-        assert!(
-            truth
-                .happened("agent-1", Happening::Started(&framework, &one))
-                .is_err()
-        );
+        assert_eq!(truth.ended(&(framework.clone(), one.task_id.clone())), Some(End::Exited(3)));
+        assert!(truth.happened("agent-1", Happening::Started(&framework, &one)).is_err());
         truth.crashed("agent-1");
         assert!(truth.running().is_empty());
     }

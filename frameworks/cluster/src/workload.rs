@@ -119,21 +119,14 @@ impl Workload {
 
     /// Returns the number of complete items.
     pub fn done(&self) -> usize {
-        self.work()
-            .items
-            .iter()
-            .filter(|item| item.state == State::Done)
-            .count()
+        self.work().items.iter().filter(|item| item.state == State::Done).count()
     }
 
     /// Returns the number of tasks that completed an item again, after they had been unreachable
     /// and replaced.
     pub fn surplus(&self) -> usize {
         let work = self.work();
-        work.items
-            .iter()
-            .map(|item| item.finished.len().saturating_sub(1))
-            .sum()
+        work.items.iter().map(|item| item.finished.len().saturating_sub(1)).sum()
     }
 
     fn work(&self) -> MutexGuard<'_, WorkloadState> {

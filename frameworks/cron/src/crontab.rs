@@ -76,9 +76,7 @@ impl Crontab {
     pub(crate) fn parse(text: &str, zone: TimeZone) -> Result<Crontab, String> {
         let text = pick_random(text, text);
         let text = &*text;
-        let word = WORDS
-            .iter()
-            .find(|(word, _)| word.eq_ignore_ascii_case(text));
+        let word = WORDS.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
         let fields = match word {
             Some((_, fields)) => fields,
             None if text.eq_ignore_ascii_case("@reboot") => return Err(REBOOT.to_owned()),
@@ -108,17 +106,10 @@ impl Crontab {
             *set = field.read(text)?;
         }
         sets[4] |= sets[4] >> 7; // Sunday is 0 and 7
-        let crontab = Crontab {
-            text: text.to_owned(),
-            sets,
-            either_day,
-            zone,
-        };
+        let crontab = Crontab { text: text.to_owned(), sets, either_day, zone };
         match crontab.at(0) {
             Some(_) => Ok(crontab),
-            None => Err(format!(
-                "no date matches {text}: the month does not have that day"
-            )),
+            None => Err(format!("no date matches {text}: the month does not have that day")),
         }
     }
 
@@ -310,14 +301,8 @@ mod tests {
             ("0 9 * * sat-sun", ["2026-12-19T09:00", "2026-12-20T09:00"]),
             ("30 7 * * MON-SUN", ["2026-12-19T07:30", "2026-12-20T07:30"]),
             ("0 9 * * 6-0", ["2026-12-19T09:00", "2026-12-20T09:00"]),
-            (
-                "0 9 * * Fri-Mon/2",
-                ["2026-12-20T09:00", "2026-12-25T09:00"],
-            ),
-            (
-                "0 9 * * sun,Tuesday",
-                ["2026-12-20T09:00", "2026-12-22T09:00"],
-            ),
+            ("0 9 * * Fri-Mon/2", ["2026-12-20T09:00", "2026-12-25T09:00"]),
+            ("0 9 * * sun,Tuesday", ["2026-12-20T09:00", "2026-12-22T09:00"]),
             ("0 0 1 nov-feb *", ["2027-01-01T00:00", "2027-02-01T00:00"]),
             ("00 05,17 * * *", ["2026-12-18T17:00", "2026-12-19T05:00"]),
             ("@Weekly", ["2026-12-20T00:00", "2026-12-27T00:00"]),
@@ -331,34 +316,21 @@ mod tests {
         let nightly = crontab("30 2 * * *", "Europe/Berlin");
         // From two to three on the 29th: half past three.
         let spring = times(&nightly, "2026-03-28T00:00:00Z", 3);
-        assert_eq!(
-            spring,
-            ["2026-03-28T01:30", "2026-03-29T01:30", "2026-03-30T00:30"]
-        );
+        assert_eq!(spring, ["2026-03-28T01:30", "2026-03-29T01:30", "2026-03-30T00:30"]);
         // From three back to two on the 25th.
         let autumn = times(&nightly, "2026-10-24T12:00:00Z", 2);
         assert_eq!(autumn, ["2026-10-25T00:30", "2026-10-26T01:30"]);
         let hourly = crontab("0 * * * *", "Europe/Berlin");
         let hours = times(&hourly, "2026-10-25T00:00:00Z", 3);
-        assert_eq!(
-            hours,
-            ["2026-10-25T00:00", "2026-10-25T01:00", "2026-10-25T02:00"]
-        );
+        assert_eq!(hours, ["2026-10-25T00:00", "2026-10-25T01:00", "2026-10-25T02:00"]);
     }
 
     #[test]
     fn the_last_time_before_another_is_found() {
         let daily = crontab("0 3 * * *", "UTC");
         let day = 24 * 60;
-        assert_eq!(
-            index_of(daily.at(daily.last(0, 10 * day)).unwrap()),
-            9 * day + 180
-        );
-        assert_eq!(
-            daily.last(9 * day + 181, 10 * day),
-            10 * day,
-            "there is none"
-        );
+        assert_eq!(index_of(daily.at(daily.last(0, 10 * day)).unwrap()), 9 * day + 180);
+        assert_eq!(daily.last(9 * day + 181, 10 * day), 10 * day, "there is none");
     }
 
     #[test]
@@ -401,12 +373,7 @@ mod tests {
             assert!(error.ends_with(interval), "{error}");
             crate::schedule::Schedule::parse_new(interval, None, 0).unwrap();
         }
-        for fine in [
-            "*/60 */24 * * *",
-            "*/45 * */31 */12 */7",
-            "@hourly",
-            "0-30/20 1 * * *",
-        ] {
+        for fine in ["*/60 */24 * * *", "*/45 * */31 */12 */7", "@hourly", "0-30/20 1 * * *"] {
             crontab(fine, "UTC").check_steps().unwrap();
         }
     }

@@ -47,11 +47,7 @@ impl Due {
 
     /// Returns the id of the task of an attempt.
     pub(crate) fn task_id(&self, attempt: u32) -> TaskId {
-        let this = Try {
-            name: self.name.clone(),
-            stamp: self.stamp,
-            attempt,
-        };
+        let this = Try { name: self.name.clone(), stamp: self.stamp, attempt };
         this.task_id(&self.shown)
     }
 }
@@ -169,12 +165,8 @@ impl Record {
                 unseen_ms: None,
             })),
         };
-        let run = Run {
-            attempt: self.attempt,
-            failures: self.failures,
-            losses: self.losses,
-            state,
-        };
+        let run =
+            Run { attempt: self.attempt, failures: self.failures, losses: self.losses, state };
         let shown = self.shown.or_else(|| self.arguments.clone());
         let due = Due {
             name,

@@ -69,11 +69,7 @@ impl Try {
         let stamp = parts.next()?.parse().ok()?;
         let attempt = parts.next()?.parse().ok()?;
         let name = parts.next().filter(|name| is_name(name))?.into();
-        Some(Try {
-            name,
-            stamp,
-            attempt,
-        })
+        Some(Try { name, stamp, attempt })
     }
 }
 
@@ -83,26 +79,13 @@ mod tests {
 
     #[test]
     fn attempts_are_parsed_from_the_ids_of_their_tasks() {
-        let one = Try {
-            name: "nightly.back-up_2".into(),
-            stamp: 1_766_023_200_000,
-            attempt: 1,
-        };
+        let one = Try { name: "nightly.back-up_2".into(), stamp: 1_766_023_200_000, attempt: 1 };
         let task_id = one.task_id("--all /etc;x");
-        assert_eq!(
-            task_id.as_str(),
-            "ct:1766023200000:1:nightly.back-up_2:--all etcx"
-        );
+        assert_eq!(task_id.as_str(), "ct:1766023200000:1:nightly.back-up_2:--all etcx");
         assert_eq!(Try::of_task(&task_id), Some(one.clone()));
         assert_eq!(job_of(&task_id), Some("nightly.back-up_2"));
         assert_eq!(Try::of_task(&one.task_id(&"ä:".repeat(200))), Some(one));
-        for other in [
-            "job-1-0-0",
-            "ct:1:2",
-            "ct:x:0:a:",
-            "ct:1:0::",
-            "ct:1:0:a b:",
-        ] {
+        for other in ["job-1-0-0", "ct:1:2", "ct:x:0:a:", "ct:1:0::", "ct:1:0:a b:"] {
             assert_eq!(Try::of_task(&TaskId::new(other).unwrap()), None, "{other}");
         }
     }

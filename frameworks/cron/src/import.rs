@@ -18,14 +18,8 @@ use crate::schedule::Schedule;
 use crate::spec::{Spec, When};
 
 /// Variables that concern mail and security labels: no job needs them.
-const OF_CRON: [&str; 6] = [
-    "MAILTO",
-    "MAILFROM",
-    "CONTENT_TYPE",
-    "CONTENT_TRANSFER_ENCODING",
-    "MLS_LEVEL",
-    "CRON_TZ",
-];
+const OF_CRON: [&str; 6] =
+    ["MAILTO", "MAILFROM", "CONTENT_TYPE", "CONTENT_TRANSFER_ENCODING", "MLS_LEVEL", "CRON_TZ"];
 /// Shells for which a command needs no program of its own: tasks run by `sh -c`.
 const USUAL_SHELLS: [&str; 3] = ["", "/bin/sh", "/usr/bin/sh"];
 /// Ends the input of a command. A line of the input that says the same makes it longer.
@@ -77,10 +71,7 @@ pub fn read(file: &[u8], options: &Options) -> Result<Import, Vec<BadLine>> {
         options,
         env: BTreeMap::new(),
         names: BTreeSet::new(),
-        import: Import {
-            jobs: Vec::new(),
-            notes: Vec::new(),
-        },
+        import: Import { jobs: Vec::new(), notes: Vec::new() },
     };
     let (mut errors, mut comment) = (Vec::new(), Vec::new());
     for (line, text) in (1..).zip(text.split('\n')) {
@@ -137,11 +128,7 @@ impl Reader<'_> {
             true => words(entry, 1),
             false => words(entry, FIELDS),
         };
-        let zone = self
-            .env
-            .get("CRON_TZ")
-            .or(self.options.zone.as_ref())
-            .cloned();
+        let zone = self.env.get("CRON_TZ").or(self.options.zone.as_ref()).cloned();
         Schedule::parse_new(&schedule, zone.as_deref(), 0).map_err(|error| error.to_string())?;
         let (user, rest) = match self.options.has_users {
             true => words(rest, 1),
@@ -152,29 +139,14 @@ impl Reader<'_> {
             _ => rest,
         };
         if command.is_empty() {
-            let missing = if self.options.has_users {
-                "a user and a command"
-            } else {
-                "a command"
-            };
+            let missing = if self.options.has_users { "a user and a command" } else { "a command" };
             return Err(format!("expected {missing} after the schedule {schedule}"));
         }
-        let when = When::Schedule {
-            repeating: schedule,
-            zone,
-        };
+        let when = When::Schedule { repeating: schedule, zone };
         let mut spec = Spec::new(self.name(command), when, with_input(command));
-        let env = self
-            .env
-            .iter()
-            .filter(|(name, _)| !OF_CRON.contains(&name.as_str()));
-        spec.task.env = env
-            .map(|(name, value)| (name.clone(), value.clone()))
-            .collect();
-        if let Some(shell) = self
-            .env
-            .get("SHELL")
-            .filter(|it| !USUAL_SHELLS.contains(&it.as_str()))
+        let env = self.env.iter().filter(|(name, _)| !OF_CRON.contains(&name.as_str()));
+        spec.task.env = env.map(|(name, value)| (name.clone(), value.clone())).collect();
+        if let Some(shell) = self.env.get("SHELL").filter(|it| !USUAL_SHELLS.contains(&it.as_str()))
         {
             let line = std::mem::replace(&mut spec.command, shell.clone());
             spec.arguments = vec!["-c".to_owned(), line];
@@ -307,12 +279,7 @@ impl fmt::Display for Import {
             };
             let words = std::iter::once(command).chain(&job.arguments).cloned();
             let line = words.collect::<Vec<_>>().join(" ");
-            writeln!(
-                f,
-                "{}  {repeating}  {}",
-                job.name,
-                line.lines().next().unwrap_or_default()
-            )?;
+            writeln!(f, "{}  {repeating}  {}", job.name, line.lines().next().unwrap_or_default())?;
         }
         Ok(())
     }
@@ -364,25 +331,12 @@ GREETING = \" hello \"
         ];
         assert_eq!(schedules(&read), expected);
         let names: Vec<&str> = read.jobs.iter().map(|job| job.name.as_str()).collect();
-        assert_eq!(
-            names,
-            [
-                "daily.job",
-                "monthly",
-                "mail",
-                "echo",
-                "date",
-                "daily.job-2"
-            ]
-        );
+        assert_eq!(names, ["daily.job", "monthly", "mail", "echo", "date", "daily.job-2"]);
         let [daily, _, mail, _, date, short] = read.jobs.as_slice() else {
             panic!("{read:?}");
         };
         assert_eq!(daily.command, "$HOME/bin/daily.job >> $HOME/tmp/out 2>&1");
-        assert_eq!(
-            daily.about.description,
-            "run five minutes after midnight, every day"
-        );
+        assert_eq!(daily.about.description, "run five minutes after midnight, every day");
         assert_eq!(daily.about.owner, "paul");
         assert_eq!(daily.task.env["GREETING"], " hello ");
         assert!(!daily.task.env.contains_key("MAILTO"));
@@ -419,11 +373,7 @@ GREETING = \" hello \"
 
     #[test]
     fn system_crontabs_name_the_user_of_each_job() {
-        let options = Options {
-            has_users: true,
-            prefix: "web1-".to_owned(),
-            ..Options::default()
-        };
+        let options = Options { has_users: true, prefix: "web1-".to_owned(), ..Options::default() };
         let file =
             b"SHELL=/bin/bash\n17 *\t* * *\troot    cd / && run-parts --report /etc/cron.hourly\n";
         let job = read(file, &options).unwrap().jobs.remove(0);
@@ -432,10 +382,7 @@ GREETING = \" hello \"
             ("web1-run-parts", Some("root"))
         );
         assert_eq!((job.command.as_str(), job.shell), ("/bin/bash", false));
-        assert_eq!(
-            job.arguments,
-            ["-c", "cd / && run-parts --report /etc/cron.hourly"]
-        );
+        assert_eq!(job.arguments, ["-c", "cd / && run-parts --report /etc/cron.hourly"]);
     }
 
     #[test]
@@ -444,12 +391,6 @@ GREETING = \" hello \"
         let errors = read(file, &Options::default()).unwrap_err();
         let lines: Vec<usize> = errors.iter().map(|error| error.line).collect();
         assert_eq!(lines, [1, 3, 4, 5]);
-        assert!(
-            errors[1]
-                .to_string()
-                .starts_with("line 3: expected a command"),
-            "{}",
-            errors[1]
-        );
+        assert!(errors[1].to_string().starts_with("line 3: expected a command"), "{}", errors[1]);
     }
 }

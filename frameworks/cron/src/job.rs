@@ -136,9 +136,7 @@ impl Job {
         }
         let mut past = self.past.iter().rev().map(|(_, past)| past);
         let last = past.find(|it| ![Outcome::Killed, Outcome::Succeeded].contains(&it.outcome));
-        let text = last
-            .map(|it| (it.reason.as_deref(), it.stderr.as_deref()))
-            .unwrap_or_default();
+        let text = last.map(|it| (it.reason.as_deref(), it.stderr.as_deref())).unwrap_or_default();
         let text = sdk::with_last_line(text.0, text.1);
         let mut status = WorkStatus::new(kind::CRON, &*self.spec.name, state::FAILING);
         status.since_ms = progress.last_error_ms.unwrap_or(0);

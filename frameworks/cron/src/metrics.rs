@@ -80,14 +80,8 @@ mod tests {
         let stage = Stage::new(1, || Timetable::new(Limits::default()));
         let mut stage = stage.agent("agent", resources);
         for (name, command) in [("backup", "false"), ("report", "true")] {
-            let when = When::Schedule {
-                repeating: "R//PT10M".to_owned(),
-                zone: None,
-            };
-            let job = Spec {
-                retries: Retries::default(),
-                ..Spec::new(name, when, command)
-            };
+            let when = When::Schedule { repeating: "R//PT10M".to_owned(), zone: None };
+            let job = Spec { retries: Retries::default(), ..Spec::new(name, when, command) };
             let added = stage.visit(|table, calls| table.add(job, Existing::Stays, calls));
             added.unwrap();
         }

@@ -112,11 +112,7 @@ impl Schedule {
         let start = start_of(&start.join("/"), zone, now_ms)?;
         let is_single = repeat.is_some_and(|count: u64| count <= 1);
         let period = period_of(period, &start, is_single)?;
-        Ok(Schedule(Times::Interval(Interval {
-            repeat,
-            start,
-            period,
-        })))
+        Ok(Schedule(Times::Interval(Interval { repeat, start, period })))
     }
 
     /// Parses the schedule of a new job. Unlike [`parse`](Schedule::parse), refuses crontabs that earlier releases accepted
@@ -165,15 +161,9 @@ impl Schedule {
         if interval.period.is_zero() {
             return Some(format!("R{count}//{}", interval.period));
         }
-        let endless = Interval {
-            repeat: None,
-            ..interval.clone()
-        };
+        let endless = Interval { repeat: None, ..interval.clone() };
         let passed = endless.first_since(0, now_ms);
-        let renewed = Interval {
-            repeat: Some(passed.saturating_add(count)),
-            ..endless
-        };
+        let renewed = Interval { repeat: Some(passed.saturating_add(count)), ..endless };
         Some(renewed.rest(passed))
     }
 
@@ -251,12 +241,7 @@ pub(crate) fn every(text: &str) -> Option<Duration> {
 /// not minus signs.
 pub(crate) fn tidy(text: &str) -> String {
     let text = text.trim_matches(|c: char| c == '\u{feff}' || c.is_whitespace());
-    text.replace(
-        [
-            '\u{2010}', '\u{2011}', '\u{2012}', '\u{2013}', '\u{2014}', '\u{2212}',
-        ],
-        "-",
-    )
+    text.replace(['\u{2010}', '\u{2011}', '\u{2012}', '\u{2013}', '\u{2014}', '\u{2212}'], "-")
 }
 
 /// Parses a duration of ISO 8601, such as `PT30M`, in which a day has 24 hours.
@@ -289,9 +274,7 @@ pub fn written(duration: Duration) -> String {
 pub fn timestamp(ms: u64) -> String {
     let at = i64::try_from(ms).ok();
     let at = at.and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    at.map_or_else(String::new, |at| {
-        at.strftime("%Y-%m-%dT%H:%M:%S.%3fZ").to_string()
-    })
+    at.map_or_else(String::new, |at| at.strftime("%Y-%m-%dT%H:%M:%S.%3fZ").to_string())
 }
 
 /// Formats a time as clocks in a time zone show it, with the offset from UTC. `None`: UTC.
@@ -358,15 +341,10 @@ mod tests {
         let offset = schedule("R/2026-07-01T03:00:00.000Z/P1D", "America/New_York");
         assert_eq!(times(&offset, [0]), ["2026-07-01T07:00:00.000Z"]);
         assert_eq!(offset.rest(1), "R/2026-07-02T03:00:00.000-04:00/P1D");
-        for text in [
-            "R/2026-07-01T03:00:00-04:00/P1D",
-            "R/2026-07-01T03:00:00[America/New_York]/P1D",
-        ] {
-            assert_eq!(
-                times(&schedule(text, ""), [0]),
-                times(&offset, [0]),
-                "{text}"
-            );
+        for text in
+            ["R/2026-07-01T03:00:00-04:00/P1D", "R/2026-07-01T03:00:00[America/New_York]/P1D"]
+        {
+            assert_eq!(times(&schedule(text, ""), [0]), times(&offset, [0]), "{text}");
         }
         let now = Schedule::parse("R1//PT1H", None, 1_500).unwrap();
         assert_eq!(now.rest(0), "R1/1970-01-01T00:00:01.500Z/PT1H");
@@ -404,10 +382,7 @@ mod tests {
             assert!(error.contains("expected"), "{text}: {error}");
         }
         let nowhere = Schedule::parse("R//P1D", Some("Mars/Olympus"), 0);
-        assert_eq!(
-            nowhere.unwrap_err(),
-            BadSchedule::Zone("Mars/Olympus".to_owned())
-        );
+        assert_eq!(nowhere.unwrap_err(), BadSchedule::Zone("Mars/Olympus".to_owned()));
         for text in ["", "PT", "-PT5S", "P1M", "5", "PT-1S"] {
             assert!(duration(text).is_err(), "{text}");
         }
@@ -425,10 +400,7 @@ mod tests {
 
     #[test]
     fn schedules_are_read_as_editors_save_them() {
-        for text in [
-            "\u{feff}30 7 * * mon-fri\r\n",
-            "30\t7  *\u{a0}*  mon\u{2013}fri ",
-        ] {
+        for text in ["\u{feff}30 7 * * mon-fri\r\n", "30\t7  *\u{a0}*  mon\u{2013}fri "] {
             assert!(Schedule::parse(text, None, 0).is_ok(), "{text:?}");
         }
     }
@@ -477,10 +449,7 @@ mod tests {
         assert_eq!((first, hourly.at(first)), (46, Some(90 * 60_000)));
         assert_eq!(hourly.after(first), 91);
         assert_eq!((hourly.count(0, 150), hourly.count(31, 90)), (2, 0));
-        assert_eq!(
-            (hourly.rest(91).as_str(), hourly.index_in_rest(91)),
-            ("30 * * * *", 91)
-        );
+        assert_eq!((hourly.rest(91).as_str(), hourly.index_in_rest(91)), ("30 * * * *", 91));
     }
 
     proptest! {

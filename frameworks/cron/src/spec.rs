@@ -133,10 +133,7 @@ impl Spec {
             command: command.into(),
             shell: true,
             arguments: Vec::new(),
-            task: TaskSpec {
-                need: Resources::new().cpus(0.1).mem_mib(128),
-                ..TaskSpec::default()
-            },
+            task: TaskSpec { need: Resources::new().cpus(0.1).mem_mib(128), ..TaskSpec::default() },
             files: Vec::new(),
             epsilon: default_epsilon(),
             missed: Missed::default(),
@@ -185,10 +182,7 @@ impl Spec {
             ("CHRONOS_JOB_NAME", name.clone()),
             ("CHRONOS_JOB_OWNER", about.owner.clone()),
             ("CHRONOS_RESOURCE_CPU", task.need.total_cpus().to_string()),
-            (
-                "CHRONOS_RESOURCE_MEM",
-                task.need.total_mem_mib().to_string(),
-            ),
+            ("CHRONOS_RESOURCE_MEM", task.need.total_mem_mib().to_string()),
         ];
         let of_chronos = of_chronos.map(|(name, value)| (name.to_owned(), value));
         task.env.extend(of_chronos);
@@ -248,21 +242,12 @@ impl Spec {
         let command = self.command_with(None);
         self.task.validate(&command)?;
         self.task.check_size(&command, &self.files)?;
-        let About {
-            owner,
-            owner_name,
-            description,
-            data_processing: _,
-        } = &self.about;
+        let About { owner, owner_name, description, data_processing: _ } = &self.about;
         let arguments = self.arguments.iter().map(String::len).sum();
         for (what, is, most) in [
             ("the owner", owner.len() + owner_name.len(), WORDS_MAX),
             ("the description", description.len(), WORDS_MAX),
-            (
-                "the list of parents",
-                self.parents().len(),
-                TaskSpec::ITEMS_MAX,
-            ),
+            ("the list of parents", self.parents().len(), TaskSpec::ITEMS_MAX),
             // Lines for `sh -c` do not use them.
             ("the list of arguments", arguments, TaskSpec::TEXT_MAX),
         ] {
@@ -281,11 +266,7 @@ fn default_epsilon() -> Duration {
 }
 
 fn default_retries() -> Retries {
-    Retries {
-        most: 2,
-        first: Duration::from_secs(60),
-        longest: Duration::from_secs(60),
-    }
+    Retries { most: 2, first: Duration::from_secs(60), longest: Duration::from_secs(60) }
 }
 
 #[cfg(test)]

@@ -151,10 +151,7 @@ impl Timetable {
     }
 
     fn view(&self, job: &Job) -> JobView {
-        let schedule = job
-            .schedule
-            .as_ref()
-            .and_then(|schedule| schedule.as_ref().ok());
+        let schedule = job.schedule.as_ref().and_then(|schedule| schedule.as_ref().ok());
         JobView {
             spec: (*job.spec).clone(),
             state: self.state(job),
@@ -162,17 +159,8 @@ impl Timetable {
             schedule: schedule.map(|schedule| schedule.rest(job.progress.next)),
             waits: self.waits_for(job),
             progress: job.progress.clone(),
-            runs: job
-                .runs
-                .values()
-                .filter_map(|id| self.run_view(*id))
-                .collect(),
-            past: job
-                .past
-                .iter()
-                .rev()
-                .map(|(_, past)| past.clone())
-                .collect(),
+            runs: job.runs.values().filter_map(|id| self.run_view(*id)).collect(),
+            past: job.past.iter().rev().map(|(_, past)| past.clone()).collect(),
         }
     }
 
@@ -232,10 +220,7 @@ pub(crate) async fn explain(handle: &FrameworkHandle<Timetable>, job: &mut JobVi
     }
     let explained = handle.explain_requests().await;
     for run in &mut job.runs {
-        let why = run
-            .request
-            .as_ref()
-            .and_then(|request| explained.get(request));
+        let why = run.request.as_ref().and_then(|request| explained.get(request));
         if let (Some(waits), Some(why)) = (&mut run.waits, why) {
             *waits = format!("{waits}: {why}");
         }

@@ -139,11 +139,8 @@ mod tests {
 
     /// Returns how the framework ends when its task ends like this.
     fn end(state: TaskState, reason: Option<Reason>) -> Stop {
-        let mut framework = Balloon {
-            mem_mib: 64,
-            program: vec!["balloon".to_owned()],
-            is_launched: false,
-        };
+        let mut framework =
+            Balloon { mem_mib: 64, program: vec!["balloon".to_owned()], is_launched: false };
         let mut calls = Calls::default();
         let small = Resources::new().cpus(1.0).mem_mib(63);
         let large = Resources::new().cpus(1.0).mem_mib(200);

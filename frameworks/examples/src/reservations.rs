@@ -265,11 +265,8 @@ mod tests {
             move || Reservations::new(2, "sleep 5".to_owned(), role.clone())
         };
         let room = || Resources::new().cpus(1.0).mem_mib(64);
-        let mut stage = Stage::new(1, make)
-            .role(role)
-            .agent("a", room())
-            .agent("b", room())
-            .agent("c", room());
+        let mut stage =
+            Stage::new(1, make).role(role).agent("a", room()).agent("b", room()).agent("c", room());
         stage.run(Duration::from_secs(2));
         let lost = stage.tasks().values().next().unwrap().task.agent_id.clone();
         stage.lose_agent(lost.as_str());
@@ -278,11 +275,7 @@ mod tests {
         let tasks: Vec<_> = stage.tasks().values().collect();
         assert_eq!(tasks.len(), 3);
         let reserved = &stage.framework().reserved;
-        assert!(
-            tasks
-                .iter()
-                .all(|actual| actual.task.resources == *reserved)
-        );
+        assert!(tasks.iter().all(|actual| actual.task.resources == *reserved));
     }
 
     #[test]

@@ -104,10 +104,7 @@ impl Shards {
         let disk = crate::reserved(&self.role, &Resources::new().disk_mib(VOLUME_MIB));
         let (volumes, space) = (self.volume(index), &self.need + &disk);
         let shard = &self.shards[index];
-        let is_elsewhere = shard
-            .home
-            .as_ref()
-            .is_some_and(|home| *home != offer.agent_id);
+        let is_elsewhere = shard.home.as_ref().is_some_and(|home| *home != offer.agent_id);
         let is_busy = shard.running.is_some() || shard.deletion.is_some();
         if is_elsewhere || is_busy || shard.is_over {
             return;
@@ -124,9 +121,7 @@ impl Shards {
             }
             let operations = vec![
                 Operation::Reserve { resources: space },
-                Operation::Create {
-                    volumes: volumes.clone(),
-                },
+                Operation::Create { volumes: volumes.clone() },
             ];
             calls.operate(&[offer], operations, Filters::default());
         }
@@ -158,10 +153,7 @@ impl Shards {
                 continue;
             }
             println!("shard {index}: lost with {agent_id}, and starts again");
-            *shard = Shard {
-                lost: shard.lost + 1,
-                ..Shard::default()
-            };
+            *shard = Shard { lost: shard.lost + 1, ..Shard::default() };
             calls.revive();
         }
         self.end(calls);
@@ -232,11 +224,7 @@ impl Framework for Shards {
         let Some((index, shard)) = shards.find(|(_, shard)| of_task(shard)) else {
             return;
         };
-        let is_lost = [
-            TaskState::Unreachable,
-            TaskState::Gone,
-            TaskState::GoneByOperator,
-        ];
+        let is_lost = [TaskState::Unreachable, TaskState::Gone, TaskState::GoneByOperator];
         if is_lost.contains(&update.state) {
             if let Some(home) = shard.home.clone() {
                 self.lose(&home, calls);
@@ -284,11 +272,7 @@ mod tests {
     /// Simulated agents keep the files in volumes, and the simulation checks that none is lost.
     #[test]
     fn tasks_of_a_shard_find_the_data_of_earlier_ones() {
-        let mut shape = Shape {
-            checkpoints: true,
-            agents: 2,
-            ..Shape::default()
-        };
+        let mut shape = Shape { checkpoints: true, agents: 2, ..Shape::default() };
         shape.resources = shape.resources.disk_mib(1_000);
         simulate(7, shape, async |cluster| {
             let role = Role::new("examples").unwrap();
@@ -299,9 +283,7 @@ mod tests {
             cluster.restart("master").await;
             let within = Duration::from_secs(300);
             let ended = || cluster.is_retired("shards");
-            cluster
-                .eventually("the framework ends", within, ended)
-                .await;
+            cluster.eventually("the framework ends", within, ended).await;
             cluster.tape("shards", |tape| {
                 assert_eq!(tape.count(TaskState::Finished), 9);
             });

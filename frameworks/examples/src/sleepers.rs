@@ -62,19 +62,12 @@ pub fn main(args: Args) -> anyhow::Result<ExitCode> {
     );
     anyhow::ensure!(args.cpus >= 0.0, "a task cannot use {} CPUs", args.cpus);
     let need = Resources::new().cpus(args.cpus).mem_mib(args.mem);
-    anyhow::ensure!(
-        !need.is_empty(),
-        "a task needs CPUs or memory: set --cpus or --mem"
-    );
+    anyhow::ensure!(!need.is_empty(), "a task needs CPUs or memory: set --cpus or --mem");
     if args.tasks == 0 {
         return Ok(ExitCode::SUCCESS);
     }
     let command = format!("sleep {}", args.seconds);
-    let progress = if args.quiet {
-        Progress::Silent
-    } else {
-        Progress::new(args.tasks.into())
-    };
+    let progress = if args.quiet { Progress::Silent } else { Progress::new(args.tasks.into()) };
     let framework = Sleepers::new(args.tasks, command, need, progress);
     let options = crate::options(args.master, args.security, args.http);
     let info = FrameworkInfo::new("sleepers").role(args.role);
@@ -122,8 +115,7 @@ impl Sleepers {
     fn again(&mut self, update: &TaskUpdate, calls: &mut Calls) {
         self.left += 1;
         let reason = update.message.as_deref().unwrap_or("no reason given");
-        self.progress
-            .note(&format!("{}: {}: {reason}", update.task_id, update.state));
+        self.progress.note(&format!("{}: {}: {reason}", update.task_id, update.state));
         match update.state {
             TaskState::Error => calls.fail(format!("the task is invalid: {reason}")),
             TaskState::Failed if self.failures == RETRIES => {
@@ -139,8 +131,7 @@ impl Sleepers {
 impl Framework for Sleepers {
     fn on_subscribed(&mut self, subscribed: Subscribed, _: &mut Calls) {
         let (id, master) = (subscribed.framework_id, subscribed.master.address);
-        self.progress
-            .note(&format!("subscribed to the master at {master} as {id}"));
+        self.progress.note(&format!("subscribed to the master at {master} as {id}"));
     }
 
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
@@ -183,19 +174,12 @@ mod tests {
 
     fn sleepers(total: u32) -> (Sleepers, Calls) {
         let need = Resources::new().cpus(1.0);
-        (
-            Sleepers::new(total, "sleep 1".into(), need, Progress::Silent),
-            Calls::default(),
-        )
+        (Sleepers::new(total, "sleep 1".into(), need, Progress::Silent), Calls::default())
     }
 
     fn launched(calls: &mut Calls) -> Vec<TaskId> {
         let calls = calls.take();
-        calls
-            .iter()
-            .flat_map(Call::tasks)
-            .map(|task| task.task_id.clone())
-            .collect()
+        calls.iter().flat_map(Call::tasks).map(|task| task.task_id.clone()).collect()
     }
 
     #[test]
@@ -210,10 +194,7 @@ mod tests {
             framework.on_update(update(task_id, TaskState::Running), &mut calls);
             framework.on_update(update(task_id, TaskState::Finished), &mut calls);
         }
-        assert_eq!(
-            calls.take(),
-            [Call::Stop(Stop::Done(sdk::ExitCode::SUCCESS))]
-        );
+        assert_eq!(calls.take(), [Call::Stop(Stop::Done(sdk::ExitCode::SUCCESS))]);
     }
 
     #[test]
@@ -234,12 +215,7 @@ mod tests {
     fn framework_gives_up_after_too_many_failures() {
         let (mut framework, mut calls) = sleepers(1);
         for _ in 0..=RETRIES {
-            assert!(
-                !calls
-                    .take()
-                    .iter()
-                    .any(|call| matches!(call, Call::Stop(_)))
-            );
+            assert!(!calls.take().iter().any(|call| matches!(call, Call::Stop(_))));
             framework.on_offers(vec![offer("a", Resources::new().cpus(1.0))], &mut calls);
             let task_id = launched(&mut calls).remove(0);
             framework.on_update(update(&task_id, TaskState::Failed), &mut calls);

@@ -99,14 +99,7 @@ struct Soak {
 
 impl Soak {
     fn new(executor: ExecutorInfo, time: Duration, most: Option<u64>) -> Soak {
-        Soak {
-            executor,
-            time,
-            most,
-            running: BTreeMap::new(),
-            finished: 0,
-            failed: 0,
-        }
+        Soak { executor, time, most, running: BTreeMap::new(), finished: 0, failed: 0 }
     }
 
     /// Returns whether another task can be launched.
@@ -126,8 +119,7 @@ impl Framework for Soak {
             let is_free = !self.running.contains_key(&offer.agent_id) && self.has_more();
             let task = Some(task).filter(|task| is_free && task.fits(&offer));
             let launched = calls.accept(&offer, task).pop();
-            self.running
-                .extend(launched.map(|task_id| (offer.agent_id, task_id)));
+            self.running.extend(launched.map(|task_id| (offer.agent_id, task_id)));
         }
     }
 

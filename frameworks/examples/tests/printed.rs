@@ -45,13 +45,8 @@ fn added(line: &str) -> impl Iterator<Item = String> {
     let commands = line.split('#').next().unwrap_or_default().split(" && ");
     let commands = commands.filter_map(|command| command.strip_prefix(ADD));
     let words = commands.map(|words| words.trim_start_matches("--git URL "));
-    let names = words.flat_map(|words| {
-        words
-            .split(" -")
-            .next()
-            .unwrap_or_default()
-            .split_whitespace()
-    });
+    let names =
+        words.flat_map(|words| words.split(" -").next().unwrap_or_default().split_whitespace());
     names.map(|name| name.replace('-', "_"))
 }
 
@@ -99,9 +94,7 @@ fn programs(page: &str, text: &str) -> Vec<Program> {
 /// `…/debug/deps/printed-…`.
 fn built() -> PathBuf {
     let here = std::env::current_exe().expect("this program has a path");
-    here.parent()
-        .expect("the test program is in a directory")
-        .to_owned()
+    here.parent().expect("the test program is in a directory").to_owned()
 }
 
 fn rustc() -> Command {
@@ -114,9 +107,8 @@ fn files(scratch: &Path) -> BTreeMap<String, PathBuf> {
     let changed = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
     let own = std::env::current_exe().ok().and_then(|path| changed(&path));
     let newest = |name: &str| {
-        let files = std::fs::read_dir(built())
-            .expect("the directory of built crates exists")
-            .flatten();
+        let files =
+            std::fs::read_dir(built()).expect("the directory of built crates exists").flatten();
         let fits = |path: &PathBuf| {
             let file = path.file_name().and_then(|file| file.to_str());
             let rest = file.and_then(|file| file.strip_prefix(&format!("lib{name}-")));
@@ -144,19 +136,10 @@ fn files(scratch: &Path) -> BTreeMap<String, PathBuf> {
     let errors = String::from_utf8_lossy(&linked.stderr);
     assert!(linked.status.success(), "{errors}");
     let arguments = String::from_utf8_lossy(&linked.stdout);
-    let words = arguments
-        .split_whitespace()
-        .map(|word| word.trim_matches('"'));
-    let files = words
-        .filter(|word| word.ends_with(".rlib"))
-        .map(PathBuf::from);
+    let words = arguments.split_whitespace().map(|word| word.trim_matches('"'));
+    let files = words.filter(|word| word.ends_with(".rlib")).map(PathBuf::from);
     let named = files.filter_map(|path| {
-        let name = path
-            .file_name()?
-            .to_str()?
-            .strip_prefix("lib")?
-            .rsplit_once('-')?
-            .0;
+        let name = path.file_name()?.to_str()?.strip_prefix("lib")?.rsplit_once('-')?.0;
         Some((name.to_owned(), path))
     });
     named.collect()
@@ -166,11 +149,7 @@ fn files(scratch: &Path) -> BTreeMap<String, PathBuf> {
 fn compile(program: &Program, files: &BTreeMap<String, PathBuf>, scratch: &Path) {
     let source = scratch.join(format!("{}.rs", program.name));
     std::fs::write(&source, &program.source).expect("a program");
-    let emit = if program.is_test {
-        "--emit=link"
-    } else {
-        "--emit=metadata"
-    };
+    let emit = if program.is_test { "--emit=link" } else { "--emit=metadata" };
     let mut compiled = rustc();
     compiled.args(["--edition=2024", emit, "--test", "--out-dir"]);
     compiled.arg(scratch).arg("-L");
@@ -182,10 +161,7 @@ fn compile(program: &Program, files: &BTreeMap<String, PathBuf>, scratch: &Path)
     }
     run(&program.name, compiled.arg(source));
     if program.is_test {
-        run(
-            &program.name,
-            Command::new(scratch.join(&program.name)).current_dir(scratch),
-        );
+        run(&program.name, Command::new(scratch.join(&program.name)).current_dir(scratch));
     }
 }
 
@@ -208,8 +184,5 @@ fn printed_programs_compile_outside_the_repository() {
             tests += u32::from(program.is_test);
         }
     }
-    assert!(
-        count >= 13 && tests >= 2,
-        "only {count} programs and {tests} tests were found"
-    );
+    assert!(count >= 13 && tests >= 2, "only {count} programs and {tests} tests were found");
 }

@@ -34,27 +34,18 @@ impl Cluster {
     async fn new() -> Cluster {
         let node = Node::bind("127.0.0.1:0").await.expect("a free port");
         let master = node.probe::<Mastering>("master");
-        Cluster {
-            node,
-            master,
-            scheduler: None,
-        }
+        Cluster { node, master, scheduler: None }
     }
 
     /// Starts a program, and accepts its subscription.
     async fn run(&mut self, program: &str, arguments: &[&str]) -> Child {
         let mut command = Command::new(program);
-        command
-            .args(arguments)
-            .args(["--master", &self.node.address().to_string()]);
+        command.args(arguments).args(["--master", &self.node.address().to_string()]);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let program = command.spawn().expect("the program starts");
         let subscribe = self.master.await_one::<Subscribe>().await.message;
         let framework_id = FrameworkId::new("framework").expect("a plain word");
-        let subscribed = Subscribed {
-            framework_id,
-            master: master_info(),
-        };
+        let subscribed = Subscribed { framework_id, master: master_info() };
         self.node.tell(&subscribe.scheduler, subscribed);
         self.scheduler = Some(subscribe.scheduler);
         program
@@ -88,11 +79,8 @@ impl Cluster {
     async fn run_task(&self, task: &TaskInfo) {
         self.tell_update(task, TaskState::Running);
         let command = task.command.as_ref().expect("the task has a command");
-        let mut child = if command.shell {
-            Command::new("sh")
-        } else {
-            Command::new(&command.value)
-        };
+        let mut child =
+            if command.shell { Command::new("sh") } else { Command::new(&command.value) };
         if command.shell {
             child.args(["-c", &command.value])
         } else {
@@ -106,22 +94,19 @@ impl Cluster {
 
     async fn wait_for_teardown(mut self, program: Child) -> Output {
         self.master.await_one::<Teardown>().await;
-        self.master
-            .receive::<GetMaster>()
-            .await
-            .answer(MasterSummary {
-                info: master_info(),
-                started_ms: 0,
-                agents: 1,
-                frameworks: 1,
-                tasks: 0,
-                total: Resources::new(),
-                used: Resources::new(),
-                certificate_expires: None,
-                masters: Vec::new(),
-                awaited_agents: 0,
-                is_settling: false,
-            });
+        self.master.receive::<GetMaster>().await.answer(MasterSummary {
+            info: master_info(),
+            started_ms: 0,
+            agents: 1,
+            frameworks: 1,
+            tasks: 0,
+            total: Resources::new(),
+            used: Resources::new(),
+            certificate_expires: None,
+            masters: Vec::new(),
+            awaited_agents: 0,
+            is_settling: false,
+        });
         let output = beside(|| program.wait_with_output().expect("the program ends")).await;
         self.node.shutdown().await;
         output
@@ -137,9 +122,7 @@ async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) ->
 
 fn alone(test: impl Future<Output = ()>) {
     let test = async {
-        tokio::time::timeout(PATIENCE, test)
-            .await
-            .expect("the program ends in time");
+        tokio::time::timeout(PATIENCE, test).await.expect("the program ends in time");
         Ok(())
     };
     libproc::run_alone(test).expect("a runtime starts");
@@ -150,9 +133,7 @@ fn wordcount_counts_and_verifies_words() {
     alone(async {
         let mut cluster = Cluster::new().await;
         let arguments = ["--maps", "4", "--reduces", "2", "--json"];
-        let program = cluster
-            .run(env!("CARGO_BIN_EXE_wordcount"), &arguments)
-            .await;
+        let program = cluster.run(env!("CARGO_BIN_EXE_wordcount"), &arguments).await;
         let room = || Resources::new().cpus(4.0).mem_mib(4096);
         let maps = cluster.offer(room()).await;
         assert_eq!(maps.len(), 4);
@@ -185,9 +166,7 @@ fn sleepers_run_all_tasks_and_exit() {
     alone(async {
         let mut cluster = Cluster::new().await;
         let arguments = ["--tasks", "3", "--seconds", "0.01"];
-        let program = cluster
-            .run(env!("CARGO_BIN_EXE_sleepers"), &arguments)
-            .await;
+        let program = cluster.run(env!("CARGO_BIN_EXE_sleepers"), &arguments).await;
         let sleeps = cluster.offer(Resources::new().cpus(1.0).mem_mib(512)).await;
         assert_eq!(sleeps.len(), 3);
         for sleep in &sleeps {
@@ -205,9 +184,7 @@ fn sleepers_run_all_tasks_and_exit() {
 fn interrupted_program_tears_down_its_tasks() {
     alone(async {
         let mut cluster = Cluster::new().await;
-        let program = cluster
-            .run(env!("CARGO_BIN_EXE_sleepers"), &["--quiet"])
-            .await;
+        let program = cluster.run(env!("CARGO_BIN_EXE_sleepers"), &["--quiet"]).await;
         let sleeps = cluster.offer(Resources::new().cpus(1.0).mem_mib(512)).await;
         assert_eq!(sleeps.len(), 10);
         let id = program.id().to_string();
@@ -226,10 +203,8 @@ fn missing_master_is_reported() {
     socket.bind(any).expect("a free port");
     let master = socket.local_addr().expect("the socket has an address");
     let mut command = Command::new(env!("CARGO_BIN_EXE_sleepers"));
-    let output = command
-        .args(["--master", &master.to_string()])
-        .output()
-        .expect("the program starts");
+    let output =
+        command.args(["--master", &master.to_string()]).output().expect("the program starts");
     assert_eq!(output.status.code(), Some(1));
     let error = String::from_utf8_lossy(&output.stderr);
     let expected = format!("no master at {master}: start one with `tepui up`");

@@ -23,9 +23,7 @@ fn masters(text: &str) -> Result<Masters, String> {
         let held =
             held.map_err(|error| format!("cannot read the master's address from {path}: {error}"))?;
         if held.trim().starts_with("file://") {
-            return Err(format!(
-                "{path} must contain the master's address, not another file"
-            ));
+            return Err(format!("{path} must contain the master's address, not another file"));
         }
         return masters(&held);
     }
@@ -34,8 +32,7 @@ fn masters(text: &str) -> Result<Masters, String> {
         let instead = "run `tepui up` and use its address, 127.0.0.1:5050";
         return Err(format!("the master `local` is not supported: {instead}"));
     }
-    text.parse()
-        .map_err(|error: election::BadMasters| error.to_string())
+    text.parse().map_err(|error: election::BadMasters| error.to_string())
 }
 
 /// Returns the route to the master given by the program. Authenticates with its credential, or with
@@ -103,13 +100,7 @@ mod tests {
         ] {
             assert_eq!(masters(text).unwrap().to_string(), read, "{text}");
         }
-        for text in [
-            "",
-            "zk:/x",
-            "zk://a:1",
-            "http://a:1",
-            "file:///no/such/file",
-        ] {
+        for text in ["", "zk:/x", "zk://a:1", "http://a:1", "file:///no/such/file"] {
             assert!(masters(text).is_err(), "{text}");
         }
         assert!(masters("local").unwrap_err().contains("tepui up"));
@@ -128,9 +119,7 @@ mod tests {
 
     #[test]
     fn credential_is_sent_as_basic_authentication() {
-        let credential = Writer::default()
-            .bytes(1, "Aladdin")
-            .bytes(2, "open sesame");
+        let credential = Writer::default().bytes(1, "Aladdin").bytes(2, "open sesame");
         let shown = basic(&credential.finish()).unwrap();
         assert_eq!(shown, "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==");
         assert!(basic(&Bytes::new()).is_err());

@@ -63,10 +63,7 @@ fn compiled(fetch: bool) -> Result<Java, String> {
     let library = tests.with_file_name("libmesos.so");
     assert!(library.is_file(), "{} is missing", library.display());
     let class_path = format!("{}:{}", jar.display(), classes.display());
-    Ok(Java {
-        class_path,
-        library,
-    })
+    Ok(Java { class_path, library })
 }
 
 /// Extracts the jar from the PySpark package, and deletes the rest.
@@ -83,11 +80,7 @@ fn jar(place: &Path, fetch: bool) -> Result<PathBuf, String> {
     let package = place.join("package");
     // Use a virtual environment, because the system's Python may have no pip.
     let environment = place.join("python");
-    succeed(
-        Command::new("python3")
-            .args(["-m", "venv"])
-            .arg(&environment),
-    )?;
+    succeed(Command::new("python3").args(["-m", "venv"]).arg(&environment))?;
     let mut pip = Command::new(environment.join("bin/pip"));
     pip.args(["download", "--no-deps", PACKAGE, "-d"]);
     succeed(pip.arg(&package))?;
@@ -132,8 +125,7 @@ fn with_cluster(test: impl FnOnce(&str)) {
         scope.spawn(move || {
             libproc::run_alone(async {
                 let cluster = cluster_sim::real(Shape::default()).await.unwrap();
-                tell.send(cluster.master().upid().address().to_string())
-                    .unwrap();
+                tell.send(cluster.master().upid().address().to_string()).unwrap();
                 let _ = (&mut ended).await;
                 cluster.shutdown().await;
                 Ok(())

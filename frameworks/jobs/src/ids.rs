@@ -105,10 +105,7 @@ impl RunId {
         let job = JobId(numbers.next()?.parse().ok()?);
         let place = numbers.next()?.parse().ok()?;
         let attempt = numbers.next()?.parse().ok()?;
-        numbers
-            .next()
-            .is_none()
-            .then_some((RunId { job, place }, attempt))
+        numbers.next().is_none().then_some((RunId { job, place }, attempt))
     }
 
     /// Returns the run as the token of a timer.
@@ -118,10 +115,7 @@ impl RunId {
 
     /// Returns the run of the token of a timer.
     pub fn of_token(token: u64) -> RunId {
-        RunId {
-            job: JobId(token >> 24),
-            place: (token & 0xff_ffff) as u32,
-        }
+        RunId { job: JobId(token >> 24), place: (token & 0xff_ffff) as u32 }
     }
 }
 
@@ -180,10 +174,7 @@ mod tests {
         for text in ["", "x", "17_", "_3", "17_x", "-1", "99999999999999999999"] {
             assert!(text.parse::<Target>().is_err(), "{text}");
         }
-        let run = RunId {
-            job: JobId(17),
-            place: 3,
-        };
+        let run = RunId { job: JobId(17), place: 3 };
         for queue in [None, Some("bio"), Some("job"), Some("job-1-job")] {
             let queue: Option<QueueName> = queue.map(|name| name.parse().unwrap());
             let task_id = run.task_id(queue.as_ref(), 2);

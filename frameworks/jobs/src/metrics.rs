@@ -25,11 +25,7 @@ impl Queue {
         let mut families = Families::default();
         let (waiting, running) = self.counts();
         let blocked = self.open().saturating_sub(waiting + running);
-        let runs = [
-            ("waiting", waiting),
-            ("running", running),
-            ("blocked", blocked),
-        ];
+        let runs = [("waiting", waiting), ("running", running), ("blocked", blocked)];
         let runs = runs.map(|(state, count)| (vec![("state", state.to_owned())], count as f64));
         let help = "Number of runs that wait for resources, that are launched, and that are \
                     blocked by other jobs, limits or a pause after a failure";
@@ -68,9 +64,7 @@ mod tests {
         let mut stage = stage.agent("agent", resources);
         let jobs = ["true", "false", "sleep 9000", "sleep 9000", "sleep 9000"];
         let jobs = jobs.map(|line| Spec::new(Command::Shell(line.to_owned())));
-        stage
-            .visit(|queue, calls| queue.submit(jobs.into(), calls))
-            .unwrap();
+        stage.visit(|queue, calls| queue.submit(jobs.into(), calls)).unwrap();
         stage.run(Duration::from_secs(60));
         let text = stage.framework().families().text();
         for line in [
@@ -82,9 +76,6 @@ mod tests {
         ] {
             assert!(text.lines().any(|it| it == line), "{line}\n{text}");
         }
-        assert!(
-            text.contains("\ntepui_job_oldest_waiting_timestamp_seconds "),
-            "{text}"
-        );
+        assert!(text.contains("\ntepui_job_oldest_waiting_timestamp_seconds "), "{text}");
     }
 }

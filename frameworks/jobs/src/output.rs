@@ -43,9 +43,7 @@ pub(crate) async fn list(
 /// Returns the sandbox of the first run that a target names.
 async fn sandbox(handle: &FrameworkHandle<Queue>, target: Target) -> Result<Sandbox, String> {
     let first = move |queue: &mut Queue, calls: &mut sdk::Calls| {
-        let run = queue
-            .show(target)
-            .and_then(|job| job.run.into_iter().next());
+        let run = queue.show(target).and_then(|job| job.run.into_iter().next());
         let run = run.ok_or_else(|| no_such(target))?;
         calls.audit([Action::access("read_output", target)]);
         let allowed = calls.check_user(queue.user_of(target.job));
@@ -64,9 +62,7 @@ fn place(
 ) -> Option<Result<Sandbox, String>> {
     let (agent, task_id, framework_id) = (run.agent?, run.task_id?, framework_id?);
     let sandbox = || {
-        let address = agent
-            .parse()
-            .map_err(|_| format!("invalid address {agent}"))?;
+        let address = agent.parse().map_err(|_| format!("invalid address {agent}"))?;
         let agent = Upid::new(api::AGENT, address).map_err(|error| error.to_string())?;
         Ok(Sandbox {
             node: handle.node().clone(),

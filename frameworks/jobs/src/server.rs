@@ -130,12 +130,7 @@ impl Handler<ReadOutput> for ApiServer<Queue> {
     type Result = Later<Result<Chunk, String>>;
     fn handle(&mut self, message: ReadOutput, ctx: &mut Context<Self>) -> Self::Result {
         self.later(ctx, |handle| async move {
-            let ReadOutput {
-                target,
-                path,
-                offset,
-                length,
-            } = message;
+            let ReadOutput { target, path, offset, length } = message;
             output::read(&handle, target, &path, offset, length).await
         })
     }

@@ -228,9 +228,7 @@ impl Spec {
     pub fn runs(&self) -> u32 {
         match self.parts.as_slice() {
             [] => self.array.map_or(1, |array| array.len()),
-            parts => parts
-                .iter()
-                .fold(0, |sum, part| part.len().saturating_add(sum)),
+            parts => parts.iter().fold(0, |sum, part| part.len().saturating_add(sum)),
         }
     }
 
@@ -265,19 +263,13 @@ impl Spec {
         if !self.parts.is_empty() {
             return None;
         }
-        (array.first..=array.last)
-            .contains(&index)
-            .then(|| index - array.first)
+        (array.first..=array.last).contains(&index).then(|| index - array.first)
     }
 
     /// Formats the indices of the array, such as `1-7:2%3`. `None`: the job is not an array.
     pub fn indices(&self) -> Option<String> {
         let array = self.array?;
-        let indices = Indices {
-            array,
-            parts: self.parts.clone(),
-            at_once: self.at_once,
-        };
+        let indices = Indices { array, parts: self.parts.clone(), at_once: self.at_once };
         Some(indices.to_string())
     }
 
@@ -319,11 +311,7 @@ impl Spec {
         for (what, is, most) in [
             ("the name", name, TaskSpec::NAME_MAX),
             ("the list of tags", self.tags.len(), TaskSpec::ITEMS_MAX),
-            (
-                "the list of dependencies",
-                self.after.len(),
-                TaskSpec::ITEMS_MAX,
-            ),
+            ("the list of dependencies", self.after.len(), TaskSpec::ITEMS_MAX),
         ] {
             BadTaskSpec::check_length(what, is, most)?;
         }
@@ -353,11 +341,7 @@ impl Spec {
 
 /// Returns a file that is extracted if it is an archive.
 pub(crate) fn extracted(file: &str) -> Uri {
-    Uri {
-        value: file.to_owned(),
-        extract: true,
-        ..Uri::default()
-    }
+    Uri { value: file.to_owned(), extract: true, ..Uri::default() }
 }
 
 impl std::str::FromStr for After {

@@ -206,9 +206,7 @@ impl Queue {
         let waits = |id: &RunId| matches!(self.why(*id), Some(Why::Resources { .. }));
         let request = waiting.find(waits).and_then(|id| self.request_of(id));
         Some(JobView {
-            run: shown
-                .filter_map(|id| self.run_view(job, id, &request))
-                .collect(),
+            run: shown.filter_map(|id| self.run_view(job, id, &request)).collect(),
             ..view(job)
         })
     }
@@ -216,17 +214,12 @@ impl Queue {
     fn run_view(&self, job: &Job, id: RunId, request: &Option<String>) -> Option<RunView> {
         let run = job.runs.get(id.place as usize)?;
         let (active, over) = (run.active(), run.over());
-        let place = active
-            .map(|a| &a.place)
-            .or(over.and_then(|o| o.place.as_ref()));
+        let place = active.map(|a| &a.place).or(over.and_then(|o| o.place.as_ref()));
         let waits = self.why(id);
         let for_resources = matches!(waits, Some(Why::Resources { .. }));
         let waits = waits.map(|why| why.to_string());
         Some(RunView {
-            id: Target {
-                job: job.id,
-                index: job.spec.index(id.place),
-            },
+            id: Target { job: job.id, index: job.spec.index(id.place) },
             state: run.phase(),
             outcome: over.map(|over| over.outcome),
             code: over.and_then(|over| over.code),
@@ -251,10 +244,7 @@ pub(crate) async fn explain(handle: &FrameworkHandle<Queue>, job: &mut JobView) 
     }
     let explained = handle.explain_requests().await;
     for run in &mut job.run {
-        let why = run
-            .request
-            .as_ref()
-            .and_then(|request| explained.get(request));
+        let why = run.request.as_ref().and_then(|request| explained.get(request));
         if let (Some(reason), Some(why)) = (&mut run.reason, why) {
             *reason = format!("{reason}: {why}");
         }
@@ -313,14 +303,7 @@ mod tests {
         }
         let user = Some("user-1".to_owned());
         let limit = Some(2);
-        let (mut query, mut seen) = (
-            Query {
-                user,
-                limit,
-                ..Query::default()
-            },
-            Vec::new(),
-        );
+        let (mut query, mut seen) = (Query { user, limit, ..Query::default() }, Vec::new());
         loop {
             let page = queue.list(&query);
             seen.extend(page.jobs.iter().map(|job| job.id.0));
@@ -328,17 +311,8 @@ mod tests {
             query.before = Some(next);
         }
         assert_eq!(seen, [10, 8, 6, 4, 2]);
-        let started = Query {
-            states: vec![Phase::Started],
-            ..Query::default()
-        };
-        assert_eq!(
-            queue.list(&started),
-            Page {
-                jobs: vec![],
-                next: None
-            }
-        );
+        let started = Query { states: vec![Phase::Started], ..Query::default() };
+        assert_eq!(queue.list(&started), Page { jobs: vec![], next: None });
     }
 
     #[test]
@@ -348,14 +322,7 @@ mod tests {
         assert_eq!(shown.state, Phase::Queued);
         let reason = shown.run[0].reason.as_deref();
         assert_eq!(reason, Some("waits for resources"));
-        assert_eq!(
-            queue.show(Target {
-                index: Some(0),
-                ..whole
-            }),
-            None,
-            "the job is not an array"
-        );
+        assert_eq!(queue.show(Target { index: Some(0), ..whole }), None, "the job is not an array");
     }
 
     #[test]

@@ -77,11 +77,7 @@ impl Directory {
             Some(path) => {
                 let made = fs::create_dir_all(path).and_then(|()| fs::canonicalize(path));
                 let path = made.with_context(|| format!("could not make {}", path.display()))?;
-                Directory {
-                    path,
-                    fate: Fate::Kept,
-                    _lock: None,
-                }
+                Directory { path, fate: Fate::Kept, _lock: None }
             }
             None => {
                 let template = std::env::temp_dir().join("tepui-up-XXXXXX");
@@ -90,11 +86,7 @@ impl Directory {
                     path.with_context(|| format!("could not make {}", template.display()))?;
                 open_to_tasks(&path)
                     .with_context(|| format!("could not open {}", path.display()))?;
-                Directory {
-                    path,
-                    fate: if keep { Fate::Kept } else { Fate::Deleted },
-                    _lock: None,
-                }
+                Directory { path, fate: if keep { Fate::Kept } else { Fate::Deleted }, _lock: None }
             }
         };
         directory.with_logs()
@@ -125,11 +117,7 @@ impl Directory {
         let private = fs::set_permissions(&path, Permissions::from_mode(0o700));
         let opened = private.and_then(|()| open_to_tasks(&path));
         opened.with_context(failed)?;
-        let directory = Directory {
-            path,
-            fate: Fate::KeptWithData,
-            _lock: Some(lock),
-        };
+        let directory = Directory { path, fate: Fate::KeptWithData, _lock: Some(lock) };
         directory.with_logs()
     }
 

@@ -25,9 +25,7 @@ pub(crate) fn hostname(directory: &Path, number: u16, ip: IpAddr) -> Result<Opti
     let file = agent.with_extension("hostname");
     if file.exists() {
         let stored = fs::read_to_string(&file);
-        return Ok(Some(
-            stored.with_context(|| format!("could not read {}", file.display()))?,
-        ));
+        return Ok(Some(stored.with_context(|| format!("could not read {}", file.display()))?));
     }
     if agent.exists() {
         return Ok(None);

@@ -144,10 +144,7 @@ impl Cluster {
             Err(_) => bail!(
                 "the agents did not register within {} s; the end of the log of the master:\n{}",
                 START.as_secs(),
-                self.members
-                    .first()
-                    .map(Member::log_tail)
-                    .unwrap_or_default()
+                self.members.first().map(Member::log_tail).unwrap_or_default()
             ),
         }
     }
@@ -251,10 +248,9 @@ impl Cluster {
         let (index, count) = (u64::from(number) - 1, u64::from(self.plan.agents));
         let mut given = match &self.plan.resources {
             Some(given) => given.share(index, count, &self.machine),
-            None => AgentResources {
-                resources: self.machine.share(index, count),
-                named: Vec::new(),
-            },
+            None => {
+                AgentResources { resources: self.machine.share(index, count), named: Vec::new() }
+            }
         };
         // The first agent offers the GPUs of the machine. Otherwise all agents would assign them.
         if index > 0 && !given.named.contains(&ResourceName::GPUS) {
@@ -310,12 +306,7 @@ impl Cluster {
     pub fn died(&mut self, pid: i32, exit: Exit) -> Option<Died> {
         if let Some(one) = self.schedulers.iter_mut().find(|one| one.pid() == pid) {
             one.has_ended();
-            return Some(Died::new(
-                one,
-                exit,
-                true,
-                "The others continue.".to_owned(),
-            ));
+            return Some(Died::new(one, exit, true, "The others continue.".to_owned()));
         }
         let masters = self.masters().min(self.members.len());
         let index = self.members.iter().position(|member| member.pid() == pid)?;
@@ -372,9 +363,7 @@ impl Cluster {
         reaper.end(&mut agents).await;
         reaper.end(&mut masters).await;
         reaper.end_orphans().await;
-        let mut removed = clusters
-            .into_iter()
-            .map(|cluster| cluster.directory.remove());
+        let mut removed = clusters.into_iter().map(|cluster| cluster.directory.remove());
         removed.try_for_each(|removed| removed)
     }
 }

@@ -35,19 +35,9 @@ impl Machine {
     /// # Errors
     /// Fails if the operating system does not tell.
     pub(crate) fn detect(directory: &Path) -> io::Result<Machine> {
-        let Detected {
-            cpus,
-            mem_mib,
-            disk_mib,
-            ports,
-        } = detect(directory)?;
+        let Detected { cpus, mem_mib, disk_mib, ports } = detect(directory)?;
         let ports = u64::from(ports.0)..=u64::from(ports.1);
-        Ok(Machine {
-            cpus: cpus.ceil() as u64,
-            mem_mib,
-            disk_mib,
-            ports,
-        })
+        Ok(Machine { cpus: cpus.ceil() as u64, mem_mib, disk_mib, ports })
     }
 
     /// Returns the part of agent `index` of `count`.
@@ -62,10 +52,7 @@ impl Machine {
         let (first, last) = (*self.ports.start(), *self.ports.end());
         let each = ((last - first + 1) / count).max(1);
         let own = (first + index * each).min(last);
-        let resources = Resources::new()
-            .cpus(cpus as f64)
-            .mem_mib(mem_mib)
-            .disk_mib(disk_mib);
+        let resources = Resources::new().cpus(cpus as f64).mem_mib(mem_mib).disk_mib(disk_mib);
         resources.ports(own..=(own + each - 1).min(last))
     }
 
@@ -127,9 +114,7 @@ impl AgentResources {
                     json!({"name": name.to_string(), "type": "SCALAR", "scalar": {"value": 0}})
                 }
             };
-            list.as_array_mut()
-                .into_iter()
-                .for_each(|list| list.push(nothing.clone()));
+            list.as_array_mut().into_iter().for_each(|list| list.push(nothing.clone()));
         }
         list.to_string()
     }
@@ -154,22 +139,14 @@ mod tests {
     use super::*;
 
     fn machine(cpus: u64, mem_mib: u64, disk_mib: u64) -> Machine {
-        Machine {
-            cpus,
-            mem_mib,
-            disk_mib,
-            ports: 31_000..=32_000,
-        }
+        Machine { cpus, mem_mib, disk_mib, ports: 31_000..=32_000 }
     }
 
     #[test]
     fn agents_share_resources_of_the_machine() {
         let laptop = machine(8, 16_000, 100_000);
         let share = laptop.share(0, 2);
-        assert_eq!(
-            share.to_string(),
-            "cpus:4; mem:8000; disk:50000; ports:[31000-31499]"
-        );
+        assert_eq!(share.to_string(), "cpus:4; mem:8000; disk:50000; ports:[31000-31499]");
         let all: Resources = (0..2).map(|index| laptop.share(index, 2)).sum();
         assert_eq!(all.total_ports().to_string(), "[31000-31999]");
         assert_eq!(laptop.overcommit(2), None);
@@ -197,14 +174,8 @@ mod tests {
             assert!(read.named.contains(&ResourceName::PORTS));
             share.resources.to_string()
         };
-        assert_eq!(
-            share("cpus:4;mem:4096", 0),
-            "cpus:4; mem:4096; ports:[31000-31499]"
-        );
-        assert_eq!(
-            share("cpus:4;mem:4096", 1),
-            "cpus:4; mem:4096; ports:[31500-31999]"
-        );
+        assert_eq!(share("cpus:4;mem:4096", 0), "cpus:4; mem:4096; ports:[31000-31499]");
+        assert_eq!(share("cpus:4;mem:4096", 1), "cpus:4; mem:4096; ports:[31500-31999]");
         assert_eq!(share("cpus:4;disk:0;ports:[]", 1), "cpus:4");
     }
 
@@ -214,9 +185,6 @@ mod tests {
         let need = Resources::new().cpus(1.0).mem_mib(128);
         assert!(small.share(2, 3).contains(&need));
         let words = small.overcommit(3).unwrap();
-        assert_eq!(
-            words,
-            "3 agents with 2 cpus each share the 1 of this machine"
-        );
+        assert_eq!(words, "3 agents with 2 cpus each share the 1 of this machine");
     }
 }

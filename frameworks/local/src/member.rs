@@ -184,11 +184,7 @@ fn tail(path: &Path) -> std::io::Result<String> {
     let text = String::from_utf8_lossy(&bytes);
     let lines: Vec<&str> = text.lines().collect();
     let last = &lines[lines.len().saturating_sub(TAIL_LINES)..];
-    Ok(last
-        .iter()
-        .map(|line| format!("  {line}"))
-        .collect::<Vec<_>>()
-        .join("\n"))
+    Ok(last.iter().map(|line| format!("  {line}")).collect::<Vec<_>>().join("\n"))
 }
 
 #[cfg(test)]
@@ -202,9 +198,6 @@ mod tests {
         std::fs::write(file.path(), lines.join("\n")).unwrap();
         let text = tail(file.path()).unwrap();
         assert_eq!(text.lines().count(), TAIL_LINES);
-        assert!(
-            text.starts_with("  line 1989\n") && text.ends_with("\n  line 2000"),
-            "{text}"
-        );
+        assert!(text.starts_with("  line 1989\n") && text.ends_with("\n  line 2000"), "{text}");
     }
 }

@@ -127,11 +127,7 @@ impl Plan {
 
     /// Returns the options for a process that listens on this port.
     pub(crate) fn listen_flags(&self, port: u16) -> Vec<String> {
-        let mut flags = vec![
-            flag("ip", self.ip),
-            flag("port", port),
-            "--child".to_owned(),
-        ];
+        let mut flags = vec![flag("ip", self.ip), flag("port", port), "--child".to_owned()];
         flags.extend(self.flags.iter().cloned());
         flags
     }
@@ -170,11 +166,7 @@ mod tests {
     use super::*;
 
     fn plan(port: u16, masters: u16, agents: u16) -> Plan {
-        Plan {
-            masters,
-            port,
-            ..Plan::new("tepui".into(), agents)
-        }
+        Plan { masters, port, ..Plan::new("tepui".into(), agents) }
     }
 
     #[test]
@@ -182,10 +174,7 @@ mod tests {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
         let error = plan(port, 1, 0).check_ports().unwrap_err().to_string();
-        assert!(
-            error.starts_with(&format!("port {port} of 127.0.0.1")),
-            "{error}"
-        );
+        assert!(error.starts_with(&format!("port {port} of 127.0.0.1")), "{error}");
         assert!(error.contains("--port"), "{error}");
         assert!(plan(0, 3, 3).check_ports().is_ok());
     }

@@ -59,9 +59,7 @@ impl Reaper {
             for member in members.iter().filter(|member| member.is_running()) {
                 if how == Signal::SIGKILL {
                     let (name, seconds) = (member.name(), GRACE.as_secs());
-                    (self.note)(&format!(
-                        "{name} did not end within {seconds} s and is killed"
-                    ));
+                    (self.note)(&format!("{name} did not end within {seconds} s and is killed"));
                 }
                 member.signal(how);
             }
@@ -120,16 +118,11 @@ fn reap() -> nix::Result<Option<(i32, Exit)>> {
 
 /// Returns the process ids of all children.
 fn children() -> Vec<i32> {
-    let threads = fs::read_dir("/proc/self/task")
-        .into_iter()
-        .flatten()
-        .flatten();
+    let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
     let lists =
         threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());
     let pids = |list: String| -> Vec<i32> {
-        list.split_whitespace()
-            .filter_map(|pid| pid.parse().ok())
-            .collect()
+        list.split_whitespace().filter_map(|pid| pid.parse().ok()).collect()
     };
     lists.flat_map(pids).collect()
 }

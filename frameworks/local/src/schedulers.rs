@@ -70,10 +70,7 @@ impl Cluster {
     /// Returns the variables with the addresses of the schedulers.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
         let of = |(name, variable, _): (&str, &'static str, u16)| {
-            let member = self
-                .schedulers
-                .iter()
-                .find(|member| member.name() == name)?;
+            let member = self.schedulers.iter().find(|member| member.name() == name)?;
             Some((variable, member.known_address()?.to_string()))
         };
         ALL.into_iter().filter_map(of).collect()

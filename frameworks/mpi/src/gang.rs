@@ -198,10 +198,7 @@ impl Gang {
         self.first = None;
         self.timer = 0;
         self.phase = Phase::Running(members.clone());
-        self.tell(News::Launched {
-            framework_id,
-            members,
-        });
+        self.tell(News::Launched { framework_id, members });
     }
 
     /// Decides how the program has [ended](News::Ended), with `evidence` from outside the cluster.
@@ -475,10 +472,8 @@ impl Framework for Gang {
             }
             Phase::Resting => self.gather(Vec::new(), calls),
             Phase::Placed(placements) => {
-                let offers: Vec<Offer> = placements
-                    .drain(..)
-                    .flat_map(|placement| placement.offers)
-                    .collect();
+                let offers: Vec<Offer> =
+                    placements.drain(..).flat_map(|placement| placement.offers).collect();
                 self.tell(News::Unplaced);
                 self.rest(&offers, calls);
             }

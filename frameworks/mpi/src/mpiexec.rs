@@ -77,9 +77,7 @@ impl Mpiexec {
             let (tell, told) = mpsc::unbounded_channel();
             let watched = child.clone();
             let watch = move || watch(output, &watched, &tell);
-            thread::Builder::new()
-                .name("mpiexec".to_owned())
-                .spawn(watch)?;
+            thread::Builder::new().name("mpiexec".to_owned()).spawn(watch)?;
             Ok(Mpiexec { child, told })
         };
         start().map_err(|source| MpiexecError { program, source })

@@ -57,19 +57,11 @@ fn take(plan: &Plan, mut offers: Vec<&Offer>, ranks: u32) -> Placement {
         used.push(offer.clone());
         let (found, resources) = room(plan, &all, ranks);
         if found == ranks {
-            return Placement {
-                offers: used,
-                ranks,
-                resources,
-            };
+            return Placement { offers: used, ranks, resources };
         }
     }
     let (ranks, resources) = room(plan, &all, ranks);
-    Placement {
-        offers: used,
-        ranks,
-        resources,
-    }
+    Placement { offers: used, ranks, resources }
 }
 
 /// Returns how many ranks fit some resources, up to `most`, and what they use.
@@ -90,9 +82,7 @@ fn room(plan: &Plan, resources: &Resources, most: u32) -> (u32, Resources) {
 /// # Errors
 /// Fails with what the program needs, and the room that there is.
 pub fn check(plan: &Plan, agents: &[AgentSummary]) -> Result<(), String> {
-    let active = agents
-        .iter()
-        .filter(|agent| agent.state == AgentState::Active);
+    let active = agents.iter().filter(|agent| agent.state == AgentState::Active);
     let rooms = active.map(|agent| {
         let resources = agent.total.allocatable_to(&plan.role);
         room(plan, &resources, plan.most_on_one()).0
@@ -178,10 +168,7 @@ mod tests {
             .collect();
         let ranks = |per_agent| {
             let placements = place(&plan(6, per_agent), &offers).unwrap();
-            placements
-                .iter()
-                .map(|placement| placement.ranks)
-                .collect::<Vec<_>>()
+            placements.iter().map(|placement| placement.ranks).collect::<Vec<_>>()
         };
         assert_eq!(ranks(None), [6]);
         assert_eq!(ranks(Some(2)), [2, 2, 2]);

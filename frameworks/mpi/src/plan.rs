@@ -150,11 +150,7 @@ impl Plan {
             task = task.env(name, value);
         }
         for value in &self.files {
-            task = task.uri(Uri {
-                value: value.clone(),
-                extract: true,
-                ..Uri::default()
-            });
+            task = task.uri(Uri { value: value.clone(), extract: true, ..Uri::default() });
         }
         if let Some(user) = &self.user {
             task = task.user(user);
@@ -176,41 +172,11 @@ mod tests {
         assert_eq!(plan().check(), Ok(()));
         let bad = [
             (Plan { ranks: 0, ..plan() }, BadPlan::Ranks(0)),
-            (
-                Plan {
-                    ranks: RANKS_MAX + 1,
-                    ..plan()
-                },
-                BadPlan::Ranks(RANKS_MAX + 1),
-            ),
-            (
-                Plan {
-                    per_agent: Some(0),
-                    ..plan()
-                },
-                BadPlan::PerAgent,
-            ),
-            (
-                Plan {
-                    need: Resources::new(),
-                    ..plan()
-                },
-                BadPlan::Nothing,
-            ),
-            (
-                Plan {
-                    name: "a/b".into(),
-                    ..plan()
-                },
-                BadPlan::Name("a/b".into()),
-            ),
-            (
-                Plan {
-                    program: Program::Shell(" ".into()),
-                    ..plan()
-                },
-                BadPlan::Program,
-            ),
+            (Plan { ranks: RANKS_MAX + 1, ..plan() }, BadPlan::Ranks(RANKS_MAX + 1)),
+            (Plan { per_agent: Some(0), ..plan() }, BadPlan::PerAgent),
+            (Plan { need: Resources::new(), ..plan() }, BadPlan::Nothing),
+            (Plan { name: "a/b".into(), ..plan() }, BadPlan::Name("a/b".into())),
+            (Plan { program: Program::Shell(" ".into()), ..plan() }, BadPlan::Program),
         ];
         for (plan, why) in bad {
             assert_eq!(plan.check(), Err(why));

@@ -58,12 +58,9 @@ pub(crate) fn variables(
         }
     };
     let directory = directory.map(|directory| ("TEPUI_MPI_DIRECTORY", directory.to_owned()));
-    [
-        ("TEPUI_MPI_RANK", RANK_SCRIPT.to_owned()),
-        ("TEPUI_MPI_PROGRAM", line),
-    ]
-    .into_iter()
-    .chain(directory)
+    [("TEPUI_MPI_RANK", RANK_SCRIPT.to_owned()), ("TEPUI_MPI_PROGRAM", line)]
+        .into_iter()
+        .chain(directory)
 }
 
 #[cfg(test)]
@@ -82,25 +79,16 @@ mod tests {
         );
         let mut command = Command::new("sh");
         command.arg("-c").arg(task(&proxy));
-        command
-            .envs(variables(program, None))
-            .current_dir(sandbox.path());
+        command.envs(variables(program, None)).current_dir(sandbox.path());
         let output = command.output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let death = fs::read_to_string(sandbox.path().join(DEATH)).ok();
-        (
-            output.status.code(),
-            text(&output.stdout),
-            text(&output.stderr),
-            death,
-        )
+        (output.status.code(), text(&output.stdout), text(&output.stderr), death)
     }
 
     #[test]
     fn arguments_reach_the_program_unchanged() {
-        let words = [
-            "printf", "<%s>", "it's", ":", "$HOME", "a\nb", "\\", "*", "",
-        ];
+        let words = ["printf", "<%s>", "it's", ":", "$HOME", "a\nb", "\\", "*", ""];
         let program = Program::Argv(words.map(str::to_owned).to_vec());
         let (code, stdout, ..) = run(&program);
         let once = "<it's><:><$HOME><a\nb><\\><*><>";
@@ -111,10 +99,7 @@ mod tests {
     fn failed_rank_ends_the_task_and_is_recorded() {
         let line = "[ $PMI_RANK = 0 ] && exit 0; echo no >&2; exit 3";
         let (code, stdout, stderr, death) = run(&Program::Shell(line.to_owned()));
-        assert_eq!(
-            (code, stdout.as_str(), stderr.as_str()),
-            (Some(3), "", "no\n")
-        );
+        assert_eq!((code, stdout.as_str(), stderr.as_str()), (Some(3), "", "no\n"));
         let death = death.unwrap();
         assert!(death.starts_with("1 3 1"), "{death}");
     }

@@ -103,20 +103,12 @@ impl Verdict {
                 let (host, why) = (&member.hostname, sdk::reason(status));
                 Verdict::never_run(format!("the launcher's proxy on {host} failed: {why}"))
             }
-            (_, None) => Verdict {
-                code: 0,
-                reason: None,
-                blames_cluster: false,
-            },
+            (_, None) => Verdict { code: 0, reason: None, blames_cluster: false },
         }
     }
 
     fn program(code: u8, reason: impl Into<String>) -> Verdict {
-        Verdict {
-            code,
-            reason: Some(reason.into()),
-            blames_cluster: false,
-        }
+        Verdict { code, reason: Some(reason.into()), blames_cluster: false }
     }
 }
 
@@ -207,10 +199,7 @@ mod tests {
     }
 
     fn launcher(code: i32) -> Evidence {
-        Evidence {
-            launcher: Some(code),
-            ..Evidence::default()
-        }
+        Evidence { launcher: Some(code), ..Evidence::default() }
     }
 
     fn reason(verdict: &Verdict) -> &str {
@@ -219,10 +208,7 @@ mod tests {
 
     #[test]
     fn program_succeeds_when_all_ranks_do() {
-        let all = [
-            member("a", TaskState::Finished, 0),
-            member("b", TaskState::Finished, 0),
-        ];
+        let all = [member("a", TaskState::Finished, 0), member("b", TaskState::Finished, 0)];
         let verdict = Verdict::of(&all, None, &launcher(0));
         assert_eq!((verdict.code, verdict.reason), (0, None));
     }
@@ -235,10 +221,7 @@ mod tests {
             member("c", TaskState::Failed, 1),
         ];
         let deaths = ["5 1 2000", "3 139 1000"].map(|text| Death::read(text).unwrap());
-        let evidence = Evidence {
-            deaths: vec![(2, deaths[0]), (1, deaths[1])],
-            ..launcher(255)
-        };
+        let evidence = Evidence { deaths: vec![(2, deaths[0]), (1, deaths[1])], ..launcher(255) };
         let verdict = Verdict::of(&all, Some(0), &evidence);
         assert_eq!(verdict.code, 139);
         assert_eq!(reason(&verdict), "rank 3 on b was ended by signal 11");
@@ -247,10 +230,7 @@ mod tests {
 
     #[test]
     fn lost_agent_is_the_reason_why_other_ranks_failed() {
-        let all = [
-            member("a", TaskState::Failed, 134),
-            member("b", TaskState::Running, 0),
-        ];
+        let all = [member("a", TaskState::Failed, 134), member("b", TaskState::Running, 0)];
         let evidence = Evidence {
             // It failed because the other one was lost.
             deaths: vec![(0, Death::read("0 134 1").unwrap())],
@@ -265,10 +245,7 @@ mod tests {
 
     #[test]
     fn aborted_and_killed_programs_are_told_apart() {
-        let all = [
-            member("a", TaskState::Failed, 7),
-            member("b", TaskState::Failed, 7),
-        ];
+        let all = [member("a", TaskState::Failed, 7), member("b", TaskState::Failed, 7)];
         let verdict = Verdict::of(&all, Some(1), &launcher(5));
         assert_eq!(verdict.code, 5);
         assert_eq!(reason(&verdict), "the program was aborted with 5");
@@ -279,22 +256,15 @@ mod tests {
             .status
             .take()
             .map(|status| status.because(Reason::MaxCompletionTimeReached, "late"));
-        assert_eq!(
-            Verdict::of(&late, Some(0), &Evidence::default()).code,
-            TIME_UP
-        );
+        assert_eq!(Verdict::of(&late, Some(0), &Evidence::default()).code, TIME_UP);
     }
 
     #[test]
     fn drains_and_kills_are_the_reason_and_not_the_signal_of_a_rank() {
-        let mut all = vec![
-            member("a", TaskState::Failed, 134),
-            member("b", TaskState::Killed, 143),
-        ];
-        let evidence = Evidence {
-            deaths: vec![(1, Death::read("1 143 1").unwrap())],
-            ..launcher(255)
-        };
+        let mut all =
+            vec![member("a", TaskState::Failed, 134), member("b", TaskState::Killed, 143)];
+        let evidence =
+            Evidence { deaths: vec![(1, Death::read("1 143 1").unwrap())], ..launcher(255) };
         let killed = Verdict::of(&all, Some(1), &evidence);
         assert_eq!(reason(&killed), "the ranks on b were killed on request");
         let status = all[1].status.take();

@@ -17,16 +17,8 @@ pub fn expose(node: &Node, directory: &Path) {
     let size = "Size of the disk with the data of this process";
     let free = "Free space on the disk with the data of this process";
     for (name, help, blocks) in [
-        (
-            "tepui/disk_size",
-            size,
-            Statvfs::blocks as fn(&Statvfs) -> u64,
-        ),
-        (
-            "tepui/disk_free",
-            free,
-            Statvfs::blocks_available as fn(&Statvfs) -> u64,
-        ),
+        ("tepui/disk_size", size, Statvfs::blocks as fn(&Statvfs) -> u64),
+        ("tepui/disk_free", free, Statvfs::blocks_available as fn(&Statvfs) -> u64),
     ] {
         if let Err(error) = metrics.pull_gauge(name, help, read(blocks)) {
             tracing::warn!(%error, name, "metric is not registered");

@@ -10,8 +10,6 @@ use std::path::PathBuf;
 
 /// Returns the path of this program, even if its file was replaced.
 pub fn executable() -> PathBuf {
-    let path = std::env::current_exe()
-        .ok()
-        .filter(|path| std::fs::exists(path).unwrap_or(false));
+    let path = std::env::current_exe().ok().filter(|path| std::fs::exists(path).unwrap_or(false));
     path.unwrap_or_else(|| PathBuf::from("/proc/self/exe"))
 }

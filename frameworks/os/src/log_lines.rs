@@ -15,11 +15,7 @@ const PIECE: usize = 4096;
 /// later ones do not wait until the reader continues.
 const PATIENCE_MS: u16 = 100;
 
-static STDERR: Mutex<Lines<io::Stderr>> = Mutex::new(Lines {
-    to: None,
-    dropped: 0,
-    torn: false,
-});
+static STDERR: Mutex<Lines<io::Stderr>> = Mutex::new(Lines { to: None, dropped: 0, torn: false });
 
 /// Returns a writer for one log line.
 pub fn writer() -> Writer {
@@ -98,11 +94,7 @@ mod tests {
     use super::*;
 
     fn lines<W>(to: W) -> Lines<W> {
-        Lines {
-            to: Some(to),
-            dropped: 0,
-            torn: false,
-        }
+        Lines { to: Some(to), dropped: 0, torn: false }
     }
 
     #[test]
@@ -130,9 +122,6 @@ mod tests {
         drop(lines);
         let mut rest = String::new();
         reader.read_to_string(&mut rest).unwrap();
-        assert!(
-            rest.ends_with("\n(3 lines of the log were dropped)\nlast\n"),
-            "{rest}"
-        );
+        assert!(rest.ends_with("\n(3 lines of the log were dropped)\nlast\n"), "{rest}");
     }
 }

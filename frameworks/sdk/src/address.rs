@@ -44,10 +44,7 @@ impl MasterAddress {
     /// Returns the address of the leading master.
     pub(crate) fn of(leader: &Leader) -> MasterAddress {
         let upid = leader.pid.upid();
-        MasterAddress {
-            id: upid.id().to_string(),
-            ..upid.address().into()
-        }
+        MasterAddress { id: upid.id().to_string(), ..upid.address().into() }
     }
 
     /// Resolves the address. IPv4 comes first, because most masters listen there.
@@ -60,10 +57,7 @@ impl MasterAddress {
         if let Ok(ip) = self.host.parse() {
             return Ok(vec![SocketAddr::new(ip, self.port)]);
         }
-        let failed = |source| Error::Lookup {
-            master: self.to_string(),
-            source,
-        };
+        let failed = |source| Error::Lookup { master: self.to_string(), source };
         let found = tokio::net::lookup_host((self.host.as_str(), self.port)).await;
         let mut found: Vec<_> = found.map_err(failed)?.collect();
         if found.is_empty() {
@@ -109,25 +103,13 @@ mod tests {
             (" node-1.example ", "master", "node-1.example", 5050),
         ] {
             let read = MasterAddress::parse(text).unwrap();
-            assert_eq!(
-                (read.id.as_str(), read.host.as_str(), read.port),
-                (id, host, port)
-            );
+            assert_eq!((read.id.as_str(), read.host.as_str(), read.port), (id, host, port));
         }
     }
 
     #[test]
     fn invalid_addresses_are_errors() {
-        for text in [
-            "",
-            ":",
-            "host:",
-            ":1",
-            "host:0",
-            "host:99999",
-            "@h:1",
-            "zk://a:1,b:2/mesos",
-        ] {
+        for text in ["", ":", "host:", ":1", "host:0", "host:99999", "@h:1", "zk://a:1,b:2/mesos"] {
             assert!(MasterAddress::parse(text).is_err(), "{text}");
         }
     }

@@ -105,14 +105,8 @@ mod tests {
     #[test]
     fn master_flag_is_found_among_arguments() {
         let master = |words: &[&str]| read(words).master;
-        assert_eq!(
-            master(&["-n", "3", "--master", "a:1"]).as_deref(),
-            Some("a:1")
-        );
-        assert_eq!(
-            master(&["--master=b:2", "--master=c:3"]).as_deref(),
-            Some("b:2")
-        );
+        assert_eq!(master(&["-n", "3", "--master", "a:1"]).as_deref(), Some("a:1"));
+        assert_eq!(master(&["--master=b:2", "--master=c:3"]).as_deref(), Some("b:2"));
         assert_eq!(master(&["--", "--master", "a:1"]), None);
         assert_eq!(master(&["--masterly", "a:1"]), None);
     }

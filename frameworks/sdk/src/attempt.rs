@@ -97,11 +97,7 @@ impl Attempts<'_> {
     /// Returns what follows from an agent that was unreachable for too long.
     pub fn given_up(self, killing: bool, rules: &Rules) -> Next {
         let reason = Some("its agent is unreachable".to_owned());
-        if killing {
-            over(Verdict::Killed, None, reason)
-        } else {
-            self.lost(reason, rules)
-        }
+        if killing { over(Verdict::Killed, None, reason) } else { self.lost(reason, rules) }
     }
 
     fn failed(
@@ -148,11 +144,7 @@ fn is_preempted(update: &TaskStatus) -> bool {
 }
 
 fn over(verdict: Verdict, code: Option<i32>, reason: Option<String>) -> Next {
-    Next::Over {
-        verdict,
-        code,
-        reason,
-    }
+    Next::Over { verdict, code, reason }
 }
 
 #[cfg(test)]
@@ -163,22 +155,12 @@ mod tests {
     use super::*;
 
     fn rules(most: u32, at_most_once: bool) -> Rules {
-        Rules {
-            retries: Retries {
-                most,
-                ..Retries::default()
-            },
-            at_most_once,
-            losses_max: 2,
-        }
+        Rules { retries: Retries { most, ..Retries::default() }, at_most_once, losses_max: 2 }
     }
 
     fn update(state: TaskState, code: Option<i32>) -> TaskStatus {
         let id = TaskId::new("t").unwrap();
-        TaskStatus {
-            exit_code: code,
-            ..TaskStatus::new(id, state, Source::Executor, 0)
-        }
+        TaskStatus { exit_code: code, ..TaskStatus::new(id, state, Source::Executor, 0) }
     }
 
     /// Returns what follows from a series of attempts that end in these states.
@@ -186,11 +168,8 @@ mod tests {
         let (mut current, mut failures, mut losses) = (0, 0, 0);
         let mut next = Vec::new();
         for end in ends {
-            let attempts = Attempts {
-                current: &mut current,
-                failures: &mut failures,
-                losses: &mut losses,
-            };
+            let attempts =
+                Attempts { current: &mut current, failures: &mut failures, losses: &mut losses };
             next.extend(attempts.ended(&update(*end, None), killing, rules));
             if matches!(next.last(), Some(Next::Over { .. })) {
                 break;
@@ -218,19 +197,12 @@ mod tests {
         ];
         let next = follow(&ends, false, &rules(2, false));
         assert_eq!((next.len(), verdict(&next)), (5, Some(Verdict::Failed)));
-        assert!(matches!(
-            next[..3],
-            [Next::After { .. }, Next::AtOnce, Next::AtOnce]
-        ));
+        assert!(matches!(next[..3], [Next::After { .. }, Next::AtOnce, Next::AtOnce]));
     }
 
     #[test]
     fn task_that_must_not_run_twice_is_retried_only_if_it_never_ran() {
-        let next = follow(
-            &[TaskState::Dropped, TaskState::Gone],
-            false,
-            &rules(9, true),
-        );
+        let next = follow(&[TaskState::Dropped, TaskState::Gone], false, &rules(9, true));
         assert_eq!((next.len(), verdict(&next)), (2, Some(Verdict::Lost)));
     }
 
@@ -238,11 +210,8 @@ mod tests {
     fn killed_work_has_the_reason_and_not_the_signal() {
         let reason = |why: Option<Reason>, killing| {
             let (mut current, mut failures, mut losses) = (0, 0, 0);
-            let attempts = Attempts {
-                current: &mut current,
-                failures: &mut failures,
-                losses: &mut losses,
-            };
+            let attempts =
+                Attempts { current: &mut current, failures: &mut failures, losses: &mut losses };
             let killed = TaskStatus {
                 signal: Some(15),
                 reason: why,
@@ -256,21 +225,15 @@ mod tests {
         };
         assert_eq!(reason(None, true), "killed on request");
         assert_eq!(reason(None, false), "killed by an operator");
-        assert_ne!(
-            reason(Some(Reason::AgentDraining), false),
-            "killed by an operator"
-        );
+        assert_ne!(reason(Some(Reason::AgentDraining), false), "killed by an operator");
     }
 
     #[test]
     fn preempted_work_starts_again_without_limit() {
         let (mut current, mut failures, mut losses) = (0, 0, 0);
         for at_most_once in [false, false, false, false, true] {
-            let attempts = Attempts {
-                current: &mut current,
-                failures: &mut failures,
-                losses: &mut losses,
-            };
+            let attempts =
+                Attempts { current: &mut current, failures: &mut failures, losses: &mut losses };
             let preempted = update(TaskState::Killed, None).because(Reason::ContainerPreempted, "");
             let next = attempts.ended(&preempted, false, &rules(0, at_most_once));
             assert_eq!(next == Some(Next::AtOnce), !at_most_once);

@@ -126,10 +126,7 @@ impl Calls {
     pub(crate) fn admit(&self, client: Requester) -> Option<Requester> {
         client.set_rules(&self.rules);
         let role = self.role.clone();
-        let object = Object {
-            role: role.as_ref(),
-            ..Object::default()
-        };
+        let object = Object { role: role.as_ref(), ..Object::default() };
         let is_visible = client.sees_all() || client.sees(Permission::ViewRoles, &object);
         is_visible.then(|| client.in_role(role))
     }
@@ -224,20 +221,14 @@ impl Calls {
     /// Kills a task as its kill policy says. The SDK repeats this until the task has ended.
     pub fn kill(&mut self, task_id: &TaskId) {
         let (task_id, kill_policy) = (task_id.clone(), None);
-        self.list.push(Call::Kill {
-            task_id,
-            kill_policy,
-        });
+        self.list.push(Call::Kill { task_id, kill_policy });
     }
 
     /// Kills a task. `grace_period` is the time between SIGTERM and SIGKILL.
     pub fn kill_with_grace(&mut self, task_id: &TaskId, grace_period: Duration) {
         let kill_policy = Some(KillPolicy { grace_period });
         let task_id = task_id.clone();
-        self.list.push(Call::Kill {
-            task_id,
-            kill_policy,
-        });
+        self.list.push(Call::Kill { task_id, kill_policy });
     }
 
     /// Ends an executor and its tasks.

@@ -65,10 +65,7 @@ pub(crate) enum DemandAction {
 impl Demand {
     /// Returns the demand of a framework that has subscribed without offers.
     pub(crate) fn suppressed() -> Demand {
-        Demand {
-            last: Some(0),
-            ..Demand::default()
-        }
+        Demand { last: Some(0), ..Demand::default() }
     }
 
     /// Compares the demand after a turn with the last one.
@@ -150,11 +147,7 @@ mod tests {
         assert_eq!(waits.found(big()), None);
         waits.forget();
         assert_eq!(waits.found(big()), Some(big()));
-        assert_eq!(
-            waits.look(Some(0)),
-            Some(GATHERING),
-            "the framework revives"
-        );
+        assert_eq!(waits.look(Some(0)), Some(GATHERING), "the framework revives");
         assert_eq!(waits.found(Vec::new()), Some(Vec::new()));
         assert_eq!(waits.look(Some(0)), None);
     }

@@ -140,9 +140,6 @@ mod tests {
         assert!(text.starts_with("no master at 127.0.0.1:5050: start one with `tepui up`"));
         let cause = std::io::Error::other("no more ports");
         let text = format!("{:?}", Error::from(cause));
-        assert_eq!(
-            text,
-            "could not start a node for the framework: no more ports"
-        );
+        assert_eq!(text, "could not start a node for the framework: no more ports");
     }
 }

@@ -174,11 +174,7 @@ pub trait Framework: Send + Unpin + 'static {
     /// them over. Without a state, or with [`Options::end_tasks`](crate::Options::end_tasks), they end. A second signal
     /// ends the program in any case.
     fn on_interrupted(&mut self, interrupt: Interrupt, calls: &mut Calls) {
-        if calls.is_resumable() {
-            calls.leave()
-        } else {
-            calls.stop_with(interrupt.exit_code())
-        }
+        if calls.is_resumable() { calls.leave() } else { calls.stop_with(interrupt.exit_code()) }
     }
 }
 

@@ -28,10 +28,7 @@ impl fmt::Debug for MasterClient {
 impl MasterClient {
     /// Creates a client that receives answers on `node`, unless it uses HTTP.
     pub fn new(node: &Node, master: impl Into<Master>) -> MasterClient {
-        MasterClient {
-            node: node.clone(),
-            master: master.into(),
-        }
+        MasterClient { node: node.clone(), master: master.into() }
     }
 
     /// Returns whether the client uses HTTP, and so may not be a node of the cluster.

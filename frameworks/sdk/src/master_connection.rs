@@ -68,11 +68,9 @@ impl fmt::Display for MasterConnection {
 impl MasterConnection {
     pub(crate) fn new(master: Master) -> MasterConnection {
         match master {
-            Master::Process(master) => MasterConnection::Letters {
-                master,
-                master_sender: None,
-                denied: None,
-            },
+            Master::Process(master) => {
+                MasterConnection::Letters { master, master_sender: None, denied: None }
+            }
             Master::Elected(detector) => MasterConnection::Letters {
                 master: detector.leader().map_or_else(nobody, |leader| leader.pid),
                 master_sender: None,
@@ -89,11 +87,7 @@ impl MasterConnection {
         ctx: &mut Context<SchedulerProcess<F>>,
     ) -> bool {
         let (master, master_sender) = match self {
-            MasterConnection::Letters {
-                master,
-                master_sender,
-                ..
-            } => (master, master_sender),
+            MasterConnection::Letters { master, master_sender, .. } => (master, master_sender),
             MasterConnection::Http(http) => return http.led_by(leader),
         };
         if *master == leader.pid {
@@ -201,9 +195,9 @@ impl MasterConnection {
     /// Returns whether a message comes from the master.
     pub(crate) fn may_say(&self, sender: Option<&Upid>) -> bool {
         match (self, sender) {
-            (MasterConnection::Letters { master_sender, .. }, Some(sender)) => master_sender
-                .as_ref()
-                .is_none_or(|master_sender| master_sender == sender),
+            (MasterConnection::Letters { master_sender, .. }, Some(sender)) => {
+                master_sender.as_ref().is_none_or(|master_sender| master_sender == sender)
+            }
             (MasterConnection::Letters { .. }, None) => true,
             // Over HTTP, the master sends no messages.
             (MasterConnection::Http(_), _) => false,
@@ -221,12 +215,7 @@ impl MasterConnection {
 
     /// Handles a broken connection.
     pub(crate) fn broke(&mut self, reason: &ExitReason) {
-        if let MasterConnection::Letters {
-            master_sender,
-            denied,
-            ..
-        } = self
-        {
+        if let MasterConnection::Letters { master_sender, denied, .. } = self {
             *master_sender = None;
             *denied = match reason {
                 ExitReason::Denied(why) => Some(*why),
@@ -258,14 +247,7 @@ fn write<F: Framework + ?Sized>(
     match message {
         ToMaster::Subscribe(info, suppressed) => {
             let (info, scheduler) = (*info, ctx.pid());
-            ctx.tell(
-                master,
-                Subscribe {
-                    info,
-                    suppressed,
-                    scheduler,
-                },
-            );
+            ctx.tell(master, Subscribe { info, suppressed, scheduler });
         }
         ToMaster::Accept(message) => ctx.tell(master, message),
         ToMaster::Decline(message) => ctx.tell(master, message),

@@ -102,11 +102,7 @@ async fn connection(masters: &str, security: &Security) -> Result<HttpMaster> {
 /// Asks for the name and the grants of the client, until a master leads.
 async fn access(master: &HttpMaster) -> Result<AccessSummary> {
     loop {
-        match master
-            .ask("", GetAccess {}, ATTEMPT)
-            .await
-            .map_err(AskError::from)
-        {
+        match master.ask("", GetAccess {}, ATTEMPT).await.map_err(AskError::from) {
             Ok(access) => return Ok(access),
             Err(AskError::Unreachable | AskError::Lost | AskError::Timeout) => {
                 tokio::time::sleep(ELECTION).await
@@ -145,10 +141,7 @@ fn like(cluster: &Security) -> std::result::Result<Security, SecurityError> {
         return Ok(Security::secret(Keys::from_bytes(&[key])?));
     }
     let authority = Authority::new("one program")?;
-    let names = Names {
-        common_name: "a program of a member".to_owned(),
-        ..Names::default()
-    };
+    let names = Names { common_name: "a program of a member".to_owned(), ..Names::default() };
     let issued = authority.issue(&names, from_now(LIFE))?;
     let identity = Identity::from_pem(issued.certificate_pem.as_bytes(), issued.key_pem.as_bytes());
     let authorities = Authorities::from_pem(authority.certificate_pem().as_bytes());

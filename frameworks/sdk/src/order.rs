@@ -27,11 +27,7 @@ pub fn in_order(after: &[BTreeSet<usize>]) -> Result<Vec<usize>, Vec<usize>> {
             }
         }
     }
-    if order.len() == after.len() {
-        Ok(order)
-    } else {
-        Err(cycle(after, &waits))
-    }
+    if order.len() == after.len() { Ok(order) } else { Err(cycle(after, &waits)) }
 }
 
 /// Finds a cycle among the remaining items. Each of them depends on another one.
@@ -86,12 +82,8 @@ mod tests {
     #[test]
     fn sort_keeps_order_of_independent_items() {
         assert_eq!(in_order(&vec![BTreeSet::new(); 3]), Ok(vec![0, 1, 2]));
-        let diamond = [
-            BTreeSet::from([3]),
-            BTreeSet::from([0]),
-            BTreeSet::from([0, 1]),
-            BTreeSet::new(),
-        ];
+        let diamond =
+            [BTreeSet::from([3]), BTreeSet::from([0]), BTreeSet::from([0, 1]), BTreeSet::new()];
         assert_eq!(in_order(&diamond), Ok(vec![3, 0, 1, 2]));
         assert_eq!(in_order(&[BTreeSet::from([0])]), Err(vec![0]));
     }

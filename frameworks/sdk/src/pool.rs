@@ -16,10 +16,7 @@ pub struct OfferPool {
 impl OfferPool {
     /// Creates a pool. `hold` is the maximum time that an offer is kept.
     pub fn new(hold: Duration) -> OfferPool {
-        OfferPool {
-            hold,
-            offers: BTreeMap::new(),
-        }
+        OfferPool { hold, offers: BTreeMap::new() }
     }
 
     /// Adds offers. `now_ms` is [`Calls::steady_ms`](crate::Calls::steady_ms).
@@ -50,9 +47,8 @@ impl OfferPool {
         for (since_ms, _) in self.offers.values_mut() {
             *since_ms = (*since_ms).min(now_ms); // the clock was set back
         }
-        let old = self
-            .offers
-            .extract_if(.., |_, (since, _)| since.saturating_add(hold_ms) <= now_ms);
+        let old =
+            self.offers.extract_if(.., |_, (since, _)| since.saturating_add(hold_ms) <= now_ms);
         old.map(|(_, (_, offer))| offer).collect()
     }
 
@@ -73,9 +69,7 @@ mod tests {
     #[test]
     fn held_offer_ends_when_used_rescinded_or_expired() {
         let mut pool = OfferPool::new(Duration::from_millis(100));
-        let offers: Vec<_> = (0..3)
-            .map(|n| offer(&format!("a{n}"), Resources::new()))
-            .collect();
+        let offers: Vec<_> = (0..3).map(|n| offer(&format!("a{n}"), Resources::new())).collect();
         pool.add(0, offers[..2].to_vec());
         pool.add(50, offers[2..].to_vec());
         assert_eq!(pool.offers().count(), 3);

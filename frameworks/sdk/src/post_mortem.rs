@@ -182,14 +182,12 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         }
         let agent = update.agent_id.as_ref();
         let agent = agent.and_then(|agent_id| self.agents.get(agent_id));
-        let sandbox = agent
-            .zip(framework_id)
-            .map(|(agent, framework_id)| Sandbox {
-                node: ctx.node().clone(),
-                agent,
-                framework_id,
-                task_id: update.task_id.clone(),
-            });
+        let sandbox = agent.zip(framework_id).map(|(agent, framework_id)| Sandbox {
+            node: ctx.node().clone(),
+            agent,
+            framework_id,
+            task_id: update.task_id.clone(),
+        });
         let read = async move {
             let tail = sandbox?.tail(STDERR, TAIL).await.ok()?;
             Some(String::from_utf8_lossy(&tail).into_owned())
@@ -240,11 +238,7 @@ mod tests {
     fn failure_reason_comes_from_exit_status_or_cluster() {
         let id = TaskId::new("t").unwrap();
         let status = TaskStatus::new(id, TaskState::Failed, Source::Executor, 0);
-        let with = |code, signal| TaskStatus {
-            exit_code: code,
-            signal,
-            ..status.clone()
-        };
+        let with = |code, signal| TaskStatus { exit_code: code, signal, ..status.clone() };
         assert_eq!(reason(&with(Some(3), None)), "exited with 3");
         let gone = reason(&with(Some(127), None));
         assert_eq!(gone, "exited with 127 (command not found)");
@@ -265,10 +259,7 @@ mod tests {
             ..with(None, Some(15)).because(Reason::AgentDraining, "the agent is draining")
         };
         assert_eq!(reason(&drained), "the agent is draining");
-        let silent = TaskStatus {
-            message: None,
-            ..drained
-        };
+        let silent = TaskStatus { message: None, ..drained };
         let expected = "ended by signal 15 (terminated) (REASON_AGENT_DRAINING)";
         assert_eq!(reason(&silent), expected);
         let killed = TaskStatus {
@@ -290,10 +281,8 @@ mod tests {
             (TaskState::Finished, Some(0)),
         ] {
             let id = TaskId::new("t").unwrap();
-            let update = TaskStatus {
-                exit_code,
-                ..TaskStatus::new(id, state, Source::Executor, 0)
-            };
+            let update =
+                TaskStatus { exit_code, ..TaskStatus::new(id, state, Source::Executor, 0) };
             assert_eq!(reason(&update), state.to_string());
         }
     }

@@ -95,9 +95,7 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
     let info = FrameworkInfo {
         failover_timeout: failover_timeout(&info, &options),
         // For a client with a token, the user of this machine has no meaning in the cluster.
-        user: info
-            .user
-            .or_else(|| submitter().filter(|_| options.with_token.is_none())),
+        user: info.user.or_else(|| submitter().filter(|_| options.with_token.is_none())),
         hostname: info.hostname.or_else(hostname),
         ..info
     };
@@ -110,10 +108,7 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
         let scheme = if security.is_tls() { "https" } else { "http" };
         format!("{scheme}://{}/", node.address())
     });
-    let info = FrameworkInfo {
-        webui_url: info.webui_url.or(page),
-        ..info
-    };
+    let info = FrameworkInfo { webui_url: info.webui_url.or(page), ..info };
     let master: Master = match (&options.with_token, &elected, options.http) {
         (Some(master), ..) => master.clone().into(),
         (None, Some(masters), http) => {
@@ -145,10 +140,7 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
             Some(opened.map_err(|error| Error::State(error.into()))?)
         }
     };
-    let starting = Starting {
-        within: options.patience(),
-        state: state.clone(),
-    };
+    let starting = Starting { within: options.patience(), state: state.clone() };
     let candidacy = match place.election(state.as_ref()) {
         Some(contest) => {
             let _standby = match options.served_on {
@@ -187,13 +179,7 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
             return Err(forgotten.into());
         }
     }
-    Ok(Reached {
-        node,
-        master,
-        info,
-        starting,
-        candidacy,
-    })
+    Ok(Reached { node, master, info, starting, candidacy })
 }
 
 /// Waits until this scheduler leads. Fails as soon as the state turns out to be that of another scheduler.
@@ -234,10 +220,7 @@ fn hostname() -> Option<String> {
 /// Returns the address of one of several masters, or of ZooKeeper.
 async fn look_up_one(masters: &Masters) -> Result<SocketAddr> {
     let master = masters.to_string();
-    masters
-        .look_up_one()
-        .await
-        .map_err(|source| Error::Lookup { master, source })
+    masters.look_up_one().await.map_err(|source| Error::Lookup { master, source })
 }
 
 /// Starts a node at an address that the master can reach.
@@ -310,15 +293,9 @@ mod tests {
         assert_eq!(timeout(&info, &kept), 7 * 24 * 3_600);
         let set = options.clone().failover(Duration::from_secs(5));
         assert_eq!(timeout(&info, &set), 5);
-        let returning = FrameworkInfo {
-            id: types::FrameworkId::new("id").ok(),
-            ..info.clone()
-        };
+        let returning = FrameworkInfo { id: types::FrameworkId::new("id").ok(), ..info.clone() };
         assert_eq!(timeout(&returning, &options), 7 * 24 * 3_600);
-        let own = FrameworkInfo {
-            failover_timeout: Duration::from_secs(60),
-            ..info
-        };
+        let own = FrameworkInfo { failover_timeout: Duration::from_secs(60), ..info };
         assert_eq!(timeout(&own, &options), 60);
     }
 

@@ -172,9 +172,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
             (detector, leader)
         };
         ctx.defer(next, |this, (detector, leader), ctx| {
-            let moved = leader
-                .as_ref()
-                .is_some_and(|leader| this.line.led_by(leader, ctx));
+            let moved = leader.as_ref().is_some_and(|leader| this.line.led_by(leader, ctx));
             if moved {
                 tracing::info!(master = %this.line, "following master");
                 this.run(Input::Broken, ctx);
@@ -283,11 +281,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         if self.calls.has_changes() {
             self.report_changes(ctx);
         }
-        if let Some(requests) = self
-            .requests
-            .as_mut()
-            .filter(|requests| requests.are_taken())
-        {
+        if let Some(requests) = self.requests.as_mut().filter(|requests| requests.are_taken()) {
             let when = requests.turned(self.clock.now_ms());
             self.read_requests(when, ctx);
             return Some(result);

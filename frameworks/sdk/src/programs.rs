@@ -120,9 +120,5 @@ async fn request(
     let opened = master.ask(message, ANSWER).await??;
     let key = recipient.open(&opened.key).ok();
     let key = key.and_then(|key| key.as_variable()?.parse().ok());
-    Ok(Opened {
-        key: key.ok_or(ProgramError::Cipher)?,
-        user: opened.user,
-        tasks: opened.tasks,
-    })
+    Ok(Opened { key: key.ok_or(ProgramError::Cipher)?, user: opened.user, tasks: opened.tasks })
 }

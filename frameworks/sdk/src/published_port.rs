@@ -52,10 +52,7 @@ impl PublishedPort {
     /// # Errors
     /// Returns the reason why the text is invalid, or why its form of `docker run` is not supported.
     pub fn parse_range(text: &str) -> Result<Vec<PublishedPort>, BadPort> {
-        ports(text).map_err(|why| BadPort {
-            text: text.to_owned(),
-            why,
-        })
+        ports(text).map_err(|why| BadPort { text: text.to_owned(), why })
     }
 
     /// Returns the number of ports that a task needs of an offer.
@@ -66,9 +63,7 @@ impl PublishedPort {
     /// Returns the port of the machine for each published port. `offered`: the ports among the
     /// resources of the task, the last of which belong to published ports.
     pub fn host_ports(ports: &[PublishedPort], offered: &[u16]) -> Vec<u16> {
-        let own = offered
-            .len()
-            .saturating_sub(PublishedPort::count_offered(ports) as usize);
+        let own = offered.len().saturating_sub(PublishedPort::count_offered(ports) as usize);
         let mut offered = offered[own..].iter().copied();
         let number = |port: &PublishedPort| port.host_port.or_else(|| offered.next()).unwrap_or(0);
         ports.iter().map(number).collect()
@@ -97,10 +92,7 @@ pub(crate) fn network(ports: &[PublishedPort], offered: &[u16]) -> NetworkInfo {
     });
     let label = |(port, host_port): (&PublishedPort, &u16)| {
         let value = port.host_ip?.to_string();
-        Some(Label {
-            key: format!("host_ip/{host_port}/{}", port.protocol()),
-            value: Some(value),
-        })
+        Some(Label { key: format!("host_ip/{host_port}/{}", port.protocol()), value: Some(value) })
     };
     let labels: Vec<Label> = ports.iter().zip(&host_ports).filter_map(label).collect();
     NetworkInfo {
@@ -154,10 +146,7 @@ fn ports(text: &str) -> Result<Vec<PublishedPort>, &'static str> {
     };
     let container = range(container).ok_or(EXPECTED)?;
     let host = host.map(|host| range(host).ok_or(EXPECTED)).transpose()?;
-    if host
-        .as_ref()
-        .is_some_and(|host| host.len() != container.len())
-    {
+    if host.as_ref().is_some_and(|host| host.len() != container.len()) {
         return Err(UNEVEN);
     }
     let port = |(place, container_port): (usize, u16)| PublishedPort {
@@ -183,10 +172,7 @@ impl FromStr for PublishedPort {
     fn from_str(text: &str) -> Result<PublishedPort, BadPort> {
         match PublishedPort::parse_range(text)?.as_slice() {
             [port] => Ok(port.clone()),
-            _ => Err(BadPort {
-                text: text.to_owned(),
-                why: ONE,
-            }),
+            _ => Err(BadPort { text: text.to_owned(), why: ONE }),
         }
     }
 }
@@ -215,13 +201,7 @@ mod tests {
 
     #[test]
     fn published_ports_are_written_as_for_docker() {
-        let texts = [
-            "80",
-            "8080:80",
-            "53:53/udp",
-            "127.0.0.1:8080:80",
-            "127.0.0.1::80",
-        ];
+        let texts = ["80", "8080:80", "53:53/udp", "127.0.0.1:8080:80", "127.0.0.1::80"];
         for text in texts {
             assert_eq!(port(text).to_string(), text);
         }
@@ -229,16 +209,8 @@ mod tests {
         assert_eq!(port("53:53/UDP"), port("53:53/udp"));
         assert_eq!(port("0.0.0.0:8080:80"), port("8080:80"));
         assert_eq!(port("127.0.0.1::80").host_port, None);
-        for text in [
-            "",
-            "http",
-            "0:80",
-            "80:",
-            "8080:80/sctp",
-            "host:8080:80",
-            "1:2:3:4",
-            "99999",
-        ] {
+        for text in ["", "http", "0:80", "80:", "8080:80/sctp", "host:8080:80", "1:2:3:4", "99999"]
+        {
             assert!(text.parse::<PublishedPort>().is_err(), "{text}");
         }
     }
@@ -253,10 +225,7 @@ mod tests {
         for (text, ports) in [
             ("8000-8002:80-82", "8000:80 8001:81 8002:82"),
             ("80-81/udp", "80/udp 81/udp"),
-            (
-                "127.0.0.1:7000-7001:90-91",
-                "127.0.0.1:7000:90 127.0.0.1:7001:91",
-            ),
+            ("127.0.0.1:7000-7001:90-91", "127.0.0.1:7000:90 127.0.0.1:7001:91"),
             ("127.0.0.1::80-81", "127.0.0.1::80 127.0.0.1::81"),
             ("80:80", "80:80"),
         ] {
@@ -284,13 +253,7 @@ mod tests {
         let network = network(&ports, &[31_000, 31_001, 31_002]);
         let mappings = network.port_mappings.iter();
         let mappings: Vec<_> = mappings
-            .map(|it| {
-                (
-                    it.host_port,
-                    it.container_port,
-                    it.protocol.as_deref().unwrap(),
-                )
-            })
+            .map(|it| (it.host_port, it.container_port, it.protocol.as_deref().unwrap()))
             .collect();
         let expected = [
             (31_000, 31_000, "tcp,udp"),

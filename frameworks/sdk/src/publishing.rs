@@ -76,11 +76,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         let Some((master, framework_id)) = master.zip(self.calls.framework_id()) else {
             return; // the next subscription sends them
         };
-        let message = SetServices {
-            framework_id,
-            services: services.to_vec(),
-            complete: true,
-        };
+        let message = SetServices { framework_id, services: services.to_vec(), complete: true };
         self.publishing.is_asking = true;
         let asked = ctx.ask_within(&master, message, ANSWER);
         let subscription = self.publishing.subscription;
@@ -102,10 +98,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
             };
             let has_ports = published.is_ok() && !services.is_empty();
             this.publishing.answered = Some(services);
-            this.visit(
-                |framework, calls| framework.on_published(published, calls),
-                ctx,
-            );
+            this.visit(|framework, calls| framework.on_published(published, calls), ctx);
             if has_ports && !std::mem::replace(&mut this.publishing.is_watching, true) {
                 this.watch_ports(ctx);
             }
@@ -124,44 +117,30 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         let Some((master, framework_id)) = master.zip(self.calls.framework_id()) else {
             return;
         };
-        let message = WatchPorts {
-            framework_id,
-            version,
-        };
+        let message = WatchPorts { framework_id, version };
         let asked = ctx.ask_within(&master, message, WATCH);
         ctx.defer(asked, move |this, answer, ctx| match answer {
             _ if subscription != this.publishing.subscription => {}
             Ok(Some(ports)) => {
                 this.watch_taken_ports(subscription, Some(ports.version), ctx);
                 if version != Some(ports.version) {
-                    this.visit(
-                        |framework, calls| framework.on_taken_ports(ports, calls),
-                        ctx,
-                    );
+                    this.visit(|framework, calls| framework.on_taken_ports(ports, calls), ctx);
                 }
             }
             // A master of an earlier version reports conflicts only after `SetServices`.
             Err(AskError::NotAccepted) => {
                 let none = TakenPorts::default();
-                this.visit(
-                    |framework, calls| framework.on_taken_ports(none, calls),
-                    ctx,
-                );
+                this.visit(|framework, calls| framework.on_taken_ports(none, calls), ctx);
             }
             Ok(None) | Err(_) => {
-                ctx.after(RETRY, move |this, ctx| {
-                    this.watch_taken_ports(subscription, None, ctx)
-                });
+                ctx.after(RETRY, move |this, ctx| this.watch_taken_ports(subscription, None, ctx));
             }
         });
     }
 
     /// Requests the states of the published ports regularly, as long as there are any.
     fn watch_ports(&mut self, ctx: &mut Context<Self>) {
-        let has_ports = self
-            .framework
-            .services()
-            .is_some_and(|services| !services.is_empty());
+        let has_ports = self.framework.services().is_some_and(|services| !services.is_empty());
         if !has_ports {
             self.publishing.is_watching = false;
             return;
@@ -172,10 +151,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
             return;
         };
         let began = Instant::now();
-        let message = GetServices {
-            framework_id,
-            machines_max: Some(MACHINES_MAX),
-        };
+        let message = GetServices { framework_id, machines_max: Some(MACHINES_MAX) };
         let asked = ctx.ask_within(&master, message, ANSWER);
         ctx.defer(asked, move |this, answer, ctx| {
             let pause = match answer {
@@ -184,10 +160,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
             };
             ctx.after(pause, Self::watch_ports);
             if let Ok(services) = answer {
-                this.visit(
-                    |framework, calls| framework.on_services(services, calls),
-                    ctx,
-                );
+                this.visit(|framework, calls| framework.on_services(services, calls), ctx);
             }
         });
     }

@@ -153,15 +153,9 @@ pub(crate) fn lines(list: &[TaskRequest]) -> Vec<String> {
         let name = &request.name;
         match (&request.waits_for, request.count) {
             (Some(other), _) => format!("{name} waits for {other}"),
-            (None, 1) => format!(
-                "{name}: 1 task waits for an agent with {} free",
-                request.need
-            ),
+            (None, 1) => format!("{name}: 1 task waits for an agent with {} free", request.need),
             (None, count) => {
-                format!(
-                    "{name}: {count} tasks wait for an agent with {} free",
-                    request.need
-                )
+                format!("{name}: {count} tasks wait for an agent with {} free", request.need)
             }
         }
     };
@@ -202,9 +196,7 @@ mod tests {
             Some(list.clone()),
             "the master has counted the launch"
         );
-        let When::After(wait) = requests.look(300) else {
-            panic!("the list is repeated")
-        };
+        let When::After(wait) = requests.look(300) else { panic!("the list is repeated") };
         assert_eq!(wait.as_millis(), 9_950);
         assert_eq!(requests.look(10_250), When::Now);
         assert_eq!(requests.read(10_250, list.clone()), Some(list));
@@ -212,10 +204,8 @@ mod tests {
 
     #[test]
     fn requests_for_equal_tasks_are_merged() {
-        let waiting = TaskRequest {
-            waits_for: Some("job 1 to end".into()),
-            ..request("job 2", 1.0, 1)
-        };
+        let waiting =
+            TaskRequest { waits_for: Some("job 1 to end".into()), ..request("job 2", 1.0, 1) };
         let list = vec![
             waiting.clone(),
             request("job 3", 1.0, 2),
@@ -224,22 +214,13 @@ mod tests {
             request("job 6", 2.0, 0),
         ];
         let merged = merge_requests(list);
-        assert_eq!(
-            merged,
-            [request("job 3", 1.0, 5), request("job 5", 2.0, 1), waiting]
-        );
+        assert_eq!(merged, [request("job 3", 1.0, 5), request("job 5", 2.0, 1), waiting]);
         assert_eq!(demand_of(&merged), 6);
-        let spread = |name| TaskRequest {
-            spread: true,
-            ..request(name, 1.0, 1)
-        };
+        let spread = |name| TaskRequest { spread: true, ..request(name, 1.0, 1) };
         let apps = vec![spread("app /a"), spread("app /b"), spread("app /a")];
         assert_eq!(merge_requests(apps).len(), 2, "they are spread separately");
         let lines = lines(&merged);
-        assert_eq!(
-            lines[0],
-            "job 3: 5 tasks wait for an agent with cpus:1 free"
-        );
+        assert_eq!(lines[0], "job 3: 5 tasks wait for an agent with cpus:1 free");
         assert_eq!(lines[2], "job 2 waits for job 1 to end");
         let many = (0..500).map(|cpus| request("job", f64::from(cpus) + 1.0, 1));
         assert_eq!(merge_requests(many.collect()).len(), MAX_REQUESTS);

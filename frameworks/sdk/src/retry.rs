@@ -80,21 +80,14 @@ pub struct Retries {
 impl Default for Retries {
     /// No retries. If only `most` is changed, pauses grow from 1 s to 5 min.
     fn default() -> Retries {
-        Retries {
-            most: 0,
-            first: Duration::from_secs(1),
-            longest: Duration::from_secs(300),
-        }
+        Retries { most: 0, first: Duration::from_secs(1), longest: Duration::from_secs(300) }
     }
 }
 
 impl Retries {
     /// Allows this many retries, with pauses that grow from 1 s to 5 min.
     pub fn up_to(most: u32) -> Retries {
-        Retries {
-            most,
-            ..Retries::default()
-        }
+        Retries { most, ..Retries::default() }
     }
 
     /// Returns the pause after a number of failures. `None`: no more retries.
@@ -128,12 +121,7 @@ impl Budget {
     /// Allows `most` retries at once, and one more after each `every`. `now_ms` is
     /// [`Calls::steady_ms`](crate::Calls::steady_ms).
     pub fn new(most: u32, every: Duration, now_ms: u64) -> Budget {
-        Budget {
-            most,
-            every,
-            left: most,
-            filled_ms: now_ms,
-        }
+        Budget { most, every, left: most, filled_ms: now_ms }
     }
 
     /// Takes a retry.
@@ -145,9 +133,7 @@ impl Budget {
         self.filled_ms = self.filled_ms.min(now_ms); // the clock was set back
         let more = now_ms.saturating_sub(self.filled_ms) / every_ms;
         self.filled_ms += more * every_ms;
-        self.left = u64::from(self.left)
-            .saturating_add(more)
-            .min(self.most.into()) as u32;
+        self.left = u64::from(self.left).saturating_add(more).min(self.most.into()) as u32;
         match self.left.checked_sub(1) {
             Some(left) => {
                 if self.left == self.most {
@@ -175,11 +161,7 @@ mod tests {
     fn only_ended_tasks_have_an_outcome() {
         for state in TaskState::all() {
             let status = TaskStatus::new(TaskId::new("t").unwrap(), state, Source::Master, 0);
-            assert_eq!(
-                Ending::of(&status).is_some(),
-                state.is_terminal(),
-                "{state}"
-            );
+            assert_eq!(Ending::of(&status).is_some(), state.is_terminal(), "{state}");
         }
     }
 

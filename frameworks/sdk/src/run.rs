@@ -103,17 +103,11 @@ fn begin(
 ) -> Boxed<ControlFlow<ExitCode, Running>> {
     let end_tasks = options.end_tasks;
     Box::pin(async move {
-        let Prepared {
-            node,
-            master,
-            info,
-            starting,
-            interrupts,
-            candidacy,
-        } = match prepare(info, options).await? {
-            ControlFlow::Continue(prepared) => prepared,
-            ControlFlow::Break(code) => return Ok(ControlFlow::Break(code)),
-        };
+        let Prepared { node, master, info, starting, interrupts, candidacy } =
+            match prepare(info, options).await? {
+                ControlFlow::Continue(prepared) => prepared,
+                ControlFlow::Break(code) => return Ok(ControlFlow::Break(code)),
+            };
         match start_any(&node, master, framework, info, starting) {
             Ok(handle) => Ok(ControlFlow::Continue(Running {
                 node,
@@ -219,13 +213,10 @@ impl Options {
     /// arguments. With `--help`, the framework is not started, and the program prints these options.
     pub fn from_env() -> Options {
         let arguments = Arguments::of_program();
-        Options {
-            request: arguments.request,
-            ..Options::default()
-        }
-        .master_or_env(arguments.master)
-        .http(arguments.http)
-        .end_tasks(arguments.end_tasks)
+        Options { request: arguments.request, ..Options::default() }
+            .master_or_env(arguments.master)
+            .http(arguments.http)
+            .end_tasks(arguments.end_tasks)
     }
 
     /// Uses the v1 HTTP API in place of messages.
@@ -344,11 +335,8 @@ impl Options {
 
     /// Returns the time limit for the first answer of the master. `None`: no limit.
     pub(crate) fn patience(&self) -> Option<Duration> {
-        let default = if self.master.contains(',') {
-            SUBSCRIBE_TIMEOUT_OF_LIST
-        } else {
-            SUBSCRIBE_TIMEOUT
-        };
+        let default =
+            if self.master.contains(',') { SUBSCRIBE_TIMEOUT_OF_LIST } else { SUBSCRIBE_TIMEOUT };
         Some(self.subscribe_timeout.unwrap_or(default)).filter(|it| *it != Duration::MAX)
     }
 }

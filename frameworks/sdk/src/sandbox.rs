@@ -85,10 +85,7 @@ impl Sandbox {
     /// # Errors
     /// The offer has no valid address of its agent.
     pub fn of(node: &Node, offer: &Offer, task_id: &TaskId) -> Result<Sandbox, NoSandbox> {
-        let address = offer
-            .agent_address
-            .parse()
-            .map_err(|_| NoSandbox::Address)?;
+        let address = offer.agent_address.parse().map_err(|_| NoSandbox::Address)?;
         let agent = Upid::new(api::AGENT, address).map_err(|_| NoSandbox::Address)?;
         Ok(Sandbox {
             node: node.clone(),

@@ -94,10 +94,7 @@ impl SecurityFiles {
     /// Files are missing, or cannot be used.
     pub fn load_for_token(&self) -> Result<Security, SecurityFilesError> {
         match self.authorities.as_ref().filter(|_| !self.admit_a_node()) {
-            Some(file) => Ok(Security::tls(
-                Identity::none(),
-                Authorities::from_file(file)?,
-            )?),
+            Some(file) => Ok(Security::tls(Identity::none(), Authorities::from_file(file)?)?),
             None => self.load(),
         }
     }
@@ -113,11 +110,9 @@ impl SecurityFiles {
         if !secrets.is_empty() {
             variables.push((SECRET_FILE, secrets.join(",")));
         }
-        for (name, file) in [
-            (TLS_CERT, &self.certificate),
-            (TLS_KEY, &self.key),
-            (TLS_CA, &self.authorities),
-        ] {
+        for (name, file) in
+            [(TLS_CERT, &self.certificate), (TLS_KEY, &self.key), (TLS_CA, &self.authorities)]
+        {
             variables.extend(file.as_deref().map(|file| (name, absolute(file))));
         }
         variables
@@ -156,23 +151,15 @@ mod tests {
     #[test]
     fn incomplete_tls_options_are_an_error() {
         assert!(SecurityFiles::default().load().is_ok());
-        let half = SecurityFiles {
-            certificate: Some("c".into()),
-            ..SecurityFiles::default()
-        };
+        let half = SecurityFiles { certificate: Some("c".into()), ..SecurityFiles::default() };
         assert_eq!(
             half.load().unwrap_err().to_string(),
             "TLS needs a certificate, its key and the authorities: the key is not given"
         );
-        let both = SecurityFiles {
-            secrets: vec!["s".into()],
-            ..half
-        };
+        let both = SecurityFiles { secrets: vec!["s".into()], ..half };
         assert!(matches!(both.load(), Err(SecurityFilesError::Both)));
-        let absent = SecurityFiles {
-            secrets: vec!["/no/such/file".into()],
-            ..SecurityFiles::default()
-        };
+        let absent =
+            SecurityFiles { secrets: vec!["/no/such/file".into()], ..SecurityFiles::default() };
         let error = absent.load().unwrap_err().to_string();
         assert_eq!(error, "could not read /no/such/file");
     }

@@ -64,10 +64,7 @@ pub fn start_within<F: Framework>(
     info: FrameworkInfo,
     within: Option<Duration>,
 ) -> std::result::Result<Handle<F>, Error> {
-    let starting = Starting {
-        within,
-        ..Starting::default()
-    };
+    let starting = Starting { within, ..Starting::default() };
     start_with(node, master, framework, info, starting)
 }
 
@@ -99,10 +96,7 @@ pub(crate) fn start_any(
     starting: Starting,
 ) -> std::result::Result<Handle<dyn AnyFramework>, Error> {
     let address = || Some(node.address().ip().to_string());
-    let info = FrameworkInfo {
-        hostname: info.hostname.or_else(address),
-        ..info
-    };
+    let info = FrameworkInfo { hostname: info.hostname.or_else(address), ..info };
     if info.failover_timeout.is_zero() {
         let framework = &info.name;
         tracing::warn!(%framework, "tasks end with the connection: the failover timeout is zero");
@@ -112,35 +106,21 @@ pub(crate) fn start_any(
     let (end, ended) = oneshot::channel();
     let state = starting.state.clone();
     let client = MasterClient::new(node, master.clone());
-    let wiring = Wiring {
-        master,
-        state: starting.state,
-        visits,
-        end,
-    };
+    let wiring = Wiring { master, state: starting.state, visits, end };
     let process = SchedulerProcess::new(framework, info, starting.within, id.clone(), wiring);
     let pid = node.try_spawn(&id, process)?;
     Ok(Handle {
         exit: Box::pin(node.exit_of(pid.upid())),
         pid,
         ended: Some(ended),
-        remote: Remote {
-            visits: visitor,
-            master: client,
-            state,
-            of: PhantomData,
-        },
+        remote: Remote { visits: visitor, master: client, state, of: PhantomData },
     })
 }
 
 /// Converts a name so that it can be part of an id.
 fn plain(name: &str) -> String {
     let keep = |c: char| {
-        if c.is_ascii_alphanumeric() || c == '-' || c == '_' {
-            c
-        } else {
-            '-'
-        }
+        if c.is_ascii_alphanumeric() || c == '-' || c == '_' { c } else { '-' }
     };
     let plain: String = name.chars().map(keep).take(NAME_MAX).collect();
     match plain.trim_matches('-') {
@@ -213,21 +193,14 @@ impl<F: ?Sized> fmt::Debug for Remote<F> {
 impl Remote<dyn AnyFramework> {
     /// Converts to the type of the framework.
     pub(crate) fn of<F: Framework>(self) -> Remote<F> {
-        Remote {
-            visits: self.visits,
-            master: self.master,
-            state: self.state,
-            of: PhantomData,
-        }
+        Remote { visits: self.visits, master: self.master, state: self.state, of: PhantomData }
     }
 }
 
 /// Returns the framework with its own type.
 fn known<F: Framework>(framework: &mut dyn AnyFramework) -> &mut F {
     let framework: &mut dyn Any = framework;
-    framework
-        .downcast_mut()
-        .expect("the id of the new framework is returned")
+    framework.downcast_mut().expect("the id of the new framework is returned")
 }
 
 impl<F: Framework> Remote<F> {

@@ -75,10 +75,7 @@ impl Task {
 
     /// Creates a task that runs a script with `sh -c`.
     pub fn command(script: impl Into<String>, need: &Resources) -> Task {
-        Task {
-            command: CommandInfo::shell(script),
-            ..Task::new(need)
-        }
+        Task { command: CommandInfo::shell(script), ..Task::new(need) }
     }
 
     /// Sets the program and its arguments, without a shell.
@@ -107,10 +104,7 @@ impl Task {
     /// command of the image.
     #[must_use]
     pub fn entrypoint<W: Into<String>>(self, words: impl IntoIterator<Item = W>) -> Task {
-        Task {
-            uses_entrypoint: true,
-            ..self.arguments(words)
-        }
+        Task { uses_entrypoint: true, ..self.arguments(words) }
     }
 
     /// Sets an executor, in place of a command.
@@ -182,11 +176,8 @@ impl Task {
     #[must_use]
     pub fn secret(mut self, place: impl Into<String>, name: impl Into<String>) -> Task {
         let place = place.into();
-        let secrets = if is_path(&place) {
-            &mut self.secrets.files
-        } else {
-            &mut self.secrets.variables
-        };
+        let secrets =
+            if is_path(&place) { &mut self.secrets.files } else { &mut self.secrets.variables };
         secrets.insert(place, name.into());
         self
     }
@@ -239,10 +230,7 @@ impl Task {
     /// machine. [`uri`](Task::uri) has more options, such as archives that are extracted.
     #[must_use]
     pub fn fetch(self, url: impl Into<String>) -> Task {
-        self.uri(Uri {
-            value: url.into(),
-            ..Uri::default()
-        })
+        self.uri(Uri { value: url.into(), ..Uri::default() })
     }
 
     /// Kills the task if HTTP requests to this port and path fail three times in a row. The results are in
@@ -265,10 +253,7 @@ impl Task {
     pub fn health_tcp(self, port: u16) -> Task {
         self.health_check(HealthCheck {
             kind: Some(HealthCheckType::Tcp),
-            tcp: Some(TcpHealthCheck {
-                port: port.into(),
-                ..TcpHealthCheck::default()
-            }),
+            tcp: Some(TcpHealthCheck { port: port.into(), ..TcpHealthCheck::default() }),
             ..HealthCheck::default()
         })
     }
@@ -338,10 +323,8 @@ impl Task {
     pub fn opaque(mut self, opaque: Opaque) -> Task {
         let Checks { health, check } = convert::checks_of(&opaque);
         let secrets = UsedSecrets::of_task(&opaque);
-        self.checks = Checks {
-            health: self.checks.health.or(health),
-            check: self.checks.check.or(check),
-        };
+        self.checks =
+            Checks { health: self.checks.health.or(health), check: self.checks.check.or(check) };
         self.secrets.variables.extend(secrets.variables);
         self.container = convert::container_of_task(&opaque);
         self
@@ -364,10 +347,7 @@ impl Task {
     /// Can be repeated. The agent refuses the task if it does not support the option.
     #[must_use]
     pub fn docker_option(mut self, name: impl Into<String>, value: impl Into<String>) -> Task {
-        self.docker_options.push(Parameter {
-            key: name.into(),
-            value: value.into(),
-        });
+        self.docker_options.push(Parameter { key: name.into(), value: value.into() });
         self
     }
 
@@ -406,16 +386,9 @@ mod tests {
         let task = Task::command("x", &need).env("PORT1", "mine");
         let command = task.port_variables(&names).command;
         let variables: Vec<_> = command.environment.0.into_iter().collect();
-        let expected = [
-            ("PORT", "31000"),
-            ("PORT0", "31000"),
-            ("PORT1", "mine"),
-            ("PORT_HTTP_API", "31000"),
-        ];
-        assert_eq!(
-            variables,
-            expected.map(|(name, port)| (name.into(), port.into()))
-        );
+        let expected =
+            [("PORT", "31000"), ("PORT0", "31000"), ("PORT1", "mine"), ("PORT_HTTP_API", "31000")];
+        assert_eq!(variables, expected.map(|(name, port)| (name.into(), port.into())));
     }
 
     #[test]

@@ -179,8 +179,7 @@ impl TaskSpec {
 
     /// Returns whether a constraint depends on where the other tasks of a group run.
     pub fn has_siblings(&self) -> bool {
-        self.constraints()
-            .any(|constraint| constraint.is_of_siblings())
+        self.constraints().any(|constraint| constraint.is_of_siblings())
     }
 
     /// Returns the resources that the task would use. `left`: unused resources of the offer. `fleet`: other tasks of
@@ -261,10 +260,8 @@ impl TaskSpec {
             task = task.max_completion_time(*timeout);
         }
         if let Some(image) = image {
-            let named = |name: &String| NetworkInfo {
-                name: Some(name.clone()),
-                ..NetworkInfo::default()
-            };
+            let named =
+                |name: &String| NetworkInfo { name: Some(name.clone()), ..NetworkInfo::default() };
             task = task.container(ContainerInfo {
                 network_infos: network.iter().map(named).collect(),
                 volumes: volumes.iter().map(Into::into).collect(),
@@ -345,10 +342,7 @@ mod tests {
 
     #[test]
     fn task_uses_what_an_offer_has_left() {
-        let mut spec = TaskSpec {
-            publish: vec!["80".parse().unwrap()],
-            ..TaskSpec::default()
-        };
+        let mut spec = TaskSpec { publish: vec!["80".parse().unwrap()], ..TaskSpec::default() };
         let room = Resources::new().cpus(4.0).mem_mib(64);
         let offer = offer("agent", room.clone().ports(31_000..=31_000));
         let mut fleet = Fleet::default();

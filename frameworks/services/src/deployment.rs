@@ -141,20 +141,14 @@ impl Deployment {
         let stops = self.before.keys().filter(|app| is_left(app));
         let stops = stops.filter_map(action);
         let stops: Vec<Action> = stops.filter(|it| it.kind == ActionKind::Stop).collect();
-        let layers = layers
-            .iter()
-            .map(|layer| layer.iter().filter_map(action).collect());
+        let layers = layers.iter().map(|layer| layer.iter().filter_map(action).collect());
         let steps = std::iter::once(stops).chain(layers);
         let steps = steps.filter(|step: &Vec<Action>| !step.is_empty());
         let mut steps: Vec<Vec<Action>> = steps.collect();
         let has_left = |step: &Vec<Action>| step.iter().any(|action| is_left(&action.app));
         let last = steps.iter().rposition(has_left)?;
         steps.truncate(last + 1);
-        let mut left = Deployment {
-            steps,
-            current: 0,
-            ..self.clone()
-        };
+        let mut left = Deployment { steps, current: 0, ..self.clone() };
         left.before.retain(|app, _| !is_taken(app));
         left.held.retain(|app, _| !is_taken(app));
         Some(left)

@@ -41,9 +41,7 @@ fn simplify(json: &mut Value, in_list: bool) {
         }
         Value::Array(items) => items.iter_mut().for_each(|item| simplify(item, true)),
         Value::Number(number) => {
-            let whole = number
-                .as_f64()
-                .filter(|it| it.fract() == 0.0 && it.abs() < 1e15);
+            let whole = number.as_f64().filter(|it| it.fract() == 0.0 && it.abs() < 1e15);
             if let Some(whole) = whole {
                 *json = (whole as i64).into();
             }
@@ -61,10 +59,7 @@ fn compare(field: &str, before: &Value, after: &Value, found: &mut Vec<Differenc
                 let slash = if field.is_empty() { "" } else { "/" };
                 let inner = format!("{field}{slash}{name}");
                 let value = |of: &serde_json::Map<String, Value>| of.get(name).cloned();
-                let (old, new) = (
-                    value(old).unwrap_or_default(),
-                    value(new).unwrap_or_default(),
-                );
+                let (old, new) = (value(old).unwrap_or_default(), value(new).unwrap_or_default());
                 compare(&inner, &old, &new, found);
             }
         }
@@ -120,10 +115,8 @@ mod tests {
             "healthChecks": [{"protocol": "COMMAND", "command": {"value": "test"}}],
         }));
         let found = differences(&before, &after);
-        let found: Vec<_> = found
-            .iter()
-            .map(|it| format!("{}: {} -> {}", it.field, it.before, it.after))
-            .collect();
+        let found: Vec<_> =
+            found.iter().map(|it| format!("{}: {} -> {}", it.field, it.before, it.after)).collect();
         let mut expected = [
             "cmd: \"run\" -> null",
             "args: null -> [\"run\",\"it\"]",

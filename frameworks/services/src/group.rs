@@ -31,18 +31,11 @@ pub fn read_any(scheduler: &ServiceScheduler, text: &str) -> Result<Change, Flaw
     let mut apps = BTreeMap::new();
     let alone = items.len() == 1;
     for (place, item) in items.into_iter().enumerate() {
-        let at = if alone {
-            String::new()
-        } else {
-            format!("({place})")
-        };
+        let at = if alone { String::new() } else { format!("({place})") };
         let app = read_app(item, &PathId::root()).map_err(|flaws| flaws.below(&at))?;
         add(app, &mut apps).map_err(|flaw| Flaws::from(flaw).below(&at))?;
     }
-    Ok(Change {
-        apps,
-        ..Change::default()
-    })
+    Ok(Change { apps, ..Change::default() })
 }
 
 /// Returns the ids of the apps that a text for [`read_any`] defines. Leaves out what is invalid.
@@ -97,9 +90,7 @@ fn group(
         _ => None, // the form accepts only a list
     };
     if let Some(apps) = list("apps") {
-        let directly = scheduler
-            .services_in(&path)
-            .filter(|it| it.path.parent() == path);
+        let directly = scheduler.services_in(&path).filter(|it| it.path.parent() == path);
         let before: Vec<PathId> = directly.map(|it| it.path.clone()).collect();
         for (place, app) in apps.into_iter().enumerate() {
             let at = format!("/apps({place})");
@@ -127,9 +118,7 @@ fn group(
         }
         let groups = scheduler.groups().keys();
         let gone = groups.filter(|group| **group != path && group.is_in(&path) && !is_said(group));
-        change
-            .groups
-            .extend(gone.map(|group| (group.clone(), None)));
+        change.groups.extend(gone.map(|group| (group.clone(), None)));
     }
     let dependencies = list("dependencies").unwrap_or_default();
     let dependency = |(place, value): (usize, &Value)| {
@@ -182,13 +171,8 @@ pub fn group_json(scheduler: &ServiceScheduler, path: &PathId) -> Option<Value> 
     inner.extend(groups.filter_map(|group| child_of(path, group)));
     inner.sort_unstable();
     inner.dedup();
-    let groups = inner
-        .iter()
-        .filter_map(|group| group_json(scheduler, group));
-    let dependencies = scheduler
-        .groups()
-        .get(path)
-        .map(|group| &group.dependencies);
+    let groups = inner.iter().filter_map(|group| group_json(scheduler, group));
+    let dependencies = scheduler.groups().get(path).map(|group| &group.dependencies);
     Some(json!({
         "id": path,
         "version": version.to_string(),

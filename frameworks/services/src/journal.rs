@@ -43,10 +43,7 @@ pub struct Journal {
 
 impl Default for Journal {
     fn default() -> Journal {
-        Journal {
-            events: VecDeque::new(),
-            last: watch::Sender::new(0),
-        }
+        Journal { events: VecDeque::new(), last: watch::Sender::new(0) }
     }
 }
 
@@ -274,13 +271,7 @@ mod tests {
         }
         assert!(watch.has_changed().unwrap());
         assert_eq!(*watch.borrow_and_update(), KEPT as u64 + 5);
-        let numbers = |after| {
-            journal
-                .after(after)
-                .iter()
-                .map(|it| it.number)
-                .collect::<Vec<_>>()
-        };
+        let numbers = |after| journal.after(after).iter().map(|it| it.number).collect::<Vec<_>>();
         assert_eq!(numbers(0)[..2], [6, 7]);
         assert_eq!(numbers(0).len(), PAGE);
         assert_eq!(numbers(KEPT as u64 + 3), [KEPT as u64 + 4, KEPT as u64 + 5]);

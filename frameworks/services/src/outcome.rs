@@ -75,9 +75,7 @@ impl Observer {
         if is_complete {
             self.complete.get_or_insert(now);
         }
-        let is_late = self
-            .complete
-            .is_some_and(|complete| now - complete >= OBSERVED);
+        let is_late = self.complete.is_some_and(|complete| now - complete >= OBSERVED);
         let (mut all_work, mut is_open, mut failing, mut unready) =
             (is_complete, false, None, None);
         for view in apps {
@@ -108,11 +106,7 @@ impl Observer {
             let is_launch = failure.reason == Some(Reason::ContainerLaunchFailed);
             let was_slow = is_launch && failure.at_ms >= failure.launched_ms + SLOW_LAUNCH_MS;
             if ids.len() >= FAILURES && is_certain || is_late || was_slow {
-                let how = if is_launch {
-                    "does not start"
-                } else {
-                    "fails again and again"
-                };
+                let how = if is_launch { "does not start" } else { "fails again and again" };
                 failing.get_or_insert(Outcome::Fails(
                     id.clone(),
                     format!("{how}: {}", failure.message),
@@ -184,11 +178,7 @@ mod tests {
     const VERSION: Version = Version(1_000);
 
     fn view(tasks: &[&str], failed: Option<&str>, checked: bool) -> AppView {
-        let checks = if checked {
-            json!([{"protocol": "TCP"}])
-        } else {
-            json!([])
-        };
+        let checks = if checked { json!([{"protocol": "TCP"}]) } else { json!([]) };
         let app = json!({"id": "/web", "cmd": "x", "healthChecks": checks});
         let app = read_app(app, &PathId::root()).unwrap();
         let task = |id: &&str| TaskView {
@@ -258,15 +248,9 @@ mod tests {
             times.iter().map(look).collect::<Vec<_>>()
         };
         assert_eq!(works(view(&["1"], None, true), &[0.1]), [true]);
-        assert_eq!(
-            works(view(&["1"], None, false), &[0.1, 1.0, 2.2]),
-            [false, false, true]
-        );
+        assert_eq!(works(view(&["1"], None, false), &[0.1, 1.0, 2.2]), [false, false, true]);
         // A single failure at the start does not end the wait.
-        assert_eq!(
-            works(view(&["2"], Some("1"), false), &[0.1, 2.2]),
-            [false, true]
-        );
+        assert_eq!(works(view(&["2"], Some("1"), false), &[0.1, 2.2]), [false, true]);
         assert_eq!(works(view(&[], None, false), &[0.1, 21.0]), [false, false]);
         let mut away = view(&["1"], None, true);
         (away.tasks[0].ready, away.tasks[0].state) = (false, "TASK_UNREACHABLE".to_owned());
@@ -278,10 +262,8 @@ mod tests {
 
     #[test]
     fn unchanged_apps_of_a_deployment_have_to_work_too() {
-        let apps = [1_000, 999, 1_001].map(|version| AppView {
-            version: Version(version),
-            ..view(&[], None, false)
-        });
+        let apps = [1_000, 999, 1_001]
+            .map(|version| AppView { version: Version(version), ..view(&[], None, false) });
         let versions = |deployed: &[&str]| {
             let deployed = deployed.iter().map(|id| id.parse().unwrap()).collect();
             let judged = judged(&apps, VERSION, &deployed);
@@ -349,43 +331,23 @@ mod tests {
             views[0].tasks[0].ready = false;
             views[0].deployment = deployment.map(|id| id.parse().unwrap());
             let mut observer = Observer::default();
-            assert_eq!(
-                observer.look(&views, VERSION, true, seconds(0.1)),
-                Outcome::Open
-            );
+            assert_eq!(observer.look(&views, VERSION, true, seconds(0.1)), Outcome::Open);
             observer.look(&views, VERSION, true, seconds(21.0))
         };
         assert!(matches!(outcome(None), Outcome::Unready(..)));
-        assert_eq!(
-            outcome(Some("3")),
-            Outcome::Open,
-            "an earlier deployment continues"
-        );
+        assert_eq!(outcome(Some("3")), Outcome::Open, "an earlier deployment continues");
     }
 
     #[test]
     fn progress_follows_codes_whatever_the_texts_are() {
         let retry = "failed (x), next attempt in 2 s";
-        for (starts, fails) in [
-            ("waits for 1 instance to start", retry),
-            (retry, "a"),
-            ("b", ""),
-        ] {
+        for (starts, fails) in [("waits for 1 instance to start", retry), (retry, "a"), ("b", "")] {
             let (mut progress, app) = (Progress::default(), "/web".parse().unwrap());
-            let reasons = [
-                Wait::new(Wait::STARTING, starts),
-                Wait::new(Wait::RETRY, fails),
-            ];
-            assert_eq!(
-                progress.news(&app, &reasons[..1]),
-                Some(format!("/web: {starts}"))
-            );
+            let reasons = [Wait::new(Wait::STARTING, starts), Wait::new(Wait::RETRY, fails)];
+            assert_eq!(progress.news(&app, &reasons[..1]), Some(format!("/web: {starts}")));
             assert_eq!(progress.news(&app, &reasons[..1]), None);
             assert!(!progress.has_failed());
-            assert_eq!(
-                progress.news(&app, &reasons),
-                Some(format!("/web: {fails}"))
-            );
+            assert_eq!(progress.news(&app, &reasons), Some(format!("/web: {fails}")));
             assert_eq!(progress.news(&app, &reasons[1..]), None);
             assert!(progress.has_failed());
         }

@@ -178,16 +178,7 @@ mod tests {
         assert_eq!(from("../db"), "/shop/db");
         assert_eq!(from("cache"), "/shop/web/cache");
         assert_eq!(from("/db"), "/db");
-        for bad in [
-            "/A",
-            "a b",
-            "-a",
-            "a-",
-            "a..b",
-            "../..",
-            "a_b",
-            &"x".repeat(300),
-        ] {
+        for bad in ["/A", "a b", "-a", "a-", "a..b", "../..", "a_b", &"x".repeat(300)] {
             assert!(bad.parse::<PathId>().is_err(), "{bad}");
         }
     }
@@ -206,9 +197,7 @@ mod tests {
 
     #[test]
     fn groups_contain_their_own_entries_only() {
-        let paths = [
-            "/", "/a", "/a-b", "/a.b", "/a/b", "/a/b/c", "/a/bc", "/ab", "/b",
-        ];
+        let paths = ["/", "/a", "/a-b", "/a.b", "/a/b", "/a/b/c", "/a/bc", "/ab", "/b"];
         let map: BTreeMap<PathId, ()> = paths.into_iter().map(|text| (path(text), ())).collect();
         let wanted = ["/x", "/a/b/c/d"].map(path);
         for group in map.keys().chain(&wanted) {
@@ -216,12 +205,7 @@ mod tests {
             let is_inside = |path: &&PathId| path.is_in(group);
             assert!(found.eq(map.keys().filter(is_inside)), "{group}");
         }
-        let above = |text| {
-            path(text)
-                .and_groups()
-                .map(str::to_owned)
-                .collect::<Vec<_>>()
-        };
+        let above = |text| path(text).and_groups().map(str::to_owned).collect::<Vec<_>>();
         assert_eq!(above("/a/b/c"), ["/a", "/a/b", "/a/b/c"]);
         assert_eq!(above("/"), [""; 0]);
     }

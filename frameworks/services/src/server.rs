@@ -130,9 +130,7 @@ impl Handler<List> for ApiServer<ServiceScheduler> {
     fn handle(&mut self, List { group }: List, ctx: &mut Context<Self>) -> Self::Result {
         self.later(ctx, move |handle| async move {
             let list = move |it: &mut ServiceScheduler, calls: &mut Calls| {
-                let views = it
-                    .services_in(&group)
-                    .filter_map(|service| it.view(service, calls));
+                let views = it.services_in(&group).filter_map(|service| it.view(service, calls));
                 views.collect::<Vec<AppView>>()
             };
             let mut apps = handle.ask(list).await?;
@@ -148,8 +146,7 @@ impl Handler<Show> for ApiServer<ServiceScheduler> {
         self.later(ctx, move |handle| async move {
             let path = app.clone();
             let show = move |it: &mut ServiceScheduler, calls: &mut Calls| {
-                it.service(&path)
-                    .and_then(|service| it.view(service, calls))
+                it.service(&path).and_then(|service| it.view(service, calls))
             };
             let mut view = in_words(handle.ask(show).await?.ok_or(Refused::NoSuchApp(app)))?;
             explain_views(&handle, std::slice::from_mut(&mut view)).await;
@@ -160,11 +157,7 @@ impl Handler<Show> for ApiServer<ServiceScheduler> {
 
 /// Adds the reasons of the master and of agents to views.
 async fn explain_views(handle: &FrameworkHandle<ServiceScheduler>, views: &mut [AppView]) {
-    explain(
-        handle,
-        views.iter_mut().map(|it| (&it.app.id, &mut it.reasons)),
-    )
-    .await;
+    explain(handle, views.iter_mut().map(|it| (&it.app.id, &mut it.reasons))).await;
     for view in views {
         view.waits = lines(&view.reasons, unix_ms());
     }
@@ -202,11 +195,7 @@ impl Answers<Revert> for ServiceScheduler {
 
 impl Answers<Remove> for ServiceScheduler {
     fn answer(&mut self, message: Remove, calls: &mut Calls) -> TextResult<Deployed> {
-        let Remove {
-            path,
-            force,
-            volumes,
-        } = message;
+        let Remove { path, force, volumes } = message;
         in_words(self.remove_with_volumes(&path, force, volumes, calls))
     }
 }
@@ -264,8 +253,6 @@ impl Answers<Abandon> for ServiceScheduler {
 impl Handler<Events> for ApiServer<ServiceScheduler> {
     type Result = Later<TextResult<(u64, Vec<Event>)>>;
     fn handle(&mut self, Events { after }: Events, ctx: &mut Context<Self>) -> Self::Result {
-        self.later(ctx, |handle| async move {
-            Ok(marathon::news(&handle, after).await?)
-        })
+        self.later(ctx, |handle| async move { Ok(marathon::news(&handle, after).await?) })
     }
 }

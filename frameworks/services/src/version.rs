@@ -26,10 +26,7 @@ impl fmt::Display for Version {
         let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
         let (hour, minute, second) = time.to_hms();
         let ms = self.0 % 1_000;
-        write!(
-            f,
-            "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z"
-        )
+        write!(f, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
     }
 }
 
@@ -50,10 +47,7 @@ fn read(text: &str) -> Option<Version> {
     let year = date.next()?.parse().ok()?;
     let month: u8 = date.next()?.parse().ok()?;
     let date = Date::from_calendar_date(year, month.try_into().ok()?, date.next()?.parse().ok()?);
-    let date = date
-        .ok()?
-        .with_hms(time.next()??, time.next()??, time.next()??)
-        .ok()?;
+    let date = date.ok()?.with_hms(time.next()??, time.next()??, time.next()??).ok()?;
     let seconds = u64::try_from(date.assume_utc().unix_timestamp()).ok()?;
     let ms = ms.get(..3).unwrap_or(ms).parse::<u64>().ok()?;
     Some(Version(seconds * 1_000 + ms))

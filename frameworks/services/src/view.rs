@@ -207,10 +207,7 @@ impl AppView {
         } else if status.state == state::RUNNING && !self.waits.is_empty() {
             status.state = state::WAITING.to_owned();
         }
-        let starts = self
-            .tasks
-            .iter()
-            .map(|it| it.started_ms.unwrap_or(it.launched_ms));
+        let starts = self.tasks.iter().map(|it| it.started_ms.unwrap_or(it.launched_ms));
         status.since_ms = match (status.state.as_str(), failure) {
             (state::DEPLOYING, _) => starts.fold(self.version.0, u64::max),
             (state::FAILING | state::DOWN | state::DEGRADED, Some(it)) if it.count > 1 => {
@@ -220,10 +217,7 @@ impl AppView {
             _ => self.version.0,
         };
         status.waits.clone_from(&self.reasons);
-        let closed = self
-            .published
-            .iter()
-            .filter(|it| api::problems::why_closed(it).is_some());
+        let closed = self.published.iter().filter(|it| api::problems::why_closed(it).is_some());
         status.closed_ports = closed.cloned().collect();
         status
     }
@@ -274,9 +268,7 @@ impl AppView {
         };
         let tasks = self.tasks.iter();
         let tasks = tasks.filter(|it| self.deployment.is_some() && it.config == self.config);
-        tasks
-            .map(|it| json!({"name": check.name, "taskId": it.id, "ready": it.ready}))
-            .collect()
+        tasks.map(|it| json!({"name": check.name, "taskId": it.id, "ready": it.ready})).collect()
     }
 
     /// Returns Marathon's JSON of its last failure; null without one.
@@ -317,10 +309,7 @@ pub fn definition_json(app: &App, version: Version) -> Value {
         extend(&mut json, json!({"residency": residency}));
     }
     let ports: Vec<u16> = app.needed_ports().iter().map(|port| port.service).collect();
-    extend(
-        &mut json,
-        json!({"ports": ports, "version": version.to_string()}),
-    );
+    extend(&mut json, json!({"ports": ports, "version": version.to_string()}));
     json
 }
 
@@ -401,11 +390,7 @@ impl TaskView {
 impl DeploymentView {
     /// Returns Marathon's JSON of the deployment.
     pub fn json(&self) -> Value {
-        let now = self
-            .steps
-            .get(self.current.saturating_sub(1))
-            .into_iter()
-            .flatten();
+        let now = self.steps.get(self.current.saturating_sub(1)).into_iter().flatten();
         json!({
             "id": self.id.to_string(),
             "version": self.version.to_string(),

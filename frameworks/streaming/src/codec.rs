@@ -30,9 +30,9 @@ impl Codec {
             "gz" => Ok(Codec::Gzip),
             "bz2" => Ok(Codec::Bzip2),
             "deflate" => Ok(Codec::Deflate),
-            ending if UNKNOWN.contains(&ending) => Err(format!(
-                ".{ending} files are not supported: use .gz, .bz2 or .deflate"
-            )),
+            ending if UNKNOWN.contains(&ending) => {
+                Err(format!(".{ending} files are not supported: use .gz, .bz2 or .deflate"))
+            }
             _ => Ok(Codec::Plain),
         }
     }

@@ -36,10 +36,7 @@ fn run(arguments: &[String], program: &[String]) -> ExitCode {
             ));
             ExitCode::FAILURE
         }
-        ["jar"] => complain(
-            "jar needs hadoop-streaming.jar and the options of a job",
-            job::HELP,
-        ),
+        ["jar"] => complain("jar needs hadoop-streaming.jar and the options of a job", job::HELP),
         // Used by the tasks of a job.
         ["task", assignment] => task::main(assignment),
         [] | ["help" | "-h" | "-help" | "--help", ..] => {
@@ -119,18 +116,15 @@ mod tests {
     #[test]
     fn first_number_in_the_version_is_that_of_hadoop() {
         let version = version();
-        let number = version
-            .split_whitespace()
-            .find(|word| word.starts_with(|c: char| c.is_ascii_digit()));
+        let number =
+            version.split_whitespace().find(|word| word.starts_with(|c: char| c.is_ascii_digit()));
         assert_eq!(number, Some(HADOOP));
         assert!(version.contains("not Hadoop"));
     }
 
     #[test]
     fn streaming_jar_is_recognized_by_its_name() {
-        assert!(is_streaming(
-            "/usr/lib/hadoop-mapreduce/hadoop-streaming-3.3.6.jar"
-        ));
+        assert!(is_streaming("/usr/lib/hadoop-mapreduce/hadoop-streaming-3.3.6.jar"));
         assert!(!is_streaming("hadoop-mapreduce-examples.jar"));
         assert!(!is_streaming("hadoop-streaming-3.3.6-sources.jar"));
     }

@@ -32,9 +32,7 @@ impl Counters {
 
     pub(crate) fn merge(&mut self, other: &Counters) {
         for (group, names) in &other.0 {
-            names
-                .iter()
-                .for_each(|(name, amount)| self.add(group, name, *amount));
+            names.iter().for_each(|(name, amount)| self.add(group, name, *amount));
         }
     }
 
@@ -48,9 +46,7 @@ impl fmt::Display for Counters {
         write!(f, "Counters: {}", self.count())?;
         for (group, names) in &self.0 {
             write!(f, "\n\t{group}")?;
-            names
-                .iter()
-                .try_for_each(|(name, amount)| write!(f, "\n\t\t{name}={amount}"))?;
+            names.iter().try_for_each(|(name, amount)| write!(f, "\n\t\t{name}={amount}"))?;
         }
         Ok(())
     }
@@ -97,20 +93,10 @@ mod tests {
     #[test]
     fn programs_tell_counters_and_their_status() {
         let read = |line| Told::read(line, "reporter:");
-        assert_eq!(
-            read("reporter:counter:a b,c,d,12\n"),
-            Some(Told::Counter("a b", "c,d", 12))
-        );
-        assert_eq!(
-            read("reporter:status:half done"),
-            Some(Told::Status("half done"))
-        );
-        for line in [
-            "reporter:counter:a,1",
-            "reporter:counter:a,b,many",
-            "Traceback",
-            "reporter:",
-        ] {
+        assert_eq!(read("reporter:counter:a b,c,d,12\n"), Some(Told::Counter("a b", "c,d", 12)));
+        assert_eq!(read("reporter:status:half done"), Some(Told::Status("half done")));
+        for line in ["reporter:counter:a,1", "reporter:counter:a,b,many", "Traceback", "reporter:"]
+        {
             assert_eq!(read(line), None, "{line}");
         }
         assert_eq!(Told::read("job:status:a", "job:"), Some(Told::Status("a")));

@@ -16,29 +16,13 @@ const OIDC_MAX: u64 = 1 << 20;
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct AccessFlags {
     /// ACLs of Apache Mesos: a file, or the JSON itself. They replace the grants of `tepui admin access`
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "MESOS_ACLS",
-        help_heading = "Security"
-    )]
+    #[arg(long, value_name = "FILE", env = "MESOS_ACLS", help_heading = "Security")]
     acls: Option<String>,
     /// JSON with an issuer of OpenID Connect, whose tokens identify clients: {"issuer": URL, "audience": ID}
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "TEPUI_OIDC",
-        help_heading = "Security"
-    )]
+    #[arg(long, value_name = "FILE", env = "TEPUI_OIDC", help_heading = "Security")]
     oidc: Option<PathBuf>,
     /// How to apply the rules for clients [default: as set by `tepui admin access enforce`]
-    #[arg(
-        long,
-        value_enum,
-        value_name = "HOW",
-        env = "TEPUI_ACCESS",
-        help_heading = "Security"
-    )]
+    #[arg(long, value_enum, value_name = "HOW", env = "TEPUI_ACCESS", help_heading = "Security")]
     access: Option<Access>,
 }
 
@@ -112,10 +96,7 @@ mod tests {
     #[test]
     fn acls_are_a_file_or_json() {
         let read = |text: &str| {
-            let flags = AccessFlags {
-                acls: Some(text.to_owned()),
-                ..AccessFlags::default()
-            };
+            let flags = AccessFlags { acls: Some(text.to_owned()), ..AccessFlags::default() };
             flags.acls()
         };
         let json = r#"{"permissive": false}"#;

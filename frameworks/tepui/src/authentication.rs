@@ -26,12 +26,7 @@ struct OperatorFlags {
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct MasterAuthenticationFlags {
     /// File with the clients that may connect: JSON, or lines with a principal and a secret
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "MESOS_CREDENTIALS",
-        help_heading = "Security"
-    )]
+    #[arg(long, value_name = "FILE", env = "MESOS_CREDENTIALS", help_heading = "Security")]
     credentials: Option<String>,
     #[command(flatten)]
     operators: OperatorFlags,
@@ -60,12 +55,7 @@ pub(crate) struct AgentAuthenticationFlags {
           default_missing_value = "true", require_equals = true, help_heading = "Security")]
     authenticate_http_executors: Option<bool>,
     /// File with the key that signs tokens of executors [default: a random key]
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "MESOS_JWT_SECRET_KEY",
-        help_heading = "Security"
-    )]
+    #[arg(long, value_name = "FILE", env = "MESOS_JWT_SECRET_KEY", help_heading = "Security")]
     jwt_secret_key: Option<String>,
 }
 
@@ -81,14 +71,8 @@ impl MasterAuthenticationFlags {
     /// Fails if they are invalid, or missing although clients have to authenticate.
     pub(crate) fn load(&self) -> Result<Authentication> {
         let realms = [
-            (
-                self.operators.authenticate_http_readonly,
-                Realm::MasterReadOnly,
-            ),
-            (
-                self.operators.authenticate_http_readwrite,
-                Realm::MasterReadWrite,
-            ),
+            (self.operators.authenticate_http_readonly, Realm::MasterReadOnly),
+            (self.operators.authenticate_http_readwrite, Realm::MasterReadWrite),
             (self.authenticate_http_frameworks, Realm::MasterScheduler),
         ];
         let credentials = credentials(self.credentials.as_deref())?;
@@ -98,11 +82,7 @@ impl MasterAuthenticationFlags {
 
 impl OperatorFlags {
     fn asks(&self) -> bool {
-        [
-            self.authenticate_http_readonly,
-            self.authenticate_http_readwrite,
-        ]
-        .contains(&Some(true))
+        [self.authenticate_http_readonly, self.authenticate_http_readwrite].contains(&Some(true))
     }
 }
 
@@ -124,14 +104,8 @@ impl AgentAuthenticationFlags {
     /// Fails if they are invalid, or missing although clients have to authenticate.
     pub(crate) fn load(&self) -> Result<Authentication> {
         let realms = [
-            (
-                self.operators.authenticate_http_readonly,
-                Realm::AgentReadOnly,
-            ),
-            (
-                self.operators.authenticate_http_readwrite,
-                Realm::AgentReadWrite,
-            ),
+            (self.operators.authenticate_http_readonly, Realm::AgentReadOnly),
+            (self.operators.authenticate_http_readwrite, Realm::AgentReadWrite),
         ];
         let credentials = credentials(self.http_credentials.as_deref())?;
         let mut loaded = authentication(credentials, &realms, "--http-credentials")?;
@@ -167,10 +141,7 @@ fn authentication(
     if !realms.is_empty() && credentials.is_empty() {
         bail!("no client could authenticate: set {flag} to a file with credentials");
     }
-    Ok(Authentication {
-        credentials,
-        realms,
-    })
+    Ok(Authentication { credentials, realms })
 }
 
 fn credentials(file: Option<&str>) -> Result<Credentials> {
@@ -178,8 +149,7 @@ fn credentials(file: Option<&str>) -> Result<Credentials> {
         return Ok(Credentials::default());
     };
     let text = read(file)?;
-    text.parse()
-        .with_context(|| format!("could not use the credentials in {file}"))
+    text.parse().with_context(|| format!("could not use the credentials in {file}"))
 }
 
 fn path(file: &str) -> PathBuf {
@@ -220,9 +190,7 @@ mod tests {
         let loaded = load(&[&named, "--authenticate-http-readwrite=true"]).unwrap();
         assert_eq!(loaded.realms, BTreeSet::from([Realm::MasterReadWrite]));
         assert!(
-            !load(&["--authenticate-http-readonly=false"])
-                .unwrap()
-                .requires(Realm::MasterReadOnly)
+            !load(&["--authenticate-http-readonly=false"]).unwrap().requires(Realm::MasterReadOnly)
         );
     }
 }

@@ -69,9 +69,7 @@ impl Cli {
         let mut command = without_empty_variables(Cli::command());
         let matches = command.try_get_matches_from_mut(arguments);
         let mut matches = matches.unwrap_or_else(|mut error| {
-            let words = arguments
-                .iter()
-                .map(|word| word.to_string_lossy().into_owned());
+            let words = arguments.iter().map(|word| word.to_string_lossy().into_owned());
             habits::advise(&mut error, &words.collect::<Vec<_>>());
             replace_usage(&mut error, &mut command, arguments);
             with_expected_number(with_source(error)).exit()
@@ -144,10 +142,7 @@ fn with_source(mut error: clap::Error) -> clap::Error {
     // A list is split before its items are read.
     let has = |name: &String| std::env::var(name).is_ok_and(|set| set.contains(&value));
     if let Some(name) = of_option.into_iter().find(has) {
-        let tip = format!(
-            "the value was set by the variable {}",
-            settings::described(&name)
-        );
+        let tip = format!("the value was set by the variable {}", settings::described(&name));
         let tips = ContextValue::StyledStrs(vec![tip.into()]);
         error.insert(ContextKind::Suggested, tips);
     }
@@ -158,14 +153,8 @@ fn with_source(mut error: clap::Error) -> clap::Error {
 fn with_expected_number(error: clap::Error) -> clap::Error {
     const TEXTS: [(&str, &str); 4] = [
         ("invalid digit found in string", "expected a whole number"),
-        (
-            "cannot parse integer from empty string",
-            "expected a whole number",
-        ),
-        (
-            "number too large to fit in target type",
-            "the number is too large",
-        ),
+        ("cannot parse integer from empty string", "expected a whole number"),
+        ("number too large to fit in target type", "the number is too large"),
         ("invalid float literal", "expected a number"),
     ];
     let text = error.render().to_string();
@@ -353,14 +342,8 @@ mod tests {
 
     /// Returns the examples in the help of a command and its subcommands.
     fn examples(command: &clap::Command) -> Vec<String> {
-        let help = command
-            .get_after_help()
-            .map(ToString::to_string)
-            .unwrap_or_default();
-        let lines = help
-            .lines()
-            .map(str::trim)
-            .filter(|line| line.starts_with("tepui "));
+        let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        let lines = help.lines().map(str::trim).filter(|line| line.starts_with("tepui "));
         let mut examples: Vec<String> = lines.map(str::to_owned).collect();
         examples.extend(command.get_subcommands().flat_map(self::examples));
         examples
@@ -397,10 +380,7 @@ mod tests {
 
     #[test]
     fn every_visible_command_has_an_example() {
-        for command in Cli::command()
-            .get_subcommands()
-            .filter(|command| !command.is_hide_set())
-        {
+        for command in Cli::command().get_subcommands().filter(|command| !command.is_hide_set()) {
             let name = command.get_name();
             let own = examples(command)
                 .iter()
@@ -412,14 +392,8 @@ mod tests {
     #[test]
     fn usage_in_errors_is_that_of_the_help() {
         for (line, expected) in [
-            (
-                "tepui kill --master=n1",
-                "Usage: tepui kill [OPTIONS] <TASK>...",
-            ),
-            (
-                "tepui admin drain -m n1",
-                "Usage: tepui admin drain [OPTIONS] <AGENT>",
-            ),
+            ("tepui kill --master=n1", "Usage: tepui kill [OPTIONS] <TASK>..."),
+            ("tepui admin drain -m n1", "Usage: tepui admin drain [OPTIONS] <AGENT>"),
         ] {
             let line: Vec<OsString> = words(line).into_iter().map(Into::into).collect();
             let mut command = Cli::command();
@@ -432,11 +406,7 @@ mod tests {
 
     #[test]
     fn unknown_flags_are_errors() {
-        for line in [
-            "tepui master --no-such",
-            "tepui agent --no-such=1",
-            "tepui ps --no-such",
-        ] {
+        for line in ["tepui master --no-such", "tepui agent --no-such=1", "tepui ps --no-such"] {
             assert!(Cli::try_parse_from(words(line)).is_err(), "{line}");
         }
     }

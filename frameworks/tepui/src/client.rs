@@ -17,13 +17,7 @@ use crate::{exit, output};
 pub(crate) struct MasterFlag {
     /// Master to use: host:port. For several masters: h1,h2,h3 or zk://host1:port1/path [default:
     /// $MESOS_MASTER, else 127.0.0.1:5050]
-    #[arg(
-        long,
-        short,
-        global = true,
-        value_name = "ADDRESS",
-        env = "TEPUI_MASTER"
-    )]
+    #[arg(long, short, global = true, value_name = "ADDRESS", env = "TEPUI_MASTER")]
     pub(crate) master: Option<String>,
     #[command(flatten)]
     pub(crate) security: SecurityFlags,
@@ -46,8 +40,7 @@ impl From<&MasterFlag> for Options {
         options.security = flag.security.files();
         options.token_file = flag.token.file().map(Path::to_owned);
         let keys = flag.security.authority_keys();
-        keys.chain(options.token_file.clone())
-            .for_each(|file| warn_if_readable(&file));
+        keys.chain(options.token_file.clone()).for_each(|file| warn_if_readable(&file));
         options
     }
 }
@@ -66,9 +59,7 @@ pub(crate) fn master_text(given: Option<&str>) -> String {
 /// Printed by commands with running tasks when they have lost the master.
 pub(crate) fn note_master_lost() {
     let seconds = MASTER_LOST.as_secs();
-    output::note(&format!(
-        "tepui: the master does not reply; trying again for {seconds} s"
-    ));
+    output::note(&format!("tepui: the master does not reply; trying again for {seconds} s"));
 }
 
 /// Explains that the master did not reply for [`MASTER_LOST`].

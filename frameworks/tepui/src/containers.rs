@@ -32,12 +32,7 @@ pub(crate) struct ContainerFlags {
           value_parser = flags::value::<Isolation>)]
     isolation: Option<Isolation>,
     /// Parent of the control groups of containers
-    #[arg(
-        long,
-        value_name = "PATH",
-        env = "MESOS_CGROUPS_ROOT",
-        default_value = "mesos"
-    )]
+    #[arg(long, value_name = "PATH", env = "MESOS_CGROUPS_ROOT", default_value = "mesos")]
     cgroups_root: PathBuf,
     /// Limit tasks to the CPUs that they requested, even if other CPUs are idle
     #[arg(long, value_name = "BOOL", env = "MESOS_CGROUPS_ENABLE_CFS", num_args = 0..=1,
@@ -245,10 +240,7 @@ mod tests {
     fn capabilities_are_a_list_or_json() {
         let expected = Capabilities::named(["NET_RAW", "CHOWN"]);
         assert_eq!(capabilities("NET_RAW,CAP_CHOWN"), expected);
-        assert_eq!(
-            capabilities(r#"{"capabilities": ["NET_RAW", "CHOWN"]}"#),
-            expected
-        );
+        assert_eq!(capabilities(r#"{"capabilities": ["NET_RAW", "CHOWN"]}"#), expected);
         assert_eq!(capabilities("{}"), Ok(Capabilities::default()));
         assert!(capabilities("ALL").is_err());
     }

@@ -47,18 +47,11 @@ pub(crate) async fn download(sandbox: &Sandbox, path: &[u8], to: &Path) -> Resul
         let reader = BufReader::with_capacity(READ_BYTES, reader);
         let received = match destination == Path::new(STDIO) {
             true => receive_to_stream(reader, &mut io::stdout().lock()),
-            false => receive(
-                reader,
-                &destination,
-                MissingDirectories::CreatedForDirectories,
-            ),
+            false => receive(reader, &destination, MissingDirectories::CreatedForDirectories),
         };
         let _ = done.send(received); // the command may have been interrupted
     });
-    let copy = FileCopy {
-        path: path.to_vec(),
-        direction: CopyDirection::FromTask,
-    };
+    let copy = FileCopy { path: path.to_vec(), direction: CopyDirection::FromTask };
     let sent = run(sandbox, copy, Path::new(""), writer, mpsc::channel(1).1).await;
     match received.await? {
         Ok(()) => sent,
@@ -89,10 +82,7 @@ async fn download_log(sandbox: &Sandbox, path: &str, to: &Path) -> Result<()> {
             false => file.write_all(&chunk.data).map_err(written)?,
         }
         let offset = chunk.offset + chunk.data.len() as u64;
-        chunk = sandbox
-            .read(path, offset, READ_MAX)
-            .await
-            .with_context(failed)?;
+        chunk = sandbox.read(path, offset, READ_MAX).await.with_context(failed)?;
     }
     file.finish().map_err(written)
 }
@@ -105,17 +95,13 @@ async fn download_log(sandbox: &Sandbox, path: &str, to: &Path) -> Result<()> {
 pub(crate) async fn upload(sandbox: &Sandbox, from: &Path, to: &[u8]) -> Result<()> {
     let is_input = from == Path::new(STDIO);
     if !is_input {
-        from.metadata()
-            .with_context(|| format!("could not read {}", Shown(from)))?;
+        from.metadata().with_context(|| format!("could not read {}", Shown(from)))?;
     }
     let (sender, pieces) = mpsc::channel(AHEAD);
     let (done, mut packed) = oneshot::channel();
     let source = from.to_owned();
     thread::spawn(move || {
-        let mut to = PieceSender {
-            data: Vec::new(),
-            sender,
-        };
+        let mut to = PieceSender { data: Vec::new(), sender };
         let packed = match is_input {
             true => write_pieces(io::stdin().lock(), &mut to)
                 .map(|()| Vec::new())
@@ -171,9 +157,7 @@ pub(crate) fn explain(packer: &Packer<impl Write>) {
 
 /// Returns the error of a copy in which files are missing. Prints messages, unless there is only one.
 fn incomplete(messages: &[impl AsRef<str>]) -> anyhow::Error {
-    let messages = messages
-        .iter()
-        .map(|message| table::plain(message.as_ref()));
+    let messages = messages.iter().map(|message| table::plain(message.as_ref()));
     match &messages.collect::<Vec<_>>()[..] {
         [] => anyhow!("the copy failed"),
         [message] => anyhow!("{message}"),
@@ -323,10 +307,9 @@ mod earlier {
         let (script, name) = match copy.direction {
             CopyDirection::FromTask => (PACK, &*own_name),
             CopyDirection::ToTask => (UNPACK, name),
-            CopyDirection::InputToTask => (
-                "echo 'standard input requires a newer agent' >&2; exit 1",
-                name,
-            ),
+            CopyDirection::InputToTask => {
+                ("echo 'standard input requires a newer agent' >&2; exit 1", name)
+            }
         };
         let name = name.to_string_lossy();
         CommandInfo::argv(["sh", "-c", script, "sh", path, &*name])
@@ -387,12 +370,7 @@ mod tests {
             fs::remove_file(copied).unwrap();
         }
         fs::write(there.path().join("new/a"), "2").unwrap();
-        for (path, expected) in [
-            ("new", "new/a"),
-            ("new/.", "a"),
-            ("/new/a", "a"),
-            ("", "new/a"),
-        ] {
+        for (path, expected) in [("new", "new/a"), ("new/.", "a"), ("/new/a", "a"), ("", "new/a")] {
             let archive = run_earlier(there.path(), path, CopyDirection::FromTask, "", b"");
             let to = tempfile::tempdir().unwrap();
             receive(&archive[..], to.path(), MissingDirectories::Refused).unwrap();

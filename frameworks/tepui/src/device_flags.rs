@@ -96,15 +96,8 @@ impl DeviceFlags {
             }
         });
         let AllowedDevices(allowed) = self.allowed_devices.unwrap_or_default();
-        let devices = Devices {
-            options: DeviceOptions {
-                registry,
-                offered,
-                found_gpus,
-            },
-            allowed,
-            assigned,
-        };
+        let devices =
+            Devices { options: DeviceOptions { registry, offered, found_gpus }, allowed, assigned };
         let models = devices.options.models();
         if models.len() > 1 {
             tracing::warn!(
@@ -123,11 +116,7 @@ fn with_devices(
     named: &[ResourceName],
     devices: &DeviceOptions,
 ) -> Result<Resources> {
-    let mut names: Vec<&str> = devices
-        .offered
-        .iter()
-        .map(|one| one.resource.as_str())
-        .collect();
+    let mut names: Vec<&str> = devices.offered.iter().map(|one| one.resource.as_str()).collect();
     names.sort_unstable();
     names.dedup();
     for name in names {
@@ -158,17 +147,12 @@ fn declarations(value: &str) -> Result<Declarations, String> {
 /// Parses the names of NVIDIA GPUs.
 fn gpus(value: &str) -> Result<Declaration, String> {
     let text = flags::text(value)?;
-    let names = text
-        .split(',')
-        .map(|name| DeviceName::new(NVIDIA, name.trim()));
+    let names = text.split(',').map(|name| DeviceName::new(NVIDIA, name.trim()));
     let names = names.collect::<Result<Vec<_>, _>>();
     let names = names.map_err(|error| error.to_string())?;
     Ok(Declaration {
         resource: ResourceName::GPUS.to_string(),
-        devices: names
-            .into_iter()
-            .map(|name| (name, std::num::NonZero::<u32>::MIN))
-            .collect(),
+        devices: names.into_iter().map(|name| (name, std::num::NonZero::<u32>::MIN)).collect(),
     })
 }
 
@@ -198,16 +182,10 @@ fn allowed(value: &str) -> Result<AllowedDevices, String> {
     let list: List =
         serde_json::from_str(&flags::text(value)?).map_err(|error| error.to_string())?;
     let one = |Allowed { device, access }: Allowed| {
-        let access = Access {
-            read: access.read,
-            write: access.write,
-            create: access.mknod,
-        };
+        let access = Access { read: access.read, write: access.write, create: access.mknod };
         if access.is_none() {
             let path = device.path.display();
-            return Err(format!(
-                "{path}: set `read`, `write` or `mknod` of `access` to true"
-            ));
+            return Err(format!("{path}: set `read`, `write` or `mknod` of `access` to true"));
         }
         Ok((device.path, access))
     };
@@ -275,10 +253,7 @@ mod tests {
         assert_eq!(devices.options.models(), ["H200"].into());
         let missing = load("cpus:1", &["--devices=x:nvidia.com/gpu=7"]);
         let error = missing.unwrap_err().to_string();
-        assert_eq!(
-            error,
-            "the device nvidia.com/gpu=7 is not defined in a CDI file"
-        );
+        assert_eq!(error, "the device nvidia.com/gpu=7 is not defined in a CDI file");
     }
 
     #[test]

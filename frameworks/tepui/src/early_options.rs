@@ -54,10 +54,7 @@ pub(crate) fn moved(root: &Command, line: &[OsString]) -> Vec<OsString> {
         let is_refused = command.is_args_conflicts_with_subcommands_set();
         match arg {
             Some(arg) if own.is_none() || (is_refused && arg.is_global_set()) => {
-                early.push(Early {
-                    words: option,
-                    is_global: own.is_some(),
-                })
+                early.push(Early { words: option, is_global: own.is_some() })
             }
             _ => moved.extend(option),
         }
@@ -81,14 +78,9 @@ fn below<'a>(command: &'a Command, word: &str) -> Option<&'a Arg> {
 
 /// Returns whether the next word is the value of an option.
 fn needs_value(arg: &Arg, word: &str) -> bool {
-    let has_value = if word.starts_with("--") {
-        word.contains('=')
-    } else {
-        word.chars().count() > 2
-    };
-    let is_optional = arg
-        .get_num_args()
-        .is_some_and(|range| range.min_values() == 0);
+    let has_value =
+        if word.starts_with("--") { word.contains('=') } else { word.chars().count() > 2 };
+    let is_optional = arg.get_num_args().is_some_and(|range| range.min_values() == 0);
     arg.get_action().takes_values() && !has_value && !is_optional
 }
 
@@ -118,10 +110,7 @@ mod tests {
             ("tepui --master=n1 jobs list", "tepui jobs list --master=n1"),
             ("tepui --master=n1 run ls -m", "tepui run --master=n1 ls -m"),
             ("tepui -m n1 admin quota", "tepui admin quota -m n1"),
-            (
-                "tepui secrets --master=n1 remove a",
-                "tepui secrets remove --master=n1 a",
-            ),
+            ("tepui secrets --master=n1 remove a", "tepui secrets remove --master=n1 a"),
         ] {
             check(line, expected);
         }

@@ -61,9 +61,7 @@ pub(crate) fn of_comparison(result: anyhow::Result<ExitCode>) -> anyhow::Result<
 
 /// Returns the exit code for an error.
 pub(crate) fn code_of(error: &anyhow::Error) -> u8 {
-    let code = error
-        .chain()
-        .find_map(|cause| cause.downcast_ref::<WithCode>());
+    let code = error.chain().find_map(|cause| cause.downcast_ref::<WithCode>());
     code.map_or(FAILED, |code| code.0)
 }
 
@@ -101,10 +99,7 @@ mod tests {
     #[test]
     fn command_that_never_ran_has_its_own_exit_code() {
         let lost = of_command(Err(anyhow!("no master").context("could not run it"))).unwrap_err();
-        assert_eq!(
-            (code_of(&lost), text(&lost)),
-            (NOT_RUN, "could not run it: no master".into())
-        );
+        assert_eq!((code_of(&lost), text(&lost)), (NOT_RUN, "could not run it: no master".into()));
         assert_eq!(code_of(&of_command(Err(error(2, "usage"))).unwrap_err()), 2);
         assert_eq!(code_of(&anyhow!("else")), FAILED);
     }

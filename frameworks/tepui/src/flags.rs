@@ -31,10 +31,7 @@ pub(crate) fn text(value: &str) -> Result<String, String> {
 
 /// Parses a value.
 fn read<T: FromStr<Err: Display>>(value: &str) -> Result<T, String> {
-    text(value)?
-        .trim()
-        .parse()
-        .map_err(|error: T::Err| error.to_string())
+    text(value)?.trim().parse().map_err(|error: T::Err| error.to_string())
 }
 
 /// Parses a number, an IP address, a role, or another type with a parser.
@@ -84,11 +81,8 @@ pub(crate) fn resources(value: &str) -> Result<Resources, String> {
     if text.is_empty() && value.starts_with(FILE) {
         return Err("the file is empty: leave out the flag to use the default".to_owned());
     }
-    let resources = if text.trim_start().starts_with('[') {
-        Resources::from_json(&text)
-    } else {
-        text.parse()
-    };
+    let resources =
+        if text.trim_start().starts_with('[') { Resources::from_json(&text) } else { text.parse() };
     resources.map_err(|error| error.to_string())
 }
 
@@ -111,10 +105,7 @@ pub(crate) fn domain(value: &str) -> Result<FaultDomain, String> {
         let name = name.filter(|name| !name.is_empty()).map(str::to_owned);
         name.ok_or_else(|| format!("expected a fault_domain with the name of its {part}"))
     };
-    Ok(FaultDomain {
-        region: name("region")?,
-        zone: name("zone")?,
-    })
+    Ok(FaultDomain { region: name("region")?, zone: name("zone")? })
 }
 
 /// Parses weights of roles: `role=2,other=0.5`.
@@ -122,17 +113,11 @@ pub(crate) fn weights(value: &str) -> Result<Weights, String> {
     let mut weights = BTreeMap::new();
     let text = text(value)?;
     for pair in text.split(',').filter(|pair| !pair.trim().is_empty()) {
-        let (role, weight) = pair
-            .split_once('=')
-            .ok_or_else(|| format!("expected role=weight, found `{pair}`"))?;
-        let role: Role = role
-            .trim()
-            .parse()
-            .map_err(|error| format!("`{role}`: {error}"))?;
-        let number: f64 = weight
-            .trim()
-            .parse()
-            .map_err(|_| format!("`{weight}` is not a number"))?;
+        let (role, weight) =
+            pair.split_once('=').ok_or_else(|| format!("expected role=weight, found `{pair}`"))?;
+        let role: Role = role.trim().parse().map_err(|error| format!("`{role}`: {error}"))?;
+        let number: f64 =
+            weight.trim().parse().map_err(|_| format!("`{weight}` is not a number"))?;
         let weight = Weight::from_f64(number).map_err(|error| error.to_string())?;
         if weights.insert(role, weight).is_some() {
             return Err(format!("the role of `{pair}` is listed twice"));
@@ -149,9 +134,7 @@ pub(crate) struct Weights(pub(crate) BTreeMap<Role, Weight>);
 /// have no effect.
 pub(crate) fn quantities(value: &str) -> Result<ResourceQuantities, String> {
     let quantities: ResourceQuantities = read(value)?;
-    quantities
-        .iter()
-        .try_for_each(|(name, _)| check_name(name))?;
+    quantities.iter().try_for_each(|(name, _)| check_name(name))?;
     Ok(quantities)
 }
 
@@ -185,14 +168,9 @@ fn correct_name(name: &str) -> Option<&'static str> {
 /// Parses the minimum resources of an offer, with alternatives: `cpus:0.01|mem:32`.
 pub(crate) fn min_allocatable(value: &str) -> Result<MinAllocatable, String> {
     let text = text(value)?;
-    let any_of = text
-        .split('|')
-        .map(str::trim)
-        .filter(|part| !part.is_empty());
+    let any_of = text.split('|').map(str::trim).filter(|part| !part.is_empty());
     let any_of: Result<Vec<ResourceQuantities>, _> = any_of.map(str::parse).collect();
-    any_of
-        .map(MinAllocatable)
-        .map_err(|error| error.to_string())
+    any_of.map(MinAllocatable).map_err(|error| error.to_string())
 }
 
 /// Minimum resources of an offer. One of the alternatives is enough.
@@ -205,9 +183,7 @@ pub(crate) fn variable(text: &str) -> Result<(String, String), String> {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         None if !text.is_empty() => match std::env::var(text) {
             Ok(value) => Ok((text.to_owned(), value)),
-            Err(_) => Err(format!(
-                "expected NAME=value: no variable `{text}` is set here"
-            )),
+            Err(_) => Err(format!("expected NAME=value: no variable `{text}` is set here")),
         },
         Some(_) | None => Err(format!("expected NAME=value, found `{text}`")),
     }
@@ -222,8 +198,7 @@ pub(crate) fn secret(text: &str) -> Result<(String, SecretName), String> {
     match is_file || is_name && !place.contains('/') {
         true => Ok((
             place.to_owned(),
-            name.parse()
-                .map_err(|error: api::secrets::InvalidSecretName| error.to_string())?,
+            name.parse().map_err(|error: api::secrets::InvalidSecretName| error.to_string())?,
         )),
         false => Err(expected()),
     }
@@ -255,11 +230,7 @@ mod tests {
         std::fs::write(file.path(), "15secs\n").unwrap();
         let value = format!("file://{}", file.path().display());
         assert_eq!(duration(&value), Ok(Duration::from_secs(15)));
-        assert!(
-            duration("file:///no/such/file")
-                .unwrap_err()
-                .contains("/no/such/file")
-        );
+        assert!(duration("file:///no/such/file").unwrap_err().contains("/no/such/file"));
     }
 
     #[test]

@@ -23,32 +23,21 @@ pub(crate) fn share(used: &Resources, total: &Resources, name: &ResourceName) ->
 
 /// Returns an amount, or a dash for zero.
 pub(crate) fn amount(amount: Scalar) -> String {
-    if amount.is_zero() {
-        NOTHING.to_owned()
-    } else {
-        amount.to_string()
-    }
+    if amount.is_zero() { NOTHING.to_owned() } else { amount.to_string() }
 }
 
 /// Returns at most `max` characters of a text. A longer one ends with [`CUT`].
 pub(crate) fn shortened(text: &str, max: usize) -> String {
     match text.char_indices().nth(max) {
         None => text.to_owned(),
-        Some(_) => text
-            .chars()
-            .take(max.saturating_sub(1))
-            .chain([CUT])
-            .collect(),
+        Some(_) => text.chars().take(max.saturating_sub(1)).chain([CUT]).collect(),
     }
 }
 
 /// Returns a state without its prefix: `running` for `TASK_RUNNING`.
 pub(crate) fn state(state: TaskState) -> String {
     let text = state.to_string();
-    text.strip_prefix("TASK_")
-        .unwrap_or(&text)
-        .to_ascii_lowercase()
-        .replace('_', " ")
+    text.strip_prefix("TASK_").unwrap_or(&text).to_ascii_lowercase().replace('_', " ")
 }
 
 #[cfg(test)]

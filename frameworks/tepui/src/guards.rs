@@ -147,9 +147,7 @@ pub(crate) fn check_requests(
         let name = flag(name).map_or_else(|| name.to_owned(), |(_, name)| format!("--{name}"));
         bail!("{name} requests a guard that does not exist here: {instead}, and remove {name}");
     }
-    check_variables_in(security, |name| {
-        variable(name).filter(|_| flag(name).is_none())
-    })
+    check_variables_in(security, |name| variable(name).filter(|_| flag(name).is_none()))
 }
 
 /// Checks that no variable of this process requests protection that does not exist.

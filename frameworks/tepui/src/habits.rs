@@ -34,21 +34,10 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         ],
         "services have these commands: `tepui services --help`",
     ),
+    ("", &["submit", "wait"], "jobs have these commands: `tepui jobs --help`"),
     (
         "",
-        &["submit", "wait"],
-        "jobs have these commands: `tepui jobs --help`",
-    ),
-    (
-        "",
-        &[
-            "app",
-            "apps",
-            "marathon",
-            "deployment",
-            "deployments",
-            "stack",
-        ],
+        &["app", "apps", "marathon", "deployment", "deployments", "stack"],
         "`tepui services` has the commands for apps: `tepui services list`",
     ),
     (
@@ -56,32 +45,20 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         &["sbatch", "squeue", "scancel", "sacct", "salloc"],
         "`tepui jobs` has the commands of the queue: `submit`, `list`, `kill` and `show`",
     ),
-    (
-        "",
-        &["srun"],
-        "`tepui run` runs a command now, and `tepui jobs run` when it is its turn",
-    ),
+    ("", &["srun"], "`tepui run` runs a command now, and `tepui jobs run` when it is its turn"),
     ("", &["sinfo"], "`tepui agents` lists the machines"),
     (
         "",
         &["drain", "cordon", "uncordon"],
         "`tepui admin drain AGENT` empties an agent, `deactivate` only gives it no new tasks, and `activate` ends both",
     ),
-    (
-        "",
-        &["events", "monitor"],
-        "`tepui changes --follow` shows the changes of the cluster",
-    ),
+    ("", &["events", "monitor"], "`tepui changes --follow` shows the changes of the cluster"),
     (
         "",
         &["config", "context", "use"],
         "the variable TEPUI_MASTER, or --master, selects the cluster",
     ),
-    (
-        "",
-        &["execute", "mesos-execute"],
-        "`tepui run` runs a command",
-    ),
+    ("", &["execute", "mesos-execute"], "`tepui run` runs a command"),
     (
         "",
         &["task", "container", "containers", "alloc", "pod", "pods"],
@@ -108,11 +85,7 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         "agents use the credentials of `docker login` if they, or `tepui up`, are started with \
          MESOS_DOCKER_CONFIG=file://$HOME/.docker/config.json",
     ),
-    (
-        "",
-        &["quota", "quotas", "weights", "maintenance"],
-        "operators change these by `tepui admin`",
-    ),
+    ("", &["quota", "quotas", "weights", "maintenance"], "operators change these by `tepui admin`"),
     (
         "",
         &["dashboard", "ui"],
@@ -128,11 +101,7 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         &["pull"],
         "agents pull images that they do not have. `tepui compose up --pull=always` starts the newest ones",
     ),
-    (
-        "compose",
-        &["images"],
-        "`tepui compose config --images` prints their names",
-    ),
+    ("compose", &["images"], "`tepui compose config --images` prints their names"),
     (
         "compose",
         &["kill", "rm", "pause"],
@@ -143,47 +112,23 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         &["create", "unpause", "watch"],
         "`tepui compose up` starts services, and applies changes of the file",
     ),
-    (
-        "compose",
-        &["scale"],
-        "`tepui compose up --scale=SERVICE=3` changes the number of instances",
-    ),
-    (
-        "compose",
-        &["top", "stats"],
-        "`tepui ps --usage` shows the memory that tasks use",
-    ),
-    (
-        "compose",
-        &["export", "commit"],
-        "`tepui compose cp SERVICE:PATH .` copies files",
-    ),
+    ("compose", &["scale"], "`tepui compose up --scale=SERVICE=3` changes the number of instances"),
+    ("compose", &["top", "stats"], "`tepui ps --usage` shows the memory that tasks use"),
+    ("compose", &["export", "commit"], "`tepui compose cp SERVICE:PATH .` copies files"),
     (
         "compose",
         &["attach", "events", "wait"],
         "`tepui compose logs -f SERVICE` follows the output, `tepui services events` the changes, and `up` waits until \
          the services are ready",
     ),
-    (
-        "compose",
-        &["volumes"],
-        "`tepui volumes` lists the volumes of all services",
-    ),
-    (
-        "compose",
-        &["version"],
-        "`tepui --version` prints the version",
-    ),
+    ("compose", &["volumes"], "`tepui volumes` lists the volumes of all services"),
+    ("compose", &["version"], "`tepui --version` prints the version"),
     (
         "services",
         &["stop", "suspend"],
         "`tepui services scale APP 0` ends all instances, and `remove` also the app",
     ),
-    (
-        "services",
-        &["ps", "tasks"],
-        "`tepui services show APP` lists the instances",
-    ),
+    ("services", &["ps", "tasks"], "`tepui services show APP` lists the instances"),
     (
         "services",
         &["create", "add", "update", "deploy"],
@@ -194,47 +139,27 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         &["get"],
         "`tepui services list` lists apps, and `export APP` prints the definition of one",
     ),
-    (
-        "services",
-        &["exec"],
-        "`tepui exec TASK` runs a command beside an instance",
-    ),
+    ("services", &["exec"], "`tepui exec TASK` runs a command beside an instance"),
     (
         "services",
         &["versions", "history"],
         "`tepui services rollback APP` restores the previous definition",
     ),
     ("jobs", &["add", "create"], "`tepui jobs submit` adds a job"),
-    (
-        "secrets",
-        &["list", "ls"],
-        "`tepui secrets` without a command lists them",
-    ),
-    (
-        "uploads",
-        &["list", "ls"],
-        "`tepui uploads` without a command lists them",
-    ),
+    ("secrets", &["list", "ls"], "`tepui secrets` without a command lists them"),
+    ("uploads", &["list", "ls"], "`tepui uploads` without a command lists them"),
     (
         "secrets",
         &["get", "show"],
         "the values of secrets cannot be read back: only tasks receive them",
     ),
-    (
-        "jobs",
-        &["remove", "rm", "delete"],
-        "`tepui jobs kill JOB` cancels a job",
-    ),
+    ("jobs", &["remove", "rm", "delete"], "`tepui jobs kill JOB` cancels a job"),
     (
         "cron",
         &["create", "update", "edit"],
         "`tepui cron add NAME` creates a job, and changes it with --replace",
     ),
-    (
-        "cron",
-        &["trigger", "start-now"],
-        "`tepui cron run JOB` runs it now",
-    ),
+    ("cron", &["trigger", "start-now"], "`tepui cron run JOB` runs it now"),
 ];
 
 /// Options that tepui does not have: the commands, the options, and the advice.
@@ -245,11 +170,7 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
         "`tepui run` waits for its command: to keep a program running, use `tepui services run NAME`, and to run a \
       command later or without waiting, `tepui jobs submit`",
     ),
-    (
-        &["run"],
-        &["--restart"],
-        "`tepui services run NAME` restarts a program whenever it ends",
-    ),
+    (&["run"], &["--restart"], "`tepui services run NAME` restarts a program whenever it ends"),
     (
         &["run", "services run"],
         &["--network", "--net"],
@@ -260,32 +181,16 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
         &["-u", "--user"],
         "--run-as sets the user, and --container-user that of an image",
     ),
-    (
-        &["jobs submit"],
-        &["-u"],
-        "--run-as sets the user, and --container-user that of an image",
-    ),
-    (
-        &["services run"],
-        &["--command", "--cmd"],
-        "write the command after the name of the app",
-    ),
+    (&["jobs submit"], &["-u"], "--run-as sets the user, and --container-user that of an image"),
+    (&["services run"], &["--command", "--cmd"], "write the command after the name of the app"),
     (
         &["services run"],
         &["--entrypoint"],
         "a command line in quotes runs instead of the entrypoint: 'PROGRAM ARGUMENTS'. It needs a shell in the image. \
          Without one, set `entrypoint` in a file for `tepui services apply`",
     ),
-    (
-        &["services apply"],
-        &["-f", "--file", "--filename"],
-        "write the file without an option",
-    ),
-    (
-        &["services scale"],
-        &["--instances", "-n", "--replicas"],
-        "write the number after the app",
-    ),
+    (&["services apply"], &["-f", "--file", "--filename"], "write the file without an option"),
+    (&["services scale"], &["--instances", "-n", "--replicas"], "write the number after the app"),
     (
         &["jobs submit"],
         &["-n", "--instances", "--count"],
@@ -301,21 +206,13 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
         &["-c", "--cpus-per-task"],
         "--cpus=4 reserves four CPUs for each run",
     ),
-    (
-        &["jobs submit", "jobs update"],
-        &["-t"],
-        "--timeout=1h30m limits the time of each attempt",
-    ),
+    (&["jobs submit", "jobs update"], &["-t"], "--timeout=1h30m limits the time of each attempt"),
     (
         &["jobs submit", "jobs run", "jobs update"],
         &["--time"],
         "--timeout=1h30m limits the time of each attempt",
     ),
-    (
-        &["jobs submit", "jobs run"],
-        &["-J", "--job-name"],
-        "--name=NAME sets the name",
-    ),
+    (&["jobs submit", "jobs run"], &["-J", "--job-name"], "--name=NAME sets the name"),
     (
         &["jobs submit", "jobs run"],
         &["-d", "--dependency"],
@@ -326,11 +223,7 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
         &["-A", "--account", "--partition", "--qos", "--role"],
         "a queue uses the share of one role: `tepui jobs start --role=ROLE` starts one, and --jobs selects it",
     ),
-    (
-        &["cron run"],
-        &["-f", "--follow", "--wait"],
-        "`tepui cron logs -f JOB` follows the run",
-    ),
+    (&["cron run"], &["-f", "--follow", "--wait"], "`tepui cron logs -f JOB` follows the run"),
     (
         &["logs", "services logs", "cron logs"],
         &["--since", "--until", "--timestamps"],
@@ -417,10 +310,7 @@ mod tests {
             ("tepui run -d nginx", "tepui services run"),
             ("tepui run --image=nginx --detach", "tepui services run"),
             ("tepui services scale web --replicas 3", "after the app"),
-            (
-                "tepui services run --image=x --entrypoint=sh web",
-                "in quotes",
-            ),
+            ("tepui services run --image=x --entrypoint=sh web", "in quotes"),
             ("tepui jobs submit -N 2 -t 90 make", "--timeout"),
             ("tepui jobs submit --dependency=afterok:1 make", "--after"),
         ] {
@@ -442,22 +332,15 @@ mod tests {
         for (parent, names, _) in COMMANDS {
             for name in *names {
                 let text = error(format!("tepui {parent} {name}").replace("  ", " ").as_str());
-                assert!(
-                    text.contains("unrecognized subcommand"),
-                    "{parent} {name}: {text}"
-                );
+                assert!(text.contains("unrecognized subcommand"), "{parent} {name}: {text}");
             }
         }
         for (commands, names, _) in OPTIONS {
-            for (command, name) in commands
-                .iter()
-                .flat_map(|it| names.iter().map(move |name| (it, name)))
+            for (command, name) in
+                commands.iter().flat_map(|it| names.iter().map(move |name| (it, name)))
             {
                 let text = error(&format!("tepui {command} {name}"));
-                assert!(
-                    text.contains("unexpected argument"),
-                    "{command} {name}: {text}"
-                );
+                assert!(text.contains("unexpected argument"), "{command} {name}: {text}");
             }
         }
     }

@@ -78,9 +78,7 @@ pub(crate) fn after(command: &[String], files: &[String], said: &str) -> Option<
         ));
     }
     let is_typeset = |c: &char| TYPESET.contains(*c);
-    let typeset = command
-        .iter()
-        .find_map(|word| word.chars().find(is_typeset));
+    let typeset = command.iter().find_map(|word| word.chars().find(is_typeset));
     if let Some(c) = typeset.filter(|_| said.contains("not found")) {
         return Some(format!(
             "the command contains {c:?}, as text from a web page or a document does: type its spaces, quotes and dashes again"
@@ -97,12 +95,7 @@ pub(crate) fn after(command: &[String], files: &[String], said: &str) -> Option<
 fn image(words: &[&str], said: &str) -> Option<String> {
     let name = words.first()?;
     // Shells name the program before the reason, and agents in quotes.
-    let reasons = [
-        "not found",
-        "command not found",
-        "program not found",
-        "No such file",
-    ];
+    let reasons = ["not found", "command not found", "program not found", "No such file"];
     let is_missing = |reason: &&str| {
         said.contains(&format!("{name}: {reason}")) || said.contains(&format!("{name}\": {reason}"))
     };
@@ -167,12 +160,7 @@ pub(crate) fn waiting_for_gpus(need: &Resources, scheduler: &str) -> Option<Stri
 }
 
 fn explain(words: &[&str], files: &[String], said: &str) -> Option<String> {
-    let is_missing = [
-        "No such file",
-        "not found",
-        "Cannot find module",
-        "can't open",
-    ];
+    let is_missing = ["No such file", "not found", "Cannot find module", "can't open"];
     if !is_missing.iter().any(|text| said.contains(text)) {
         return None;
     }
@@ -259,9 +247,7 @@ fn words(command: &[String]) -> Vec<&str> {
 /// Returns the first variable of a port that a command uses.
 fn port_variable(command: &[String]) -> Option<String> {
     let text = command.join(" ");
-    let (_, behind) = text
-        .split_once("$PORT")
-        .or_else(|| text.split_once("${PORT"))?;
+    let (_, behind) = text.split_once("$PORT").or_else(|| text.split_once("${PORT"))?;
     let name = |c: &char| c.is_ascii_alphanumeric() || *c == '_';
     let rest: String = behind.chars().take_while(name).collect();
     let is_port = rest.is_empty() || rest.starts_with('_') || rest.parse::<u32>().is_ok();
@@ -297,26 +283,14 @@ mod tests {
     #[test]
     fn image_in_place_of_a_program_gets_advice() {
         for (command, said) in [
-            (
-                &["ubuntu", "ls"][..],
-                "could not execute \"ubuntu\": program not found",
-            ),
+            (&["ubuntu", "ls"][..], "could not execute \"ubuntu\": program not found"),
             (&["postgres:17"], "sh: 1: postgres:17: not found"),
-            (
-                &["nginx", "-p", "8000:80"],
-                "could not execute \"nginx\": program not found",
-            ),
-            (
-                &["ghcr.io/team/app", "x"],
-                "\"ghcr.io/team/app\": No such file or directory",
-            ),
+            (&["nginx", "-p", "8000:80"], "could not execute \"nginx\": program not found"),
+            (&["ghcr.io/team/app", "x"], "\"ghcr.io/team/app\": No such file or directory"),
             (&["library/redis:8"], "sh: 1: library/redis:8: not found"),
         ] {
             let advice = advised(command, &[], said).expect("advice");
-            assert!(
-                advice.contains(&format!("--image={}", command[0])),
-                "{advice}"
-            );
+            assert!(advice.contains(&format!("--image={}", command[0])), "{advice}");
         }
         for (command, said) in [
             (&["crunch.py"][..], "sh: 1: crunch.py: not found"),
@@ -325,10 +299,7 @@ mod tests {
             (&["make"], "make: *** No targets specified"),
         ] {
             let advice = advised(command, &[], said).unwrap_or_default();
-            assert!(
-                !advice.contains("--image=c") && !advice.contains("--image=m"),
-                "{advice}"
-            );
+            assert!(!advice.contains("--image=c") && !advice.contains("--image=m"), "{advice}");
         }
         let later = |has_image| later("nginx", has_image, "sh: 1: nginx: not found");
         assert!(later(false).is_some() && later(true).is_none());
@@ -336,11 +307,7 @@ mod tests {
 
     #[test]
     fn program_with_its_arguments_in_one_word_gets_advice() {
-        let advice = advised(
-            &["ls -l", "-a"],
-            &[],
-            "execute \"ls -l\": program not found",
-        );
+        let advice = advised(&["ls -l", "-a"], &[], "execute \"ls -l\": program not found");
         assert!(advice.expect("advice").contains("quote"));
     }
 

@@ -35,9 +35,7 @@ pub(crate) fn is_instance(id: &str, text: &str) -> bool {
     let Some((name, number)) = text.rsplit_once('-') else {
         return false;
     };
-    let between = id
-        .strip_prefix(name)
-        .and_then(|rest| rest.strip_suffix(number));
+    let between = id.strip_prefix(name).and_then(|rest| rest.strip_suffix(number));
     let mark = between.and_then(|mark| mark.strip_prefix('-')?.strip_suffix('-'));
     let is_number = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
     let is_mark = |mark: &str| mark.len() == MARK && mark.bytes().all(|it| it.is_ascii_hexdigit());
@@ -73,29 +71,17 @@ pub(crate) fn find<'a, T>(
     id: impl Fn(&T) -> &str,
 ) -> Result<&'a T> {
     let best = all.iter().filter_map(|one| fit(id(one), text)).max();
-    let Some(best) = best else {
-        bail!("there is no {what} `{text}`: see `{}`", listing(what))
-    };
-    let mut fitting: Vec<&T> = all
-        .iter()
-        .filter(|one| fit(id(one), text) == Some(best))
-        .collect();
+    let Some(best) = best else { bail!("there is no {what} `{text}`: see `{}`", listing(what)) };
+    let mut fitting: Vec<&T> = all.iter().filter(|one| fit(id(one), text) == Some(best)).collect();
     if best == Fit::Part {
         prefer_instance(&mut fitting, text, &id);
     }
     if let [one] = fitting[..] {
         return Ok(one);
     }
-    let listed: Vec<String> = fitting
-        .iter()
-        .take(LISTED_MAX)
-        .map(|one| id(one).to_owned())
-        .collect();
-    let more = if fitting.len() > LISTED_MAX {
-        ", …"
-    } else {
-        ""
-    };
+    let listed: Vec<String> =
+        fitting.iter().take(LISTED_MAX).map(|one| id(one).to_owned()).collect();
+    let more = if fitting.len() > LISTED_MAX { ", …" } else { "" };
     bail!(Ambiguous(format!(
         "`{text}` matches {} {what}s: {}{more}. Enter the id of one of them",
         fitting.len(),
@@ -139,31 +125,19 @@ mod tests {
         };
         let run = ["part-1f3a6c-1", "part-1f3a6c-2", "part-1f3a6c-12"];
         assert_eq!(found("part-2", &run), Ok(run[1]));
-        assert_eq!(
-            found("part-1", &run),
-            Ok(run[0]),
-            "it is also the beginning of all ids"
-        );
+        assert_eq!(found("part-1", &run), Ok(run[0]), "it is also the beginning of all ids");
         assert_eq!(found("part-12", &run), Ok(run[2]));
         assert_eq!(found("a-b-3", &["a-b-000000-3"]), Ok("a-b-000000-3"));
         assert!(found("part-3", &run).is_err());
         let two = ["part-1f3a6c-2", "part-abcdef-2"];
-        assert!(
-            found("part-2", &two)
-                .unwrap_err()
-                .contains("matches 2 tasks")
-        );
+        assert!(found("part-2", &two).unwrap_err().contains("matches 2 tasks"));
         // The beginning of an id of another run.
         let other = ["part-123456", "part-abcdef-1"];
         assert!(found("part-1", &other).is_err());
     }
 
-    const IDS: [&str; 4] = [
-        "sleep-1",
-        "sleep-12",
-        "0123456789abcdef-0001",
-        "0123456789abcdef-0002",
-    ];
+    const IDS: [&str; 4] =
+        ["sleep-1", "sleep-12", "0123456789abcdef-0001", "0123456789abcdef-0002"];
 
     fn found(text: &str) -> Result<&'static str> {
         find("task", text, &IDS, |id| id).copied()
@@ -173,14 +147,8 @@ mod tests {
     fn instance_is_found_by_the_path_of_its_app() {
         let ids = ["shop_web.1", "shop_db.2", "web.3", "web.front"];
         let found = |path: &str| find("task", path, &ids, |id| id).copied().ok();
-        assert_eq!(
-            [found("/shop/web"), found("shop/db")],
-            [Some(ids[0]), Some(ids[1])]
-        );
-        assert_eq!(
-            [found("/web"), found("/shop"), found("/")],
-            [Some(ids[2]), None, None]
-        );
+        assert_eq!([found("/shop/web"), found("shop/db")], [Some(ids[0]), Some(ids[1])]);
+        assert_eq!([found("/web"), found("/shop"), found("/")], [Some(ids[2]), None, None]);
     }
 
     #[test]

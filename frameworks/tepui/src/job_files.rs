@@ -82,10 +82,8 @@ impl JobFiles {
     fn pack(files: &[String], command: &Command, has_image: bool) -> Result<JobFiles> {
         let (here, there): (Vec<&String>, Vec<&String>) =
             files.iter().partition(|file| travels(file));
-        let mut all = JobFiles {
-            uris: there.into_iter().cloned().collect(),
-            ..JobFiles::default()
-        };
+        let mut all =
+            JobFiles { uris: there.into_iter().cloned().collect(), ..JobFiles::default() };
         if here.is_empty() {
             return Ok(all);
         }
@@ -234,11 +232,7 @@ mod tests {
     #[test]
     fn packed_files_are_unpacked_before_the_command_starts() {
         let there = tempfile::tempdir().unwrap();
-        let named = [
-            "src/main.rs".to_owned(),
-            "/etc/hosts".to_owned(),
-            "http://a/b".to_owned(),
-        ];
+        let named = ["src/main.rs".to_owned(), "/etc/hosts".to_owned(), "http://a/b".to_owned()];
         let cat = || Command::Argv(vec!["cat".to_owned(), "main.rs".to_owned()]);
         let files = JobFiles::pack(&named, &cat(), false).unwrap();
         assert_eq!(files.uris, named[1..]);
@@ -253,10 +247,7 @@ mod tests {
                 command => command.words().to_vec(),
             };
             let mut run = Process::new(&words[0]);
-            let run = run
-                .args(&words[1..])
-                .envs(files.variable())
-                .current_dir(&there);
+            let run = run.args(&words[1..]).envs(files.variable()).current_dir(&there);
             let printed = String::from_utf8(run.output().unwrap().stdout).unwrap();
             assert_eq!(printed.trim_end(), include_str!("main.rs").trim_end());
         }
@@ -285,22 +276,14 @@ mod tests {
 
     #[test]
     fn commands_are_shown_as_typed() {
-        let files = JobFiles {
-            unpack: Some(UNPACK),
-            ..JobFiles::default()
-        };
+        let files = JobFiles { unpack: Some(UNPACK), ..JobFiles::default() };
         let line = |command: Command| command.line();
         let pipe = files.unpacked_by(Command::Shell("cat a | wc".to_owned()));
         assert_eq!(typed(&line(pipe)), "cat a | wc");
         let words = |words: &[&str]| Command::Argv(words.iter().map(ToString::to_string).collect());
-        assert_eq!(
-            typed(&line(files.unpacked_by(words(&["cat", "a"])))),
-            "cat a"
-        );
+        assert_eq!(typed(&line(files.unpacked_by(words(&["cat", "a"])))), "cat a");
         assert_eq!(typed("sh -c true"), "sh -c true");
-        let grep = files
-            .unpacked_in_line(words(&["grep", "a b", "$X"]))
-            .unwrap();
+        let grep = files.unpacked_in_line(words(&["grep", "a b", "$X"])).unwrap();
         assert_eq!(typed(&line(grep)), "grep 'a b' '$X'");
     }
 

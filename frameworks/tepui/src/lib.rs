@@ -61,10 +61,7 @@ use clap::CommandFactory as _;
 /// Runs the command line of this OS process. `--version` prints the `commit`. `None`: it is unknown.
 pub fn main(commit: Option<&str>) -> ExitCode {
     // The zygote forks, so it comes before anything that could start a thread.
-    if std::env::args_os()
-        .nth(1)
-        .is_some_and(|word| word == "zygote")
-    {
+    if std::env::args_os().nth(1).is_some_and(|word| word == "zygote") {
         commands::hidden::zygote();
     }
     cli::set_commit(commit);

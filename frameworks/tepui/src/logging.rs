@@ -136,11 +136,7 @@ impl LogFlags {
     /// # Errors
     /// Fails if the file cannot be written.
     pub(crate) fn open_audit_log(&self) -> Result<()> {
-        let Some(path) = self
-            .audit_log
-            .as_ref()
-            .filter(|path| !path.as_os_str().is_empty())
-        else {
+        let Some(path) = self.audit_log.as_ref().filter(|path| !path.as_os_str().is_empty()) else {
             return Ok(());
         };
         let opened = api::audit::write_to(path);

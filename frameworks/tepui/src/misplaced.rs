@@ -7,16 +7,8 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Command};
 
 /// Options that few other programs have. They are reported even where an argument is possible.
-const OWN: [&str; 8] = [
-    "cpus",
-    "mem",
-    "instances",
-    "array",
-    "per-agent",
-    "constraint",
-    "run-as",
-    "retries",
-];
+const OWN: [&str; 8] =
+    ["cpus", "mem", "instances", "array", "per-agent", "constraint", "run-as", "retries"];
 
 /// What to do about options after a command.
 #[derive(Debug, PartialEq, Eq)]
@@ -45,26 +37,16 @@ pub(crate) fn check(
         (command, matches) = (found, inner);
         path = format!("{path} {name}");
     }
-    let Some(argument) = command
-        .get_arguments()
-        .find(|it| it.is_trailing_var_arg_set())
-    else {
+    let Some(argument) = command.get_arguments().find(|it| it.is_trailing_var_arg_set()) else {
         return Ok(None);
     };
     let words = matches.try_get_many::<String>(argument.get_id().as_str());
-    let words: Vec<&str> = words
-        .ok()
-        .flatten()
-        .into_iter()
-        .flatten()
-        .map(String::as_str)
-        .collect();
+    let words: Vec<&str> = words.ok().flatten().into_iter().flatten().map(String::as_str).collect();
     let is_marked = line.iter().any(|word| word == "--");
     match misplaced(&words, is_marked, |word| option(command, word), &path) {
-        Some(Misplaced::Refused(text)) => Err(command
-            .clone()
-            .bin_name(path)
-            .error(ErrorKind::UnknownArgument, text)),
+        Some(Misplaced::Refused(text)) => {
+            Err(command.clone().bin_name(path).error(ErrorKind::UnknownArgument, text))
+        }
         Some(Misplaced::Noted(text)) => Ok(Some(text)),
         None => Ok(None),
     }
@@ -123,10 +105,7 @@ fn is_line(word: &str) -> bool {
     let has_space = |text: &str| text.contains(char::is_whitespace);
     let is_path = word.starts_with(['/', '.']) && !word.contains(" /") && !word.contains(" -");
     let path = Path::new(word);
-    let name = path
-        .file_name()
-        .and_then(|name| name.to_str())
-        .unwrap_or(word);
+    let name = path.file_name().and_then(|name| name.to_str()).unwrap_or(word);
     has_space(word) && !(is_path && (!has_space(name) || path.exists()))
 }
 
@@ -150,51 +129,18 @@ mod tests {
     fn options_after_a_quoted_line_are_refused() {
         for (words, option) in [
             (
-                &[
-                    "tepui",
-                    "services",
-                    "run",
-                    "web",
-                    "sleep 100",
-                    "--instances=2",
-                ][..],
+                &["tepui", "services", "run", "web", "sleep 100", "--instances=2"][..],
                 "--instances=2",
             ),
+            (&["tepui", "services", "run", "web", "sleep 100", "-n", "2"], "-n"),
+            (&["tepui", "jobs", "submit", "echo $TEPUI_JOB_INDEX", "--array=1-3"], "--array=1-3"),
+            (&["tepui", "jobs", "run", "make test", "--cpu", "2"], "--cpu"),
             (
-                &["tepui", "services", "run", "web", "sleep 100", "-n", "2"],
-                "-n",
-            ),
-            (
-                &[
-                    "tepui",
-                    "jobs",
-                    "submit",
-                    "echo $TEPUI_JOB_INDEX",
-                    "--array=1-3",
-                ],
-                "--array=1-3",
-            ),
-            (
-                &["tepui", "jobs", "run", "make test", "--cpu", "2"],
-                "--cpu",
-            ),
-            (
-                &[
-                    "tepui",
-                    "cron",
-                    "add",
-                    "x",
-                    "--schedule=@daily",
-                    "make all",
-                    "--timeout=5m",
-                ],
+                &["tepui", "cron", "add", "x", "--schedule=@daily", "make all", "--timeout=5m"],
                 "--timeout=5m",
             ),
             (&["tepui", "run", "/bin/ls /tmp", "--cpus=2"], "--cpus=2"),
-            (
-                &["tepui", "run", "./run.sh --fast", "--image", "x"],
-                "--image",
-            ),
+            (&["tepui", "run", "./run.sh --fast", "--image", "x"], "--image"),
         ] {
             let error = checked(words).unwrap_err();
             assert!(error.contains(&format!("{option} comes after")), "{error}");
@@ -209,15 +155,7 @@ mod tests {
             &["tepui", "run", "--", "srun", "--cpus=2"],
             &["tepui", "run", "/opt/My App/run", "--name=x"],
             &["tepui", "run", "echo $1", "--other"],
-            &[
-                "tepui",
-                "services",
-                "run",
-                "web",
-                "--",
-                "serve",
-                "--instances=2",
-            ],
+            &["tepui", "services", "run", "web", "--", "serve", "--instances=2"],
             &["tepui", "exec", "web", "ls", "-i"],
             &["tepui", "ps", "--all"],
         ] {

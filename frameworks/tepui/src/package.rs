@@ -43,9 +43,7 @@ fn every_unit_starts_a_daemon_with_valid_flags() {
             panic!("{name} starts one program");
         };
         // The settings of the agent are in /etc/default/tepui.
-        let master = line
-            .contains(" agent ")
-            .then_some("--master=127.0.0.1:5050");
+        let master = line.contains(" agent ").then_some("--master=127.0.0.1:5050");
         let words = line.split_whitespace().chain(master);
         let cli = Cli::try_parse_from(words).unwrap_or_else(|error| panic!("{name}: {error}"));
         assert!(cli.command.daemon().is_some(), "{name}");
@@ -73,9 +71,6 @@ fn every_variable_of_the_package_exists() {
 fn every_unit_is_installed() {
     let manifest = include_str!("../Cargo.toml");
     for (name, _) in units() {
-        assert!(
-            manifest.contains(&format!("unit-name = \"{name}\"")),
-            "{name}"
-        );
+        assert!(manifest.contains(&format!("unit-name = \"{name}\"")), "{name}");
     }
 }

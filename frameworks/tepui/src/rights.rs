@@ -92,10 +92,7 @@ mod tests {
         let both = rights(&[("shop", &[]), ("ads", &[])]);
         assert_eq!(both.role(Some(&shop)).unwrap(), shop);
         let error = both.role(None).unwrap_err().to_string();
-        assert!(
-            error.ends_with("ads, shop: choose one with --role or TEPUI_ROLE"),
-            "{error}"
-        );
+        assert!(error.ends_with("ads, shop: choose one with --role or TEPUI_ROLE"), "{error}");
     }
 
     #[test]
@@ -103,10 +100,7 @@ mod tests {
         let rights = rights(&[("a", &["root"]), ("b", &["root", "www"]), ("c", &["www"])]);
         let root = |role: &str| {
             let role = role.parse().unwrap();
-            (
-                rights.may_be_root(&role).unwrap(),
-                rights.is_only_root(&role),
-            )
+            (rights.may_be_root(&role).unwrap(), rights.is_only_root(&role))
         };
         assert_eq!(
             [root("a"), root("b"), root("c")],

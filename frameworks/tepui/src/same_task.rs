@@ -49,10 +49,7 @@ fn task(command: &[&str], options: &[&str]) -> Result<TaskInfo> {
         }
         Command::Services(args) => {
             let app = services::app::read_app(args.app()?, &PathId::root()).unwrap();
-            let change = Change {
-                apps: [(app.id.clone(), Some(app))].into(),
-                ..Change::default()
-            };
+            let change = Change { apps: [(app.id.clone(), Some(app))].into(), ..Change::default() };
             launched(
                 || ServiceScheduler::new(Role::any()),
                 |services, calls| {
@@ -117,14 +114,8 @@ fn all_commands_reject_a_mistake_with_the_same_text() {
     for (options, expected) in [
         (["--cpus=0", "--mem=0"], "the task needs no resources"),
         (["--run-as=a/b", "--cpus=1"], "the user to run as"),
-        (
-            ["--image=a", "--shm-size=abc"],
-            "shm-size=abc: expected a size",
-        ),
-        (
-            ["--image=a", "--privileged"],
-            "--privileged: containers cannot",
-        ),
+        (["--image=a", "--shm-size=abc"], "shm-size=abc: expected a size"),
+        (["--image=a", "--privileged"], "--privileged: containers cannot"),
         (["-p=80:80", "-p=80:81"], "the published port 80:81"),
     ] {
         let options = [&options[..], &["--", "sleep", "5"]].concat();

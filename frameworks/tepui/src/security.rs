@@ -127,8 +127,7 @@ impl SecurityFlags {
     /// Fails if one is missing or invalid.
     pub(crate) fn load(&self) -> Result<Security> {
         let loaded = self.files().load(); // warns about readable secrets and keys
-        self.authority_keys()
-            .for_each(|file| warn_if_readable(&file));
+        self.authority_keys().for_each(|file| warn_if_readable(&file));
         loaded.context(
             "could not load the files of --secret-file or --tls-cert, --tls-key, \
          --tls-ca",
@@ -161,9 +160,7 @@ impl DaemonSecurityFlags {
 
     /// Returns the flags for which there are no variables, for another daemon.
     pub(crate) fn flags(&self) -> Vec<String> {
-        let access = self
-            .http_access
-            .and_then(|access| access.to_possible_value());
+        let access = self.http_access.and_then(|access| access.to_possible_value());
         let access = access.map(|access| format!("--http-access={}", access.get_name()));
         let grants = self.allow_users.as_ref();
         let grants = grants.map(|grants| format!("--allow-users={grants}"));
@@ -179,13 +176,8 @@ impl DaemonSecurityFlags {
 
     /// Returns the value of a flag that requests a guard of Apache Mesos.
     pub(crate) fn asked_guard(&self, name: &str) -> Option<&str> {
-        let mut asked = self
-            .asked_guard
-            .iter()
-            .filter_map(|asked| asked.split_once('='));
-        asked
-            .rfind(|(asked, _)| *asked == name)
-            .map(|(_, value)| value)
+        let mut asked = self.asked_guard.iter().filter_map(|asked| asked.split_once('='));
+        asked.rfind(|(asked, _)| *asked == name).map(|(_, value)| value)
     }
 
     /// Returns the users that each client may run tasks as.
@@ -250,13 +242,6 @@ mod tests {
         let words = ["x", "--secret-file=/a", "--secret-file=/b"];
         let flags = Wrapped::parse_from(words).flags;
         assert_eq!(flags.security.files().variables(), variables);
-        assert_eq!(
-            Wrapped::parse_from(["x"])
-                .flags
-                .security
-                .files()
-                .variables(),
-            []
-        );
+        assert_eq!(Wrapped::parse_from(["x"]).flags.security.files().variables(), []);
     }
 }

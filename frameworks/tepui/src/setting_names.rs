@@ -132,11 +132,7 @@ fn is_of_service(name: &str) -> bool {
 
 fn collect(command: &clap::Command, names: &mut BTreeSet<String>) {
     let variables = command.get_arguments().filter_map(clap::Arg::get_env);
-    names.extend(
-        variables
-            .filter_map(|name| name.to_str())
-            .map(str::to_owned),
-    );
+    names.extend(variables.filter_map(|name| name.to_str()).map(str::to_owned));
     for command in command.get_subcommands() {
         collect(command, names);
     }

@@ -53,9 +53,7 @@ pub(crate) fn plain(text: &str) -> Cow<'_, str> {
 pub(crate) fn new(headings: &[&str]) -> Table {
     let mut table = comfy_table::Table::new();
     // Terminals wrap long lines. Wrapping here would split words that users copy.
-    table
-        .load_preset(presets::NOTHING)
-        .set_content_arrangement(ContentArrangement::Disabled);
+    table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
     table.set_header(headings.iter().copied());
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
@@ -65,11 +63,7 @@ pub(crate) fn new(headings: &[&str]) -> Table {
 
 /// Returns a table as text, without white space at the ends of lines.
 pub(crate) fn text(table: &Table) -> String {
-    let lines: Vec<String> = table
-        .0
-        .lines()
-        .map(|line| line.trim_end().to_owned())
-        .collect();
+    let lines: Vec<String> = table.0.lines().map(|line| line.trim_end().to_owned()).collect();
     lines.join("\n")
 }
 
@@ -102,15 +96,9 @@ pub(crate) fn state(text: impl Into<String>, color: StatusColor) -> Cell {
 
 /// Formats names and values, one pair for each line.
 pub(crate) fn pairs(rows: &[(&str, String)]) -> String {
-    let width = rows
-        .iter()
-        .map(|(name, _)| name.chars().count())
-        .max()
-        .unwrap_or(0);
-    let lines: Vec<String> = rows
-        .iter()
-        .map(|(name, value)| format!("{name:width$}  {}", plain(value)))
-        .collect();
+    let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
+    let lines: Vec<String> =
+        rows.iter().map(|(name, value)| format!("{name:width$}  {}", plain(value))).collect();
     lines.join("\n")
 }
 
@@ -125,10 +113,7 @@ mod tests {
         table.add_row(vec!["2", "\u{202e}b"]);
         let text = text(&table);
         assert_eq!(text.lines().count(), 3, "{text}");
-        assert!(
-            text.contains(r"a\nroot\u{1b}[2J") && text.contains(r"\u{202e}b"),
-            "{text}"
-        );
+        assert!(text.contains(r"a\nroot\u{1b}[2J") && text.contains(r"\u{202e}b"), "{text}");
         assert_eq!(pairs(&[("name", "a\r\nb".to_owned())]), r"name  a\r\nb");
         assert!(matches!(plain("Grüße, 日本"), Cow::Borrowed(_)));
     }

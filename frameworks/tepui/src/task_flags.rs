@@ -48,12 +48,10 @@ fn volume(value: &str) -> Result<VolumeFlag, String> {
         }));
     }
     let volume = flags::value::<Volume>(value);
-    volume
-        .map(VolumeFlag::Directory)
-        .map_err(|error| match value.starts_with('/') {
-            true => error,
-            false => format!("{error}. --file copies files from this machine"),
-        })
+    volume.map(VolumeFlag::Directory).map_err(|error| match value.starts_with('/') {
+        true => error,
+        false => format!("{error}. --file copies files from this machine"),
+    })
 }
 
 /// Parses a number of GPUs. Explains why other values of `docker run` cannot be used.
@@ -321,10 +319,7 @@ impl TaskFlags {
             let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
             match text.parse::<u32>() {
                 Ok(count @ ..=COUNT_MAX) => ports.extend((0..count).map(|_| None)),
-                _ if text
-                    .parse::<u128>()
-                    .is_ok_and(|number| number > u16::MAX.into()) =>
-                {
+                _ if text.parse::<u128>().is_ok_and(|number| number > u16::MAX.into()) => {
                     bail!(
                         "--ports={text}: expected a number of ports up to {COUNT_MAX}, or names such as http,admin"
                     )
@@ -396,22 +391,14 @@ mod tests {
         let fixed = spec(&["-p8080:80", "--per-agent=3"]);
         assert_eq!(fixed.ports, 0);
         assert_eq!(fixed.constraints[0].to_string(), "@agent:MAX_PER:1");
-        assert_eq!(
-            flags(&["-p=80-82", "-p", "8000-8001:90-91"])
-                .published
-                .len(),
-            5
-        );
+        assert_eq!(flags(&["-p=80-82", "-p", "8000-8001:90-91"]).published.len(), 5);
     }
 
     #[test]
     fn images_and_limits_per_agent_are_constraints() {
         let constraints = |words: &[&str]| spec(words).constraints.len();
         assert_eq!(constraints(&["--constraint=rack:IS:1"]), 1);
-        assert_eq!(
-            constraints(&["--image=busybox", "--constraint=rack:IS:1"]),
-            2
-        );
+        assert_eq!(constraints(&["--image=busybox", "--constraint=rack:IS:1"]), 2);
         let one_each = spec(&["--per-agent=1"]).constraints;
         assert_eq!(one_each[0].to_string(), "@agent:MAX_PER:1");
     }
@@ -437,12 +424,7 @@ mod tests {
         assert_eq!(gpu, "mem:128; disk:5; gpus:1");
         assert!(need(&["--gpus=0.5"]).is_err());
         assert_eq!(flags(&["--gpus=count=2"]).gpus.to_string(), "2");
-        for gpus in [
-            "all",
-            "device=0",
-            "\"device=0,2\"",
-            "all,capabilities=utility",
-        ] {
+        for gpus in ["all", "device=0", "\"device=0,2\"", "all,capabilities=utility"] {
             let parsed = Wrapped::try_parse_from(["x", "--gpus", gpus]);
             let error = parsed.map(|_| ()).unwrap_err().to_string();
             assert!(error.contains("tepui agents --gpus"), "{error}");

@@ -26,11 +26,7 @@ impl TaskUsage {
             let operator = Rc::clone(&operator);
             readers.spawn_local(async move {
                 let path = format!("/agents/{agent}/monitor/statistics");
-                operator
-                    .page(&path)
-                    .await
-                    .map(|page| read(&page))
-                    .unwrap_or_default()
+                operator.page(&path).await.map(|page| read(&page)).unwrap_or_default()
             });
         }
         let mut usage = TaskUsage::default();

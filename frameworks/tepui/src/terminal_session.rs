@@ -58,10 +58,7 @@ pub(crate) enum SessionKind {
 pub(crate) fn window() -> Window {
     let size = tcgetwinsize(io::stdin()).or_else(|_| tcgetwinsize(io::stdout()));
     let size = size.ok().filter(|size| size.ws_row > 0 && size.ws_col > 0);
-    size.map_or(Window::USUAL, |size| Window {
-        rows: size.ws_row,
-        columns: size.ws_col,
-    })
+    size.map_or(Window::USUAL, |size| Window { rows: size.ws_row, columns: size.ws_col })
 }
 
 /// Receives the output of the process.

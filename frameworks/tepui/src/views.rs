@@ -98,10 +98,7 @@ impl MasterView {
             clock_ahead_ms: master.clock_ahead_ms,
             slowest_write_ms: master.slowest_write_ms,
         });
-        MasterView {
-            masters: masters.collect(),
-            ..self
-        }
+        MasterView { masters: masters.collect(), ..self }
     }
 
     /// Adds what is out of order.
@@ -198,11 +195,7 @@ impl From<&FrameworkSummary> for FrameworkView {
     fn from(framework: &FrameworkSummary) -> Self {
         let info = &framework.info;
         FrameworkView {
-            id: info
-                .id
-                .as_ref()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
+            id: info.id.as_ref().map(ToString::to_string).unwrap_or_default(),
             name: info.name.clone(),
             user: info.user.clone(),
             roles: info.roles.iter().map(ToString::to_string).collect(),
@@ -264,16 +257,11 @@ impl From<&TaskSummary> for TaskView {
             framework: summary.framework.clone(),
             agent_id: task.agent_id.to_string(),
             hostname: summary.hostname.clone(),
-            agent: summary
-                .agent
-                .as_ref()
-                .map(|pid| pid.upid().address().to_string()),
+            agent: summary.agent.as_ref().map(|pid| pid.upid().address().to_string()),
             role: task.role.to_string(),
             user: task.user.clone(),
             state: task.state.to_string(),
-            reason: last
-                .and_then(|last| last.reason)
-                .map(|reason| reason.to_string()),
+            reason: last.and_then(|last| last.reason).map(|reason| reason.to_string()),
             message: last.and_then(|last| last.message.clone()),
             why: failure_reason(task),
             exit_code: last.and_then(|last| last.exit_code),

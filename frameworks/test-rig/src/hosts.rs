@@ -33,9 +33,7 @@ impl Hosts {
         ip(&format!("netns add {switch}"))
             .map_err(|error| format!("needs root and `ip netns`: {error}"))?;
         let hosts = Hosts { prefix, count };
-        hosts
-            .wire(&switch)
-            .map_err(|error| format!("needs root and `ip netns`: {error}"))?;
+        hosts.wire(&switch).map_err(|error| format!("needs root and `ip netns`: {error}"))?;
         Ok(hosts)
     }
 
@@ -45,16 +43,9 @@ impl Hosts {
         for host in 1..=self.count {
             let name = self.name(host);
             ip(&format!("netns add {name}"))?;
-            ip(&format!(
-                "-n {switch} link add cable{host} type veth peer name eth0 netns {name}"
-            ))?;
-            ip(&format!(
-                "-n {switch} link set cable{host} master switch up"
-            ))?;
-            ip(&format!(
-                "-n {name} address add {}/24 dev eth0",
-                address(host)
-            ))?;
+            ip(&format!("-n {switch} link add cable{host} type veth peer name eth0 netns {name}"))?;
+            ip(&format!("-n {switch} link set cable{host} master switch up"))?;
+            ip(&format!("-n {name} address add {}/24 dev eth0", address(host)))?;
             ip(&format!("-n {name} link set eth0 up"))?;
             ip(&format!("-n {name} link set lo up"))?;
         }
@@ -67,9 +58,7 @@ impl Hosts {
 
     /// Returns the start of a command line that runs a program on a host.
     pub fn on(&self, host: u8) -> Vec<OsString> {
-        ["ip", "netns", "exec", &self.name(host)]
-            .map(OsString::from)
-            .into()
+        ["ip", "netns", "exec", &self.name(host)].map(OsString::from).into()
     }
 
     /// Cuts the network link of a host.
@@ -85,10 +74,7 @@ impl Hosts {
     /// Replaces the address of a host.
     pub fn readdress(&self, host: u8, to: Ipv4Addr) {
         let name = self.name(host);
-        for change in [
-            "address flush dev eth0",
-            &format!("address add {to}/24 dev eth0"),
-        ] {
+        for change in ["address flush dev eth0", &format!("address add {to}/24 dev eth0")] {
             ip(&format!("-n {name} {change}")).expect("the host is there");
         }
     }
@@ -116,13 +102,8 @@ pub fn address(host: u8) -> Ipv4Addr {
 /// Removes namespaces of test processes that were killed.
 fn remove_leftovers() {
     let list = ip("netns list").unwrap_or_default();
-    for name in list
-        .lines()
-        .filter_map(|line| line.split_whitespace().next())
-    {
-        let rest = name
-            .strip_prefix(PREFIX)
-            .and_then(|rest| rest.split('-').next());
+    for name in list.lines().filter_map(|line| line.split_whitespace().next()) {
+        let rest = name.strip_prefix(PREFIX).and_then(|rest| rest.split('-').next());
         if rest.is_some_and(|pid| fs::metadata(format!("/proc/{pid}")).is_err()) {
             let _ = ip(&format!("netns delete {name}")); // another test may be deleting it as well
         }
@@ -134,9 +115,6 @@ fn ip(words: &str) -> Result<String, String> {
     let output = output.map_err(|error| format!("ip: {error}"))?;
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(format!(
-            "ip {words}: {}",
-            String::from_utf8_lossy(&output.stderr).trim()
-        )),
+        false => Err(format!("ip {words}: {}", String::from_utf8_lossy(&output.stderr).trim())),
     }
 }

@@ -179,15 +179,8 @@ impl Connection {
     /// Reads a message without its body.
     pub async fn try_head(&mut self) -> io::Result<Message> {
         let head = self.line().await?;
-        let status = head
-            .split_whitespace()
-            .nth(1)
-            .and_then(|it| it.parse().ok());
-        let mut message = Message {
-            status: status.unwrap_or(0),
-            head,
-            ..Message::default()
-        };
+        let status = head.split_whitespace().nth(1).and_then(|it| it.parse().ok());
+        let mut message = Message { status: status.unwrap_or(0), head, ..Message::default() };
         loop {
             let line = self.line().await?;
             let Some((name, value)) = line.split_once(':') else {

@@ -58,10 +58,9 @@ pub fn retry<T, E: Debug>(
         let began = Instant::now();
         match attempt() {
             Ok(value) => return value,
-            Err(error) => assert!(
-                start.elapsed() < limit,
-                "not within {limit:?}: {what}: {error:#?}"
-            ),
+            Err(error) => {
+                assert!(start.elapsed() < limit, "not within {limit:?}: {what}: {error:#?}")
+            }
         }
         // Attempts that start programs get longer pauses.
         std::thread::sleep(began.elapsed().clamp(PAUSE, 10 * PAUSE));
@@ -77,10 +76,9 @@ pub async fn retry_async<T, E: Debug, F: Future<Output = Result<T, E>>>(
     loop {
         match attempt().await {
             Ok(value) => return value,
-            Err(error) => assert!(
-                Instant::now() < until,
-                "not within {PATIENCE:?}: {what}: {error:?}"
-            ),
+            Err(error) => {
+                assert!(Instant::now() < until, "not within {PATIENCE:?}: {what}: {error:?}")
+            }
         }
         tokio::time::sleep(PAUSE).await;
     }

@@ -23,10 +23,7 @@ pub fn serve(listener: TcpListener) {
     let x = URL_SAFE_NO_PAD.encode(key().public_key());
     let keys = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "1", "x": x}]});
     let about = json!({"issuer": issuer, "jwks_uri": format!("{issuer}/keys")});
-    let pages = [
-        ("/keys", keys),
-        ("/.well-known/openid-configuration", about),
-    ];
+    let pages = [("/keys", keys), ("/.well-known/openid-configuration", about)];
     let pages =
         pages.map(|(path, json)| (path.into(), ("application/json", json.to_string().into())));
     crate::server::serve_pages(listener, pages.into(), Duration::ZERO);
@@ -34,10 +31,7 @@ pub fn serve(listener: TcpListener) {
 
 /// Returns an ID token that is valid for an hour. Without a group, it has only the required fields, and no key id.
 pub fn id_token(address: &str, user: &str, group: Option<&str>) -> String {
-    let (now, issuer) = (
-        UNIX_EPOCH.elapsed().unwrap().as_secs(),
-        format!("http://{address}"),
-    );
+    let (now, issuer) = (UNIX_EPOCH.elapsed().unwrap().as_secs(), format!("http://{address}"));
     let mut header = json!({"alg": "EdDSA"});
     let mut claims =
         json!({"iss": issuer, "aud": "tepui", "sub": user, "iat": now, "exp": now + 3_600});

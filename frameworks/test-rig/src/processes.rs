@@ -34,21 +34,12 @@ fn read(pid: i32) -> Option<Process> {
     let mut fields = rest.split_whitespace();
     let state = fields.next()?.chars().next()?;
     let parent = fields.next()?.parse().ok()?;
-    Some(Process {
-        pid,
-        parent,
-        state,
-        name: name.to_owned(),
-    })
+    Some(Process { pid, parent, state, name: name.to_owned() })
 }
 
 /// Returns the children of a process.
 pub fn children(pid: i32) -> Vec<i32> {
-    all()
-        .values()
-        .filter(|process| process.parent == pid)
-        .map(|process| process.pid)
-        .collect()
+    all().values().filter(|process| process.parent == pid).map(|process| process.pid).collect()
 }
 
 /// Returns all descendants of these processes.
@@ -57,19 +48,14 @@ pub fn below(roots: &[i32]) -> Vec<Process> {
     let mut found: BTreeSet<i32> = roots.iter().copied().collect();
     loop {
         let before = found.len();
-        let new = all
-            .values()
-            .filter(|process| found.contains(&process.parent));
+        let new = all.values().filter(|process| found.contains(&process.parent));
         found.extend(new.map(|process| process.pid).collect::<Vec<_>>());
         if found.len() == before {
             break;
         }
     }
     found.retain(|pid| !roots.contains(pid));
-    found
-        .iter()
-        .filter_map(|pid| all.get(pid).cloned())
-        .collect()
+    found.iter().filter_map(|pid| all.get(pid).cloned()).collect()
 }
 
 /// Returns the processes whose environment sets `name` to `value`.

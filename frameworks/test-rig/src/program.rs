@@ -62,10 +62,7 @@ impl Done {
 
     /// Returns each line of standard output as JSON.
     pub fn json_lines(&self) -> Vec<Json> {
-        self.text()
-            .lines()
-            .map(|line| serde_json::from_str(line).unwrap())
-            .collect()
+        self.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 }
 
@@ -80,20 +77,12 @@ pub struct Program {
 impl Program {
     /// Starts a program without input.
     pub fn start(mut command: Command) -> Program {
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let lines = lines_of(child.stdout.take().unwrap());
         let errors = lines_of(child.stderr.take().unwrap());
         let pid = child.id().cast_signed();
-        Program {
-            child: Some(Killed(child)),
-            pid,
-            lines,
-            errors,
-        }
+        Program { child: Some(Killed(child)), pid, lines, errors }
     }
 
     /// Returns the process id.
@@ -166,10 +155,7 @@ fn next(lines: &Receiver<String>, mut wanted: impl FnMut(&str) -> bool) -> Resul
 fn lines_of(from: impl Read + Send + 'static) -> Receiver<String> {
     let (sender, receiver) = mpsc::channel();
     thread::spawn(move || {
-        BufReader::new(from)
-            .lines()
-            .map_while(Result::ok)
-            .try_for_each(|line| sender.send(line))
+        BufReader::new(from).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
     });
     receiver
 }
@@ -181,10 +167,7 @@ pub fn finish(command: Command) -> Done {
 
 /// Runs a command until it exits. Panics if that takes longer than `time`.
 pub fn finish_within(mut command: Command, time: Duration) -> Done {
-    command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = command.spawn().unwrap();
     let pid = Pid::from_raw(child.id().cast_signed());
     let (sender, ended) = mpsc::channel();

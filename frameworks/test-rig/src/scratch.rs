@@ -25,9 +25,7 @@ impl Scratch {
         let number = MADE.fetch_add(1, Ordering::Relaxed);
         let pid = std::process::id();
         let [_, high, middle, low] = (pid.wrapping_mul(8).wrapping_add(number)).to_be_bytes();
-        let directory = tempfile::Builder::new()
-            .prefix(&format!("tepui-{test}-"))
-            .tempdir();
+        let directory = tempfile::Builder::new().prefix(&format!("tepui-{test}-")).tempdir();
         Scratch {
             directory: Some(directory.expect("a directory for the test")),
             ip: Ipv4Addr::new(127, high | 64, middle, low).into(),
@@ -37,10 +35,7 @@ impl Scratch {
 
     /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
-        self.directory
-            .as_ref()
-            .expect("it is there until the end")
-            .path()
+        self.directory.as_ref().expect("it is there until the end").path()
     }
 
     /// Creates a subdirectory.
@@ -57,10 +52,7 @@ impl Drop for Scratch {
         if (wanted || std::thread::panicking())
             && let Some(directory) = self.directory.take()
         {
-            eprintln!(
-                "logs and journals are kept in {}",
-                directory.keep().display()
-            );
+            eprintln!("logs and journals are kept in {}", directory.keep().display());
         }
     }
 }

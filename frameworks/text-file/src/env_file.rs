@@ -45,11 +45,7 @@ impl Variables {
     /// Returns what the user may not expect. `None`: nothing.
     pub fn note(&self) -> Option<String> {
         let listed = |names: &[String]| {
-            let more = if names.len() > NAMES_MAX {
-                " and others"
-            } else {
-                ""
-            };
+            let more = if names.len() > NAMES_MAX { " and others" } else { "" };
             names[..names.len().min(NAMES_MAX)].join(", ") + more
         };
         let literal = self.literal.iter();
@@ -221,9 +217,7 @@ fn quoted(name: &str, text: &str, quote: char, exported: bool) -> Result<(String
             Some((_, c)) => value.push(c),
         }
     };
-    let end = text[close..]
-        .find('\n')
-        .map_or(text.len(), |end| close + end + 1);
+    let end = text[close..].find('\n').map_or(text.len(), |end| close + end + 1);
     let behind = text[close..end].trim_end();
     let comment = behind.trim_start();
     if !behind.is_empty() && (!comment.starts_with('#') || comment.len() == behind.len()) {
@@ -280,10 +274,7 @@ mod tests {
         }
         is("# a=b\n\n;c\nA=1\nA=2", &[("A", "1"), ("A", "2")]);
         is("A='tis\nB=don't", &[("A", "'tis"), ("B", "don't")]);
-        is(
-            "export=1\nexported=3",
-            &[("export", "1"), ("exported", "3")],
-        );
+        is("export=1\nexported=3", &[("export", "1"), ("exported", "3")]);
         let note = is("HOME\nNONE", &[("HOME", "/home/me")]);
         assert!(note.unwrap().ends_with("not passed on: NONE"));
     }

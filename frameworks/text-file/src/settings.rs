@@ -64,17 +64,10 @@ pub fn read(bytes: &[u8]) -> Result<Content, NoText> {
 
 /// Parses the text of a settings file.
 pub fn parse(text: &str) -> Content {
-    let mut reader = Reader {
-        rest: text.chars().peekable(),
-        line: 1,
-    };
+    let mut reader = Reader { rest: text.chars().peekable(), line: 1 };
     let mut content = Content::default();
     loop {
-        while reader
-            .rest
-            .next_if(|c| c.is_whitespace() && *c != '\n')
-            .is_some()
-        {}
+        while reader.rest.next_if(|c| c.is_whitespace() && *c != '\n').is_some() {}
         let line = reader.line;
         match reader.rest.peek() {
             None => return content,
@@ -210,10 +203,7 @@ impl Reader<'_> {
                     "systemd ignores lines that begin with `export`: begin this one with {name}"
                 )
             }
-            None => format!(
-                "{} is not the name of a variable: expected NAME=VALUE",
-                shown(key)
-            ),
+            None => format!("{} is not the name of a variable: expected NAME=VALUE", shown(key)),
         })
     }
 
@@ -287,32 +277,19 @@ mod tests {
     fn is(text: &str, expected: &[(&str, &str, usize)]) {
         let content = parse(text);
         let settings = content.settings.iter();
-        let settings: Vec<_> = settings
-            .map(|setting| (&*setting.name, &*setting.value, setting.line))
-            .collect();
+        let settings: Vec<_> =
+            settings.map(|setting| (&*setting.name, &*setting.value, setting.line)).collect();
         assert_eq!(settings, expected, "{text}");
         assert_eq!(content.warnings, [], "{text}");
     }
 
     #[test]
     fn values_equal_those_of_systemd() {
-        is(
-            "A=1\n\n# B=2\n; C=3\n  D = 4  \n",
-            &[("A", "1", 1), ("D", "4", 5)],
-        );
+        is("A=1\n\n# B=2\n; C=3\n  D = 4  \n", &[("A", "1", 1), ("D", "4", 5)]);
         is("A=", &[("A", "", 1)]);
-        is(
-            "A='b # \\c'\nB=\"d\\\"\\$\\e\"",
-            &[("A", "b # \\c", 1), ("B", "d\"$\\e", 2)],
-        );
-        is(
-            "A=b\\\nc\nD='e\nf'\nG=1",
-            &[("A", "bc", 1), ("D", "e\nf", 3), ("G", "1", 5)],
-        );
-        is(
-            "A=cpus:4;mem:8192;ports:[1-2]",
-            &[("A", "cpus:4;mem:8192;ports:[1-2]", 1)],
-        );
+        is("A='b # \\c'\nB=\"d\\\"\\$\\e\"", &[("A", "b # \\c", 1), ("B", "d\"$\\e", 2)]);
+        is("A=b\\\nc\nD='e\nf'\nG=1", &[("A", "bc", 1), ("D", "e\nf", 3), ("G", "1", 5)]);
+        is("A=cpus:4;mem:8192;ports:[1-2]", &[("A", "cpus:4;mem:8192;ports:[1-2]", 1)]);
         is("A='b' 'c'd", &[("A", "bcd", 1)]);
         is("A=b 'x'", &[("A", "b 'x'", 1)]);
         is("A='$HOME' x", &[("A", "$HOMEx", 1)]);
@@ -357,10 +334,7 @@ mod tests {
             let content = read(&bytes).unwrap();
             assert_eq!(content.settings.len(), kept, "{bytes:?}");
             assert_eq!(content.unread.len(), 2 - kept);
-            let text = content
-                .warnings
-                .first()
-                .map_or("", |(_, text)| text.as_str());
+            let text = content.warnings.first().map_or("", |(_, text)| text.as_str());
             assert!(text.contains(warned) && text.is_empty() == warned.is_empty());
         }
     }

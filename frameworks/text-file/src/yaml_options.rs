@@ -37,11 +37,7 @@ mod tests {
     fn long_files_with_many_aliases_and_documents_are_read() {
         let merges = "- &base {a: 1}\n".to_owned() + &"- {<<: *base}\n".repeat(10_001);
         let values = format!("[{}]", "1,".repeat(260_000));
-        for (text, count) in [
-            (merges, 1),
-            (values, 1),
-            ("---\na: 1\n".repeat(2_000), 2_000),
-        ] {
+        for (text, count) in [(merges, 1), (values, 1), ("---\na: 1\n".repeat(2_000), 2_000)] {
             let documents: Vec<IgnoredAny> =
                 serde_saphyr::from_multiple_with_options(&text, yaml_options(&text)).unwrap();
             assert_eq!(documents.len(), count);

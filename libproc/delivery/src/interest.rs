@@ -38,10 +38,7 @@ impl Interest {
     #[must_use]
     pub fn begin(node: &Node) -> (Interest, Interested) {
         let asker = node.spawn_anonymous(Asker).upid().clone();
-        let interested = Interested {
-            node: node.clone(),
-            asker: asker.clone(),
-        };
+        let interested = Interested { node: node.clone(), asker: asker.clone() };
         (Interest { asker }, interested)
     }
 

@@ -41,9 +41,8 @@ impl RequestId {
     #[must_use]
     pub fn named(name: &str) -> RequestId {
         let digest = hmac_sha256::Hash::hash(name.as_bytes());
-        let bits = digest[..12].iter().fold(u128::from(NAMED), |bits, byte| {
-            bits << 8 | u128::from(*byte)
-        });
+        let bits =
+            digest[..12].iter().fold(u128::from(NAMED), |bits, byte| bits << 8 | u128::from(*byte));
         RequestId::from_bits(bits)
     }
 
@@ -187,8 +186,7 @@ impl<R> Replies<R> {
 
     /// Returns where a request is in `earlier`, or where it belongs.
     fn position(&self, request: RequestId) -> Result<usize, usize> {
-        self.earlier
-            .binary_search_by_key(&request.to_bits(), |id| id.to_bits())
+        self.earlier.binary_search_by_key(&request.to_bits(), |id| id.to_bits())
     }
 
     /// Remembers the reply to a request.

@@ -121,12 +121,7 @@ impl Parcel {
             was_asked: true,
         };
         let carrier = node.spawn_anonymous(carrier).upid().clone();
-        Parcel {
-            carrier,
-            length,
-            key,
-            hold: Some(Arc::new(AssertUnwindSafe(held))),
-        }
+        Parcel { carrier, length, key, hold: Some(Arc::new(AssertUnwindSafe(held))) }
     }
 
     /// Returns the size in bytes, as announced by the sender.
@@ -163,9 +158,7 @@ impl Parcel {
     #[must_use]
     pub fn pieces(self, node: &Node) -> Pieces {
         let carrier = Pid::assume(self.carrier);
-        let key = self
-            .key
-            .filter(|_| carrier.upid().address() != node.address());
+        let key = self.key.filter(|_| carrier.upid().address() != node.address());
         Pieces {
             node: node.clone(),
             cache: key.and_then(|key| cache::open(node, key, &carrier)),

@@ -72,11 +72,7 @@ const OPEN_WITHIN: Duration = Duration::from_secs(300);
 #[must_use]
 pub fn stream<T: Send + 'static>(node: &Node, capacity: usize) -> (ItemSender<T>, ItemStream<T>) {
     let buffer = Arc::new(Buffer::new(capacity.max(1) as u64));
-    let origin = Origin {
-        node: node.clone(),
-        buffer: buffer.clone(),
-        outlet: OnceLock::new(),
-    };
+    let origin = Origin { node: node.clone(), buffer: buffer.clone(), outlet: OnceLock::new() };
     let stream = ItemStream(Source::Here(Arc::new(origin)));
     (ItemSender::new(buffer), stream)
 }
@@ -115,10 +111,7 @@ impl<T: Serialize + Send + 'static> Origin<T> {
             let items = Encoder::new(self.buffer.clone());
             Outlet::spawn(&self.node, Box::new(items))
         });
-        Ticket {
-            outlet: outlet.clone(),
-            capacity: self.buffer.capacity(),
-        }
+        Ticket { outlet: outlet.clone(), capacity: self.buffer.capacity() }
     }
 }
 

@@ -111,11 +111,7 @@ fn handler_is_notified_of_cancelled_request() {
         let asked = ask_while_wanted(&client, &worker, toil);
         let asked = tokio::task::spawn_local(asked);
         world.sleep(SECOND).await;
-        assert_eq!(
-            server.ask(&worker, CalledOff {}).await,
-            Ok(1),
-            "it is wanted"
-        );
+        assert_eq!(server.ask(&worker, CalledOff {}).await, Ok(1), "it is wanted");
         world.crash("client").await;
         world.sleep(30 * SECOND).await;
         assert_eq!(server.ask(&worker, CalledOff {}).await, Ok(2));
@@ -176,12 +172,8 @@ fn slow_handler_is_not_repeated() {
             assert_eq!(deposit(7).await, Ok(2));
             assert_eq!(deposit(9).await, Err(AskError::Timeout));
             assert_eq!(deposit(0).await, Ok(6));
-            let unlimited = at_least_once(
-                &client,
-                &account,
-                DepositTwice { seconds: 9 },
-                Duration::MAX,
-            );
+            let unlimited =
+                at_least_once(&client, &account, DepositTwice { seconds: 9 }, Duration::MAX);
             assert_eq!(unlimited.await, Ok(8));
         });
     });
@@ -206,11 +198,7 @@ fn repeat_is_refused_once_its_reply_is_forgotten() {
         let (request, seconds) = (first, 1);
         let slowly = client.ask(&account, DepositSlowly { request, seconds });
         assert_eq!(slowly.await, Err(AskError::Expired));
-        assert_eq!(
-            deposit(delayed).await,
-            Ok(1002),
-            "the process has kept its state"
-        );
+        assert_eq!(deposit(delayed).await, Ok(1002), "the process has kept its state");
 
         assert_eq!(deposit("invoice-17".into()).await, Ok(1003));
         deposit_many(1001, 602_000).await;
@@ -222,22 +210,20 @@ fn repeat_is_refused_once_its_reply_is_forgotten() {
 
 #[test]
 fn parcel_can_be_fetched_again_while_its_sender_has_it() {
-    sim::Simulation::new(4)
-        .step(SECOND / 50)
-        .run(async |world| {
-            let (client, server) = (world.start("client").await, world.start("server").await);
-            let worker = server.spawn("worker", Worker::default());
-            let load = Parcel::new(&client, vec![1; 1000]);
-            for pause in [0, 1, 130] {
-                world.sleep(SECOND * pause).await;
-                let load = load.clone();
-                assert_eq!(client.ask(&worker, Weigh { load }).await, Ok(Ok(1000)));
-            }
-            let late = Weigh { load }.wire_copy().unwrap();
-            world.sleep(SECOND).await;
-            assert_eq!(client.ask(&worker, late).await, Ok(Err(AskError::NoParcel)));
-            assert_eq!(client.process_count(), 0);
-        });
+    sim::Simulation::new(4).step(SECOND / 50).run(async |world| {
+        let (client, server) = (world.start("client").await, world.start("server").await);
+        let worker = server.spawn("worker", Worker::default());
+        let load = Parcel::new(&client, vec![1; 1000]);
+        for pause in [0, 1, 130] {
+            world.sleep(SECOND * pause).await;
+            let load = load.clone();
+            assert_eq!(client.ask(&worker, Weigh { load }).await, Ok(Ok(1000)));
+        }
+        let late = Weigh { load }.wire_copy().unwrap();
+        world.sleep(SECOND).await;
+        assert_eq!(client.ask(&worker, late).await, Ok(Err(AskError::NoParcel)));
+        assert_eq!(client.process_count(), 0);
+    });
 }
 
 #[test]

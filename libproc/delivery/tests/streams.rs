@@ -352,9 +352,7 @@ fn both_sides_agree_whatever_happens_to_the_network() {
             let mut outcomes = Vec::new();
             for _ in 0..20 {
                 outcomes.push(random_stream(&world).await);
-                world
-                    .sleep(Duration::from_millis(random.random_range(0..300)))
-                    .await;
+                world.sleep(Duration::from_millis(random.random_range(0..300))).await;
                 match random.random_range(0..12) {
                     0 => world.reset("a", "b"),
                     1 => world.reset("b", "c"),

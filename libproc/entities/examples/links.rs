@@ -122,10 +122,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     };
     let nodes = &addresses[1..];
 
-    let node = Node::builder()
-        .seeds(nodes.to_vec())
-        .bind(&own.to_string())
-        .await?;
+    let node = Node::builder().seeds(nodes.to_vec()).bind(&own.to_string()).await?;
     let store = Store::open(&node, nodes.to_vec(), format!("links-{}", own.port())).await?;
     let app = Router::new()
         .route("/{name}", get(visit).post(create))
@@ -133,9 +130,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .with_state(store.host::<Link>()?);
     let listener = tokio::net::TcpListener::bind(http).await?;
     println!("listening on http://{http}");
-    axum::serve(listener, app)
-        .with_graceful_shutdown(libproc::stop_signal())
-        .await?;
+    axum::serve(listener, app).with_graceful_shutdown(libproc::stop_signal()).await?;
 
     store.close().await; // the other nodes take over the links of this one at once
     node.drain(Duration::from_secs(10)).await;

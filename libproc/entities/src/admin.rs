@@ -48,8 +48,7 @@ impl Usage {
     #[must_use]
     pub fn is_nearly_full(&self) -> bool {
         let fullest = self.bytes.max(self.mail_bytes.saturating_mul(MAIL_PART));
-        self.limit
-            .is_some_and(|limit| fullest >= limit / 100 * NEARLY_FULL)
+        self.limit.is_some_and(|limit| fullest >= limit / 100 * NEARLY_FULL)
     }
 }
 
@@ -110,9 +109,7 @@ impl From<StorageError> for AdminError {
 /// Returns the replica with data, if most of the members have lost theirs.
 fn survivor(statuses: &[(Log, ReplicaStatus)]) -> Option<&Log> {
     let with = |wanted: &'static [Status]| {
-        statuses
-            .iter()
-            .filter(move |(_, it)| wanted.contains(&it.status))
+        statuses.iter().filter(move |(_, it)| wanted.contains(&it.status))
     };
     let (log, status) =
         with(&[Status::Voting, Status::Repairing]).max_by_key(|(_, status)| status.commit)?;
@@ -154,10 +151,7 @@ impl Store {
             let status = timeout(STATUS, log.status()).await.ok()?.ok()?;
             Some((log, status))
         };
-        let replicas = self
-            .remote()
-            .map(served::Remote::replicas)
-            .unwrap_or_default();
+        let replicas = self.remote().map(served::Remote::replicas).unwrap_or_default();
         let statuses = join_all(replicas.into_iter().map(status)).await;
         statuses.into_iter().flatten().collect()
     }
@@ -271,10 +265,7 @@ impl Store {
         most: usize,
     ) -> Result<Vec<String>, StorageError> {
         let (prefix, after) = (Names::record(kind, ""), Names::record(kind, &escape(after)));
-        let names = self
-            .entity_store()
-            .storage
-            .names_after(&prefix, &after, most.min(KEYS_MAX));
+        let names = self.entity_store().storage.names_after(&prefix, &after, most.min(KEYS_MAX));
         let key = |name: &String| unescape(&name[prefix.len()..]);
         Ok(names.await?.iter().map(key).collect())
     }

@@ -177,12 +177,7 @@ impl<A: Entity> Shell<A> {
         let Some(state) = self.state.as_mut().filter(|_| !is_over) else {
             return;
         };
-        let Queued {
-            message,
-            mut origin,
-            work,
-            run,
-        } = queued;
+        let Queued { message, mut origin, work, run } = queued;
         let open = &self.inner.inbox.open;
         let owes_reply = work.as_ref().is_some_and(|work| open.owes_reply(work));
         // Waits that the handler begins are work of its letter or reminder too.
@@ -211,8 +206,7 @@ impl<A: Entity> Shell<A> {
                 begun_letter = Some(begun);
             }
             Some(Origin::Request(request, message)) => {
-                self.inner
-                    .remember_first(*request, message.clone(), Vec::new());
+                self.inner.remember_first(*request, message.clone(), Vec::new());
             }
             Some(Origin::Reminder { .. }) | None => {}
         }
@@ -221,14 +215,12 @@ impl<A: Entity> Shell<A> {
         let handled = AssertUnwindSafe(async { run(state, &mut scope).await }).catch_unwind();
         let handled = match A::HANDLER_LIMIT {
             None => handled.await,
-            Some(limit) => tokio::time::timeout(limit, handled)
-                .await
-                .unwrap_or_else(|_| {
-                    let why = format!(
-                        "its handler of `{name}` has exceeded `Entity::HANDLER_LIMIT` of {limit:?}"
-                    );
-                    Err(Box::new(why) as Box<dyn Any + Send>)
-                }),
+            Some(limit) => tokio::time::timeout(limit, handled).await.unwrap_or_else(|_| {
+                let why = format!(
+                    "its handler of `{name}` has exceeded `Entity::HANDLER_LIMIT` of {limit:?}"
+                );
+                Err(Box::new(why) as Box<dyn Any + Send>)
+            }),
         };
         let pending = u32::from(message.is_none());
         match handled {
@@ -240,9 +232,7 @@ impl<A: Entity> Shell<A> {
                     if !has_stored && !inner.has_acted() {
                         let now_ms = inner.entity_store.now_ms();
                         let inner = &mut **inner;
-                        inner
-                            .reminders
-                            .open((name, panics), work, &mut inner.journal, now_ms);
+                        inner.reminders.open((name, panics), work, &mut inner.journal, now_ms);
                     }
                 } else if let (Some(Origin::Letter(posted)), Some(begun)) = (origin, begun_letter) {
                     let letter = OpenLetter {

@@ -159,11 +159,7 @@ impl Store {
     pub fn changes<A: Entity>(&self) -> Changes<A> {
         let queue = Arc::new(Queue::default());
         queue.compare();
-        let follower = Follower {
-            kind: A::KIND,
-            queue: queue.clone(),
-            settled: None,
-        };
+        let follower = Follower { kind: A::KIND, queue: queue.clone(), settled: None };
         let follower = self.node().spawn_anonymous(follower);
         Changes {
             entity_store: self.entity_store().clone(),
@@ -231,10 +227,7 @@ impl<A: Entity> Changes<A> {
         // A set, because the older of two concurrent reads of an entity could be returned last.
         let mut keys = BTreeSet::new();
         match &mut self.comparison {
-            Some(Comparison {
-                keys: rest,
-                after: Some(after),
-            }) if rest.is_empty() => {
+            Some(Comparison { keys: rest, after: Some(after) }) if rest.is_empty() => {
                 let (storage, after) = (&self.entity_store.storage, after.clone());
                 let names = storage.names_after(&Names::record(A::KIND, ""), &after, PAGE);
                 return Some(names.map(|names| Read::Page(after, names)).boxed());
@@ -264,11 +257,7 @@ impl<A: Entity> Changes<A> {
                 (key, state)
             }
         };
-        Some(
-            join_all(keys.into_iter().map(read))
-                .map(Read::States)
-                .boxed(),
-        )
+        Some(join_all(keys.into_iter().map(read)).map(Read::States).boxed())
     }
 
     /// Returns a state if it differs from the last one.
@@ -307,17 +296,13 @@ impl<A: Entity> Changes<A> {
         let prefix = Names::record(A::KIND, "").len();
         let keys = names.iter().map(|name| name[prefix..].to_owned());
         let mut keys: BTreeSet<String> = keys.collect();
-        let from = after
-            .get(prefix..)
-            .map_or(Bound::Unbounded, Bound::Excluded);
+        let from = after.get(prefix..).map_or(Bound::Unbounded, Bound::Excluded);
         let until = names.last().map(|last| &last[prefix..]);
         let until = until.map_or(Bound::Unbounded, Bound::Included);
         let known = self.seen.range::<str, _>((from, until));
         keys.extend(known.map(|(key, _)| key.clone()));
-        self.comparison = Some(Comparison {
-            keys: keys.into_iter().collect(),
-            after: names.last().cloned(),
-        });
+        self.comparison =
+            Some(Comparison { keys: keys.into_iter().collect(), after: names.last().cloned() });
     }
 }
 

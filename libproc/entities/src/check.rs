@@ -102,10 +102,8 @@ impl Kinds {
 
     /// Adds the kind `A`.
     pub fn add<A: Entity>(&mut self) {
-        let kind = Kind {
-            readable: Readable::of::<A>(),
-            replay: |past| replay::<A>(past).map(drop),
-        };
+        let kind =
+            Kind { readable: Readable::of::<A>(), replay: |past| replay::<A>(past).map(drop) };
         self.0.insert(A::KIND, kind);
     }
 }
@@ -148,13 +146,8 @@ impl EntityStore {
             if highest.is_some_and(|highest| highest.version >= version) {
                 return Ok(true);
             }
-            let highest = encode(&Highest {
-                version,
-                key: key.to_owned(),
-            });
-            self.storage
-                .commit(vec![set(&name, Version::fresh(), highest, was)])
-                .await
+            let highest = encode(&Highest { version, key: key.to_owned() });
+            self.storage.commit(vec![set(&name, Version::fresh(), highest, was)]).await
         };
         if !matches!(noted.await, Ok(true)) {
             self.noted.lock().remove(kind);
@@ -187,10 +180,7 @@ impl EntityStore {
                 return Ok(Some(key));
             }
         }
-        let work = self
-            .storage
-            .names_after(&mail::work_of(kind), "", 1)
-            .await?;
+        let work = self.storage.names_after(&mail::work_of(kind), "", 1).await?;
         Ok(work.first().map(|name| mail::key_of(name).to_owned()))
     }
 
@@ -201,17 +191,10 @@ impl EntityStore {
         readable: &Readable,
         replay: fn(&StoredState) -> Result<T, String>,
     ) -> Result<Option<T>, CheckError> {
-        let undecodable = |error| CheckError::Undecodable {
-            kind: kind.to_owned(),
-            key: unescape(key),
-            error,
-        };
-        let read = async {
-            Ok((
-                self.record(kind, key).await?,
-                self.read(&Names::new(kind, key)).await?,
-            ))
-        };
+        let undecodable =
+            |error| CheckError::Undecodable { kind: kind.to_owned(), key: unescape(key), error };
+        let read =
+            async { Ok((self.record(kind, key).await?, self.read(&Names::new(kind, key)).await?)) };
         let (record, past) = match read.await {
             Ok((record, Some(past))) => (record, past),
             Ok((_, None)) => return Ok(None),
@@ -232,12 +215,7 @@ fn check_version((kind, key): (&str, &str), stored: u32, own: u32) -> Result<(),
         return Ok(());
     }
     let (kind, key) = (kind.to_owned(), unescape(key));
-    Err(CheckError::LowerVersion {
-        kind,
-        key,
-        stored,
-        own,
-    })
+    Err(CheckError::LowerVersion { kind, key, stored, own })
 }
 
 /// # Stored states
@@ -249,9 +227,7 @@ impl Store {
     /// [`CheckError`] if the store cannot be read, or the state does not fit `A`.
     pub async fn read<A: Entity>(&self, key: &str) -> Result<Option<A>, CheckError> {
         let (key, readable) = (escape(key), Readable::of::<A>());
-        self.entity_store()
-            .read_as((A::KIND, &key), &readable, replay::<A>)
-            .await
+        self.entity_store().read_as((A::KIND, &key), &readable, replay::<A>).await
     }
 
     /// Checks that a program with these kinds can run the stored entities. Reads up to 100 of each kind. Call this
@@ -265,25 +241,16 @@ impl Store {
             let Some(kind) = kinds.0.get(&*name) else {
                 match store.any_stored(&name).await? {
                     Some(key) => {
-                        return Err(CheckError::MissingKind {
-                            kind: name,
-                            key: unescape(&key),
-                        });
+                        return Err(CheckError::MissingKind { kind: name, key: unescape(&key) });
                     }
                     None => continue,
                 }
             };
             if let (_, Some((highest, _))) = store.highest(&name).await? {
-                check_version(
-                    (&name, &highest.key),
-                    highest.version,
-                    kind.readable.version,
-                )?;
+                check_version((&name, &highest.key), highest.version, kind.readable.version)?;
             }
             for key in store.sample(&name).await? {
-                store
-                    .read_as((&name, &key), &kind.readable, kind.replay)
-                    .await?;
+                store.read_as((&name, &key), &kind.readable, kind.replay).await?;
             }
         }
         Ok(())

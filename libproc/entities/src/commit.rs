@@ -43,10 +43,7 @@ pub(crate) async fn commit(
         is_first = false;
         let found = timeout(ANSWER, storage.get(name)).await;
         let found = found.unwrap_or_else(|_| Err(timed_out()));
-        let error = match (
-            found.map(|entry| entry.map(|entry| entry.version)),
-            committed,
-        ) {
+        let error = match (found.map(|entry| entry.map(|entry| entry.version)), committed) {
             (Ok(version), _) if version == becomes => return Ok(true),
             (Ok(version), _) if version != was => return Ok(false),
             (Ok(_), Ok(_)) => return Ok(false), // another variable has changed

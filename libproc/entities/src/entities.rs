@@ -67,10 +67,7 @@ pub struct Entities<A: Entity> {
 
 impl<A: Entity> Clone for Entities<A> {
     fn clone(&self) -> Self {
-        Entities {
-            router: self.router.clone(),
-            of: PhantomData,
-        }
+        Entities { router: self.router.clone(), of: PhantomData }
     }
 }
 
@@ -128,10 +125,7 @@ impl<A: Entity> Entities<A> {
     where
         A::Protocol: Accepts<M>,
     {
-        let sending = Sending {
-            from: Some(from),
-            ..Sending::within(WITHIN)
-        };
+        let sending = Sending { from: Some(from), ..Sending::within(WITHIN) };
         self.send(key, message, sending).await
     }
 
@@ -148,10 +142,7 @@ impl<A: Entity> Entities<A> {
         let (key, node) = (escape(key), self.router.node());
         let mut misses = 0;
         loop {
-            let located = self
-                .router
-                .locate_after(misses, &key, sending.until)
-                .await?;
+            let located = self.router.locate_after(misses, &key, sending.until).await?;
             misses += 1;
             let to = Pid::<A::Protocol>::assume(located.upid.clone());
             let asked = node.request(&to, message.clone(), sending.attempt(&self.router, &to));
@@ -262,11 +253,7 @@ impl<A: Entity> Entities<A> {
     where
         A::Protocol: Accepts<M>,
     {
-        let sending = Sending {
-            request,
-            is_repeated: true,
-            ..Sending::within(AT_LEAST_ONCE)
-        };
+        let sending = Sending { request, is_repeated: true, ..Sending::within(AT_LEAST_ONCE) };
         let mut last: Option<EntityError> = None;
         loop {
             let error = match self.send(key, message.clone(), sending).await {
@@ -301,10 +288,7 @@ impl<A: Entity> Entities<A> {
         let (key, sending, mut next) = (escape(key), Sending::within(WITHIN), Some(message));
         let mut misses = 0;
         loop {
-            let located = self
-                .router
-                .locate_after(misses, &key, sending.until)
-                .await?;
+            let located = self.router.locate_after(misses, &key, sending.until).await?;
             misses += 1;
             let Some(message) = next.take() else {
                 return Err(EntityError::Ask(AskError::Undecodable)); // it cannot be sent twice
@@ -312,10 +296,7 @@ impl<A: Entity> Entities<A> {
             next = message.wire_copy();
             let entity = Pid::<A::Protocol>::assume(located.upid.clone());
             let attempt = sending.attempt(&self.router, &entity);
-            let delivered = self
-                .router
-                .node()
-                .request_receipt(&entity, message, attempt);
+            let delivered = self.router.node().request_receipt(&entity, message, attempt);
             drop(located);
             match delivered.await {
                 Ok(()) => return Ok(()),

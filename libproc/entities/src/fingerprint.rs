@@ -107,10 +107,7 @@ struct Parts<'a> {
 
 impl Parts<'_> {
     fn of_variant(variant: &str) -> Self {
-        Parts {
-            digest: of_bytes(variant.as_bytes()),
-            ..Parts::default()
-        }
+        Parts { digest: of_bytes(variant.as_bytes()), ..Parts::default() }
     }
 
     fn add_unordered(&mut self, key: u64, value: u64) {
@@ -189,10 +186,7 @@ impl<'a> Serializer for Digester<'a> {
     }
 
     fn serialize_struct(self, _: &'static str, _: usize) -> Result<Parts<'a>, Error> {
-        Ok(Parts {
-            fingerprint: self.0,
-            ..Parts::default()
-        })
+        Ok(Parts { fingerprint: self.0, ..Parts::default() })
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<u64, Error> {

@@ -150,18 +150,12 @@ impl Host {
             return tell(waiting, &Err(NotStarted::NoLease));
         };
         if let Some(rest) = self.pauses.after_panic(&key, now) {
-            self.entities
-                .insert(key.clone(), Entity::Leaving { waiting });
+            self.entities.insert(key.clone(), Entity::Leaving { waiting });
             ctx.after(rest, move |host, ctx| host.left(key, ctx));
             return;
         }
         refused.extend(self.placement.returned(&key));
-        let starting = Entity::Starting {
-            epoch: 0,
-            waiting,
-            refused,
-            unreadable: None,
-        };
+        let starting = Entity::Starting { epoch: 0, waiting, refused, unreadable: None };
         self.entities.insert(key.clone(), starting);
         let (entity_store, names) = (self.entity_store.clone(), Names::new(self.kind.name, &key));
         let readable = self.kind.readable.clone();
@@ -257,25 +251,15 @@ impl Host {
         controls: Controls,
     ) {
         if let Some(entity) = self.entities.get_mut(key)
-            && let Entity::Starting {
-                epoch,
-                waiting,
-                refused,
-                ..
-            } = entity
+            && let Entity::Starting { epoch, waiting, refused, .. } = entity
         {
             let (epoch, waiting) = (*epoch, std::mem::take(waiting));
             let refused = std::mem::take(refused);
             if let Some(reason) = self.closing.reason_for(key) {
                 (controls.close)(reason);
             }
-            *entity = Entity::Running(Running {
-                epoch,
-                refused,
-                lease,
-                controls,
-                was_woken: false,
-            });
+            *entity =
+                Entity::Running(Running { epoch, refused, lease, controls, was_woken: false });
             self.pauses.started(key);
             tell(waiting, &Ok(address));
         }
@@ -288,12 +272,7 @@ impl Host {
         };
         let was_woken = matches!(entity, Entity::Running(running) if running.was_woken);
         let (epoch, failed) = match entity {
-            Entity::Starting {
-                epoch,
-                waiting,
-                unreadable,
-                ..
-            } => {
+            Entity::Starting { epoch, waiting, unreadable, .. } => {
                 let why = unreadable.take().map_or(why, NotStarted::Unreadable);
                 tell(std::mem::take(waiting), &Err(why.clone()));
                 (*epoch, Some(why))
@@ -301,9 +280,7 @@ impl Host {
             Entity::Running(running) => (running.epoch, None),
             Entity::Leaving { .. } => return,
         };
-        *entity = Entity::Leaving {
-            waiting: Vec::new(),
-        };
+        *entity = Entity::Leaving { waiting: Vec::new() };
         if let Some(why) = failed {
             self.pauses.start_failed(&key, why, Instant::now());
         }

@@ -67,9 +67,7 @@ mod tests {
 
     #[test]
     fn different_keys_have_different_valid_ids() {
-        let parts = [
-            "", "a", "@", "%", "/", "2F", ":", " ", "\u{2003}", "\0", "ë",
-        ];
+        let parts = ["", "a", "@", "%", "/", "2F", ":", " ", "\u{2003}", "\0", "ë"];
         let keys = parts.map(|a| parts.map(|b| parts.map(|c| [a, b, c].concat())));
         let keys: HashSet<&String> = keys.iter().flatten().flatten().collect();
         let mut ids = HashSet::new();

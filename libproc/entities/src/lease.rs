@@ -58,8 +58,7 @@ impl Lease {
     /// count from when they read it.
     fn renewed(&self, sent: Instant, length: Duration) {
         let until = (sent + length).saturating_duration_since(self.began);
-        self.until
-            .store(until.as_micros() as u64, Ordering::Release);
+        self.until.store(until.as_micros() as u64, Ordering::Release);
     }
 
     pub(crate) fn end(&self) {
@@ -69,10 +68,7 @@ impl Lease {
     #[cfg(test)]
     pub(crate) fn for_tests(id: &str) -> Lease {
         let lease = Lease::new(SocketAddr::from(([10, 0, 0, 1], 1)), Instant::now());
-        Lease {
-            id: id.to_owned(),
-            ..lease
-        }
+        Lease { id: id.to_owned(), ..lease }
     }
 }
 
@@ -122,17 +118,10 @@ pub(crate) async fn keep(
         if let (Some(expected), true) = (version, tell.is_closed()) {
             // Fails if another node has already removed it.
             let name = lease.id.clone();
-            drop(
-                storage
-                    .commit(vec![Change::Expunge { name, expected }])
-                    .await,
-            );
+            drop(storage.commit(vec![Change::Expunge { name, expected }]).await);
             return;
         }
-        tracing::warn!(
-            lease = lease.id,
-            "lost the lease of this node, stopping its entities"
-        );
+        tracing::warn!(lease = lease.id, "lost the lease of this node, stopping its entities");
         tell.send_replace(None);
     }
 }
@@ -146,15 +135,7 @@ async fn renew(
     versions: (Option<Version>, Version),
 ) -> bool {
     loop {
-        match commit(
-            storage,
-            changes,
-            lease,
-            (versions.0, Some(versions.1)),
-            LENGTH,
-        )
-        .await
-        {
+        match commit(storage, changes, lease, (versions.0, Some(versions.1)), LENGTH).await {
             Ok(renewed) => return renewed,
             Err(error) => tracing::warn!(%error, "cannot renew the lease of this node, retrying"),
         }
@@ -203,16 +184,10 @@ pub(crate) async fn is_over(
     let terms: LeaseContent = decode(&entry.value).map_err(damaged)?;
     let length = Duration::from_millis(terms.length_ms);
     let now = Instant::now(); // taken after reading, while the owner counts from before writing
-    if !sightings
-        .lock()
-        .has_expired(lease, entry.version, length, now)
-    {
+    if !sightings.lock().has_expired(lease, entry.version, length, now) {
         return Ok(false);
     }
-    let expunge = Change::Expunge {
-        name: lease.to_owned(),
-        expected: entry.version,
-    };
+    let expunge = Change::Expunge { name: lease.to_owned(), expected: entry.version };
     let over = storage.commit(vec![expunge]).await?;
     if over {
         tracing::info!(lease, address = %terms.address, "the lease of a node has expired, its entities can be taken over");
@@ -243,10 +218,7 @@ mod tests {
             let passed = SECOND * tenth / 10;
             let fast = start + passed + passed / 10;
             let is_taken = others.has_expired(&lease.id, version, LENGTH, fast);
-            assert!(
-                !(is_taken && lease.is_valid_at(start + passed)),
-                "{passed:?}"
-            );
+            assert!(!(is_taken && lease.is_valid_at(start + passed)), "{passed:?}");
         }
         assert!(others.has_expired(&lease.id, version, LENGTH, start + 7 * SECOND));
     }

@@ -96,9 +96,8 @@ mod tests {
     #[test]
     fn each_lease_is_watched_by_several_other_hosts() {
         let host = |number: u8| SocketAddr::from(([10, 0, 0, number], 5050));
-        let list: List = (1..=20)
-            .map(|number| (format!("leases/{number}"), host(number)))
-            .collect();
+        let list: List =
+            (1..=20).map(|number| (format!("leases/{number}"), host(number))).collect();
         let mut watchers = BTreeMap::<String, usize>::new();
         for number in 1..=20 {
             let own = Lease::for_tests(&format!("leases/{number}"));

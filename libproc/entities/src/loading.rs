@@ -49,10 +49,7 @@ fn plan(old: &[Entry], new: Vec<Entry>, is_blank: bool) -> Result<Plan, NotEmpty
     // Entities that are running without having stored anything must stop, so their hosts lose their leases.
     let mut leases = BTreeSet::new();
     for entry in old {
-        let record = entry
-            .name
-            .starts_with(RECORDS)
-            .then(|| Record::from_bytes(&entry.value).ok());
+        let record = entry.name.starts_with(RECORDS).then(|| Record::from_bytes(&entry.value).ok());
         let has_data = match record {
             Some(Some(record)) if record.is_blank() => {
                 leases.extend(record.owner.map(|owner| owner.lease));
@@ -67,18 +64,10 @@ fn plan(old: &[Entry], new: Vec<Entry>, is_blank: bool) -> Result<Plan, NotEmpty
         }
     }
     let revoked = old.iter().filter(|entry| leases.contains(&entry.name));
-    let pause = revoked
-        .clone()
-        .map(lease::expiry_of)
-        .max()
-        .unwrap_or_default();
-    let replaced = old
-        .iter()
-        .filter(|entry| is_saved(&entry.name))
-        .chain(revoked);
-    let mut replaced: BTreeMap<&str, Version> = replaced
-        .map(|entry| (&*entry.name, entry.version))
-        .collect();
+    let pause = revoked.clone().map(lease::expiry_of).max().unwrap_or_default();
+    let replaced = old.iter().filter(|entry| is_saved(&entry.name)).chain(revoked);
+    let mut replaced: BTreeMap<&str, Version> =
+        replaced.map(|entry| (&*entry.name, entry.version)).collect();
     let mut changes = Vec::new();
     for entry in new.into_iter().filter(|entry| is_saved(&entry.name)) {
         // A new version locks out the instance that was running when the snapshot was taken.
@@ -89,10 +78,7 @@ fn plan(old: &[Entry], new: Vec<Entry>, is_blank: bool) -> Result<Plan, NotEmpty
     changes.extend(
         replaced
             .into_iter()
-            .map(|(name, expected)| Change::Expunge {
-                name: name.to_owned(),
-                expected,
-            }),
+            .map(|(name, expected)| Change::Expunge { name: name.to_owned(), expected }),
     );
     Ok(Plan { changes, pause })
 }
@@ -165,11 +151,7 @@ mod tests {
     use super::*;
 
     fn entry(name: &str, value: &[u8]) -> Entry {
-        Entry {
-            name: name.to_owned(),
-            version: Version::fresh(),
-            value: value.to_vec().into(),
-        }
+        Entry { name: name.to_owned(), version: Version::fresh(), value: value.to_vec().into() }
     }
 
     #[tokio::test]
@@ -178,20 +160,13 @@ mod tests {
         let is_blank = async || is_blank(storage.get(STAGE).await.unwrap().as_ref(), false);
         // The second variable has the name of the first, so the second part fails.
         let large = entry("entities/cart/a", &vec![0; PART as usize]);
-        assert!(
-            load_in_parts(&storage, vec![large.clone(), large], false)
-                .await
-                .is_err()
-        );
+        assert!(load_in_parts(&storage, vec![large.clone(), large], false).await.is_err());
         assert!(is_blank().await);
 
         let second = vec![entry("entities/cart/b@2F", b"x"), entry("leases/1", b"x")];
         let load = || load_in_parts(&storage, second.clone(), false).map(Result::unwrap);
         assert_eq!(load().await, Ok(()));
-        assert_eq!(
-            storage.names().await.unwrap(),
-            ["entities/cart/b@2F", STAGE]
-        );
+        assert_eq!(storage.names().await.unwrap(), ["entities/cart/b@2F", STAGE]);
         assert_eq!(load().await, Err(NotEmpty("cart/b/".to_owned())));
         assert!(!is_blank().await);
     }

@@ -125,12 +125,7 @@ impl Posted {
     pub(crate) fn begun(&self) -> (Change, Posted) {
         let mut begun = self.clone();
         (begun.version, begun.letter.is_begun) = (Version::fresh(), true);
-        let change = set(
-            &self.name,
-            begun.version,
-            encode(&begun.letter),
-            Some(self.version),
-        );
+        let change = set(&self.name, begun.version, encode(&begun.letter), Some(self.version));
         (change, begun)
     }
 
@@ -143,10 +138,7 @@ impl Posted {
             error,
             ..self.letter.clone()
         };
-        [
-            self.removal(),
-            set(&name, Version::fresh(), encode(&letter), None),
-        ]
+        [self.removal(), set(&name, Version::fresh(), encode(&letter), None)]
     }
 }
 

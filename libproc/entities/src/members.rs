@@ -18,8 +18,7 @@ pub(crate) struct Announced {
 }
 
 pub(crate) fn announce(info: MemberInfo, instance: u32, task: u64) -> MemberInfo {
-    info.entry(INSTANCE, &instance.to_string())
-        .entry(TASK, &task.to_string())
+    info.entry(INSTANCE, &instance.to_string()).entry(TASK, &task.to_string())
 }
 
 /// Returns the replicas by instance. Of several processes for an instance, the one with the highest task counts.
@@ -62,9 +61,7 @@ mod tests {
             member(6, MemberInfo::new().entry(INSTANCE, "3")),
         ];
         let found = replicas(&members).into_iter();
-        let found: Vec<_> = found
-            .map(|(instance, it)| (instance, it.address.port()))
-            .collect();
+        let found: Vec<_> = found.map(|(instance, it)| (instance, it.address.port())).collect();
         assert_eq!(found, [(1, 1), (2, 4)]);
     }
 }

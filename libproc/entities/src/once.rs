@@ -54,8 +54,7 @@ impl<A: Entity> Inner<A> {
         reply: Vec<u8>,
     ) {
         let now_ms = self.entity_store.now_ms();
-        self.journal
-            .remember((request, Some(message)), reply, now_ms);
+        self.journal.remember((request, Some(message)), reply, now_ms);
     }
 
     /// Returns the reply to a request with an id, if it is a repeat. Ends the handler if the id belongs to another message.
@@ -87,10 +86,7 @@ impl<A: Entity> Inner<A> {
             Some(Err(_)) => answer.fail(AskError::Undecodable),
             None => answer.fail(AskError::Interrupted),
         };
-        self.promised
-            .entry(request)
-            .or_default()
-            .push(Box::new(asker));
+        self.promised.entry(request).or_default().push(Box::new(asker));
         later
     }
 
@@ -225,10 +221,7 @@ impl<A: Entity> AsyncScope<'_, A> {
     pub fn replied<R: DeserializeOwned>(&self, request: RequestId) -> Option<R> {
         let recalled = self.inner.lock().recall(request);
         recalled.unwrap_or_else(|error| {
-            assert!(
-                !self.has_stored(),
-                "the handler cannot continue with its request: {error}"
-            );
+            assert!(!self.has_stored(), "the handler cannot continue with its request: {error}");
             refuse(error)
         })
     }

@@ -41,11 +41,9 @@ impl OpenReminders {
         now_ms: u64,
     ) -> bool {
         // Another number means that a handler has set the reminder again, which replaces the open one.
-        self.0
-            .retain(|open| open.name != name || open.panics.saturating_add(1) == panics);
+        self.0.retain(|open| open.name != name || open.panics.saturating_add(1) == panics);
         let open = self.0.iter().find(|open| open.name == name);
-        open.map(|open| journal.postpone(name, open.panics, now_ms))
-            .is_some()
+        open.map(|open| journal.postpone(name, open.panics, now_ms)).is_some()
     }
 
     /// Returns true if this work belongs to an open reminder.

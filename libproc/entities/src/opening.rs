@@ -117,9 +117,7 @@ impl Readable {
         }
         let mut checked = record.events.iter().map(|event| (self.check_event)(event));
         let error = checked.find_map(Result::err)?;
-        Some(format!(
-            "this node does not know one of its events: {error}"
-        ))
+        Some(format!("this node does not know one of its events: {error}"))
     }
 }
 
@@ -145,13 +143,7 @@ impl EntityStore {
     /// Returns the router that all entities of this node share for a kind.
     pub(crate) fn router(&self, node: &Node, kind: &'static str) -> Arc<Router> {
         let mut routers = self.routers.lock();
-        let new = || {
-            Arc::new(Router::new(
-                node.clone(),
-                kind,
-                Some(self.is_closing.clone()),
-            ))
-        };
+        let new = || Arc::new(Router::new(node.clone(), kind, Some(self.is_closing.clone())));
         routers.entry(kind).or_insert_with(new).clone()
     }
 
@@ -180,17 +172,11 @@ impl EntityStore {
                 let removed = self.removed(&names).await?;
                 record.epoch = removed.epoch;
                 record.batches_until_ms = removed.batches_until_ms;
-                changes.push(Change::Check {
-                    name: names.removed(),
-                    expected: removed.version,
-                });
+                changes.push(Change::Check { name: names.removed(), expected: removed.version });
             }
             record.epoch += 1;
             record.format = FORMAT;
-            record.owner = Some(Owner {
-                lease: lease.id.clone(),
-                address: lease.address,
-            });
+            record.owner = Some(Owner { lease: lease.id.clone(), address: lease.address });
             let becomes = Version::fresh();
             changes.push(set(&names.record, becomes, record.to_bytes(), was));
             let versions = (was, Some(becomes));
@@ -213,10 +199,7 @@ impl EntityStore {
             Replies::new(readable.replies_ms, batches).named_for(readable.named_replies_ms);
         let stored_schema = Schema::from_bytes(&record.schema);
         // A higher version is declared when a field is removed on purpose.
-        let Schemas {
-            events: own,
-            snapshot: own_snapshot,
-        } = &readable.schemas;
+        let Schemas { events: own, snapshot: own_snapshot } = &readable.schemas;
         let knows_all = readable.version > record.version || own_snapshot.covers(&stored_schema);
         let is_replaced = readable.version > record.version || own.is_unknown();
         let schema = match is_replaced {
@@ -327,10 +310,7 @@ impl EntityStore {
         loop {
             let removed = self.removed(names).await?;
             let mut changes = others.to_vec();
-            changes.push(Change::Expunge {
-                name: names.record.clone(),
-                expected: was,
-            });
+            changes.push(Change::Expunge { name: names.record.clone(), expected: was });
             let raised = Removed {
                 epoch: record.epoch.max(removed.epoch),
                 batches_until_ms: match record.batches_until_ms {
@@ -371,11 +351,7 @@ impl EntityStore {
             return Ok(*known);
         }
         let removed = match self.storage.get(&name).await? {
-            None => Removed {
-                epoch: 0,
-                batches_until_ms: 0,
-                version: None,
-            },
+            None => Removed { epoch: 0, batches_until_ms: 0, version: None },
             Some(entry) => {
                 let (mut value, damaged) =
                     (&entry.value[..], |_| StorageError::Damaged(name.clone()));
@@ -432,25 +408,17 @@ mod tests {
         let entity_store = EntityStore::new(storage.clone());
         let names = Names::new("cart", "a");
         // Leases missing from the store count as expired.
-        let mut first = opened(
-            entity_store
-                .open(names.clone(), &lease("1"), &readable(0))
-                .await
-                .unwrap(),
-        )
-        .journal;
+        let mut first =
+            opened(entity_store.open(names.clone(), &lease("1"), &readable(0)).await.unwrap())
+                .journal;
         first.append(vec![1]);
         let kept = first.write(Vec::new).unwrap();
         assert!(storage.commit(kept.changes.clone()).await.unwrap());
         first.written(&kept);
         first.append(vec![2]);
 
-        let second = opened(
-            entity_store
-                .open(names.clone(), &lease("2"), &readable(0))
-                .await
-                .unwrap(),
-        );
+        let second =
+            opened(entity_store.open(names.clone(), &lease("2"), &readable(0)).await.unwrap());
         assert_eq!((second.past.events.len(), second.journal.epoch()), (1, 2));
         let late = first.write(Vec::new).unwrap();
         let versions = (Some(late.was), Some(late.becomes));
@@ -476,12 +444,8 @@ mod tests {
         let storage: Arc<dyn Storage> = Arc::new(MemoryStorage::default());
         let entity_store = EntityStore::new(storage.clone());
         let names = Names::new("cart", "a");
-        let earlier = EarlierRecord {
-            owner: None,
-            epoch: 3,
-            before: 0,
-            events: vec![ByteBuf::from([7])],
-        };
+        let earlier =
+            EarlierRecord { owner: None, epoch: 3, before: 0, events: vec![ByteBuf::from([7])] };
         let earlier = set(&names.record, Version::fresh(), encode(&earlier), None);
         assert!(storage.commit(vec![earlier]).await.unwrap());
         let open = async |lease_id: &str, version| {

@@ -43,10 +43,8 @@ impl<A: Entity> Inner<A> {
                 }
             }
             Some(Origin::Reminder { name, panics }) => {
-                let pause_s = self
-                    .journal
-                    .postpone(&name, panics, self.entity_store.now_ms())
-                    / 1000;
+                let pause_s =
+                    self.journal.postpone(&name, panics, self.entity_store.now_ms()) / 1000;
                 tracing::error!(%upid, name, error, pause_s, "a reminder has failed, and runs again after a pause");
             }
             Some(Origin::Request(..)) | None => {}

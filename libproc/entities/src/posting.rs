@@ -148,10 +148,7 @@ impl Store {
         most: usize,
     ) -> Result<Vec<FailedPost>, StorageError> {
         let (storage, mut failed) = (&self.entity_store().storage, Vec::new());
-        for name in storage
-            .names_after(&mail::failed_of(kind), "", most)
-            .await?
-        {
+        for name in storage.names_after(&mail::failed_of(kind), "", most).await? {
             let Some(entry) = storage.get(&name).await? else {
                 continue;
             };

@@ -34,10 +34,7 @@ pub(crate) struct Names {
 impl Names {
     /// Returns the name of an archive. They are numbered from zero.
     pub(crate) fn archive(&self, number: u32) -> String {
-        format!(
-            "{}/{number}",
-            self.record.replacen("entities", "archives", 1)
-        )
+        format!("{}/{number}", self.record.replacen("entities", "archives", 1))
     }
 
     /// Returns the name of the variable with the highest epoch of all removed entities of this kind.
@@ -180,10 +177,6 @@ pub(crate) fn set(
     value: Vec<u8>,
     expected: Option<Version>,
 ) -> Change {
-    let entry = Entry {
-        name: name.to_owned(),
-        version,
-        value: Bytes::from(value),
-    };
+    let entry = Entry { name: name.to_owned(), version, value: Bytes::from(value) };
     Change::Set { entry, expected }
 }

@@ -43,25 +43,17 @@ impl<A: Entity> Shell<A> {
             };
             let reminded = self.run(ctx, |state, scope| {
                 let inner = &mut *scope.inner;
-                if inner
-                    .reminders
-                    .extend((&name, panics), &mut inner.journal, now_ms)
-                {
+                if inner.reminders.extend((&name, panics), &mut inner.journal, now_ms) {
                     return;
                 }
-                inner.origin = Some(Origin::Reminder {
-                    name: name.clone(),
-                    panics,
-                });
+                inner.origin = Some(Origin::Reminder { name: name.clone(), panics });
                 inner.inbox.work = Some(WorkToken::default());
                 let length = inner.journal.length();
                 state.reminded(&name, scope);
                 let inner = &mut *scope.inner;
                 let work = inner.inbox.work.take().unwrap_or_default();
                 if inner.journal.length() == length && !inner.is_closing {
-                    inner
-                        .reminders
-                        .open((name, panics), work, &mut inner.journal, now_ms);
+                    inner.reminders.open((name, panics), work, &mut inner.journal, now_ms);
                 }
             });
             if reminded.is_err() {

@@ -9,10 +9,7 @@ use libproc::__private::fnv1a;
 pub(crate) fn order(key: &str, hosts: impl IntoIterator<Item = SocketAddr>) -> Vec<SocketAddr> {
     let key = fnv1a(key);
     let weight = |host: &SocketAddr| mix(key ^ fnv1a(&host.to_string()));
-    let mut hosts: Vec<_> = hosts
-        .into_iter()
-        .map(|host| (weight(&host), host))
-        .collect();
+    let mut hosts: Vec<_> = hosts.into_iter().map(|host| (weight(&host), host)).collect();
     hosts.sort_unstable_by(|a, b| b.cmp(a));
     hosts.into_iter().map(|(_, host)| host).collect()
 }
@@ -39,10 +36,7 @@ mod tests {
         let home = |key: &String, count| order(key, hosts(count))[0];
         for host in hosts(4) {
             let here = keys.iter().filter(|key| home(key, 4) == host).count();
-            assert!(
-                (180..320).contains(&here),
-                "{here} of 1,000 on one host of four"
-            );
+            assert!((180..320).contains(&here), "{here} of 1,000 on one host of four");
         }
         let moved = keys.iter().filter(|key| home(key, 4) != home(key, 5));
         assert!(moved.clone().all(|key| home(key, 5) == hosts(5)[4]));

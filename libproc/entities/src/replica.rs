@@ -168,22 +168,15 @@ impl Replica {
     ) -> Result<Replica, StoreError> {
         options.check()?;
         let is_own = |member: &Member| member.address == node.address();
-        let joined = timeout(
-            JOINED,
-            node.members_when(|members| members.iter().any(is_own)),
-        );
+        let joined = timeout(JOINED, node.members_when(|members| members.iter().any(is_own)));
         let own = joined.await.unwrap_or_default().into_iter().find(is_own);
         let own = own.ok_or(ClusterError::NotInCluster)?;
 
         let ReplicaOptions { instance, task, .. } = options;
         let all = (1..=options.replicas).map(|instance| (id_of(instance), UNKNOWN_ADDRESS));
         let all = all.chain([(id_of(instance), node.address())]).collect();
-        let mut chosen = LogOptions::new(
-            LOG,
-            id_of(instance),
-            all,
-            Place::Directory(options.directory),
-        );
+        let mut chosen =
+            LogOptions::new(LOG, id_of(instance), all, Place::Directory(options.directory));
         LOG.clone_into(&mut chosen.name);
         let protocol = &mut chosen.protocol;
         (protocol.window, protocol.ahead, protocol.keep) = (WINDOW, 4 * WINDOW, 16 * WINDOW);
@@ -193,13 +186,7 @@ impl Replica {
         node.set_member_info(members::announce(own.info, instance, task))?;
 
         let (tell, end) = watch::channel(None);
-        let replica = Replica {
-            node: node.clone(),
-            log,
-            server,
-            storage,
-            end,
-        };
+        let replica = Replica { node: node.clone(), log, server, storage, end };
         let running = replica.clone();
         run_in_background(node, async move {
             let end = tokio::select! {
@@ -217,9 +204,7 @@ impl Replica {
     async fn follow_members(&self, instance: u32, task: u64) -> ReplicaEnd {
         let mut known = BTreeMap::new();
         loop {
-            let changed = self
-                .node
-                .members_when(|all| members::replicas(all) != known);
+            let changed = self.node.members_when(|all| members::replicas(all) != known);
             let all = changed.await;
             known = members::replicas(&all);
             if let Some(latest) = known.get(&instance).filter(|latest| latest.task > task) {
@@ -228,11 +213,7 @@ impl Replica {
             }
             for (instance, replica) in &known {
                 // An error means that the log has stopped, which the caller notices.
-                drop(
-                    self.log
-                        .pin_address(id_of(*instance), replica.address)
-                        .await,
-                );
+                drop(self.log.pin_address(id_of(*instance), replica.address).await);
             }
         }
     }
@@ -244,31 +225,19 @@ impl Replica {
     /// [`NotReady`] with the reason.
     pub async fn readiness(&self) -> Result<(), NotReady> {
         let checked = async {
-            match self
-                .log
-                .status()
-                .await
-                .map_err(|_| NotReady::Stopped)?
-                .status
-            {
+            match self.log.status().await.map_err(|_| NotReady::Stopped)?.status {
                 Status::Empty | Status::Starting => Err(NotReady::Waiting),
                 Status::Recovering | Status::Repairing => Err(NotReady::Copying),
                 Status::Voting => self.storage.follow().await.map_err(|_| NotReady::Behind),
             }
         };
-        timeout(ANSWER, checked)
-            .await
-            .unwrap_or(Err(NotReady::Behind))
+        timeout(ANSWER, checked).await.unwrap_or(Err(NotReady::Behind))
     }
 
     /// Waits until the replica no longer runs.
     pub async fn ended(&self) -> ReplicaEnd {
         let mut end = self.end.clone();
-        let end = end
-            .wait_for(Option::is_some)
-            .await
-            .ok()
-            .and_then(|end| end.clone());
+        let end = end.wait_for(Option::is_some).await.ok().and_then(|end| end.clone());
         end.unwrap_or_else(|| ReplicaEnd::Stopped("has ended with its node".to_owned()))
     }
 
@@ -287,10 +256,7 @@ impl Replica {
             return Ok(());
         }
         self.log.resign().await?;
-        while leadership
-            .leader
-            .is_none_or(|leader| leader == status.member.node)
-        {
+        while leadership.leader.is_none_or(|leader| leader == status.member.node) {
             leadership = self.log.leadership(Some(leadership)).await?;
         }
         Ok(())

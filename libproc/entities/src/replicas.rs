@@ -60,12 +60,7 @@ impl Replicas {
         resolve: Resolve,
         own: Option<(String, PathBuf)>,
     ) -> Replicas {
-        Replicas {
-            node: node.clone(),
-            names,
-            resolve,
-            own,
-        }
+        Replicas { node: node.clone(), names, resolve, own }
     }
 
     pub(crate) fn node(&self) -> &Node {
@@ -102,11 +97,7 @@ impl Replicas {
             }
             if attempt.is_power_of_two() {
                 let (found, names) = (addresses.len(), self.names.len());
-                tracing::warn!(
-                    found,
-                    names,
-                    "waiting until the names of all replicas resolve"
-                );
+                tracing::warn!(found, names, "waiting until the names of all replicas resolve");
             }
             sleep(FIRST_LOOK_UP).await;
         }
@@ -203,11 +194,7 @@ mod tests {
             (node, replicas)
         };
         let ran = libproc::run_alone(async {
-            let (a, b, c) = (
-                start("a:1", 1).await,
-                start("b:1", 1).await,
-                start("c:1", 1).await,
-            );
+            let (a, b, c) = (start("a:1", 1).await, start("b:1", 1).await, start("c:1", 1).await);
             let stores = tokio::try_join!(
                 Store::of_replicas(a.1),
                 Store::of_replicas(b.1),

@@ -98,13 +98,7 @@ impl Replies {
         self.bytes += bytes;
         let position = self.batches.partition_point(|batch| batch.0 <= until_ms);
         self.batches.insert(position, (until_ms, bytes, requests));
-        for Replied {
-            request,
-            reply,
-            message,
-            ..
-        } in replies
-        {
+        for Replied { request, reply, message, .. } in replies {
             if !reply.is_empty() || !self.moved.contains_key(&request) {
                 self.moved.insert(request, (until_ms, reply, message));
             }
@@ -130,11 +124,7 @@ impl Replies {
         request: RequestId,
     ) -> Option<(&'a ByteBuf, &'a Fingerprint)> {
         let recent = record.replies.iter().rfind(|it| it.request == request);
-        let moved = || {
-            self.moved
-                .get(&request)
-                .map(|(_, reply, message)| (reply, message))
-        };
+        let moved = || self.moved.get(&request).map(|(_, reply, message)| (reply, message));
         recent.map(|it| (&it.reply, &it.message)).or_else(moved)
     }
 
@@ -147,8 +137,7 @@ impl Replies {
         now_ms: u64,
     ) -> bool {
         self.expire(now_ms);
-        self.find(record, request)
-            .is_some_and(|(_, first)| first.differs_from(message))
+        self.find(record, request).is_some_and(|(_, first)| first.differs_from(message))
     }
 
     pub(crate) fn recall<'a>(
@@ -206,19 +195,14 @@ impl Replies {
 
     /// Moves the older replies to batches if a record has too many. Returns the changes that store them.
     pub(crate) fn move_excess(&mut self, names: &Names, record: &mut Record) -> Vec<Change> {
-        let asked = record
-            .replies
-            .iter()
-            .take_while(|it| !it.message.is_unknown());
+        let asked = record.replies.iter().take_while(|it| !it.message.is_unknown());
         let (count, bytes) = (asked.clone().count(), asked.map(size).sum::<usize>());
         let mut changes = Vec::new();
         if count > ASKED_MAX || bytes > ASKED_BYTES {
             changes = self.move_first(count, names, record);
         }
-        let (count, mut bytes) = (
-            record.replies.len(),
-            record.replies.iter().map(size).sum::<usize>(),
-        );
+        let (count, mut bytes) =
+            (record.replies.len(), record.replies.iter().map(size).sum::<usize>());
         if count <= RECENT_MAX && bytes <= RECENT_BYTES {
             return changes;
         }
@@ -301,18 +285,13 @@ pub(crate) async fn sweep(
             let key = name[prefix.len()..].split('/').next().unwrap_or_default();
             until_of(name).is_some_and(|until_ms| until_ms < now_ms) && is_own(key)
         };
-        let reads: Vec<_> = page
-            .iter()
-            .filter(is_over)
-            .map(|name| storage.get(name))
-            .collect();
+        let reads: Vec<_> = page.iter().filter(is_over).map(|name| storage.get(name)).collect();
         let mut entries = iter(reads).buffered(READS);
         let mut changes = Vec::new();
         while let Some(entry) = entries.next().await {
-            changes.extend(entry?.map(|entry| Change::Expunge {
-                name: entry.name,
-                expected: entry.version,
-            }));
+            changes.extend(
+                entry?.map(|entry| Change::Expunge { name: entry.name, expected: entry.version }),
+            );
         }
         if !changes.is_empty() {
             // Fails if another host has removed one of them. The others are removed next time.
@@ -354,11 +333,8 @@ mod tests {
 
                 let (request, issued_ms, reply) = &handled[chance.random_range(0..handled.len())];
                 // The clock of another host is behind.
-                match replies.recall(
-                    &record,
-                    *request,
-                    now_ms - chance.random_range(0..MARGIN_MS),
-                ) {
+                match replies.recall(&record, *request, now_ms - chance.random_range(0..MARGIN_MS))
+                {
                     Recalled::Expired => {
                         assert!(issued_ms + VALID_MS < now_ms, "seed {seed}");
                         expired += 1;
@@ -380,10 +356,7 @@ mod tests {
         replies.remember(&mut record, (dated, None), vec![8; 1000], now_ms);
         assert_eq!(replies.move_all(&names, &mut record).len(), 2);
 
-        assert_eq!(
-            replies.recall(&record, named, now_ms + DAY_MS),
-            Recalled::Replied(&[7])
-        );
+        assert_eq!(replies.recall(&record, named, now_ms + DAY_MS), Recalled::Replied(&[7]));
         assert_eq!(replies.bytes, REPLY_BYTES + 1);
         let later_ms = now_ms + DAY_MS + MARGIN_MS + 1;
         assert_eq!(replies.recall(&record, named, later_ms), Recalled::New);
@@ -404,21 +377,13 @@ mod tests {
             }
         }
         for (amount, request) in (0..).zip(requests) {
-            assert_eq!(
-                replies.recall(&record, request, now_ms),
-                Recalled::Replied(&[7])
-            );
+            assert_eq!(replies.recall(&record, request, now_ms), Recalled::Replied(&[7]));
             assert!(!replies.is_reused(&record, request, &message(amount), now_ms));
             assert!(replies.is_reused(&record, request, &message(amount + 1), now_ms));
         }
         // Hosts of earlier releases need the replies of `Scope::once`.
         for _ in 0..RECENT_MAX / 2 {
-            replies.remember(
-                &mut record,
-                (RequestId::issued_at(now_ms), None),
-                vec![7],
-                now_ms,
-            );
+            replies.remember(&mut record, (RequestId::issued_at(now_ms), None), vec![7], now_ms);
             replies.move_excess(&names, &mut record);
         }
         assert!(record.replies.len() >= RECENT_MAX / 2);
@@ -439,10 +404,7 @@ mod tests {
         record.replies.push_back(large);
         replies.move_all(&names, &mut record);
         assert_eq!(replies.recall(&record, next, now_ms), Recalled::Full);
-        assert_eq!(
-            replies.recall(&record, first, now_ms),
-            Recalled::Replied(&[7])
-        );
+        assert_eq!(replies.recall(&record, first, now_ms), Recalled::Replied(&[7]));
         let later_ms = now_ms + VALID_MS + MARGIN_MS + 1;
         let later = RequestId::issued_at(later_ms);
         assert_eq!(replies.recall(&record, later, later_ms), Recalled::New);

@@ -161,12 +161,8 @@ impl Router {
         let mut misses = 0;
         loop {
             let host = self.locate_after(misses, key, until).await?.upid.address();
-            let (host, wake) = (
-                self.host(host).map_err(EntityError::Ask)?,
-                Wake {
-                    key: key.to_owned(),
-                },
-            );
+            let (host, wake) =
+                (self.host(host).map_err(EntityError::Ask)?, Wake { key: key.to_owned() });
             match self.node.ask_within(&host, wake, FIND).await {
                 Ok(true) => return Ok(()),
                 Err(error @ AskError::NotAccepted) => return Err(EntityError::Ask(error)), // an earlier release
@@ -233,16 +229,10 @@ impl Router {
                 return Ok(Located { upid, _turn: None });
             }
             let search = known.searches.entry(key.to_owned());
-            let search = search.or_insert_with(|| Search {
-                turns: Arc::new(Semaphore::new(1)),
-                callers: 0,
-            });
+            let search =
+                search.or_insert_with(|| Search { turns: Arc::new(Semaphore::new(1)), callers: 0 });
             search.callers += 1;
-            let turn = SearchTurn {
-                router: self,
-                key,
-                permit: None,
-            };
+            let turn = SearchTurn { router: self, key, permit: None };
             (turn, search.turns.clone())
         };
         match timeout_at(until, turns.acquire_owned()).await {
@@ -339,11 +329,8 @@ impl Router {
         until: Instant,
     ) -> Result<Result<SocketAddr, NotStarted>, AskError> {
         let host = self.host(host)?;
-        let find = Find {
-            key: key.to_owned(),
-            refused: refused.to_owned(),
-            continues: self.is_closing(),
-        };
+        let find =
+            Find { key: key.to_owned(), refused: refused.to_owned(), continues: self.is_closing() };
         let until = until.min(Instant::now() + FIND);
         let asked = timeout_at(until, self.node.ask(&host, find)).await;
         asked.unwrap_or(Err(AskError::Timeout))

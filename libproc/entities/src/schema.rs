@@ -49,10 +49,7 @@ impl Schemas {
         events.extend(event.previous.iter().copied().map(mark));
         let mut snapshot = events.clone();
         snapshot.extend(state.previous.iter().copied().map(mark));
-        Schemas {
-            events: Schema(events),
-            snapshot: Schema(snapshot),
-        }
+        Schemas { events: Schema(events), snapshot: Schema(snapshot) }
     }
 }
 
@@ -110,28 +107,15 @@ fn names_of<T: DeserializeOwned>(root: &str) -> Option<TypeNames> {
     let mut names = TypeNames::default();
     let mut routes = VecDeque::from([Vec::new()]);
     while let Some(route) = routes.pop_front() {
-        let walk = Walk {
-            route,
-            ..Walk::default()
-        };
+        let walk = Walk { route, ..Walk::default() };
         let path = hash(0, root);
         // Always an error: there is no data.
-        let _ = T::deserialize(Probe {
-            walk: Some(&walk),
-            path,
-        });
+        let _ = T::deserialize(Probe { walk: Some(&walk), path });
         names.all.append(&mut walk.found.take());
         for next in 0..walk.choices.get() {
             // serde lists the names of one field next to each other.
-            let pair = Walk {
-                route: walk.route.clone(),
-                pair: Some(next),
-                ..Walk::default()
-            };
-            let both = T::deserialize(Probe {
-                walk: Some(&pair),
-                path,
-            });
+            let pair = Walk { route: walk.route.clone(), pair: Some(next), ..Walk::default() };
+            let both = T::deserialize(Probe { walk: Some(&pair), path });
             let previous = both.err().map(|error| pair.previous_names(&error));
             names.previous.extend(previous.into_iter().flatten());
             routes.push_back(walk.route.iter().copied().chain([next]).collect());
@@ -196,10 +180,7 @@ fn no_data<T>() -> Result<T, Error> {
 }
 
 impl<'a> Probe<'a> {
-    const EMPTY: Probe<'static> = Probe {
-        walk: None,
-        path: 0,
-    };
+    const EMPTY: Probe<'static> = Probe { walk: None, path: 0 };
 
     /// Returns the index to follow at a type with these names, and the probe for it. At the end of
     /// the route, records the names.
@@ -442,10 +423,8 @@ mod tests {
     #[test]
     fn renamed_field_is_missing_for_the_previous_version() {
         type Nested<User> = BTreeMap<String, Vec<(u8, User)>>;
-        let (old, new) = (
-            Schemas::of::<Nested<User>, ()>(),
-            Schemas::of::<Nested<RenamedUser>, ()>(),
-        );
+        let (old, new) =
+            (Schemas::of::<Nested<User>, ()>(), Schemas::of::<Nested<RenamedUser>, ()>());
         assert!(old.snapshot.lacks_renamed(&new.snapshot));
         assert!(!new.snapshot.lacks_renamed(&old.snapshot));
         assert!(!new.snapshot.lacks_renamed(&new.snapshot));
@@ -529,11 +508,7 @@ mod tests {
     fn fields_of_variants_are_compared() {
         assert!(covers::<NewEvent, Event>() && !covers::<Event, NewEvent>());
         assert!(!covers::<Event, old::Item>());
-        assert!(
-            !Schemas::of::<new::Item, ()>()
-                .snapshot
-                .lacks_renamed(&Schema::default())
-        );
+        assert!(!Schemas::of::<new::Item, ()>().snapshot.lacks_renamed(&Schema::default()));
     }
 
     #[test]

@@ -54,8 +54,7 @@ impl<A: Entity> Scope<'_, A> {
     /// Sends `message` once all events so far are stored.
     pub fn tell<P: Accepts<M>, M: Wire>(&mut self, to: &Pid<P>, message: M) {
         let to = to.clone();
-        self.inner
-            .hold(self.ctx, move |_, ctx| ctx.tell(&to, message));
+        self.inner.hold(self.ctx, move |_, ctx| ctx.tell(&to, message));
     }
 
     /// Sends `message` once all events so far are stored. Calls `then` with the reply.

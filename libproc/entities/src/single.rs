@@ -22,10 +22,7 @@ impl<A: Entity> Clone for Single<A> {
 
 impl<A: Entity> Single<A> {
     pub(crate) fn new(entities: Entities<A>, name: &str) -> Single<A> {
-        Single {
-            entities,
-            name: name.to_owned(),
-        }
+        Single { entities, name: name.to_owned() }
     }
 
     /// Returns access to the singleton `name`, for a node that does not run it itself.

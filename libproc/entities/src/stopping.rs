@@ -151,15 +151,7 @@ impl<A: Entity> Shell<A> {
         let Some(finishing) = self.inner.finishing.as_deref() else {
             return;
         };
-        let (
-            now,
-            &Finishing {
-                since,
-                until,
-                lingers,
-                ..
-            },
-        ) = (Instant::now(), finishing);
+        let (now, &Finishing { since, until, lingers, .. }) = (Instant::now(), finishing);
         let works = self.inner.pending > self.inner.timers.count && now < since + BACKGROUND;
         if now < until && (owes_answer || works || lingers) {
             ctx.after(CHECK, Self::finish);

@@ -175,10 +175,7 @@ impl Store {
     }
 
     fn with_remote(node: &Node, remote: Remote) -> Store {
-        Store {
-            remote: Some(remote.clone()),
-            ..Store::with(node, remote)
-        }
+        Store { remote: Some(remote.clone()), ..Store::with(node, remote) }
     }
 
     /// Uses any storage shared by all nodes that host these entities: for example a
@@ -226,12 +223,7 @@ impl Store {
             let pid = ctx.spawn_linked(id, Shell::<A>::new(seed))?;
             Ok(pid.upid().clone())
         };
-        let kind = Kind {
-            name: A::KIND,
-            is_stored,
-            readable: Arc::new(Readable::of::<A>()),
-            make,
-        };
+        let kind = Kind { name: A::KIND, is_stored, readable: Arc::new(Readable::of::<A>()), make };
         let host = Host::new(kind, self.entity_store.clone(), self.leased());
         let host = self.node.try_spawn(&host_id(A::KIND), host)?;
         self.local.lock().hosts.push(host);
@@ -254,12 +246,7 @@ impl Store {
 
     /// Waits until this node has a valid lease, and can therefore start the entities that it hosts.
     pub async fn ready(&self) {
-        while !self
-            .leased()
-            .borrow()
-            .as_ref()
-            .is_some_and(|lease| lease.is_valid())
-        {
+        while !self.leased().borrow().as_ref().is_some_and(|lease| lease.is_valid()) {
             sleep(READY).await;
         }
     }

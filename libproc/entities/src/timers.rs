@@ -99,10 +99,7 @@ impl<A: Entity> Scope<'_, A> {
             shell.resume(work.and_then(TimerToken::begin), ctx, then);
             shell.inner.timers.running = Running::Message;
         });
-        EntityTimer {
-            timer,
-            is_repeated: Some(is_repeated),
-        }
+        EntityTimer { timer, is_repeated: Some(is_repeated) }
     }
 
     /// Calls `then` each time `period` has elapsed, until the timer is [cancelled](Scope::cancel) or the
@@ -117,10 +114,7 @@ impl<A: Entity> Scope<'_, A> {
             // An error means that the entity stops.
             let _ = shell.enter(ctx, |state, scope| then(state, scope));
         });
-        EntityTimer {
-            timer,
-            is_repeated: None,
-        }
+        EntityTimer { timer, is_repeated: None }
     }
 
     /// Cancels a timer. Returns false if it has already fired or was cancelled before.

@@ -27,11 +27,7 @@ struct Server(Killed);
 impl Server {
     fn start(http: SocketAddr, nodes: &[SocketAddr], number: usize, directory: &Path) -> Server {
         let deps = std::env::current_exe().unwrap();
-        let program = deps
-            .parent()
-            .unwrap()
-            .with_file_name("examples")
-            .join("links");
+        let program = deps.parent().unwrap().with_file_name("examples").join("links");
         let others = nodes.iter().filter(|node| **node != nodes[number]);
         let addresses = [&http, &nodes[number]].into_iter().chain(others);
         let child = Command::new(&program)

@@ -65,15 +65,10 @@ impl Server {
 
 /// Runs a node until standard input is closed.
 async fn serve(own: SocketAddr, nodes: Vec<SocketAddr>, directory: &str) -> std::io::Result<()> {
-    let node = Node::builder()
-        .seeds(nodes.clone())
-        .bind(&own.to_string())
-        .await?;
+    let node = Node::builder().seeds(nodes.clone()).bind(&own.to_string()).await?;
     let store = Store::open(&node, nodes, directory).await?;
     store.lease(Duration::from_secs(2)).host::<Register>()?;
-    libproc::blocking(|| std::io::copy(&mut std::io::stdin(), &mut std::io::sink()))
-        .await
-        .map(drop)
+    libproc::blocking(|| std::io::copy(&mut std::io::stdin(), &mut std::io::sink())).await.map(drop)
 }
 
 async fn owner<'a>(registers: &Entities<Register>, servers: &'a [Server]) -> &'a Server {
@@ -88,19 +83,13 @@ async fn stop_and_kill(nodes: &[SocketAddr], directory: &Path) {
     let node = Node::builder().silence(Duration::from_secs(3)).seeds(seeds);
     let node = node.bind("127.0.0.1:0").await.unwrap();
     let registers = Entities::<Register>::of(&node);
-    registers
-        .ask_at_least_once("a", Write { value: 1 })
-        .await
-        .unwrap();
+    registers.ask_at_least_once("a", Write { value: 1 }).await.unwrap();
 
     // The owner of the entity is stopped, so another node takes over.
     let stopped = owner(&registers, &servers).await;
     let former = registers.whereis("a").await.unwrap();
     stopped.signal(Signal::STOP);
-    registers
-        .ask_at_least_once("a", Write { value: 2 })
-        .await
-        .unwrap();
+    registers.ask_at_least_once("a", Write { value: 2 }).await.unwrap();
     assert_ne!(registers.whereis("a").await.unwrap(), former);
     // The former owner receives these messages when it is continued, and must not handle them.
     let other = Node::bind("127.0.0.1:0").await.unwrap();

@@ -31,12 +31,7 @@ fn open() -> &'static Door {
         .expect("a runtime starts");
     let tasks = LocalSet::new();
     let (node, subject) = tasks.block_on(&runtime, subject());
-    Box::leak(Box::new(Door {
-        runtime,
-        tasks,
-        node,
-        subject,
-    }))
+    Box::leak(Box::new(Door { runtime, tasks, node, subject }))
 }
 
 fuzz_target!(|input: &[u8]| {
@@ -51,12 +46,7 @@ fuzz_target!(|input: &[u8]| {
     };
     let bytes = [&opening[..], rest].concat();
     DOOR.with(|door| {
-        let Door {
-            runtime,
-            tasks,
-            node,
-            subject,
-        } = door.get_or_init(open);
+        let Door { runtime, tasks, node, subject } = door.get_or_init(open);
         tasks.block_on(runtime, converse(node, subject, &bytes, bytes.len()));
     });
 });

@@ -32,13 +32,7 @@ impl Replica {
             return self.answer(from.node, Message::Failed { ballot }); // nor fetch them here
         }
         if !self.can_report_from(first) {
-            return self.answer(
-                from.node,
-                Message::Behind {
-                    ballot,
-                    commit: self.commit,
-                },
-            );
+            return self.answer(from.node, Message::Behind { ballot, commit: self.commit });
         }
         if self.space == Space::Full && ballot > self.promised {
             return self.answer(from.node, Message::Failed { ballot });
@@ -47,35 +41,15 @@ impl Replica {
             self.heard = self.now; // gives the candidate time to be elected
         }
         self.raise(ballot);
-        let Promise {
-            commit,
-            entries,
-            damaged,
-        } = self.promise_from(first);
-        self.answer(
-            from.node,
-            Message::Promised {
-                ballot,
-                commit,
-                entries,
-                damaged,
-            },
-        );
+        let Promise { commit, entries, damaged } = self.promise_from(first);
+        self.answer(from.node, Message::Promised { ballot, commit, entries, damaged });
     }
 
     /// Returns a promise with all accepted entries starting at `first`.
     pub(crate) fn promise_from(&self, first: Position) -> Promise {
-        let entries = self
-            .window
-            .from(first)
-            .map(|(at, entry)| (at, entry.clone()))
-            .collect();
+        let entries = self.window.from(first).map(|(at, entry)| (at, entry.clone())).collect();
         let spans = self.damage.spans.iter().filter(|span| span.last >= first);
-        Promise {
-            commit: self.commit,
-            entries,
-            damaged: spans.copied().collect(),
-        }
+        Promise { commit: self.commit, entries, damaged: spans.copied().collect() }
     }
 
     /// Returns true if all entries starting at `first` are in memory and fit into a message.
@@ -89,10 +63,7 @@ impl Replica {
     }
 
     fn bytes_from(&self, first: Position) -> usize {
-        self.window
-            .from(first)
-            .map(|(_, entry)| entry.action.weight())
-            .sum()
+        self.window.from(first).map(|(_, entry)| entry.action.weight()).sum()
     }
 
     /// Returns true if the limits for entries after the last chosen one allow accepting at
@@ -140,16 +111,7 @@ impl Replica {
         self.learn_up_to(from.node, ballot, commit);
         if last >= first {
             let (commit, begin) = (self.commit, self.begin);
-            self.answer(
-                from.node,
-                Message::Accepted {
-                    ballot,
-                    first,
-                    last,
-                    commit,
-                    begin,
-                },
-            );
+            self.answer(from.node, Message::Accepted { ballot, first, last, commit, begin });
         }
     }
 
@@ -163,10 +125,8 @@ impl Replica {
                 return;
             }
             if old.ballot >= entry.ballot {
-                return self.halt(Violation::TwoValuesOfOneBallot {
-                    position,
-                    ballot: entry.ballot,
-                });
+                return self
+                    .halt(Violation::TwoValuesOfOneBallot { position, ballot: entry.ballot });
             }
         }
         self.write_entry(position, entry);
@@ -209,14 +169,7 @@ impl Replica {
 
     pub(crate) fn ignore(&mut self, from: Member, ballot: Ballot) {
         let (status, commit) = (self.status(), self.held());
-        self.answer(
-            from.node,
-            Message::Ignored {
-                ballot,
-                status,
-                commit,
-            },
-        );
+        self.answer(from.node, Message::Ignored { ballot, status, commit });
     }
 
     /// Ends this replica's candidacy or leadership after it has promised a higher ballot.
@@ -233,10 +186,6 @@ impl Replica {
 
     /// Counts this replica's own vote in phase 2 once its entries are durable.
     pub(crate) fn vote_myself(&mut self, ballot: Ballot, first: Position, last: Position) {
-        self.after.hold(Effect::Accepted {
-            ballot,
-            first,
-            last,
-        });
+        self.after.hold(Effect::Accepted { ballot, first, last });
     }
 }

@@ -20,26 +20,15 @@ pub struct Ballot {
 
 impl Ballot {
     /// Lower than the ballot of any proposer.
-    pub const ZERO: Self = Self {
-        round: 0,
-        node: NodeId(0),
-        incarnation: Incarnation(0),
-    };
+    pub const ZERO: Self = Self { round: 0, node: NodeId(0), incarnation: Incarnation(0) };
 
     /// Not lower than any ballot.
-    pub const MAX: Self = Self {
-        round: u64::MAX,
-        node: NodeId(u64::MAX),
-        incarnation: Incarnation(u64::MAX),
-    };
+    pub const MAX: Self =
+        Self { round: u64::MAX, node: NodeId(u64::MAX), incarnation: Incarnation(u64::MAX) };
 
     /// Returns the lowest ballot of `node` that is higher than `self`.
     pub fn above(self, node: NodeId, incarnation: Incarnation) -> Self {
-        Self {
-            round: self.round.saturating_add(1),
-            node,
-            incarnation,
-        }
+        Self { round: self.round.saturating_add(1), node, incarnation }
     }
 }
 
@@ -55,11 +44,7 @@ mod tests {
 
     #[test]
     fn ballot_above_another_is_higher() {
-        let high = Ballot {
-            round: 4,
-            node: NodeId(9),
-            incarnation: Incarnation(9),
-        };
+        let high = Ballot { round: 4, node: NodeId(9), incarnation: Incarnation(9) };
         assert!(high.above(NodeId(0), Incarnation(0)) > high);
     }
 

@@ -66,10 +66,7 @@ impl CatchUp {
     pub(crate) fn deadline(&self) -> Millis {
         let other = self.other.as_ref().map(|question| question.until);
         let pause = self.pause.unwrap_or(Millis::NEVER);
-        self.ahead
-            .deadline()
-            .min(other.unwrap_or(Millis::NEVER))
-            .min(pause)
+        self.ahead.deadline().min(other.unwrap_or(Millis::NEVER)).min(pause)
     }
 
     /// Stops catching up when this replica becomes the leader, which learns from the votes it
@@ -92,11 +89,7 @@ impl Replica {
     pub(crate) fn tick_catch_up(&mut self) {
         let mut late = self.catch_up.ahead.expire(self.now);
         let now = self.now;
-        late |= self
-            .catch_up
-            .other
-            .take_if(|question| now >= question.until)
-            .is_some();
+        late |= self.catch_up.other.take_if(|question| now >= question.until).is_some();
         if late {
             self.try_another();
         }
@@ -121,12 +114,7 @@ impl Replica {
             };
             let request = self.next_request();
             let patience = Millis(self.setup.options.resend_ms.0.saturating_mul(2));
-            let question = Question {
-                request,
-                peer,
-                span,
-                until: self.now.plus(patience),
-            };
+            let question = Question { request, peer, span, until: self.now.plus(patience) };
             match missing {
                 Missing::Ahead(_) => self.catch_up.ahead.ask(question),
                 Missing::Other(_) => self.catch_up.other = Some(question),
@@ -142,12 +130,7 @@ impl Replica {
             let free = self.catch_up.other.is_none();
             free.then_some(Missing::Other(span))
         };
-        if let Some(span) = self
-            .damage
-            .spans
-            .iter()
-            .find(|span| span.first <= self.commit)
-        {
+        if let Some(span) = self.damage.spans.iter().find(|span| span.first <= self.commit) {
             return other(Span::new(span.first, span.last.min(self.commit)));
         }
         if let Role::Leading(_) = &self.role {
@@ -164,11 +147,7 @@ impl Replica {
             return self.missing_ahead(next);
         }
         // Nothing is missing, but the leader can tell how far the damage may extend.
-        if self.damage.spans.is_empty() {
-            None
-        } else {
-            other(Span::new(next, next))
-        }
+        if self.damage.spans.is_empty() { None } else { other(Span::new(next, next)) }
     }
 
     fn missing_ahead(&self, next: Position) -> Option<Missing> {
@@ -185,10 +164,7 @@ impl Replica {
         }
         let stride = self.catch_up.stride.clamp(1, fetch);
         let last = gap.first.plus(stride - 1).min(gap.last);
-        Some(Missing::Ahead(Span::new(
-            gap.first,
-            last.min(self.catch_up.wanted),
-        )))
+        Some(Missing::Ahead(Span::new(gap.first, last.min(self.catch_up.wanted))))
     }
 
     fn has_begun(&self) -> bool {
@@ -201,20 +177,15 @@ impl Replica {
             Role::PreVoting(_) | Role::Preparing(_) | Role::Leading(_) => None,
         };
         if self.catch_up.turn.is_multiple_of(2)
-            && let Some(first) = self
-                .catch_up
-                .source
-                .filter(|_| self.damage.spans.is_empty())
-                .or(leader)
+            && let Some(first) =
+                self.catch_up.source.filter(|_| self.damage.spans.is_empty()).or(leader)
         {
             return Some(first);
         }
         let peers = self.peers();
         let count = u64::try_from(peers.len()).expect("peers are few");
         let index = (self.catch_up.turn / 2).checked_rem(count)?;
-        peers
-            .get(usize::try_from(index).expect("peers are few"))
-            .copied()
+        peers.get(usize::try_from(index).expect("peers are few")).copied()
     }
 
     /// Waits, and then requests from another peer.
@@ -329,8 +300,7 @@ impl Replica {
         self.persist(Record::Base(base.clone()));
         self.window.drop_before(base.begin.min(self.commit.next()));
         self.repaired_before(base.begin);
-        self.after
-            .hold(Effect::Report(Output::Truncated(base.begin)));
+        self.after.hold(Effect::Report(Output::Truncated(base.begin)));
         self.out.push(Output::Install(base));
     }
 

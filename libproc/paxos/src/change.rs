@@ -28,10 +28,7 @@ enum Stage {
     /// The configuration has been proposed.
     Proposed,
     /// The configuration is chosen, and must be stored by a quorum of the new members.
-    Chosen {
-        position: Position,
-        written: WriteNumber,
-    },
+    Chosen { position: Position, written: WriteNumber },
 }
 
 impl Changing {
@@ -60,9 +57,7 @@ impl Replica {
         if leader.changing.is_some() {
             return self.refuse(ticket, Failure::Changing);
         }
-        let life = change
-            .comes()
-            .map(|node| (node, leader.learners.get(&node)));
+        let life = change.comes().map(|node| (node, leader.learners.get(&node)));
         let life = match life {
             None => Life(0),
             Some((_, Some(learner))) => learner.life,
@@ -87,9 +82,7 @@ impl Replica {
             return;
         };
         let Some(config) = self.config() else { return };
-        let forgot = config
-            .life(member.node)
-            .is_some_and(|life| life < member.life);
+        let forgot = config.life(member.node).is_some_and(|life| life < member.life);
         if !forgot || leader.changing.is_some() || !leader.is_elected(self.commit) {
             return;
         }
@@ -116,11 +109,7 @@ impl Replica {
         let Role::Leading(leader) = &mut self.role else {
             return;
         };
-        leader.changing = Some(Changing {
-            ticket,
-            config,
-            stage: Stage::CatchingUp { until },
-        });
+        leader.changing = Some(Changing { ticket, config, stage: Stage::CatchingUp { until } });
         self.advance_change();
     }
 
@@ -179,12 +168,9 @@ impl Replica {
         };
         let (old, new) = (self.config()?, &leader.changing.as_ref()?.config);
         let holds = |member: &Member| {
-            leader
-                .learners
-                .get(&member.node)
-                .is_some_and(|learner: &Learner| {
-                    learner.life == member.life && learner.commit >= position
-                })
+            leader.learners.get(&member.node).is_some_and(|learner: &Learner| {
+                learner.life == member.life && learner.commit >= position
+            })
         };
         let missing = |member: &&Member| !old.has(**member) && !holds(member);
         new.members().iter().find(missing).map(|member| member.node)
@@ -203,10 +189,7 @@ impl Replica {
             if **member == self.me {
                 return mine && self.held() >= position;
             }
-            let follows = leader
-                .followers
-                .get(member)
-                .is_some_and(|f| f.commit >= position);
+            let follows = leader.followers.get(member).is_some_and(|f| f.commit >= position);
             let listens = leader.learners.get(&member.node);
             follows || listens.is_some_and(|l| l.life == member.life && l.commit >= position)
         };
@@ -238,17 +221,9 @@ impl Replica {
         };
         // Former members still receive heartbeats for a while, and new members are no longer
         // learners.
-        leader
-            .learners
-            .retain(|node, learner| new.life(*node) != Some(learner.life));
-        for member in old
-            .members()
-            .iter()
-            .filter(|member| new.life(member.node).is_none())
-        {
-            leader
-                .learners
-                .insert(member.node, Learner::new(member.life, Position::ZERO, now));
+        leader.learners.retain(|node, learner| new.life(*node) != Some(learner.life));
+        for member in old.members().iter().filter(|member| new.life(member.node).is_none()) {
+            leader.learners.insert(member.node, Learner::new(member.life, Position::ZERO, now));
         }
         self.note_commit();
         self.send_heartbeat();

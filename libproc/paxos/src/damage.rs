@@ -49,9 +49,7 @@ impl Replica {
                 self.become_follower(None);
                 self.damage.spans.extend(spans);
                 self.drop_unvoted_damage();
-                self.damage
-                    .spans
-                    .retain(|span| span.last >= self.begin && span.first <= span.last);
+                self.damage.spans.retain(|span| span.last >= self.begin && span.first <= span.last);
                 normalise(&mut self.damage.spans);
                 self.damage.ballot = self.damage.ballot.max(self.promised);
                 self.lose_entries();
@@ -69,10 +67,7 @@ impl Replica {
         self.me.life = Life(former.0.saturating_add(1).max(self.incarnation.0));
         self.status = Status::Recovering;
         self.window.drop_after(self.commit);
-        let kept = self
-            .window
-            .from(Position::ZERO)
-            .map(|(_, entry)| entry.ballot);
+        let kept = self.window.from(Position::ZERO).map(|(_, entry)| entry.ballot);
         self.promised = kept.max().unwrap_or(Ballot::ZERO);
         self.drop_unvoted_damage();
         self.persist_status();
@@ -104,11 +99,7 @@ impl Replica {
 
     /// Returns the last position up to which this replica has all chosen entries.
     pub(crate) fn held(&self) -> Position {
-        let lost = self
-            .damage
-            .spans
-            .first()
-            .map_or(Position::MAX, |span| span.first);
+        let lost = self.damage.spans.first().map_or(Position::MAX, |span| span.first);
         self.commit.min(lost.previous())
     }
 
@@ -124,9 +115,7 @@ impl Replica {
         let Span { first, last } = self.damage.spans[index];
         let left = Span::new(first, position.previous());
         let right = Span::new(position.next(), last);
-        let rest = [left, right]
-            .into_iter()
-            .filter(|span| span.first <= span.last);
+        let rest = [left, right].into_iter().filter(|span| span.first <= span.last);
         self.damage.spans.splice(index..=index, rest);
         self.damage_changed();
     }
@@ -147,8 +136,7 @@ impl Replica {
         self.persist(Record::Damaged(self.damage.clone()));
         if self.damage.spans.is_empty() {
             self.damage.ballot = Ballot::ZERO;
-            self.after
-                .hold(Effect::Report(Output::StatusIs(self.status())));
+            self.after.hold(Effect::Report(Output::StatusIs(self.status())));
         }
     }
 }

@@ -53,11 +53,7 @@ impl Durable {
     pub fn apply(&mut self, record: Record) {
         match record {
             Record::Started(incarnation) => self.incarnation = self.incarnation.max(incarnation),
-            Record::Status {
-                status,
-                life,
-                starting,
-            } => {
+            Record::Status { status, life, starting } => {
                 (self.status, self.life, self.starting) = (status, life, starting);
                 if let Status::Recovering = status {
                     self.entries.clear();
@@ -109,10 +105,7 @@ impl Durable {
     /// Returns records equivalent to all applied ones, without the entries up to
     /// [`commit`](Self::commit).
     pub fn checkpoint(&self) -> Vec<Record> {
-        let mut records = vec![
-            Record::Started(self.incarnation),
-            Record::Promised(self.promised),
-        ];
+        let mut records = vec![Record::Started(self.incarnation), Record::Promised(self.promised)];
         records.push(Record::Status {
             status: self.status,
             life: self.life,
@@ -120,30 +113,19 @@ impl Durable {
         });
         if let Some(config) = self.configs.at(self.begin) {
             let (begin, config, snapshot) = (self.begin, config.clone(), self.snapshot.clone());
-            records.push(Record::Base(Base {
-                begin,
-                config,
-                snapshot,
-            }));
+            records.push(Record::Base(Base { begin, config, snapshot }));
         }
         records.extend(
             self.configs
                 .iter()
                 .filter(|(from, _)| *from > self.begin)
-                .map(|(from, config)| Record::Configured {
-                    from,
-                    config: config.clone(),
-                }),
+                .map(|(from, config)| Record::Configured { from, config: config.clone() }),
         );
         records.push(Record::Committed(self.commit));
-        records.extend(
-            self.entries
-                .iter()
-                .map(|(position, entry)| Record::Accepted {
-                    position: *position,
-                    entry: entry.clone(),
-                }),
-        );
+        records.extend(self.entries.iter().map(|(position, entry)| Record::Accepted {
+            position: *position,
+            entry: entry.clone(),
+        }));
         if !self.damage.spans.is_empty() {
             records.push(Record::Damaged(self.damage.clone()));
         }
@@ -177,12 +159,7 @@ impl Durable {
 
     /// Returns the last position with an accepted entry, at least `commit`.
     pub fn end(&self) -> Position {
-        self.entries
-            .keys()
-            .next_back()
-            .copied()
-            .unwrap_or(Position::ZERO)
-            .max(self.commit)
+        self.entries.keys().next_back().copied().unwrap_or(Position::ZERO).max(self.commit)
     }
 
     /// Returns the configurations that apply to the kept positions.
@@ -211,11 +188,7 @@ pub(crate) struct AfterWrite<T> {
 
 impl<T> AfterWrite<T> {
     pub(crate) fn new() -> Self {
-        Self {
-            written: WriteNumber(0),
-            durable: WriteNumber(0),
-            waiting: VecDeque::new(),
-        }
+        Self { written: WriteNumber(0), durable: WriteNumber(0), waiting: VecDeque::new() }
     }
 
     /// Returns the number of the next record.
@@ -237,15 +210,8 @@ impl<T> AfterWrite<T> {
 
     /// Returns the next effect whose records are durable.
     pub(crate) fn release(&mut self) -> Option<T> {
-        let due = self
-            .waiting
-            .front()
-            .is_some_and(|(after, _)| *after <= self.durable);
-        if due {
-            self.waiting.pop_front().map(|(_, effect)| effect)
-        } else {
-            None
-        }
+        let due = self.waiting.front().is_some_and(|(after, _)| *after <= self.durable);
+        if due { self.waiting.pop_front().map(|(_, effect)| effect) } else { None }
     }
 
     /// Returns the number of the last record written.
@@ -284,79 +250,40 @@ mod tests {
     #[test]
     fn stored_configuration_implies_chosen_entries() {
         use crate::{Action, Member, NodeId, Quorums};
-        let ballot = Ballot {
-            round: 1,
-            node: NodeId(1),
-            incarnation: Incarnation(1),
-        };
-        let member = Member {
-            node: NodeId(1),
-            life: Life(1),
-        };
+        let ballot = Ballot { round: 1, node: NodeId(1), incarnation: Incarnation(1) };
+        let member = Member { node: NodeId(1), life: Life(1) };
         let config = Config::new([member], Quorums::Majority).unwrap();
         let mut durable = Durable::default();
         durable.apply(Record::Accepted {
             position: Position(1),
-            entry: Entry {
-                ballot,
-                action: Action::Configure(config.clone()),
-            },
+            entry: Entry { ballot, action: Action::Configure(config.clone()) },
         });
-        durable.apply(Record::Configured {
-            from: Position(2),
-            config,
-        });
-        assert_eq!(
-            (durable.commit(), durable.end()),
-            (Position(1), Position(1))
-        );
+        durable.apply(Record::Configured { from: Position(2), config });
+        assert_eq!((durable.commit(), durable.end()), (Position(1), Position(1)));
     }
 
     #[test]
     fn checkpoint_replaces_all_records() {
         use crate::{Action, Config, Member, NodeId, Quorums};
-        let ballot = Ballot {
-            round: 3,
-            node: NodeId(1),
-            incarnation: Incarnation(2),
-        };
-        let member = Member {
-            node: NodeId(1),
-            life: Life(5),
-        };
+        let ballot = Ballot { round: 3, node: NodeId(1), incarnation: Incarnation(2) };
+        let member = Member { node: NodeId(1), life: Life(5) };
         let config = Config::new([member], Quorums::Majority).unwrap();
         let mut durable = Durable::default();
         for record in [
             Record::Started(Incarnation(4)),
-            Record::Status {
-                status: Status::Voting,
-                life: Life(5),
-                starting: None,
-            },
-            Record::Configured {
-                from: Position(1),
-                config: config.clone(),
-            },
+            Record::Status { status: Status::Voting, life: Life(5), starting: None },
+            Record::Configured { from: Position(1), config: config.clone() },
             Record::Promised(ballot),
             Record::Accepted {
                 position: Position(1),
-                entry: Entry {
-                    ballot,
-                    action: Action::Nop,
-                },
+                entry: Entry { ballot, action: Action::Nop },
             },
             Record::Accepted {
                 position: Position(2),
-                entry: Entry {
-                    ballot,
-                    action: Action::Nop,
-                },
+                entry: Entry { ballot, action: Action::Nop },
             },
             Record::Committed(Position(1)),
-            Record::Damaged(Damaged {
-                spans: vec![Span::new(Position(2), Position(2))],
-                ballot,
-            }),
+            Record::Damaged(Damaged { spans: vec![Span::new(Position(2), Position(2))], ballot }),
         ] {
             durable.apply(record);
         }

@@ -44,19 +44,10 @@ pub(crate) struct Campaign {
 impl Campaign {
     /// Returns the last position that may have an entry, according to the promises.
     fn top(&self, commit: Position) -> Position {
-        let entries = self
-            .promises
-            .values()
-            .filter_map(|promise| promise.entries.last());
-        let top = entries
-            .map(|(at, _)| *at)
-            .max()
-            .unwrap_or(commit)
-            .max(commit);
+        let entries = self.promises.values().filter_map(|promise| promise.entries.last());
+        let top = entries.map(|(at, _)| *at).max().unwrap_or(commit).max(commit);
         let spans = self.promises.values().flat_map(|promise| &promise.damaged);
-        let near = spans
-            .map(|span| span.last)
-            .filter(|last| last.since(top) <= SPREAD_MAX);
+        let near = spans.map(|span| span.last).filter(|last| last.since(top) <= SPREAD_MAX);
         near.max().unwrap_or(top).max(top)
     }
 
@@ -76,10 +67,7 @@ impl Campaign {
     /// or `Nop`.
     fn pick(&self, position: Position) -> Action {
         let found = self.promises.values().filter_map(|promise| {
-            let index = promise
-                .entries
-                .binary_search_by_key(&position, |(at, _)| *at)
-                .ok()?;
+            let index = promise.entries.binary_search_by_key(&position, |(at, _)| *at).ok()?;
             Some(&promise.entries[index].1)
         });
         let highest = found.max_by_key(|entry| entry.ballot);
@@ -99,13 +87,10 @@ impl Replica {
     pub(crate) fn tick_election(&mut self) {
         let options = &self.setup.options;
         match &mut self.role {
-            Role::Follower {
-                election_at: Some(at),
-                ..
-            } if self.now >= *at => self.ask_for_pre_votes(),
-            Role::Follower {
-                election_at: None, ..
-            } => {
+            Role::Follower { election_at: Some(at), .. } if self.now >= *at => {
+                self.ask_for_pre_votes()
+            }
+            Role::Follower { election_at: None, .. } => {
                 let silence = self.now.since(self.heard);
                 if silence >= options.election_ms && self.may_be_candidate() {
                     self.become_follower(None);
@@ -126,13 +111,7 @@ impl Replica {
 
     /// Repeats the request to members that have not promised yet.
     fn ask_again(&mut self) {
-        let Role::Preparing(Campaign {
-            ballot,
-            from,
-            promises,
-            ..
-        }) = &self.role
-        else {
+        let Role::Preparing(Campaign { ballot, from, promises, .. }) = &self.role else {
             return;
         };
         let (ballot, from) = (*ballot, *from);
@@ -148,44 +127,26 @@ impl Replica {
     fn start_election_later(&mut self) {
         let jitter = self.random % self.setup.options.jitter_ms.0.max(1);
         let election_at = Some(self.now.plus(Millis(jitter)));
-        self.role = Role::Follower {
-            leader: None,
-            election_at,
-        };
+        self.role = Role::Follower { leader: None, election_at };
     }
 
     fn ask_for_pre_votes(&mut self) {
         if !self.may_be_candidate() {
-            self.role = Role::Follower {
-                leader: None,
-                election_at: None,
-            };
+            self.role = Role::Follower { leader: None, election_at: None };
             self.heard = self.now;
             return;
         }
         let ballot = self.next_ballot();
         let until = self.now.plus(self.setup.options.election_ms);
-        self.role = Role::PreVoting(PreVote {
-            ballot,
-            granted: BTreeSet::new(),
-            until,
-        });
+        self.role = Role::PreVoting(PreVote { ballot, granted: BTreeSet::new(), until });
         for node in self.others() {
-            self.send(
-                node,
-                Message::PreVote {
-                    ballot,
-                    commit: self.commit,
-                },
-            );
+            self.send(node, Message::PreVote { ballot, commit: self.commit });
         }
         self.pre_voted(self.me, ballot);
     }
 
     pub(crate) fn next_ballot(&self) -> Ballot {
-        self.promised
-            .max(self.highest_ballot_seen)
-            .above(self.me.node, self.incarnation)
+        self.promised.max(self.highest_ballot_seen).above(self.me.node, self.incarnation)
     }
 
     /// Replies whether this replica would promise `ballot`.
@@ -194,13 +155,7 @@ impl Replica {
             return self.ignore(from, ballot);
         }
         if commit.next() < self.window.first() && !self.is_damaged(commit.next()) {
-            return self.answer(
-                from.node,
-                Message::Behind {
-                    ballot,
-                    commit: self.commit,
-                },
-            );
+            return self.answer(from.node, Message::Behind { ballot, commit: self.commit });
         }
         let quiet = self.now.since(self.heard) >= self.setup.options.election_ms;
         let hears_a_leader = match &self.role {
@@ -386,20 +341,14 @@ impl Replica {
         };
         if mine == ballot {
             let election_at = Some(self.now.plus(self.setup.options.resend_ms));
-            self.role = Role::Follower {
-                leader: None,
-                election_at,
-            };
+            self.role = Role::Follower { leader: None, election_at };
             self.peer_commit(from.node, commit);
         }
     }
 
     /// Ends this replica's candidacy or leadership, and follows `leader` if it is known.
     pub(crate) fn become_follower(&mut self, leader: Option<NodeId>) {
-        let follower = Role::Follower {
-            leader,
-            election_at: None,
-        };
+        let follower = Role::Follower { leader, election_at: None };
         let old = match &self.role {
             Role::Follower { leader: old, .. } => *old,
             Role::PreVoting(_) | Role::Preparing(_) | Role::Leading(_) => None,

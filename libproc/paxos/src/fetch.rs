@@ -13,11 +13,7 @@ impl Replica {
             return self.send(from.node, Message::FetchRefused { request });
         };
         if span.first < self.begin {
-            let base = Base {
-                begin: self.begin,
-                config,
-                snapshot: self.snapshot.clone(),
-            };
+            let base = Base { begin: self.begin, config, snapshot: self.snapshot.clone() };
             return self.answer(from.node, Message::Truncated { request, base });
         }
         let mut last = span.last.min(self.commit);
@@ -32,12 +28,7 @@ impl Replica {
         let span = Span::new(span.first, last);
         if span.first <= last && span.first < self.window.first() {
             let bytes = self.setup.options.fetch_bytes;
-            return self.out.push(Output::Load {
-                to: from.node,
-                request,
-                span,
-                bytes,
-            });
+            return self.out.push(Output::Load { to: from.node, request, span, bytes });
         }
         let entries = self.entries_of(span);
         self.send_fetched(from.node, request, span.first, entries);
@@ -82,33 +73,20 @@ impl Replica {
         let leading = match &self.role {
             // A leader that proposes a configuration found in phase 1 has not asked the new members
             // yet.
-            Role::Leading(leader) if !leader.again => Some(Leading {
-                ballot: leader.ballot,
-                proposed: leader.proposed(),
-            }),
+            Role::Leading(leader) if !leader.again => {
+                Some(Leading { ballot: leader.ballot, proposed: leader.proposed() })
+            }
             Role::Leading(_) | Role::Follower { .. } | Role::PreVoting(_) | Role::Preparing(_) => {
                 None
             }
         };
         let commit = self.commit;
-        self.send(
-            to,
-            Message::Fetched {
-                request,
-                first,
-                entries,
-                commit,
-                leading,
-            },
-        );
+        self.send(to, Message::Fetched { request, first, entries, commit, leading });
     }
 
     /// Keeps a snapshot that replaces the entries up to its position.
     pub(crate) fn keep_snapshot(&mut self, snapshot: Snapshot) {
-        let newer = self
-            .snapshot
-            .as_ref()
-            .is_none_or(|old| old.through < snapshot.through);
+        let newer = self.snapshot.as_ref().is_none_or(|old| old.through < snapshot.through);
         let Some(config) = self.configs.at(self.begin).cloned() else {
             return;
         };
@@ -117,10 +95,6 @@ impl Replica {
         }
         self.snapshot = Some(snapshot.clone());
         self.note_commit();
-        self.persist(Record::Base(Base {
-            begin: self.begin,
-            config,
-            snapshot: Some(snapshot),
-        }));
+        self.persist(Record::Base(Base { begin: self.begin, config, snapshot: Some(snapshot) }));
     }
 }

@@ -90,29 +90,20 @@ impl Leader {
     }
 
     fn sent(&self, round: u64) -> Option<Millis> {
-        self.rounds
-            .iter()
-            .find(|(number, _)| *number == round)
-            .map(|(_, at)| *at)
+        self.rounds.iter().find(|(number, _)| *number == round).map(|(_, at)| *at)
     }
 
     /// Returns the number of other members of `config` that replied to heartbeat `round` or a later
     /// one.
     pub(crate) fn answered(&self, config: &Config, me: Member, round: u64) -> usize {
         let others = config.members().iter().filter(|member| **member != me);
-        others
-            .filter(|member| self.followers.get(member).is_some_and(|f| f.round >= round))
-            .count()
+        others.filter(|member| self.followers.get(member).is_some_and(|f| f.round >= round)).count()
     }
 }
 
 impl Learner {
     pub(crate) fn new(life: Life, commit: Position, heard: Millis) -> Self {
-        Self {
-            life,
-            commit,
-            heard,
-        }
+        Self { life, commit, heard }
     }
 }
 
@@ -182,10 +173,7 @@ impl Replica {
                 if *member == self.me {
                     return self.now;
                 }
-                leader
-                    .followers
-                    .get(member)
-                    .map_or(leader.since, |f| f.contact.max(leader.since))
+                leader.followers.get(member).map_or(leader.since, |f| f.contact.max(leader.since))
             })
             .collect();
         contacts.sort_unstable();
@@ -193,11 +181,7 @@ impl Replica {
         if self.now.since(quorum) > patience {
             return self.become_follower(None); // a quorum may follow another leader
         }
-        let lost = self
-            .damage
-            .spans
-            .first()
-            .is_some_and(|span| span.first <= self.commit);
+        let lost = self.damage.spans.first().is_some_and(|span| span.first <= self.commit);
         if lost && self.now.since(leader.since) > Millis(4 * options.election_ms.0) {
             // No other replica knows that the lost entry is chosen. Phase 1 finds it.
             self.become_follower(None);
@@ -205,9 +189,7 @@ impl Replica {
         }
         if self.now >= leader.beat_at {
             let old = Millis(options.election_ms.0 * 10);
-            leader
-                .learners
-                .retain(|_, learner| self.now.since(learner.heard) < old);
+            leader.learners.retain(|_, learner| self.now.since(learner.heard) < old);
             // Heartbeats sent for reads do not count.
             leader.beat_at = self.now.plus(options.heartbeat_ms);
             self.note_commit();
@@ -231,21 +213,9 @@ impl Replica {
         let (ballot, round, commit) = (leader.ballot, leader.round, self.commit);
         let learners: Vec<NodeId> = leader.learners.keys().copied().collect();
         let mut to = self.others();
-        to.extend(
-            learners
-                .into_iter()
-                .filter(|node| !to.contains(node))
-                .collect::<Vec<_>>(),
-        );
+        to.extend(learners.into_iter().filter(|node| !to.contains(node)).collect::<Vec<_>>());
         for node in to {
-            self.send(
-                node,
-                Message::Heartbeat {
-                    ballot,
-                    round,
-                    commit,
-                },
-            );
+            self.send(node, Message::Heartbeat { ballot, round, commit });
         }
     }
 
@@ -286,23 +256,9 @@ impl Replica {
         if !self.after.is_settled() {
             // Confirms that this replica follows, before its disk is done.
             let commit = Position::ZERO;
-            self.send(
-                from.node,
-                Message::Followed {
-                    ballot,
-                    round,
-                    commit,
-                },
-            );
+            self.send(from.node, Message::Followed { ballot, round, commit });
         }
-        self.answer(
-            from.node,
-            Message::Followed {
-                ballot,
-                round,
-                commit: self.held(),
-            },
-        );
+        self.answer(from.node, Message::Followed { ballot, round, commit: self.held() });
     }
 
     /// Handles the reply of a replica that does not vote.
@@ -325,15 +281,8 @@ impl Replica {
         if leader.learners.len() >= LEARNERS_MAX && !leader.learners.contains_key(&from.node) {
             return;
         }
-        let fresh = Learner {
-            life: from.life,
-            commit,
-            heard: now,
-        };
-        let learner = leader
-            .learners
-            .entry(from.node)
-            .or_insert_with(|| fresh.clone());
+        let fresh = Learner { life: from.life, commit, heard: now };
+        let learner = leader.learners.entry(from.node).or_insert_with(|| fresh.clone());
         if learner.life <= from.life {
             *learner = fresh;
         }
@@ -363,11 +312,7 @@ impl Replica {
     /// Ends a leadership, and reports the outcome of all pending requests.
     pub(crate) fn retire(&mut self, leader: Leader) {
         let elected = leader.is_elected(self.commit);
-        for ticket in leader
-            .flights
-            .into_iter()
-            .filter_map(|flight| flight.ticket)
-        {
+        for ticket in leader.flights.into_iter().filter_map(|flight| flight.ticket) {
             self.out.push(Output::Unknown { ticket });
         }
         for Request { ticket, .. } in leader.queue {
@@ -380,9 +325,7 @@ impl Replica {
             self.give_up_change(changing);
         }
         if elected {
-            self.out.push(Output::Demoted {
-                ballot: leader.ballot,
-            });
+            self.out.push(Output::Demoted { ballot: leader.ballot });
         }
     }
 }

@@ -46,10 +46,7 @@ impl Replica {
     /// Marks the action at the next position as chosen.
     pub(crate) fn choose(&mut self, position: Position, action: Action) {
         if position != self.commit.next() {
-            return self.halt(Violation::OutOfOrder {
-                position,
-                commit: self.commit,
-            });
+            return self.halt(Violation::OutOfOrder { position, commit: self.commit });
         }
         self.commit = position;
         match &action {
@@ -84,11 +81,7 @@ impl Replica {
         self.begin = to;
         self.configs.trim(to);
         self.note_commit();
-        let base = Base {
-            begin: to,
-            config,
-            snapshot: self.snapshot.clone(),
-        };
+        let base = Base { begin: to, config, snapshot: self.snapshot.clone() };
         self.persist(Record::Base(base));
         self.window.drop_before(to.min(self.commit.next()));
         self.repaired_before(to);
@@ -97,10 +90,7 @@ impl Replica {
 
     fn configured(&mut self, from: Position, config: Config) {
         self.configs.insert(from, config.clone());
-        self.persist(Record::Configured {
-            from,
-            config: config.clone(),
-        });
+        self.persist(Record::Configured { from, config: config.clone() });
         self.vote_if_member(&config);
     }
 
@@ -126,8 +116,7 @@ impl Replica {
         self.persist(Record::Base(base.clone()));
         self.repaired_before(base.begin);
         self.out.push(Output::Install(base.clone()));
-        self.after
-            .hold(Effect::Report(Output::Truncated(base.begin)));
+        self.after.hold(Effect::Report(Output::Truncated(base.begin)));
         self.vote_if_member(&base.config);
     }
 

@@ -173,26 +173,14 @@ impl Config {
         }
         let (electing, accepting) = match quorums {
             Quorums::Majority => (size / 2 + 1, size / 2 + 1),
-            Quorums::Of {
-                electing,
-                accepting,
-            } => (electing, accepting),
+            Quorums::Of { electing, accepting } => (electing, accepting),
         };
         let possible = 1..=size;
         let meet = electing.saturating_add(accepting) > size;
         if !possible.contains(&electing) || !possible.contains(&accepting) || !meet {
-            return Err(ConfigError::Quorums {
-                electing,
-                accepting,
-                members: size,
-            });
+            return Err(ConfigError::Quorums { electing, accepting, members: size });
         }
-        Ok(Self {
-            epoch,
-            members,
-            electing,
-            accepting,
-        })
+        Ok(Self { epoch, members, electing, accepting })
     }
 
     /// Returns the number of the configuration.
@@ -217,10 +205,7 @@ impl Config {
 
     /// Returns the life in which `node` votes. `None` if it is not a member.
     pub fn life(&self, node: NodeId) -> Option<Life> {
-        let index = self
-            .members
-            .binary_search_by_key(&node, |member| member.node)
-            .ok()?;
+        let index = self.members.binary_search_by_key(&node, |member| member.node).ok()?;
         Some(self.members[index].life)
     }
 
@@ -280,10 +265,7 @@ impl Config {
         if (self.electing, self.accepting) == (majority, majority) {
             return Quorums::Majority;
         }
-        Quorums::Of {
-            electing: self.electing,
-            accepting: self.accepting,
-        }
+        Quorums::Of { electing: self.electing, accepting: self.accepting }
     }
 
     fn add(&self, members: &mut Vec<Member>, member: Member) -> Result<(), ConfigError> {
@@ -307,37 +289,15 @@ impl TryFrom<Parts> for Config {
     type Error = ConfigError;
 
     fn try_from(parts: Parts) -> Result<Self, ConfigError> {
-        let Parts {
-            epoch,
-            members,
-            electing,
-            accepting,
-        } = parts;
-        Self::with_epoch(
-            epoch,
-            members,
-            Quorums::Of {
-                electing,
-                accepting,
-            },
-        )
+        let Parts { epoch, members, electing, accepting } = parts;
+        Self::with_epoch(epoch, members, Quorums::Of { electing, accepting })
     }
 }
 
 impl From<Config> for Parts {
     fn from(config: Config) -> Self {
-        let Config {
-            epoch,
-            members,
-            electing,
-            accepting,
-        } = config;
-        Self {
-            epoch,
-            members,
-            electing,
-            accepting,
-        }
+        let Config { epoch, members, electing, accepting } = config;
+        Self { epoch, members, electing, accepting }
     }
 }
 
@@ -353,10 +313,7 @@ impl Configs {
 
     /// Returns the configuration for `position`.
     pub fn at(&self, position: Position) -> Option<&Config> {
-        self.0
-            .range(..=position)
-            .next_back()
-            .map(|(_, config)| config)
+        self.0.range(..=position).next_back().map(|(_, config)| config)
     }
 
     /// Returns the latest configuration.
@@ -383,58 +340,30 @@ mod tests {
     use super::*;
 
     fn members(nodes: impl IntoIterator<Item = u64>) -> Vec<Member> {
-        nodes
-            .into_iter()
-            .map(|node| Member {
-                node: NodeId(node),
-                life: Life(1),
-            })
-            .collect()
+        nodes.into_iter().map(|node| Member { node: NodeId(node), life: Life(1) }).collect()
     }
 
     #[test]
     fn disjoint_quorums_are_rejected() {
-        let quorums = Quorums::Of {
-            electing: 2,
-            accepting: 3,
-        };
+        let quorums = Quorums::Of { electing: 2, accepting: 3 };
         assert_eq!(
             Config::new(members(1..=5), quorums),
-            Err(ConfigError::Quorums {
-                electing: 2,
-                accepting: 3,
-                members: 5
-            })
+            Err(ConfigError::Quorums { electing: 2, accepting: 3, members: 5 })
         );
-        assert!(
-            Config::new(
-                members(1..=5),
-                Quorums::Of {
-                    electing: 4,
-                    accepting: 2
-                }
-            )
-            .is_ok()
-        );
+        assert!(Config::new(members(1..=5), Quorums::Of { electing: 4, accepting: 2 }).is_ok());
     }
 
     #[test]
     fn configuration_rejects_duplicate_node() {
         let twice = members([1, 2, 1]);
-        assert_eq!(
-            Config::new(twice, Quorums::Majority),
-            Err(ConfigError::Twice(NodeId(1)))
-        );
+        assert_eq!(Config::new(twice, Quorums::Majority), Err(ConfigError::Twice(NodeId(1))));
     }
 
     #[test]
     fn majority_quorums_follow_member_count() {
         let three = Config::new(members(1..=3), Quorums::Majority).unwrap();
         let four = three.change(Change::Add(NodeId(4)), Life(7)).unwrap();
-        assert_eq!(
-            (four.electing(), four.accepting(), four.epoch()),
-            (3, 3, Epoch(2))
-        );
+        assert_eq!((four.electing(), four.accepting(), four.epoch()), (3, 3, Epoch(2)));
         assert_eq!(four.life(NodeId(4)), Some(Life(7)));
         let three = four.change(Change::Remove(NodeId(1)), Life(0)).unwrap();
         assert_eq!((three.electing(), three.members().len()), (2, 3));

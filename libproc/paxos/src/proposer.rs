@@ -25,12 +25,7 @@ impl Replica {
     pub(crate) fn append(&mut self, appends: Vec<Append>) {
         for Append { ticket, data } in appends {
             if data.len() > self.setup.options.append_bytes {
-                self.refuse(
-                    ticket,
-                    Failure::TooLong {
-                        limit: self.setup.options.append_bytes,
-                    },
-                );
+                self.refuse(ticket, Failure::TooLong { limit: self.setup.options.append_bytes });
                 continue;
             }
             self.enqueue(ticket, Action::Append(data));
@@ -72,11 +67,7 @@ impl Replica {
         let Role::Leading(leader) = &mut self.role else {
             return;
         };
-        if leader
-            .changing
-            .as_ref()
-            .is_some_and(|changing| !changing.allows_proposals())
-        {
+        if leader.changing.as_ref().is_some_and(|changing| !changing.allows_proposals()) {
             return;
         }
         let mut batch = Vec::new();
@@ -107,37 +98,19 @@ impl Replica {
         let mut actions = Vec::with_capacity(batch.len());
         for (action, ticket) in batch {
             leader.bytes += action.weight();
-            leader.flights.push_back(Flight {
-                votes: 0,
-                ticket,
-                sent: self.now,
-            });
+            leader.flights.push_back(Flight { votes: 0, ticket, sent: self.now });
             leader.next = leader.next.next();
             actions.push(action);
         }
         let last = leader.next.previous();
         for (position, action) in (first.0..).map(Position).zip(&actions) {
-            self.accept_one(
-                position,
-                Entry {
-                    ballot,
-                    action: action.clone(),
-                },
-            );
+            self.accept_one(position, Entry { ballot, action: action.clone() });
         }
         self.vote_myself(ballot, first, last);
         let commit = self.commit;
         for node in self.others() {
             let actions = actions.clone();
-            self.send(
-                node,
-                Message::Accept {
-                    ballot,
-                    first,
-                    actions,
-                    commit,
-                },
-            );
+            self.send(node, Message::Accept { ballot, first, actions, commit });
         }
     }
 
@@ -193,11 +166,7 @@ impl Replica {
             leader.bytes -= action.weight();
             let tail = leader.tail;
             let changes = matches!(action, Action::Configure(_));
-            let old = if changes {
-                self.config().cloned()
-            } else {
-                None
-            };
+            let old = if changes { self.config().cloned() } else { None };
             self.choose(position, action);
             if let Some(ticket) = ticket {
                 self.out.push(Output::Appended { ticket, position });
@@ -228,15 +197,7 @@ impl Replica {
                 continue;
             };
             let commit = self.commit;
-            self.send(
-                member.node,
-                Message::Accept {
-                    ballot,
-                    first,
-                    actions,
-                    commit,
-                },
-            );
+            self.send(member.node, Message::Accept { ballot, first, actions, commit });
         }
         let Role::Leading(leader) = &mut self.role else {
             return;
@@ -260,10 +221,7 @@ impl Replica {
         let skip = leader.flights.iter().position(late)?;
         let first = self.commit.next().plus(skip as u64);
         let (mut actions, mut bytes) = (Vec::new(), 0);
-        for (position, flight) in (first.0..)
-            .map(Position)
-            .zip(leader.flights.iter().skip(skip))
-        {
+        for (position, flight) in (first.0..).map(Position).zip(leader.flights.iter().skip(skip)) {
             let Some(entry) = self.window.get(position) else {
                 break;
             };

@@ -104,8 +104,7 @@ impl Ranges {
     /// Removes requests that have timed out. Returns true if there were any.
     pub(crate) fn expire(&mut self, now: Millis) -> bool {
         let before = self.0.len();
-        self.0
-            .retain(|_, range| !matches!(range, Range::Asked(question) if question.until <= now));
+        self.0.retain(|_, range| !matches!(range, Range::Asked(question) if question.until <= now));
         self.0.len() < before
     }
 }
@@ -116,19 +115,13 @@ mod tests {
     use crate::{Action, Ballot, Incarnation};
 
     fn entries(count: usize) -> Vec<Entry> {
-        let entry = Entry {
-            ballot: Ballot::ZERO,
-            action: Action::Nop,
-        };
+        let entry = Entry { ballot: Ballot::ZERO, action: Action::Nop };
         vec![entry; count]
     }
 
     fn question(number: u64, first: u64, last: u64) -> Question {
         Question {
-            request: RequestId {
-                incarnation: Incarnation(1),
-                number,
-            },
+            request: RequestId { incarnation: Incarnation(1), number },
             peer: NodeId(2),
             span: Span::new(Position(first), Position(last)),
             until: Millis(number),
@@ -142,10 +135,7 @@ mod tests {
         ranges.keep(Position(9), entries(2));
         assert_eq!(ranges.gap(Position(5)), Span::new(Position(7), Position(8)));
         ranges.ask(question(2, 7, 8));
-        assert_eq!(
-            ranges.gap(Position(5)),
-            Span::new(Position(11), Position::MAX)
-        );
+        assert_eq!(ranges.gap(Position(5)), Span::new(Position(11), Position::MAX));
     }
 
     #[test]
@@ -164,10 +154,7 @@ mod tests {
         let asked = question(1, 5, 6);
         ranges.ask(asked.clone());
         assert_eq!(ranges.answered(NodeId(3), asked.request), None);
-        assert_eq!(
-            ranges.answered(NodeId(2), asked.request),
-            Some(asked.clone())
-        );
+        assert_eq!(ranges.answered(NodeId(2), asked.request), Some(asked.clone()));
         assert_eq!(ranges.answered(NodeId(2), asked.request), None);
     }
 

@@ -22,10 +22,7 @@ impl Reads {
     /// Returns the first timeout. It belongs to the request with the lowest number, as all have the
     /// same timeout.
     pub(crate) fn deadline(&self) -> Millis {
-        self.asked
-            .values()
-            .next()
-            .map_or(Millis::NEVER, |(_, until)| *until)
+        self.asked.values().next().map_or(Millis::NEVER, |(_, until)| *until)
     }
 }
 
@@ -48,19 +45,14 @@ impl Replica {
     pub(crate) fn read(&mut self, ticket: Ticket) {
         match &self.role {
             Role::Leading(_) => self.read_here(Reader::Own(ticket)),
-            Role::Follower {
-                leader: Some(leader),
-                ..
-            } if self.reads.asked.len() < READS_MAX => {
+            Role::Follower { leader: Some(leader), .. } if self.reads.asked.len() < READS_MAX => {
                 let leader = *leader;
                 let request = self.next_request();
                 let until = self.now.plus(self.setup.options.election_ms);
                 self.reads.asked.insert(request, (ticket, until));
                 self.send(leader, Message::AskRead { request });
             }
-            Role::Follower {
-                leader: Some(_), ..
-            } => self.refuse(ticket, Failure::Busy),
+            Role::Follower { leader: Some(_), .. } => self.refuse(ticket, Failure::Busy),
             Role::Follower { leader: None, .. } | Role::PreVoting(_) | Role::Preparing(_) => {
                 self.refuse(ticket, Failure::NotLeader(None));
             }
@@ -76,22 +68,14 @@ impl Replica {
         let commit = self.commit;
         let waiting = match &mut self.role {
             Role::Leading(leader) if votes && leader.is_elected(commit) => {
-                let waiting = Waiting {
-                    round: leader.round + 1,
-                    position: commit,
-                    reader,
-                };
+                let waiting = Waiting { round: leader.round + 1, position: commit, reader };
                 if leader.reads.len() >= READS_MAX {
                     return self.refuse_read(waiting);
                 }
                 waiting
             }
             Role::Leading(_) | Role::Follower { .. } | Role::PreVoting(_) | Role::Preparing(_) => {
-                return self.refuse_read(Waiting {
-                    round: 0,
-                    position: commit,
-                    reader,
-                });
+                return self.refuse_read(Waiting { round: 0, position: commit, reader });
             }
         };
         let Role::Leading(leader) = &mut self.role else {
@@ -121,14 +105,9 @@ impl Replica {
             }
             done.extend(leader.reads.pop_front());
         }
-        let send_heartbeat = leader
-            .reads
-            .front()
-            .is_some_and(|waiting| waiting.round > leader.round);
-        for Waiting {
-            position, reader, ..
-        } in done
-        {
+        let send_heartbeat =
+            leader.reads.front().is_some_and(|waiting| waiting.round > leader.round);
+        for Waiting { position, reader, .. } in done {
             match reader {
                 Reader::Own(ticket) => self.out.push(Output::Readable { ticket, position }),
                 Reader::Peer(node, request) => {

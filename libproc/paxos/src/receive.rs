@@ -9,18 +9,9 @@ impl Replica {
             return; // misdirected: the sender will repeat it
         }
         if let Some(refusal) = self.refusal(&envelope) {
-            let Envelope {
-                from,
-                cluster,
-                message,
-                ..
-            } = envelope;
+            let Envelope { from, cluster, message, .. } = envelope;
             if !matches!(message, Message::Refused { .. }) {
-                self.out.push(Output::Stranger {
-                    from,
-                    cluster,
-                    refusal,
-                });
+                self.out.push(Output::Stranger { from, cluster, refusal });
                 self.send(from.node, Message::Refused { refusal });
             }
             return;
@@ -33,54 +24,20 @@ impl Replica {
             Message::PreVote { ballot, commit } => self.pre_vote(from, ballot, commit),
             Message::PreVoted { ballot } => self.pre_voted(from, ballot),
             Message::PreVoteRefused { ballot, promised } => self.pre_vote_refused(ballot, promised),
-            Message::Prepare {
-                ballot,
-                from: first,
-            } => self.prepare(from, ballot, first),
-            Message::Promised {
-                ballot,
-                commit,
-                entries,
-                damaged,
-            } => {
-                self.promised(
-                    from,
-                    ballot,
-                    Promise {
-                        commit,
-                        entries,
-                        damaged,
-                    },
-                );
+            Message::Prepare { ballot, from: first } => self.prepare(from, ballot, first),
+            Message::Promised { ballot, commit, entries, damaged } => {
+                self.promised(from, ballot, Promise { commit, entries, damaged });
             }
-            Message::Accept {
-                ballot,
-                first,
-                actions,
-                commit,
-            } => {
+            Message::Accept { ballot, first, actions, commit } => {
                 self.accept(from, ballot, first, actions, commit);
             }
-            Message::Accepted {
-                ballot,
-                first,
-                last,
-                ..
-            } => {
+            Message::Accepted { ballot, first, last, .. } => {
                 self.accepted(from, ballot, first, last);
             }
-            Message::Heartbeat {
-                ballot,
-                round,
-                commit,
-            } => {
+            Message::Heartbeat { ballot, round, commit } => {
                 self.heartbeat(from, ballot, round, commit);
             }
-            Message::Followed {
-                ballot,
-                round,
-                commit,
-            } => {
+            Message::Followed { ballot, round, commit } => {
                 self.followed(from, ballot, round, commit);
             }
             Message::Rejected { ballot, promised } => self.rejected(ballot, promised),
@@ -88,13 +45,7 @@ impl Replica {
             Message::Behind { ballot, commit } => self.behind(from, ballot, commit),
             Message::Failed { .. } => {} // treated like a missing reply
             Message::Fetch { request, span } => self.fetch(from, request, span),
-            Message::Fetched {
-                request,
-                first,
-                entries,
-                commit,
-                leading,
-            } => {
+            Message::Fetched { request, first, entries, commit, leading } => {
                 self.fetched(from, request, first, entries, commit, leading);
             }
             Message::Truncated { request, base } => self.truncated(from, request, base),
@@ -111,20 +62,11 @@ impl Replica {
 
     /// Returns the reason for rejecting a message, or `None` if it is valid.
     fn refusal(&self, envelope: &Envelope) -> Option<RejectReason> {
-        let Envelope {
-            cluster,
-            epoch,
-            from,
-            message,
-            ..
-        } = envelope;
+        let Envelope { cluster, epoch, from, message, .. } = envelope;
         if *cluster != self.setup.cluster {
             return Some(RejectReason::Cluster);
         }
-        if message
-            .ballot_of_proposer()
-            .is_some_and(|ballot| ballot.node != from.node)
-        {
+        if message.ballot_of_proposer().is_some_and(|ballot| ballot.node != from.node) {
             return Some(RejectReason::Forged);
         }
         if message.is_open_to_all() {

@@ -37,11 +37,7 @@ impl Replica {
     }
 
     pub(crate) fn recovery_deadline(&self) -> Millis {
-        if self.asks_for_status() {
-            self.recovery.ask_at
-        } else {
-            Millis::NEVER
-        }
+        if self.asks_for_status() { self.recovery.ask_at } else { Millis::NEVER }
     }
 
     pub(crate) fn tick_recovery(&mut self) {
@@ -72,23 +68,12 @@ impl Replica {
     fn report(&self) -> Report {
         let config = self.config().or(self.starting.as_ref()).cloned();
         let leader = self.leader();
-        Report {
-            status: self.status(),
-            config,
-            commit: self.held(),
-            leader,
-        }
+        Report { status: self.status(), config, commit: self.held(), leader }
     }
 
     pub(crate) fn asked_status(&mut self, from: Member, request: RequestId, report: Report) {
         let mine = self.report();
-        self.answer(
-            from.node,
-            Message::StatusIs {
-                request,
-                report: mine,
-            },
-        );
+        self.answer(from.node, Message::StatusIs { request, report: mine });
         self.heard_report(from, report);
     }
 
@@ -125,12 +110,7 @@ impl Replica {
     }
 
     fn advance_empty(&mut self) {
-        if self
-            .recovery
-            .reports
-            .values()
-            .any(|(_, report)| report.status.has_begun())
-        {
+        if self.recovery.reports.values().any(|(_, report)| report.status.has_begun()) {
             return self.recover();
         }
         let everyone = self.peers();
@@ -138,14 +118,8 @@ impl Replica {
         if !self.setup.peers.contains(&self.me.node) || !everyone.iter().all(heard) {
             return;
         }
-        let lives = self
-            .recovery
-            .reports
-            .iter()
-            .map(|(node, (life, _))| (*node, *life));
-        let members = lives
-            .map(|(node, life)| Member { node, life })
-            .chain([self.me]);
+        let lives = self.recovery.reports.iter().map(|(node, (life, _))| (*node, *life));
+        let members = lives.map(|(node, life)| Member { node, life }).chain([self.me]);
         let config = match Config::new(members, self.setup.quorums) {
             Ok(config) => config,
             Err(error) => return self.stuck(error.into()),
@@ -166,15 +140,8 @@ impl Replica {
         };
         for (_, report) in self.recovery.reports.values() {
             if report.status.has_begun() {
-                let counted = report
-                    .config
-                    .as_ref()
-                    .is_some_and(|config| config.has(self.me));
-                return if counted {
-                    self.begin_to_vote(config)
-                } else {
-                    self.recover()
-                };
+                let counted = report.config.as_ref().is_some_and(|config| config.has(self.me));
+                return if counted { self.begin_to_vote(config) } else { self.recover() };
             }
         }
         let others = config.members().iter().filter(|member| **member != self.me);
@@ -199,10 +166,7 @@ impl Replica {
 
     fn begin_to_vote(&mut self, config: Config) {
         self.configs.insert(Position::FIRST, config.clone());
-        self.persist(Record::Configured {
-            from: Position::FIRST,
-            config,
-        });
+        self.persist(Record::Configured { from: Position::FIRST, config });
         self.starting = None;
         self.turn(Status::Voting);
     }
@@ -216,12 +180,8 @@ impl Replica {
         }
         self.starting = None;
         self.turn(Status::Recovering);
-        let commits: Vec<_> = self
-            .recovery
-            .reports
-            .iter()
-            .map(|(n, (_, r))| (*n, r.commit))
-            .collect();
+        let commits: Vec<_> =
+            self.recovery.reports.iter().map(|(n, (_, r))| (*n, r.commit)).collect();
         for (node, commit) in commits {
             self.peer_commit(node, commit);
         }
@@ -271,10 +231,7 @@ mod tests {
 
     #[test]
     fn restarted_member_votes_again() {
-        let member = |node, life| Member {
-            node: NodeId(node),
-            life: Life(life),
-        };
+        let member = |node, life| Member { node: NodeId(node), life: Life(life) };
         let config =
             |life| Config::new([member(1, 1), member(2, life)], Quorums::Majority).unwrap();
         let setup = Setup {

@@ -11,10 +11,7 @@ use crate::{
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Role {
     /// Follows a leader, or waits until `election_at` to start an election if no leader is heard.
-    Follower {
-        leader: Option<NodeId>,
-        election_at: Option<Millis>,
-    },
+    Follower { leader: Option<NodeId>, election_at: Option<Millis> },
     /// Asks for pre-votes.
     PreVoting(PreVote),
     /// Candidate in phase 1.
@@ -31,11 +28,7 @@ pub(crate) enum Effect {
     /// Counts this replica's own promise in phase 1.
     Promised(Ballot),
     /// Counts this replica's own votes in phase 2.
-    Accepted {
-        ballot: Ballot,
-        first: Position,
-        last: Position,
-    },
+    Accepted { ballot: Ballot, first: Position, last: Position },
     /// Reports an output.
     Report(Output),
     /// The start is recorded, so this replica may use its ballots.
@@ -107,11 +100,7 @@ impl Replica {
         prepare: impl FnOnce(&mut Self),
     ) -> (Self, Vec<Output>) {
         let incarnation = Incarnation(durable.incarnation.0.saturating_add(1).max(fresh));
-        let life = if durable.life == Life(0) {
-            Life(fresh.max(1))
-        } else {
-            durable.life
-        };
+        let life = if durable.life == Life(0) { Life(fresh.max(1)) } else { durable.life };
         let mut setup = setup;
         let options = &mut setup.options;
         options.ahead = options.ahead.max(options.window);
@@ -121,10 +110,7 @@ impl Replica {
             window.set(position, entry);
         }
         let mut replica = Self {
-            me: Member {
-                node: setup.node,
-                life,
-            },
+            me: Member { node: setup.node, life },
             setup,
             incarnation,
             status: durable.status,
@@ -140,10 +126,7 @@ impl Replica {
             after: AfterWrite::new(),
             ready: false,
             space: Space::Available,
-            role: Role::Follower {
-                leader: None,
-                election_at: None,
-            },
+            role: Role::Follower { leader: None, election_at: None },
             heard: now,
             highest_ballot_seen: Ballot::ZERO,
             catch_up: CatchUp::default(),
@@ -193,12 +176,7 @@ impl Replica {
             Input::Truncate { ticket, to } => self.truncate(ticket, to),
             Input::Read { ticket } => self.read(ticket),
             Input::Change { ticket, change } => self.change(ticket, change),
-            Input::Loaded {
-                to,
-                request,
-                first,
-                entries,
-            } => {
+            Input::Loaded { to, request, first, entries } => {
                 self.loaded(to, request, first, entries);
             }
             Input::Damaged(damage) => self.damaged(damage),
@@ -217,10 +195,7 @@ impl Replica {
             return Millis::NEVER;
         }
         let role = match &self.role {
-            Role::Follower {
-                election_at: Some(at),
-                ..
-            } => *at,
+            Role::Follower { election_at: Some(at), .. } => *at,
             Role::Follower { .. } if self.may_be_candidate() => {
                 self.heard.plus(self.setup.options.election_ms)
             }
@@ -229,9 +204,7 @@ impl Replica {
             Role::Preparing(campaign) => campaign.resend_at.min(campaign.until),
             Role::Leading(leader) => leader.deadline(),
         };
-        role.min(self.catch_up.deadline())
-            .min(self.recovery_deadline())
-            .min(self.reads.deadline())
+        role.min(self.catch_up.deadline()).min(self.recovery_deadline()).min(self.reads.deadline())
     }
 
     fn tick(&mut self) {
@@ -251,11 +224,7 @@ impl Replica {
             match effect {
                 Effect::Send(to, message) => self.send(to, message),
                 Effect::Promised(ballot) => self.promised_myself(ballot),
-                Effect::Accepted {
-                    ballot,
-                    first,
-                    last,
-                } => {
+                Effect::Accepted { ballot, first, last } => {
                     self.accepted(self.me, ballot, first, last);
                 }
                 Effect::Report(output) => self.out.push(output),
@@ -348,23 +317,13 @@ impl Replica {
 
     pub(crate) fn persist_status(&mut self) {
         let (status, life, starting) = (self.status, self.me.life, self.starting.clone());
-        self.persist(Record::Status {
-            status,
-            life,
-            starting,
-        });
+        self.persist(Record::Status { status, life, starting });
     }
 
     /// Sends a message immediately.
     pub(crate) fn send(&mut self, to: NodeId, message: Message) {
         let epoch = self.config().map_or(Epoch(0), Config::epoch);
-        let envelope = Envelope {
-            cluster: self.setup.cluster,
-            epoch,
-            from: self.me,
-            to,
-            message,
-        };
+        let envelope = Envelope { cluster: self.setup.cluster, epoch, from: self.me, to, message };
         self.out.push(Output::Send(envelope));
     }
 
@@ -377,19 +336,12 @@ impl Replica {
     /// Returns the other members.
     pub(crate) fn others(&self) -> Vec<NodeId> {
         let members = self.config().map_or(&[][..], Config::members);
-        members
-            .iter()
-            .map(|member| member.node)
-            .filter(|node| *node != self.me.node)
-            .collect()
+        members.iter().map(|member| member.node).filter(|node| *node != self.me.node).collect()
     }
 
     pub(crate) fn next_request(&mut self) -> RequestId {
         self.requests += 1;
-        RequestId {
-            incarnation: self.incarnation,
-            number: self.requests,
-        }
+        RequestId { incarnation: self.incarnation, number: self.requests }
     }
 
     /// Returns true if this replica votes. It may still abstain on damaged positions.

@@ -60,10 +60,7 @@ impl Replica {
 
     /// Chooses an entry without the votes of others.
     fn decree(&mut self, position: Position, ballot: crate::Ballot, action: Action) {
-        let entry = Entry {
-            ballot,
-            action: action.clone(),
-        };
+        let entry = Entry { ballot, action: action.clone() };
         self.write_entry(position, entry);
         self.choose(position, action);
     }
@@ -101,10 +98,8 @@ impl Replica {
         }
         // Replicas copy the log in order. One that has reached this position knows the current
         // generation, unless it has entries of an earlier one.
-        let began = self
-            .configs
-            .iter()
-            .find(|(_, config)| config.epoch().generation() == generation);
+        let began =
+            self.configs.iter().find(|(_, config)| config.epoch().generation() == generation);
         if known.is_some() && began.is_some_and(|(began, _)| report.commit >= began) {
             self.stuck(Failure::LeftBehind(from.node));
         }

@@ -14,11 +14,7 @@ pub(crate) struct Window {
 impl Window {
     /// Creates an empty window that starts at `first`.
     pub(crate) fn new(first: Position) -> Self {
-        Self {
-            first,
-            slots: VecDeque::new(),
-            bytes: 0,
-        }
+        Self { first, slots: VecDeque::new(), bytes: 0 }
     }
 
     /// Returns the first position in memory.
@@ -40,9 +36,7 @@ impl Window {
         if position < self.first {
             return None;
         }
-        self.slots
-            .get(usize::try_from(position.since(self.first)).ok()?)?
-            .as_ref()
+        self.slots.get(usize::try_from(position.since(self.first)).ok()?)?.as_ref()
     }
 
     /// Stores an entry. Ignores positions that are no longer in memory.
@@ -116,10 +110,7 @@ mod tests {
     use crate::{Action, Ballot};
 
     fn nop() -> Entry {
-        Entry {
-            ballot: Ballot::ZERO,
-            action: Action::Nop,
-        }
+        Entry { ballot: Ballot::ZERO, action: Action::Nop }
     }
 
     #[test]
@@ -128,13 +119,7 @@ mod tests {
         window.set(Position(7), nop());
         assert_eq!(window.last(), Position(7));
         assert_eq!(window.get(Position(6)), None);
-        assert_eq!(
-            window
-                .from(Position(1))
-                .map(|(at, _)| at)
-                .collect::<Vec<_>>(),
-            [Position(7)]
-        );
+        assert_eq!(window.from(Position(1)).map(|(at, _)| at).collect::<Vec<_>>(), [Position(7)]);
     }
 
     #[test]

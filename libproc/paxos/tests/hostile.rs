@@ -28,10 +28,7 @@ fn action() -> impl Strategy<Value = Action> {
 }
 
 fn config() -> Config {
-    let member = Member {
-        node: NodeId(2),
-        life: Life(9),
-    };
+    let member = Member { node: NodeId(2), life: Life(9) };
     Config::new([member], Quorums::Majority).expect("one is enough")
 }
 
@@ -64,18 +61,9 @@ fn message() -> impl Strategy<Value = Message> {
                 entries,
                 damaged
             }),
-        (
-            ballot(),
-            position(),
-            prop::collection::vec(action(), 0..3),
-            position()
-        )
-            .prop_map(|(ballot, first, actions, commit)| Message::Accept {
-                ballot,
-                first,
-                actions,
-                commit
-            }),
+        (ballot(), position(), prop::collection::vec(action(), 0..3), position()).prop_map(
+            |(ballot, first, actions, commit)| Message::Accept { ballot, first, actions, commit }
+        ),
         (ballot(), position(), position(), position(), position()).prop_map(
             |(ballot, first, last, commit, begin)| Message::Accepted {
                 ballot,
@@ -103,37 +91,23 @@ fn message() -> impl Strategy<Value = Message> {
         }),
         (ballot(), position()).prop_map(|(ballot, commit)| Message::Behind { ballot, commit }),
         (request(), span()).prop_map(|(request, span)| Message::Fetch { request, span }),
-        (
-            request(),
-            position(),
-            prop::collection::vec(entry(), 0..3),
-            position(),
-            leading
-        )
-            .prop_map(
-                |(request, first, entries, commit, leading)| Message::Fetched {
-                    request,
-                    first,
-                    entries,
-                    commit,
-                    leading
-                }
-            ),
+        (request(), position(), prop::collection::vec(entry(), 0..3), position(), leading)
+            .prop_map(|(request, first, entries, commit, leading)| Message::Fetched {
+                request,
+                first,
+                entries,
+                commit,
+                leading
+            }),
         (request(), position()).prop_map(|(request, begin)| Message::Truncated {
             request,
-            base: Base {
-                begin,
-                config: config(),
-                snapshot: None
-            }
+            base: Base { begin, config: config(), snapshot: None }
         }),
         request().prop_map(|request| Message::AskRead { request }),
         (request(), position())
             .prop_map(|(request, position)| Message::ReadAt { request, position }),
         ballot().prop_map(|ballot| Message::TakeOver { ballot }),
-        number().prop_map(|life| Message::Refused {
-            refusal: RejectReason::Life(Life(life))
-        }),
+        number().prop_map(|life| Message::Refused { refusal: RejectReason::Life(Life(life)) }),
     ]
 }
 

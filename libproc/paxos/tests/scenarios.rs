@@ -33,10 +33,7 @@ fn all_replicas_learn_appends_in_order() {
         .into_iter()
         .filter(|output| matches!(output, Output::Appended { .. }))
         .collect();
-    let acked = |n| Output::Appended {
-        ticket: Ticket(n),
-        position: Position(n),
-    };
+    let acked = |n| Output::Appended { ticket: Ticket(n), position: Position(n) };
     assert_eq!(acks, [acked(1), acked(2), acked(3)]);
 }
 
@@ -51,11 +48,7 @@ fn disconnected_leader_is_replaced_without_data_loss() {
     cluster.append(old, 2, "lost");
     cluster.pass(3_000);
     assert_eq!(cluster.replica(old).leading(), None);
-    assert!(
-        cluster
-            .take(old)
-            .contains(&Output::Unknown { ticket: Ticket(2) })
-    );
+    assert!(cluster.take(old).contains(&Output::Unknown { ticket: Ticket(2) }));
     let new = cluster.leader();
     assert_ne!(new, old);
     cluster.append(new, 3, "after");
@@ -94,11 +87,7 @@ fn replica_with_lost_disk_votes_in_another_life() {
     let replica = cluster.replica(lost);
     assert_eq!(replica.status(), Status::Voting);
     assert!(replica.member().life > before.life);
-    assert!(
-        replica
-            .config()
-            .is_some_and(|config| config.has(replica.member()))
-    );
+    assert!(replica.config().is_some_and(|config| config.has(replica.member())));
     assert_eq!(cluster.chosen(lost), ["a", "b", "c"]);
 }
 
@@ -106,9 +95,8 @@ fn replica_with_lost_disk_votes_in_another_life() {
 fn lost_entry_is_recovered() {
     let (mut cluster, leader) = three_with_entries();
     let hurt = leader % 3 + 1;
-    cluster.restart_with(hurt, |_| {
-        Some(Damage::Entries(vec![Span::new(Position(2), Position(2))]))
-    });
+    cluster
+        .restart_with(hurt, |_| Some(Damage::Entries(vec![Span::new(Position(2), Position(2))])));
     assert_eq!(cluster.replica(hurt).status(), Status::Repairing);
     cluster.pass(2_000);
     assert_eq!(cluster.replica(hurt).status(), Status::Voting);
@@ -120,25 +108,13 @@ fn members_can_change_while_writing() {
     cluster.start(NodeId(4), (1..=3).map(NodeId).collect(), Vec::new(), None);
     cluster.pass(1_000);
     assert_eq!(cluster.replica(4).status(), Status::Recovering);
-    cluster.step(
-        leader,
-        Input::Change {
-            ticket: Ticket(9),
-            change: Change::Add(NodeId(4)),
-        },
-    );
+    cluster.step(leader, Input::Change { ticket: Ticket(9), change: Change::Add(NodeId(4)) });
     cluster.append(leader, 10, "d");
     cluster.pass(2_000);
     assert_eq!(cluster.replica(4).status(), Status::Voting);
     let removed = leader % 3 + 1;
     let change = Change::Remove(NodeId(removed));
-    cluster.step(
-        leader,
-        Input::Change {
-            ticket: Ticket(11),
-            change,
-        },
-    );
+    cluster.step(leader, Input::Change { ticket: Ticket(11), change });
     cluster.pass(2_000);
     let done = cluster.take(leader);
     for ticket in [9, 11] {
@@ -146,13 +122,7 @@ fn members_can_change_while_writing() {
         assert!(done.iter().any(changed), "ticket {ticket} in {done:?}");
     }
     assert_eq!(cluster.chosen(4), ["a", "b", "c", "d"]);
-    assert_eq!(
-        cluster
-            .replica(leader)
-            .config()
-            .map(|config| config.members().len()),
-        Some(3)
-    );
+    assert_eq!(cluster.replica(leader).config().map(|config| config.members().len()), Some(3));
 }
 
 #[test]
@@ -160,32 +130,20 @@ fn late_replica_receives_snapshot_of_truncated_entries() {
     let (mut cluster, leader) = three_with_entries();
     let late = leader % 3 + 1;
     let gone = cluster.stop(late);
-    let snapshot = Snapshot {
-        through: Position(3),
-        state: "abc".into(),
-    };
+    let snapshot = Snapshot { through: Position(3), state: "abc".into() };
     for node in (1..=3).filter(|node| *node != late) {
         cluster.step(node, Input::Snapshot(snapshot.clone()));
     }
     cluster.append(leader, 4, "d");
-    cluster.step(
-        leader,
-        Input::Truncate {
-            ticket: Ticket(5),
-            to: Position(4),
-        },
-    );
+    cluster.step(leader, Input::Truncate { ticket: Ticket(5), to: Position(4) });
     cluster.pass(300);
     let blank = gone.disk.into_iter().take(0).collect();
     cluster.start(NodeId(late), (1..=3).map(NodeId).collect(), blank, None);
     cluster.pass(5_000);
-    let installed = cluster
-        .take(late)
-        .into_iter()
-        .find_map(|output| match output {
-            Output::Install(base) => Some(base),
-            _ => None,
-        });
+    let installed = cluster.take(late).into_iter().find_map(|output| match output {
+        Output::Install(base) => Some(base),
+        _ => None,
+    });
     let base = installed.expect("it begins at a base");
     assert_eq!((base.begin, base.snapshot), (Position(4), Some(snapshot)));
     assert_eq!(cluster.replica(late).status(), Status::Voting);
@@ -199,10 +157,7 @@ fn follower_reads_acknowledged_entries() {
     cluster.settle();
     cluster.step(follower, Input::Read { ticket: Ticket(6) });
     cluster.settle();
-    let readable = Output::Readable {
-        ticket: Ticket(6),
-        position: Position(4),
-    };
+    let readable = Output::Readable { ticket: Ticket(6), position: Position(4) };
     assert!(cluster.take(follower).contains(&readable));
 }
 
@@ -211,23 +166,15 @@ fn stalled_disks_neither_end_leadership_nor_delay_reads() {
     let (mut cluster, leader) = three_with_entries();
     let ballot = cluster.replica(leader).leading();
     let followers: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
-    cluster
-        .stalled
-        .extend(followers.iter().copied().map(NodeId));
+    cluster.stalled.extend(followers.iter().copied().map(NodeId));
     cluster.append(leader, 4, "d");
     cluster.pass(10 * cluster.options.election_ms.0);
     assert_eq!(cluster.replica(leader).leading(), ballot);
-    let acknowledged = Output::Appended {
-        ticket: Ticket(4),
-        position: Position(4),
-    };
+    let acknowledged = Output::Appended { ticket: Ticket(4), position: Position(4) };
     assert!(!cluster.take(leader).contains(&acknowledged));
     cluster.step(followers[0], Input::Read { ticket: Ticket(5) });
     cluster.settle();
-    let readable = Output::Readable {
-        ticket: Ticket(5),
-        position: Position(3),
-    };
+    let readable = Output::Readable { ticket: Ticket(5), position: Position(3) };
     assert!(cluster.take(followers[0]).contains(&readable));
     cluster.stalled.clear();
     cluster.settle();
@@ -291,10 +238,7 @@ fn log_continues_from_any_survivor_and_lost_replicas_join() {
         cluster.pass(3_000);
         assert_eq!(cluster.replica(survivor).status(), Status::Voting);
         let config = cluster.replica(survivor).config().expect("it is known");
-        assert_eq!(
-            (config.members().len(), config.epoch().generation()),
-            (3, 1)
-        );
+        assert_eq!((config.members().len(), config.epoch().generation()), (3, 1));
     }
 }
 
@@ -320,10 +264,7 @@ fn log_with_a_leader_is_not_continued_from_one_replica() {
     let (mut cluster, leader) = three_with_entries();
     for node in [leader, leader % 3 + 1] {
         let done = continue_alone(&mut cluster, node);
-        let refused = Output::Refused {
-            ticket: Ticket(77),
-            failure: Failure::HasLeader,
-        };
+        let refused = Output::Refused { ticket: Ticket(77), failure: Failure::HasLeader };
         assert_eq!(done, [refused]);
     }
 }
@@ -359,28 +300,18 @@ fn replica_that_was_declared_lost_stops_when_it_returns() {
 #[test]
 fn replica_of_another_log_is_rejected() {
     let (mut cluster, _) = three_with_entries();
-    let from = Member {
-        node: NodeId(2),
-        life: Life(1),
-    };
+    let from = Member { node: NodeId(2), life: Life(1) };
     let stranger = Envelope {
         cluster: ClusterId(2),
         epoch: Epoch(1),
         from,
         to: NodeId(1),
-        message: Message::Prepare {
-            ballot: Ballot::MAX,
-            from: Position(1),
-        },
+        message: Message::Prepare { ballot: Ballot::MAX, from: Position(1) },
     };
     let promise = cluster.replica(1).promise();
     cluster.step(1, Input::Receive(stranger));
     let refusal = RejectReason::Cluster;
-    let told = Output::Stranger {
-        from,
-        cluster: ClusterId(2),
-        refusal,
-    };
+    let told = Output::Stranger { from, cluster: ClusterId(2), refusal };
     assert!(cluster.take(1).contains(&told));
     assert_eq!(cluster.replica(1).promise(), promise);
 }
@@ -389,18 +320,13 @@ fn replica_of_another_log_is_rejected() {
 fn replica_of_another_cluster_does_not_stop_a_member() {
     let (mut cluster, _) = three_with_entries();
     for (node, stops) in [(9, false), (2, true)] {
-        let from = Member {
-            node: NodeId(node),
-            life: Life(1),
-        };
+        let from = Member { node: NodeId(node), life: Life(1) };
         let recovered = Envelope {
             cluster: ClusterId(1),
             epoch: Epoch(1 << 32),
             from,
             to: NodeId(1),
-            message: Message::Refused {
-                refusal: RejectReason::Stranger,
-            },
+            message: Message::Refused { refusal: RejectReason::Stranger },
         };
         cluster.step(1, Input::Receive(recovered));
         let stopped = Output::Halted(Violation::LeftBehind);
@@ -412,25 +338,17 @@ fn replica_of_another_cluster_does_not_stop_a_member() {
 fn replica_that_rejected_a_candidate_uses_a_higher_ballot() {
     let (mut cluster, leader) = three_with_entries();
     let hurt = leader % 3 + 1;
-    cluster.restart_with(hurt, |_| {
-        Some(Damage::Entries(vec![Span::new(Position(1), Position(1))]))
-    });
+    cluster
+        .restart_with(hurt, |_| Some(Damage::Entries(vec![Span::new(Position(1), Position(1))])));
     cluster.settle();
     let other = 6 - leader - hurt;
-    let ballot = Ballot {
-        round: 1_000,
-        node: NodeId(other),
-        incarnation: Incarnation(1),
-    };
+    let ballot = Ballot { round: 1_000, node: NodeId(other), incarnation: Incarnation(1) };
     let prepare = Envelope {
         cluster: ClusterId(1),
         epoch: Epoch(1),
         from: cluster.replica(other).member(),
         to: NodeId(hurt),
-        message: Message::Prepare {
-            ballot,
-            from: Position(1),
-        },
+        message: Message::Prepare { ballot, from: Position(1) },
     };
     cluster.step(hurt, Input::Receive(prepare));
     cluster.settle();
@@ -441,11 +359,7 @@ fn replica_that_rejected_a_candidate_uses_a_higher_ballot() {
 
 #[test]
 fn two_windows_are_requested_at_a_time() {
-    let options = Options {
-        fetch: 1,
-        window: 96,
-        ..Options::default()
-    };
+    let options = Options { fetch: 1, window: 96, ..Options::default() };
     let mut cluster = Cluster::with(3, Quorums::Majority, options);
     cluster.pass(3_000);
     let leader = cluster.leader();
@@ -460,9 +374,7 @@ fn two_windows_are_requested_at_a_time() {
     cluster.step(leader, Input::Tick { random: 0 });
     deliver(&mut cluster, late);
     deliver(&mut cluster, leader);
-    cluster
-        .wire
-        .retain(|envelope| matches!(envelope.message, Message::Fetched { .. }));
+    cluster.wire.retain(|envelope| matches!(envelope.message, Message::Fetched { .. }));
     assert_eq!(cluster.wire.len(), 192);
     cluster.wire.make_contiguous().reverse();
     deliver(&mut cluster, late);
@@ -473,10 +385,8 @@ fn two_windows_are_requested_at_a_time() {
 
 /// Delivers the messages for `to`.
 fn deliver(cluster: &mut Cluster, to: u64) {
-    let (mine, rest): (Vec<Envelope>, Vec<Envelope>) = cluster
-        .wire
-        .drain(..)
-        .partition(|envelope| envelope.to == NodeId(to));
+    let (mine, rest): (Vec<Envelope>, Vec<Envelope>) =
+        cluster.wire.drain(..).partition(|envelope| envelope.to == NodeId(to));
     cluster.wire.extend(rest);
     for envelope in mine {
         cluster.step(to, Input::Receive(envelope));

@@ -7,50 +7,17 @@ use paxos::sim::{self, Flaw, Swarm};
 
 /// Seeds that found a bug, with a description of the bug.
 const FOUND: &[(u64, &str)] = &[
-    (
-        2,
-        "a replica that learned a log from its beginning did not know its first members",
-    ),
-    (
-        19,
-        "a promise with entries far after the last chosen one was ignored",
-    ),
-    (
-        49,
-        "a lost promise was reported as lost again at every start",
-    ),
-    (
-        1009,
-        "reads prevented a leader from repeating unconfirmed entries",
-    ),
-    (
-        1010,
-        "a leader that lost entries which only it knew to be chosen waited forever",
-    ),
-    (
-        3550,
-        "a candidate became the leader without recovering entries it had lost",
-    ),
-    (
-        4232,
-        "damage reported while the record of older damage was being written was ignored",
-    ),
-    (
-        6822,
-        "a replica that does not vote waited for entries that were never chosen",
-    ),
-    (
-        107_071,
-        "a lagging replica received fewer entries per round trip than were written",
-    ),
-    (
-        100_682,
-        "the only possible leader kept using a lower ballot than the candidates it rejected",
-    ),
-    (
-        103_004,
-        "a replica catching up with a log of one member requested too few entries at a time",
-    ),
+    (2, "a replica that learned a log from its beginning did not know its first members"),
+    (19, "a promise with entries far after the last chosen one was ignored"),
+    (49, "a lost promise was reported as lost again at every start"),
+    (1009, "reads prevented a leader from repeating unconfirmed entries"),
+    (1010, "a leader that lost entries which only it knew to be chosen waited forever"),
+    (3550, "a candidate became the leader without recovering entries it had lost"),
+    (4232, "damage reported while the record of older damage was being written was ignored"),
+    (6822, "a replica that does not vote waited for entries that were never chosen"),
+    (107_071, "a lagging replica received fewer entries per round trip than were written"),
+    (100_682, "the only possible leader kept using a lower ballot than the candidates it rejected"),
+    (103_004, "a replica catching up with a log of one member requested too few entries at a time"),
     (
         10_601_597,
         "a leader reported its progress after a change of members without asking the new ones",
@@ -88,11 +55,7 @@ fn run_is_determined_by_its_seed() {
 /// One sync in ten takes up to two seconds, which is four times the election timeout.
 #[test]
 fn slow_disks_do_not_change_the_leader() {
-    let stalling = Swarm {
-        sync_us: 20_000,
-        slow_syncs: 100,
-        ..Swarm::calm()
-    };
+    let stalling = Swarm { sync_us: 20_000, slow_syncs: 100, ..Swarm::calm() };
     for seed in 1..=20 {
         let outcome = sim::replay_like(stalling.clone(), seed);
         assert_eq!(outcome.violation, None, "seed {seed}");

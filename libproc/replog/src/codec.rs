@@ -105,11 +105,7 @@ impl RecordCodec {
             Record::Base(base) => {
                 self.commit = self.commit.max(base.begin.previous());
                 self.configs.retain(|from, _| *from > base.begin);
-                vec![
-                    meta(BASE, base),
-                    self.configs(),
-                    meta(COMMITTED, &self.commit),
-                ]
+                vec![meta(BASE, base), self.configs(), meta(COMMITTED, &self.commit)]
             }
             Record::Damaged(damaged) => vec![meta(DAMAGED, damaged)],
         }
@@ -184,19 +180,12 @@ impl RecordCodec {
             durable.damaged(Damage::Entries(spans(unreadable)));
         }
         let book = read(&reader, BOOK)?.unwrap_or_default();
-        Ok(Restored {
-            codec,
-            durable,
-            book,
-        })
+        Ok(Restored { codec, durable, book })
     }
 
     /// Returns a decoder for entries, for readers on other threads.
     pub(crate) fn decoder(&self) -> Decoder {
-        Decoder {
-            generation: self.generation,
-            certain: self.certain,
-        }
+        Decoder { generation: self.generation, certain: self.certain }
     }
 }
 
@@ -258,11 +247,7 @@ fn damage_from_losses(
     }
     // In addition, every chosen entry that is missing counts as damaged.
     let there: BTreeSet<u64> = reader.slots_from(begin.0).into_iter().collect();
-    positions.extend(
-        (begin.0..=commit.0)
-            .filter(|slot| !there.contains(slot))
-            .map(Position),
-    );
+    positions.extend((begin.0..=commit.0).filter(|slot| !there.contains(slot)).map(Position));
     positions.retain(|position| *position >= begin);
     let mut spans = spans(positions);
     if beyond {
@@ -306,8 +291,7 @@ fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 
 fn read<T: DeserializeOwned>(reader: &StoreReader, number: u64) -> Result<Option<T>, StoreError> {
     let body = reader.read(Key::Meta(number))?;
-    body.map(|body| decode(&body, &format!("metadata {number}")))
-        .transpose()
+    body.map(|body| decode(&body, &format!("metadata {number}"))).transpose()
 }
 
 /// Decodes a record. Its checksum is valid, so a failure means that another program wrote it.
@@ -327,17 +311,10 @@ mod tests {
     use super::*;
     use crate::store::{Identity, LogStore as _, MemoryDisk, SegmentedStore, StoreOptions};
 
-    const IDENTITY: Identity = Identity {
-        cluster: 1,
-        node: 1,
-    };
+    const IDENTITY: Identity = Identity { cluster: 1, node: 1 };
 
     fn ballot(round: u64) -> Ballot {
-        Ballot {
-            round,
-            node: NodeId(1),
-            incarnation: Incarnation(1),
-        }
+        Ballot { round, node: NodeId(1), incarnation: Incarnation(1) }
     }
 
     fn accepted(position: u64, round: u64) -> Record {
@@ -348,19 +325,13 @@ mod tests {
     }
 
     fn status(status: Status) -> Record {
-        Record::Status {
-            status,
-            life: Life(1),
-            starting: None,
-        }
+        Record::Status { status, life: Life(1), starting: None }
     }
 
     /// Writes records to a store and returns the state restored from it.
     fn restored(records: &[Record]) -> Durable {
         let disk = MemoryDisk::new();
-        let options = StoreOptions {
-            segment_bytes: 12 << 10,
-        };
+        let options = StoreOptions { segment_bytes: 12 << 10 };
         let mut store = SegmentedStore::init(Arc::new(disk.clone()), IDENTITY, options).unwrap();
         let mut codec = RecordCodec::default();
         for record in records {
@@ -403,10 +374,7 @@ mod tests {
         let base = Base {
             begin: Position(2),
             config: Config::new(
-                [paxos::Member {
-                    node: NodeId(1),
-                    life: Life(1),
-                }],
+                [paxos::Member { node: NodeId(1), life: Life(1) }],
                 paxos::Quorums::Majority,
             )
             .unwrap(),

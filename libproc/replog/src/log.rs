@@ -56,19 +56,13 @@ impl Log {
         // thread, so heartbeats are not delayed by them.
         let replica = node.spawn_pinned(&name, 0, move || ReplicaProcess::new(beginning));
         let replica = replica.map_err(LogError::Spawn)?;
-        Ok(Log {
-            node: node.clone(),
-            replica,
-        })
+        Ok(Log { node: node.clone(), replica })
     }
 
     /// Accesses a log through a replica that runs elsewhere. Sends nothing yet.
     #[must_use]
     pub fn at(node: &Node, replica: Pid<Replication>) -> Log {
-        Log {
-            node: node.clone(),
-            replica,
-        }
+        Log { node: node.clone(), replica }
     }
 
     /// Returns the address of the replica.
@@ -121,12 +115,7 @@ impl Log {
     /// When the replica does not reply.
     pub async fn set_address(&self, node: NodeId, address: SocketAddr) -> Result<(), LogError> {
         let is_pinned = false;
-        self.ask(SetAddress {
-            node,
-            address,
-            is_pinned,
-        })
-        .await
+        self.ask(SetAddress { node, address, is_pinned }).await
     }
 
     /// Like [`set_address`](Log::set_address), but messages of that replica from other addresses are ignored, until
@@ -136,12 +125,7 @@ impl Log {
     /// When the replica does not reply.
     pub async fn pin_address(&self, node: NodeId, address: SocketAddr) -> Result<(), LogError> {
         let is_pinned = true;
-        self.ask(SetAddress {
-            node,
-            address,
-            is_pinned,
-        })
-        .await
+        self.ask(SetAddress { node, address, is_pinned }).await
     }
 
     /// Returns the first and last position of the log. Everything appended before this call is
@@ -218,10 +202,7 @@ fn begin(options: LogOptions) -> Result<ReplicaSetup, StoreError> {
         Place::Directory(path) => Arc::new(Directory::make(path)?) as Arc<dyn Disk>,
         Place::Disk(disk) => disk.clone(),
     };
-    let identity = Identity {
-        cluster: options.cluster.0,
-        node: options.node.0,
-    };
+    let identity = Identity { cluster: options.cluster.0, node: options.node.0 };
     let recovered = SegmentedStore::open_or_init(disk, identity, options.store)?;
     for damage in &recovered.damage {
         tracing::error!(%damage, "a record of the log is damaged, recovering it from other replicas");

@@ -87,9 +87,7 @@ impl Loss {
             state: state(answer),
         });
         let others: Vec<OtherMember> = others.collect();
-        let voting = answers
-            .iter()
-            .filter(|(_, answer)| state(answer) == MemberState::Votes);
+        let voting = answers.iter().filter(|(_, answer)| state(answer) == MemberState::Votes);
         let seen = voting.clone().filter_map(|(_, answer)| answer.as_ref());
         let led = mine.leadership.leader.is_some()
             || seen.clone().any(|seen| seen.leadership.leader.is_some());
@@ -103,22 +101,12 @@ impl Loss {
             Some((_, node)) => Verdict::LongerLog(node),
             None => Verdict::Possible,
         };
-        Loss {
-            survivor: mine.member,
-            commit: mine.commit,
-            end: mine.end,
-            others,
-            verdict,
-        }
+        Loss { survivor: mine.member, commit: mine.commit, end: mine.end, others, verdict }
     }
 
     /// Returns true if the log may continue with this consent.
     pub(crate) fn is_allowed(&self, consent: Consent) -> bool {
-        let all_lost = || {
-            self.others
-                .iter()
-                .all(|other| other.state == MemberState::Lost)
-        };
+        let all_lost = || self.others.iter().all(|other| other.state == MemberState::Lost);
         self.verdict == Verdict::Possible
             && match consent {
                 Consent::No => false,
@@ -140,16 +128,9 @@ mod tests {
     fn status(node: u64, status: Status, commit: u64, leader: Option<u64>) -> ReplicaStatus {
         ReplicaStatus {
             cluster: ClusterId(1),
-            member: Member {
-                node: NodeId(node),
-                life: Life(1),
-            },
+            member: Member { node: NodeId(node), life: Life(1) },
             status,
-            leadership: Leadership {
-                leader: leader.map(NodeId),
-                address: None,
-                leading: None,
-            },
+            leadership: Leadership { leader: leader.map(NodeId), address: None, leading: None },
             begin: Position::FIRST,
             commit: Position(commit),
             end: Position(commit),

@@ -88,8 +88,7 @@ impl Network {
         let is_new = self.note(node, address);
         if let Some(given) = given {
             tracing::info!(replica = node.0, from = %given, to = %address, "replica has a new address");
-            self.given
-                .insert(node, if is_new { address } else { given });
+            self.given.insert(node, if is_new { address } else { given });
         }
         is_new
     }
@@ -129,15 +128,8 @@ mod tests {
         let address = |last| SocketAddr::from(([10, 0, 0, last], 5050));
         let given = [(NodeId(1), address(1)), (NodeId(2), address(2))].into();
         let mut network = Network::new("log", given, [(NodeId(2), address(7))].into());
-        assert_eq!(
-            network.address(NodeId(2)),
-            Some(address(2)),
-            "the stored one is older"
-        );
-        assert!(
-            !network.note(NodeId(2), address(7)),
-            "others may not have noticed the change"
-        );
+        assert_eq!(network.address(NodeId(2)), Some(address(2)), "the stored one is older");
+        assert!(!network.note(NodeId(2), address(7)), "others may not have noticed the change");
         assert!(!network.heard_from(NodeId(2), address(2)));
         assert!(network.heard_from(NodeId(2), address(3)));
         assert!(!network.note(NodeId(2), address(2)));

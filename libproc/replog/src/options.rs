@@ -93,9 +93,7 @@ impl LogOptions {
         let wrong = |text: String| Err(LogError::Options(text));
         if !self.replicas.contains_key(&self.node) {
             let node = self.node;
-            return wrong(format!(
-                "the list of replicas does not contain this replica ({node})"
-            ));
+            return wrong(format!("the list of replicas does not contain this replica ({node})"));
         }
         let known = self.replicas.values().filter(|at| **at != UNKNOWN_ADDRESS);
         if known.clone().collect::<BTreeSet<_>>().len() != known.count() {

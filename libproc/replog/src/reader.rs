@@ -60,11 +60,7 @@ impl Reader {
     /// Reads all entries starting at `from`, and waits for new ones at the end of the log.
     #[must_use]
     pub fn follow(&self, from: Position) -> Follower {
-        Follower {
-            log: self.log.clone(),
-            next: from,
-            read: VecDeque::new(),
-        }
+        Follower { log: self.log.clone(), next: from, read: VecDeque::new() }
     }
 }
 

@@ -33,19 +33,11 @@ impl StoppedLog {
         let files = Directory::open(directory)?;
         // Opening a store repairs its files, so that is done with a copy.
         let copy = MemoryDisk::new();
-        for name in files
-            .names()
-            .map_err(StoreError::io("list", files.path("")))?
-        {
+        for name in files.names().map_err(StoreError::io("list", files.path("")))? {
             let bytes = files.open(&name).and_then(|file| read_all(&*file));
-            copy.plant(
-                &name,
-                &bytes.map_err(StoreError::io("read", files.path(&name)))?,
-            );
+            copy.plant(&name, &bytes.map_err(StoreError::io("read", files.path(&name)))?);
         }
-        let missing = || StoreError::Missing {
-            directory: directory.display().to_string(),
-        };
+        let missing = || StoreError::Missing { directory: directory.display().to_string() };
         let identity = SegmentedStore::identify(&copy)?.ok_or_else(missing)?;
         let recovered = SegmentedStore::open(Arc::new(copy), identity)?;
         let restored = RecordCodec::restore(&recovered)?;
@@ -72,10 +64,6 @@ impl StoppedLog {
                 appended.push(Appended { position, data });
             }
         }
-        Ok(StoppedLog {
-            identity,
-            begin,
-            appended,
-        })
+        Ok(StoppedLog { identity, begin, appended })
     }
 }

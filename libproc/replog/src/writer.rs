@@ -32,11 +32,7 @@ pub struct Writer {
 
 impl Writer {
     pub(crate) fn new(node: Node, near: Pid<Replication>) -> Writer {
-        Writer {
-            node,
-            near,
-            started: None,
-        }
+        Writer { node, near, started: None }
     }
 
     /// Becomes the writer of the log. If there is no leader, the nearby replica first tries to get
@@ -80,10 +76,7 @@ impl Writer {
                     self.started = Some((replica, started.writer));
                     return Ok(started.end);
                 }
-                Err(Refused::NotLeader {
-                    address: Some(address),
-                    leader,
-                }) if anywhere => {
+                Err(Refused::NotLeader { address: Some(address), leader }) if anywhere => {
                     let upid = Upid::new(self.near.upid().id(), address);
                     let upid = upid.map_err(|error| LogError::Options(error.to_string()))?;
                     replica = Pid::assume(upid);
@@ -93,10 +86,7 @@ impl Writer {
                 Err(refused) => return Err(refused.into()),
             }
         }
-        let nobody = Refused::NotLeader {
-            leader: None,
-            address: None,
-        };
+        let nobody = Refused::NotLeader { leader: None, address: None };
         Err(refused.unwrap_or(nobody).into())
     }
 
@@ -106,11 +96,7 @@ impl Writer {
         leader: Option<NodeId>,
         address: Option<SocketAddr>,
     ) -> Result<(), LogError> {
-        let known = Some(Leadership {
-            leader,
-            address,
-            leading: None,
-        });
+        let known = Some(Leadership { leader, address, leading: None });
         let changed = self.node.ask(&self.near, AwaitLeader { known });
         match tokio::time::timeout(SILENCE_MAX, changed).await {
             Ok(changed) => changed.map(drop).map_err(LogError::Ask),
@@ -163,10 +149,8 @@ impl Writer {
         M: Wire<Result = Result<Position, Refused>>,
         Replication: Accepts<M>,
     {
-        let asked = self
-            .started
-            .as_ref()
-            .map(|(leader, writer)| self.node.ask(leader, message(*writer)));
+        let asked =
+            self.started.as_ref().map(|(leader, writer)| self.node.ask(leader, message(*writer)));
         async move {
             let Some(asked) = asked else {
                 return Err(Refused::Superseded.into());

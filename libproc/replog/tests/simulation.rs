@@ -83,10 +83,7 @@ fn second_writer_replaces_the_first() {
         assert!(second.start().await.unwrap() >= position);
         second.append("second").await.unwrap();
         let refused = first.append("first again").await.unwrap_err();
-        assert!(
-            matches!(refused, LogError::Refused(Refused::Superseded)),
-            "{refused}"
-        );
+        assert!(matches!(refused, LogError::Refused(Refused::Superseded)), "{refused}");
     });
 }
 
@@ -113,9 +110,7 @@ fn follower_receives_all_entries_in_order() {
     simulation(2).run(async |world| {
         let (_, here, writer) = begun(&world).await;
         let mut follower = by(&world, &here, "b").reader().follow(Position::FIRST);
-        let appends: Vec<_> = (0..50)
-            .map(|number| writer.append(format!("{number}")))
-            .collect();
+        let appends: Vec<_> = (0..50).map(|number| writer.append(format!("{number}"))).collect();
         for number in 0..50 {
             let appended = follower.next().await.unwrap();
             assert_eq!(appended.data, format!("{number}"));
@@ -162,16 +157,8 @@ fn replica_with_lost_disk_recovers_all_entries() {
         for number in 0..100 {
             writer.append(format!("{number}")).await.unwrap();
         }
-        let leader = by(&world, &here, "a")
-            .status()
-            .await
-            .unwrap()
-            .leadership
-            .leader;
-        let host = *HOSTS
-            .iter()
-            .find(|host| Some(node_id(&HOSTS, host)) != leader)
-            .unwrap();
+        let leader = by(&world, &here, "a").status().await.unwrap().leadership.leader;
+        let host = *HOSTS.iter().find(|host| Some(node_id(&HOSTS, host)) != leader).unwrap();
         world.crash(host).await;
         for name in replog::store::Disk::names(&disks[host]).unwrap() {
             disks[host].lose(&name);
@@ -262,10 +249,7 @@ fn a_record_is_damaged(seed: u64, later: usize) {
         }
         let status = by(&world, &here, "a").status().await.unwrap();
         let leader = status.leadership.leader;
-        let host = *HOSTS
-            .iter()
-            .find(|host| Some(node_id(&HOSTS, host)) != leader)
-            .unwrap();
+        let host = *HOSTS.iter().find(|host| Some(node_id(&HOSTS, host)) != leader).unwrap();
         world.crash(host).await;
         let disk = &disks[host];
         let file = &common::store::segments(disk)[0];
@@ -306,11 +290,7 @@ fn full_disk_rejects_appends_until_it_has_space() {
         appending = writer(&world, &here, &HOSTS).await;
         appending.append("space").await.unwrap();
         let read = all(&by(&world, &here, "a")).await.unwrap();
-        assert!(
-            read.len() > acknowledged,
-            "{} of {acknowledged}",
-            read.len()
-        );
+        assert!(read.len() > acknowledged, "{} of {acknowledged}", read.len());
     });
 }
 
@@ -337,16 +317,11 @@ fn members_can_change_while_writing() {
         let log = by(&world, &here, "a");
         let (node, address) = (node_id(&FOUR, "d"), world.address("d"));
         world.sleep(SECOND).await;
-        log.reconfigure(replog::Reconfiguration::Add { node, address })
-            .await
-            .unwrap();
+        log.reconfigure(replog::Reconfiguration::Add { node, address }).await.unwrap();
         let gone = node_id(&FOUR, "a");
         let by_d = by(&world, &here, "d");
         for _ in 0..20 {
-            match by_d
-                .reconfigure(replog::Reconfiguration::Remove { node: gone })
-                .await
-            {
+            match by_d.reconfigure(replog::Reconfiguration::Remove { node: gone }).await {
                 Ok(()) => break,
                 Err(_) => world.sleep(SECOND).await,
             }
@@ -381,10 +356,7 @@ async fn append_forever(world: World, here: Node, journal: Rc<RefCell<Journal>>,
                     format!("{client}/{}", journal.tried)
                 })
                 .collect();
-            let appends: Vec<_> = texts
-                .iter()
-                .map(|text| appending.append(text.clone()))
-                .collect();
+            let appends: Vec<_> = texts.iter().map(|text| appending.append(text.clone())).collect();
             let mut failed = false;
             for (text, append) in texts.into_iter().zip(appends) {
                 match tokio::time::timeout(PATIENCE, append).await {

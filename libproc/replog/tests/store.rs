@@ -22,15 +22,8 @@ fn reopened_store_contains_appended_records() {
     drop(store);
     let opened = open(&disk);
     assert_eq!(opened.damage, []);
-    let expected = [
-        (Key::Meta(1), "later"),
-        (Key::Slot(0), "a"),
-        (Key::Slot(1), "b"),
-    ];
-    assert_eq!(
-        texts(&opened.store),
-        expected.map(|(key, text)| (key, text.to_owned())).into()
-    );
+    let expected = [(Key::Meta(1), "later"), (Key::Slot(0), "a"), (Key::Slot(1), "b")];
+    assert_eq!(texts(&opened.store), expected.map(|(key, text)| (key, text.to_owned())).into());
 }
 
 #[test]
@@ -50,10 +43,7 @@ fn truncation_deletes_whole_segments() {
     assert_eq!(opened.damage, []);
     let keys: Vec<Key> = texts(&opened.store).into_keys().collect();
     let slots = (390..400).map(Key::Slot);
-    assert_eq!(
-        keys,
-        [Key::Meta(1)].into_iter().chain(slots).collect::<Vec<_>>()
-    );
+    assert_eq!(keys, [Key::Meta(1)].into_iter().chain(slots).collect::<Vec<_>>());
 }
 
 #[test]
@@ -117,11 +107,8 @@ fn store_rejects_everything_after_failed_write() {
         let failed = store.append(&[slot(1, b"b")]).unwrap_err();
         assert!(failed.is_fatal(), "{failed}");
         disk.fault(|faults| (faults.sync_fails, faults.write_fails) = (false, false));
-        for result in [
-            store.append(&[slot(1, b"b")]),
-            store.update_watermark(),
-            store.truncate(1),
-        ] {
+        for result in [store.append(&[slot(1, b"b")]), store.update_watermark(), store.truncate(1)]
+        {
             assert!(matches!(result, Err(StoreError::Poisoned)));
         }
     }
@@ -143,10 +130,7 @@ fn flipped_bit_is_reported_with_its_slot() {
     let opened = open(&disk);
     assert_eq!(opened.damage.len(), 1);
     assert_eq!(opened.damage[0].key, Some(Key::Slot(2)));
-    assert_eq!(
-        surveyed.findings,
-        [Finding::Damaged(opened.damage[0].clone())]
-    );
+    assert_eq!(surveyed.findings, [Finding::Damaged(opened.damage[0].clone())]);
     assert_eq!(texts(&opened.store).len(), 4);
 }
 
@@ -189,10 +173,7 @@ fn truncated_and_missing_files_are_reported_as_damage() {
         drop(store);
         blow(&disk, &segments(&disk));
         let mut opened = open(&disk);
-        assert!(
-            opened.damage.iter().any(|damage| damage.key.is_none()),
-            "blow {number}"
-        );
+        assert!(opened.damage.iter().any(|damage| damage.key.is_none()), "blow {number}");
         // The store can be written to, and the damage is reported until it is handled.
         opened.store.append(&[slot(200, b"later")]).unwrap();
         drop(opened);
@@ -277,10 +258,7 @@ fn unsupported_format_version_is_rejected() {
         }
     });
     let refused = open_or_init(&disk).err().expect("it is of a later version");
-    assert!(
-        matches!(refused, StoreError::Version { found: 2, .. }),
-        "{refused}"
-    );
+    assert!(matches!(refused, StoreError::Version { found: 2, .. }), "{refused}");
 }
 
 #[test]
@@ -322,11 +300,7 @@ fn ordeal(seed: u64) {
             disk.crash(&mut chance);
             disk.fault(|faults| faults.sync_fails = false);
             let opened = open(&disk);
-            assert_eq!(
-                opened.damage,
-                [],
-                "seed {seed}, step {step}: a torn write is no damage"
-            );
+            assert_eq!(opened.damage, [], "seed {seed}, step {step}: a torn write is no damage");
             store = opened.store;
             let mut found = bodies(&store);
             // Truncated records may reappear. No reader asks for them.
@@ -433,12 +407,7 @@ fn damage_in_sealed_segment_is_found_by_verification() {
     let disk = MemoryDisk::new();
     let mut store = make(&disk);
     for number in 0..200 {
-        store
-            .append(&[slot(
-                number,
-                format!("words {number:03} ").repeat(20).as_bytes(),
-            )])
-            .unwrap();
+        store.append(&[slot(number, format!("words {number:03} ").repeat(20).as_bytes())]).unwrap();
     }
     store.update_watermark().unwrap();
     drop(store);
@@ -452,11 +421,8 @@ fn damage_in_sealed_segment_is_found_by_verification() {
     let reader = opened.store.reader();
     let read = reader.read(Key::Slot(40));
     assert!(matches!(read, Err(StoreError::Damaged(_))), "{read:?}");
-    let found: Vec<_> = opened
-        .unread
-        .iter()
-        .map(|number| reader.verify(*number).unwrap())
-        .collect();
+    let found: Vec<_> =
+        opened.unread.iter().map(|number| reader.verify(*number).unwrap()).collect();
     let found = found.concat();
     assert_eq!(found.len(), 1);
     assert_eq!((found[0].key, &found[0].file), (Some(Key::Slot(40)), file));
@@ -472,12 +438,7 @@ fn damage_in_sealed_segment_is_found_by_verification() {
     // After any damage, all segments are read completely.
     disk.change(&segments(&disk)[3], |bytes| bytes.truncate(9_000));
     let opened = open_quickly(&disk);
-    assert!(
-        opened
-            .damage
-            .iter()
-            .any(|damage| damage.key == Some(Key::Slot(40)))
-    );
+    assert!(opened.damage.iter().any(|damage| damage.key == Some(Key::Slot(40))));
     assert_eq!(opened.unread, [0; 0]);
 }
 

@@ -11,13 +11,7 @@ impl<'de> Decoder<'de> {
     /// [`close`](Container::close).
     pub(super) fn open(&mut self, left: u32) -> Result<Container<'_, 'de>, Error> {
         self.depth = self.depth.checked_sub(1).ok_or(Error::DepthLimitExceeded)?;
-        Ok(Container {
-            decoder: self,
-            length: left,
-            left,
-            names: &[],
-            unnamed: None,
-        })
+        Ok(Container { decoder: self, length: left, left, names: &[], unnamed: None })
     }
 
     /// Enters the list at the current position.
@@ -57,11 +51,7 @@ impl<'de> Decoder<'de> {
             other => return Err(other.unexpected(expected)),
         };
         let fields = self.open(length)?;
-        Ok(Container {
-            names,
-            unnamed,
-            ..fields
-        })
+        Ok(Container { names, unnamed, ..fields })
     }
 
     /// Enters the enum variant at the current position.
@@ -147,10 +137,7 @@ impl<'de> Container<'_, 'de> {
             return None;
         };
         let (name, rest) = rest.split_at_checked(usize::from(marker & 0x1f))?;
-        let index = self
-            .names
-            .iter()
-            .position(|known| is_same(known.as_bytes(), name))?;
+        let index = self.names.iter().position(|known| is_same(known.as_bytes(), name))?;
         let known = self.names[index];
         self.names = &self.names[index + 1..];
         self.decoder.rest = rest;

@@ -18,10 +18,7 @@ pub(super) fn with_its_bytes<'de, V: Visitor<'de>>(
     let mut ahead = Decoder { rest: all, depth };
     ahead.skip()?;
     let bytes = &all[..all.len() - ahead.rest.len()];
-    let value = visitor.visit_map(WithBytes {
-        bytes: Some(bytes),
-        decoder,
-    })?;
+    let value = visitor.visit_map(WithBytes { bytes: Some(bytes), decoder })?;
     decoder.rest = ahead.rest;
     Ok(value)
 }

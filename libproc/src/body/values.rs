@@ -128,9 +128,7 @@ fn cut_short() -> Error {
 
 #[cold]
 fn unknown(marker: u8) -> Error {
-    Error::Syntax(format!(
-        "{marker:#04x} is not a supported MessagePack marker"
-    ))
+    Error::Syntax(format!("{marker:#04x} is not a supported MessagePack marker"))
 }
 
 impl Found<'_> {

@@ -37,11 +37,7 @@ impl Node {
 impl Life {
     pub(super) fn new(node: &Node, upid: Upid, incarnation: Option<u64>) -> Life {
         let node = node.clone();
-        Life {
-            node,
-            upid,
-            incarnation,
-        }
+        Life { node, upid, incarnation }
     }
 
     /// Polls the process's node for at most `within`. Returns true once it is certain that this

@@ -36,30 +36,21 @@ impl Placement {
     /// Selects the node at `address`, even if it is not a member.
     #[must_use]
     pub fn node(address: SocketAddr) -> Placement {
-        Placement {
-            choice: Choice::Node(address),
-            role: None,
-        }
+        Placement { choice: Choice::Node(address), role: None }
     }
 
     /// Selects the members that offer the process kind in turn, ordered by address. All round-robin
     /// placements of a node share one position.
     #[must_use]
     pub fn round_robin() -> Placement {
-        Placement {
-            choice: Choice::RoundRobin,
-            role: None,
-        }
+        Placement { choice: Choice::RoundRobin, role: None }
     }
 
     /// Selects the member with the fewest processes among those that offer the process kind. If more
     /// than eight members offer it, at least eight random ones are compared.
     #[must_use]
     pub fn fewest_processes() -> Placement {
-        Placement {
-            choice: Choice::FewestProcesses,
-            role: None,
-        }
+        Placement { choice: Choice::FewestProcesses, role: None }
     }
 
     /// Returns true if the placement never selects more than one node.

@@ -83,10 +83,7 @@ impl RemoteSpawnLink {
             unwanted: false,
         };
         let pid = node.spawn_anonymous(tie);
-        let handle = pid
-            .upid()
-            .handle()
-            .expect("the address of a new process has a handle");
+        let handle = pid.upid().handle().expect("the address of a new process has a handle");
         node.watch(at, &upid, Watcher::Process(handle));
         TieHandle(Local::of(node.clone(), handle))
     }
@@ -204,7 +201,6 @@ impl TieHandle {
     /// Asks the process to stop, or stops it immediately if `at_once`. Its `Exited` is still
     /// delivered.
     pub(crate) fn end(&self, at_once: bool) {
-        self.0
-            .run(move |tie, ctx| ctx.tell(&tie.system, Stop { at_once }));
+        self.0.run(move |tie, ctx| ctx.tell(&tie.system, Stop { at_once }));
     }
 }

@@ -89,10 +89,7 @@ impl fmt::Display for SpawnOnError {
                 write!(f, "`{id}` is not a valid process id: {ID_RULE}")
             }
             SpawnOnError::BadArgs(kind) => {
-                write!(
-                    f,
-                    "the arguments are invalid for a process of kind `{kind}`"
-                )
+                write!(f, "the arguments are invalid for a process of kind `{kind}`")
             }
             SpawnOnError::Crashed(text) => write!(f, "creating the process panicked: {text}"),
             SpawnOnError::Ended(reason) => {
@@ -282,12 +279,7 @@ impl<A: Process + Handler<Exited>> Context<A> {
             tie: None,
             bound: false,
         });
-        SpawnedOn {
-            placement: placement.clone(),
-            spawn,
-            within: None,
-            of: PhantomData,
-        }
+        SpawnedOn { placement: placement.clone(), spawn, within: None, of: PhantomData }
     }
 }
 

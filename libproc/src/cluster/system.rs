@@ -138,13 +138,7 @@ impl Process for System {
 impl Handler<Spawn> for System {
     type Result = Result<Upid, SpawnOnError>;
     fn handle(&mut self, message: Spawn, ctx: &mut Context<Self>) -> Self::Result {
-        let Spawn {
-            kind,
-            id,
-            args,
-            tie,
-            bound,
-        } = message;
+        let Spawn { kind, id, args, tie, bound } = message;
         if ctx.node().cluster_state().refuses_spawns() {
             return Err(SpawnOnError::Draining);
         }
@@ -167,9 +161,7 @@ impl Handler<Spawn> for System {
         ctx.link(tie.upid());
         let tied = Tied {
             child: child.clone(),
-            at: child
-                .handle()
-                .expect("the address of a new process has a handle"),
+            at: child.handle().expect("the address of a new process has a handle"),
             stopper,
             bound,
         };
@@ -217,9 +209,7 @@ impl Handler<Exited> for System {
 
 /// Notifies a spawn link that its process has exited. Repeats this until it is delivered.
 fn tell(tie: Pid<Tying>, reason: ExitReason, ctx: &mut Context<System>) {
-    let ended = Ended {
-        reason: reason.clone(),
-    };
+    let ended = Ended { reason: reason.clone() };
     let told = ctx.ask(&tie, ended);
     ctx.defer(told, move |_, told, ctx| {
         // Any other error means that the link has exited, or that it knows that this node was lost.

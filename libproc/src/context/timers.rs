@@ -78,11 +78,7 @@ impl<A: Process> Context<A> {
             then(actor, ctx);
             if ctx.extras().timers.repeats(number) {
                 let (next, now) = (due_after(due, period), Instant::now());
-                let next = if next > now {
-                    next
-                } else {
-                    due_after(now, period)
-                };
+                let next = if next > now { next } else { due_after(now, period) };
                 ctx.repeat(Some(number), next, period, then);
             }
         });

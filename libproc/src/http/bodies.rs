@@ -56,14 +56,10 @@ impl From<BadBody> for Response {
                 StatusCode::SERVICE_UNAVAILABLE,
                 "too many large requests at the same time; try again\n",
             ),
-            BadBody::BrokeOff => (
-                StatusCode::BAD_REQUEST,
-                "the connection closed before the end of the body\n",
-            ),
-            BadBody::Late => (
-                StatusCode::REQUEST_TIMEOUT,
-                "the body did not arrive in time\n",
-            ),
+            BadBody::BrokeOff => {
+                (StatusCode::BAD_REQUEST, "the connection closed before the end of the body\n")
+            }
+            BadBody::Late => (StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time\n"),
             BadBody::BadGzip => (
                 StatusCode::BAD_REQUEST,
                 "the body is not valid gzip, as its Content-Encoding says\n",
@@ -79,10 +75,7 @@ impl From<BadBody> for Response {
 
 impl Bodies {
     fn hold(&self) -> Held<'_> {
-        Held {
-            bodies: self,
-            bytes: 0,
-        }
+        Held { bodies: self, bytes: 0 }
     }
 }
 
@@ -234,10 +227,7 @@ mod tests {
             is_packed(&headers).ok()
         };
         assert!(is_packed(&HeaderMap::new()).is_ok_and(|packed| !packed));
-        assert_eq!(
-            [packed("GZIP"), packed("identity")],
-            [Some(true), Some(false)]
-        );
+        assert_eq!([packed("GZIP"), packed("identity")], [Some(true), Some(false)]);
         assert_eq!([packed("br"), packed("gzip, gzip")], [None, None]);
     }
 

@@ -21,10 +21,7 @@ pub enum Target {
 
 /// The decision of a guard.
 #[derive(Debug)]
-#[allow(
-    clippy::large_enum_variant,
-    reason = "there is one of it at a time, on the stack"
-)]
+#[allow(clippy::large_enum_variant, reason = "there is one of it at a time, on the stack")]
 pub enum Admission {
     /// Continue with the node's own access control.
     Open,

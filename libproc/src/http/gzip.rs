@@ -32,9 +32,7 @@ pub(super) async fn compressed(accepts: bool, mut response: Response) -> Respons
     if let Some(short) = short {
         *response.body_mut() = Body::Full(short);
         let gzip = header::HeaderValue::from_static("gzip");
-        response
-            .headers_mut()
-            .insert(header::CONTENT_ENCODING, gzip);
+        response.headers_mut().insert(header::CONTENT_ENCODING, gzip);
     }
     response
 }
@@ -47,10 +45,7 @@ fn compress(body: &[u8]) -> Option<Bytes> {
 
 /// Returns true if the client accepts gzip: it lists `gzip` or `*` with a quality other than zero.
 pub fn accepted(headers: &HeaderMap) -> bool {
-    let Some(Ok(text)) = headers
-        .get(header::ACCEPT_ENCODING)
-        .map(|value| value.to_str())
-    else {
+    let Some(Ok(text)) = headers.get(header::ACCEPT_ENCODING).map(|value| value.to_str()) else {
         return false;
     };
     let quality = |name: &str| {
@@ -64,9 +59,7 @@ pub fn accepted(headers: &HeaderMap) -> bool {
         let found = codings.find(|(coding, _)| coding.eq_ignore_ascii_case(name));
         found.map(|(_, quality)| quality)
     };
-    quality("gzip")
-        .or_else(|| quality("*"))
-        .is_some_and(|quality| quality > 0.0)
+    quality("gzip").or_else(|| quality("*")).is_some_and(|quality| quality > 0.0)
 }
 
 #[cfg(test)]

@@ -65,11 +65,7 @@ pub trait Respond: Sized {
 
     /// Creates a plain text response with status 200.
     fn text(text: impl ToString) -> Self {
-        Self::with(
-            StatusCode::OK,
-            "text/plain; charset=utf-8",
-            text.to_string(),
-        )
+        Self::with(StatusCode::OK, "text/plain; charset=utf-8", text.to_string())
     }
 
     /// Creates a JSON response with status 200.
@@ -91,9 +87,7 @@ impl Respond for Response {
         let mut response = Response::new(Body::Full(body.into()));
         *response.status_mut() = status;
         let content_type = header::HeaderValue::from_static(content_type);
-        response
-            .headers_mut()
-            .insert(header::CONTENT_TYPE, content_type);
+        response.headers_mut().insert(header::CONTENT_TYPE, content_type);
         response
     }
 }

@@ -19,10 +19,7 @@ pub fn is_foreign(headers: &HeaderMap) -> bool {
     };
     let own = text(headers, header::HOST.as_str());
     let named = origin.split_once("://").map(|(_, authority)| authority);
-    named.is_none()
-        || !named
-            .zip(own)
-            .is_some_and(|(a, b)| a.eq_ignore_ascii_case(b))
+    named.is_none() || !named.zip(own).is_some_and(|(a, b)| a.eq_ignore_ascii_case(b))
 }
 
 /// Returns true if a page of another origin may have embedded this GET request, for example as a
@@ -146,13 +143,7 @@ mod tests {
             (&[("sec-fetch-site", "same-site")], true),
             (&[("sec-fetch-site", "none")], false),
             // HeldMessages a proxy with another host name.
-            (
-                &[
-                    ("sec-fetch-site", "same-origin"),
-                    ("origin", "https://ui.example"),
-                ],
-                false,
-            ),
+            (&[("sec-fetch-site", "same-origin"), ("origin", "https://ui.example")], false),
         ] {
             assert_eq!(is_foreign(&headers(lines)), foreign, "{lines:?}");
         }
@@ -200,14 +191,8 @@ mod tests {
             (&[BROWSER, ("referer", "http://10.0.0.1:5050/x")], false),
             // Another port of the same host can belong to a task.
             (&[BROWSER, ("referer", "http://10.0.0.1:5051/x")], true),
-            (
-                &[BROWSER, ("referer", "http://master.example:5050/")],
-                false,
-            ),
-            (
-                &[BROWSER, ("referer", "http://evil.example/?10.0.0.1")],
-                true,
-            ),
+            (&[BROWSER, ("referer", "http://master.example:5050/")], false),
+            (&[BROWSER, ("referer", "http://evil.example/?10.0.0.1")], true),
             (&[BROWSER, ("sec-fetch-site", "cross-site")], true),
             (&[BROWSER, ("sec-fetch-site", "same-site")], true),
             (&[BROWSER, ("sec-fetch-site", "same-origin")], false),

@@ -119,12 +119,7 @@ impl<A: Process> Routes<A> {
         let serve = Box::new(move |actor: &mut A, request, ctx: &mut Context<A>| {
             serve(actor, request, ctx).into()
         });
-        let route = self.0.push_mut(Route {
-            method,
-            path,
-            help: "",
-            serve,
-        });
+        let route = self.0.push_mut(Route { method, path, help: "", serve });
         Described(&mut route.help)
     }
 
@@ -195,11 +190,7 @@ impl Call {
         let path = longest(&mut routes.0.iter().map(|route| route.path), &self.path);
         let mut here = routes.0.iter().filter(|route| Some(route.path) == path);
         let first = here.clone().next();
-        let method = if request.method() == Method::HEAD {
-            &Method::GET
-        } else {
-            request.method()
-        };
+        let method = if request.method() == Method::HEAD { &Method::GET } else { request.method() };
         let serves = |route: &&Route<A>| route.method.as_ref().is_none_or(|ours| ours == method);
         let Some(route) = here.find(serves) else {
             let response = match first {

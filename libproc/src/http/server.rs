@@ -76,9 +76,7 @@ fn denied(scheme: &Scheme) -> Response {
         cluster's secret.\n";
     let mut response = Response::error(StatusCode::UNAUTHORIZED, text);
     let bearer = header::HeaderValue::from_static("Bearer");
-    response
-        .headers_mut()
-        .insert(header::WWW_AUTHENTICATE, bearer);
+    response.headers_mut().insert(header::WWW_AUTHENTICATE, bearer);
     response
 }
 
@@ -245,9 +243,7 @@ async fn serve_one(node: &Node, mut parts: Parts, body: Incoming, client: &Clien
     };
     node.call(process, call);
     let unavailable = "the process did not answer; try again\n";
-    response
-        .await
-        .unwrap_or_else(|_| Response::error(StatusCode::SERVICE_UNAVAILABLE, unavailable))
+    response.await.unwrap_or_else(|_| Response::error(StatusCode::SERVICE_UNAVAILABLE, unavailable))
 }
 
 /// Returns whether a path is a built-in page or belongs to a process.
@@ -270,9 +266,9 @@ impl hyper::body::Body for Body {
         match self.get_mut() {
             Body::Full(bytes) if bytes.is_empty() => Poll::Ready(None),
             Body::Full(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
-            Body::Stream(chunks) => chunks
-                .poll_recv(cx)
-                .map(|chunk| chunk.map(|bytes| Ok(Frame::data(bytes)))),
+            Body::Stream(chunks) => {
+                chunks.poll_recv(cx).map(|chunk| chunk.map(|bytes| Ok(Frame::data(bytes))))
+            }
         }
     }
 

@@ -66,7 +66,5 @@ pub(super) fn is_stream(parts: &Parts) -> bool {
 
 /// Stores the body for the route.
 pub(super) fn leave(parts: &mut Parts, body: Incoming) {
-    parts
-        .extensions
-        .insert(Left(Arc::new(Mutex::new(Some(body)))));
+    parts.extensions.insert(Left(Arc::new(Mutex::new(Some(body)))));
 }

@@ -58,10 +58,8 @@ mod tests {
 
     #[test]
     fn websocket_subprotocol_carries_token() {
-        const NAMES: (&str, &str) = (
-            "sec-websocket-protocol",
-            "tepui.terminal, authorization.Bearer%20a%2Fb%3D",
-        );
+        const NAMES: (&str, &str) =
+            ("sec-websocket-protocol", "tepui.terminal, authorization.Bearer%20a%2Fb%3D");
         const UPGRADE: (&str, &str) = ("upgrade", "websocket");
         assert_eq!(shown(&[NAMES, UPGRADE]).as_deref(), Some("Bearer a/b="));
         assert_eq!(shown(&[NAMES]), None);

@@ -42,10 +42,7 @@ impl ThreadCpu {
 
     /// Returns how busy the thread was during the last second or more, from 0 to 1.
     pub(crate) fn ratio(&self) -> Option<f64> {
-        let sample = Sample {
-            at: Instant::now(),
-            used: self.used()?,
-        };
+        let sample = Sample { at: Instant::now(), used: self.used()? };
         let mut samples = self.samples.lock();
         if sample.at.duration_since(samples[1].at) >= SPAN {
             *samples = [samples[1], sample];

@@ -74,13 +74,8 @@ impl Families {
             unit,
         };
         let reading = |value| Reading::Number(Number::Real(value));
-        let members = members
-            .into_iter()
-            .map(|(labels, value)| (labels, reading(value)));
-        self.0.push(Readings {
-            family: Arc::new(family),
-            members: members.collect(),
-        });
+        let members = members.into_iter().map(|(labels, value)| (labels, reading(value)));
+        self.0.push(Readings { family: Arc::new(family), members: members.collect() });
     }
 }
 

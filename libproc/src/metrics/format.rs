@@ -107,11 +107,7 @@ impl TextFormat {
             let (specificity, quality) = self.matched(range)?;
             let place = std::cmp::Reverse(place);
             let is_named = specificity >= 2;
-            let rating = Rating {
-                quality,
-                is_named,
-                place,
-            };
+            let rating = Rating { quality, is_named, place };
             Some((specificity, rating))
         });
         let (_, rating) =
@@ -176,23 +172,14 @@ mod tests {
             ("text/*", TEXT),
             ("text/plain, */*", TEXT),
             ("text/plain;q=0.5, */*;q=0.1", TEXT),
-            (
-                "text/plain;q=0.1, application/openmetrics-text;q=0.2",
-                OPENMETRICS,
-            ),
+            ("text/plain;q=0.1, application/openmetrics-text;q=0.2", OPENMETRICS),
             (
                 "text/plain;version=0.0.4;q=0.3, application/openmetrics-text;version=1.0.0;q=0.2",
                 TEXT,
             ),
             ("application/openmetrics-text;q=0, */*", TEXT),
-            (
-                "application/openmetrics-text, text/plain;version=0.0.4",
-                OPENMETRICS,
-            ),
-            (
-                "text/plain;version=0.0.4, application/openmetrics-text",
-                TEXT,
-            ),
+            ("application/openmetrics-text, text/plain;version=0.0.4", OPENMETRICS),
+            ("text/plain;version=0.0.4, application/openmetrics-text", TEXT),
             // What Prometheus 2 and 3 send.
             (
                 "application/openmetrics-text;version=1.0.0,application/openmetrics-text;version=0.0.1;q=0.75,\
@@ -208,10 +195,7 @@ mod tests {
                 "application/openmetrics-text;version=0.0.1",
                 "application/openmetrics-text; version=0.0.1",
             ),
-            (
-                "application/openmetrics-text;version=9.0.0, text/plain;q=0.1",
-                TEXT,
-            ),
+            ("application/openmetrics-text;version=9.0.0, text/plain;q=0.1", TEXT),
             ("application/json", TEXT),
             ("nonsense;;,", TEXT),
         ] {

@@ -16,14 +16,8 @@ const DIGITS: u8 = 2;
 const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Percentiles over the window: name suffix and fraction.
-pub(crate) const QUANTILES: [(&str, f64); 6] = [
-    ("p50", 0.5),
-    ("p90", 0.9),
-    ("p95", 0.95),
-    ("p99", 0.99),
-    ("p999", 0.999),
-    ("p9999", 0.9999),
-];
+pub(crate) const QUANTILES: [(&str, f64); 6] =
+    [("p50", 0.5), ("p90", 0.9), ("p95", 0.95), ("p99", 0.99), ("p999", 0.999), ("p9999", 0.9999)];
 
 /// A distribution of integers: percentiles of the last minute ([`WINDOW`]) with 1 % accuracy, and
 /// count and sum of all values. Clones share their data.
@@ -141,10 +135,7 @@ impl Timer {
 
     /// Starts a stopwatch. It records the time until it is dropped.
     pub fn start(&self) -> Stopwatch {
-        Stopwatch {
-            timer: Some(self.clone()),
-            began: Instant::now(),
-        }
+        Stopwatch { timer: Some(self.clone()), began: Instant::now() }
     }
 
     /// Returns the number of recorded durations.
@@ -188,10 +179,8 @@ mod tests {
 
     /// Runs `test` with a clock that advances only when all tasks are idle.
     fn paused(test: impl Future<Output = ()>) {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .start_paused(true)
-            .build();
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         runtime.expect("a runtime starts").block_on(test);
     }
 
@@ -204,10 +193,7 @@ mod tests {
                 histogram.record(value);
             }
             let read = histogram.read();
-            assert_eq!(
-                (read.last, read.count, read.sum),
-                (100_000, 100_000, 5_000_050_000)
-            );
+            assert_eq!((read.last, read.count, read.sum), (100_000, 100_000, 5_000_050_000));
             let window = read.window.expect("values came");
             assert_eq!((window.count, window.min), (100_000, 1));
             for ((name, part), value) in QUANTILES.iter().zip(window.quantiles) {

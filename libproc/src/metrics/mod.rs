@@ -96,16 +96,10 @@ impl fmt::Display for MetricError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             MetricError::Invalid(name) => {
-                write!(
-                    f,
-                    "`{name}` is not a valid name for a metric, label or unit"
-                )
+                write!(f, "`{name}` is not a valid name for a metric, label or unit")
             }
             MetricError::Taken(name) => {
-                write!(
-                    f,
-                    "the metric name `{name}` is taken, or collides with an existing one"
-                )
+                write!(f, "the metric name `{name}` is taken, or collides with an existing one")
             }
             MetricError::Mismatch(name) => write!(
                 f,
@@ -135,12 +129,7 @@ pub struct Metrics {
 
 impl Metrics {
     pub(crate) fn new(registry: Arc<Registry>, owner: Option<Handle>) -> Metrics {
-        Metrics {
-            registry,
-            owner,
-            labels: Labels::new(),
-            unit: None,
-        }
+        Metrics { registry, owner, labels: Labels::new(), unit: None }
     }
 
     /// Returns a copy that adds a label to its metrics, to distinguish members of a family.
@@ -158,10 +147,7 @@ impl Metrics {
     #[must_use]
     pub fn in_unit(&self, unit: &'static str) -> Metrics {
         let unit = Some(unit);
-        Metrics {
-            unit,
-            ..self.clone()
-        }
+        Metrics { unit, ..self.clone() }
     }
 
     /// Registers a counter, which only increases.
@@ -217,10 +203,7 @@ impl Metrics {
             process.run(move |actor, _| ticket.answer(read(actor)));
         };
         let metric = Metric::Asked(Arc::new(Question::new(ask)));
-        let metrics = Metrics {
-            owner,
-            ..self.clone()
-        };
+        let metrics = Metrics { owner, ..self.clone() };
         metrics.register(name, help, metric)
     }
 
@@ -254,11 +237,7 @@ impl Metrics {
         self.registry.add(Entry {
             name,
             help,
-            unit: if metric.is_timer() {
-                Some("seconds")
-            } else {
-                self.unit
-            },
+            unit: if metric.is_timer() { Some("seconds") } else { self.unit },
             labels: self.labels.clone(),
             owner: self.owner,
             metric,

@@ -23,9 +23,7 @@ pub(super) fn check(name: &str, labels: &Labels, unit: Option<&str>) -> Result<(
     let word = |text: &str| {
         fits(text)
             && !text.starts_with(|c: char| c.is_ascii_digit())
-            && text
-                .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+            && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
     };
     if let Some(unit) = unit.filter(|unit| !word(unit)) {
         return invalid(unit);
@@ -57,9 +55,7 @@ pub(super) fn exposed(name: &str, kind: Kind, unit: Option<&str>) -> String {
         exposed.truncate(exposed.len() - "_total".len());
     }
     if let Some(unit) = unit
-        && !exposed
-            .strip_suffix(unit)
-            .is_some_and(|head| head.ends_with('_'))
+        && !exposed.strip_suffix(unit).is_some_and(|head| head.ends_with('_'))
     {
         exposed.push('_');
         exposed.push_str(unit);
@@ -74,10 +70,7 @@ pub(super) fn exposed_names(exposed: &str, kind: Kind) -> Vec<String> {
         Kind::Gauge => &[""],
         Kind::Histogram | Kind::Timer => &["", "_count", "_sum", "_created"],
     };
-    endings
-        .iter()
-        .map(|ending| format!("{exposed}{ending}"))
-        .collect()
+    endings.iter().map(|ending| format!("{exposed}{ending}")).collect()
 }
 
 /// Returns the name of a metric in the snapshot.
@@ -99,9 +92,7 @@ pub(super) fn flat_names(name: &str, kind: Kind, labels: &Labels) -> Vec<String>
         Kind::Histogram | Kind::Timer => {
             let endings = ["count", "min", "max"].into_iter();
             let endings = endings.chain(QUANTILES.iter().map(|(ending, _)| *ending));
-            let below = endings
-                .map(|ending| format!("{flat}/{ending}"))
-                .collect::<Vec<_>>();
+            let below = endings.map(|ending| format!("{flat}/{ending}")).collect::<Vec<_>>();
             [vec![flat], below].concat()
         }
     }
@@ -113,19 +104,10 @@ mod tests {
 
     #[test]
     fn names_are_converted_for_openmetrics() {
-        assert_eq!(
-            exposed("tasks/started", Kind::Counter, None),
-            "tasks_started"
-        );
+        assert_eq!(exposed("tasks/started", Kind::Counter, None), "tasks_started");
         assert_eq!(exposed("tasks_total", Kind::Counter, None), "tasks");
-        assert_eq!(
-            exposed("disk-0/used", Kind::Gauge, Some("bytes")),
-            "disk_0_used_bytes"
-        );
-        assert_eq!(
-            exposed("used_bytes", Kind::Gauge, Some("bytes")),
-            "used_bytes"
-        );
+        assert_eq!(exposed("disk-0/used", Kind::Gauge, Some("bytes")), "disk_0_used_bytes");
+        assert_eq!(exposed("used_bytes", Kind::Gauge, Some("bytes")), "used_bytes");
         assert_eq!(exposed("bytes", Kind::Gauge, Some("bytes")), "bytes_bytes");
         assert_eq!(exposed("2nd/größe", Kind::Gauge, None), "_2nd_gr__e");
     }
@@ -136,16 +118,10 @@ mod tests {
         for bad in ["", "a b", "/a", "a//b", "a/", "a\n", &"x".repeat(256)] {
             assert!(check(bad, &none, None).is_err(), "{bad}");
         }
-        assert_eq!(
-            check("frameworks/a.b-c(1)/états", &none, Some("bytes")),
-            Ok(())
-        );
+        assert_eq!(check("frameworks/a.b-c(1)/états", &none, Some("bytes")), Ok(()));
         assert!(check("a", &none, Some("per second")).is_err());
         for bad in ["", "1st", "a-b", "__name", "le", "quantile"] {
-            assert!(
-                check("a", &vec![(bad, "x".to_owned())], None).is_err(),
-                "{bad}"
-            );
+            assert!(check("a", &vec![(bad, "x".to_owned())], None).is_err(), "{bad}");
         }
         let twice = vec![("peer", "x".to_owned()), ("peer", "y".to_owned())];
         assert!(check("a", &twice, None).is_err());

@@ -13,10 +13,7 @@ const PEERS_SHOWN: usize = 64;
 
 /// Returns all families with metrics whose snapshot names start with `prefix`.
 pub(crate) fn readings(node: &Node, prefix: &str) -> Vec<Readings> {
-    let mut page = Page {
-        prefix,
-        families: Vec::new(),
-    };
+    let mut page = Page { prefix, families: Vec::new() };
     if !prefix.starts_with("libproc") && !"libproc/".starts_with(prefix) {
         return page.families;
     }
@@ -33,10 +30,7 @@ fn processes(node: &Node, page: &mut Page<'_>) {
     page.gauge("processes", "Living processes", node.process_count());
     let reasons = node.dead_letters().map(|(reason, count)| {
         let reason = serde_json::to_value(reason).ok();
-        let reason = reason
-            .as_ref()
-            .and_then(|reason| reason.as_str())
-            .unwrap_or("Other");
+        let reason = reason.as_ref().and_then(|reason| reason.as_str()).unwrap_or("Other");
         (vec![("reason", reason.to_owned())], Number::Whole(count))
     });
     let help = "Messages that could not be delivered";
@@ -65,22 +59,10 @@ fn workers(node: &Node, page: &mut Page<'_>) {
     page.add("workers/queue", Kind::Gauge, None, help, queue);
     let used = each(&|worker| Some(Number::Real(worker.used?.as_secs_f64())));
     let help = "Processor time of this thread";
-    page.add(
-        "workers/busy_seconds",
-        Kind::Counter,
-        Some("seconds"),
-        help,
-        used,
-    );
+    page.add("workers/busy_seconds", Kind::Counter, Some("seconds"), help, used);
     let ratio = each(&|worker| worker.ratio.map(Number::Real));
     let help = "How busy this thread was in the last second or more, from 0 to 1";
-    page.add(
-        "workers/busy_ratio",
-        Kind::Gauge,
-        Some("ratio"),
-        help,
-        ratio,
-    );
+    page.add("workers/busy_ratio", Kind::Gauge, Some("ratio"), help, ratio);
     let help = "Turns waiting for any worker";
     page.gauge("turns_injected", help, node.pool().injected() as u64);
 }
@@ -88,16 +70,8 @@ fn workers(node: &Node, page: &mut Page<'_>) {
 fn network(node: &Node, page: &mut Page<'_>) {
     let counters = node.counters();
     let bytes = [
-        (
-            "bytes_sent",
-            "Bytes sent to other nodes",
-            &counters.bytes_sent,
-        ),
-        (
-            "bytes_received",
-            "Bytes received from other nodes",
-            &counters.bytes_received,
-        ),
+        ("bytes_sent", "Bytes sent to other nodes", &counters.bytes_sent),
+        ("bytes_received", "Bytes received from other nodes", &counters.bytes_received),
     ];
     for (name, help, counter) in bytes {
         let value = vec![(Labels::new(), Number::Whole(counter.get()))];
@@ -108,11 +82,7 @@ fn network(node: &Node, page: &mut Page<'_>) {
     let help = "Invalid frames, each of which closed its connection";
     page.counter("bad_frames", help, counters.bad_frames.get());
     let help = "Connections rejected because of invalid data or credentials";
-    page.counter(
-        "refused_connections",
-        help,
-        counters.refused_connections.get(),
-    );
+    page.counter("refused_connections", help, counters.refused_connections.get());
     let help = "Connections closed because they did not authenticate in time";
     let evicted = counters.evicted_connections.get();
     page.counter("evicted_connections", help, evicted);
@@ -128,24 +98,11 @@ fn peers(node: &Node, page: &mut Page<'_>) {
     let mut stats = node.peer_stats();
     let phases = ["connected", "dialing", "idle"].map(|phase| {
         let count = stats.iter().filter(|peer| peer.phase == phase).count();
-        (
-            vec![("state", phase.to_owned())],
-            Number::Whole(count as u64),
-        )
+        (vec![("state", phase.to_owned())], Number::Whole(count as u64))
     });
-    page.add(
-        "peers",
-        Kind::Gauge,
-        None,
-        "Other nodes, by connection state",
-        phases.into(),
-    );
+    page.add("peers", Kind::Gauge, None, "Other nodes, by connection state", phases.into());
     let asks = stats.iter().map(|peer| peer.asks as u64).sum();
-    page.gauge(
-        "asks_outstanding",
-        "Asks waiting for answers of other nodes",
-        asks,
-    );
+    page.gauge("asks_outstanding", "Asks waiting for answers of other nodes", asks);
     stats.sort_by_key(|peer| (std::cmp::Reverse(peer.outbox_bytes), peer.address));
     let rest = stats.split_off(PEERS_SHOWN.min(stats.len()));
     let bytes = |stats: &[PeerStats]| stats.iter().map(|peer| peer.outbox_bytes as u64).sum();
@@ -154,51 +111,24 @@ fn peers(node: &Node, page: &mut Page<'_>) {
     if !rest.is_empty() {
         outboxes.push(("other".to_owned(), bytes(&rest)));
     }
-    let outboxes = outboxes
-        .into_iter()
-        .map(|(peer, bytes)| (vec![("peer", peer)], Number::Whole(bytes)));
+    let outboxes =
+        outboxes.into_iter().map(|(peer, bytes)| (vec![("peer", peer)], Number::Whole(bytes)));
     let help = "Bytes queued for other nodes";
-    page.add(
-        "outbox_bytes",
-        Kind::Gauge,
-        Some("bytes"),
-        help,
-        outboxes.collect(),
-    );
+    page.add("outbox_bytes", Kind::Gauge, Some("bytes"), help, outboxes.collect());
 }
 
 fn http(node: &Node, page: &mut Page<'_>) {
     let counters = node.counters();
-    page.counter(
-        "http_requests",
-        "HTTP requests",
-        counters.http_requests.get(),
-    );
-    let classes = counters
-        .http_responses
-        .iter()
-        .enumerate()
-        .map(|(index, counter)| {
-            let class = vec![("class", format!("{}xx", index + 1))];
-            (class, Number::Whole(counter.get()))
-        });
+    page.counter("http_requests", "HTTP requests", counters.http_requests.get());
+    let classes = counters.http_responses.iter().enumerate().map(|(index, counter)| {
+        let class = vec![("class", format!("{}xx", index + 1))];
+        (class, Number::Whole(counter.get()))
+    });
     let help = "HTTP responses, by status class";
-    page.add(
-        "http_responses",
-        Kind::Counter,
-        None,
-        help,
-        classes.collect(),
-    );
+    page.add("http_responses", Kind::Counter, None, help, classes.collect());
     let latency = Reading::Distribution(Box::new(counters.http_latency.read()));
     let help = "Time from HTTP request to response headers";
-    page.family(
-        "http_latency",
-        Kind::Timer,
-        Some("seconds"),
-        help,
-        vec![(Labels::new(), latency)],
-    );
+    page.family("http_latency", Kind::Timer, Some("seconds"), help, vec![(Labels::new(), latency)]);
 }
 
 fn system(node: &Node, page: &mut Page<'_>) {
@@ -214,22 +144,14 @@ fn system(node: &Node, page: &mut Page<'_>) {
     if let Some(bytes) = resident_bytes() {
         let help = "Resident memory of the program";
         let value = vec![(Labels::new(), Number::Whole(bytes))];
-        page.add(
-            "memory_resident_bytes",
-            Kind::Gauge,
-            Some("bytes"),
-            help,
-            value,
-        );
+        page.add("memory_resident_bytes", Kind::Gauge, Some("bytes"), help, value);
     }
 }
 
 /// Returns `None` if the system does not report it.
 fn resident_bytes() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     let kibibytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     Some(kibibytes << 10)
 }

@@ -33,13 +33,7 @@ fn family(
     Readings { family, members }: &Readings,
     format: TextFormat,
 ) -> std::fmt::Result {
-    let Family {
-        exposed,
-        help,
-        kind,
-        unit,
-        ..
-    } = &**family;
+    let Family { exposed, help, kind, unit, .. } = &**family;
     let of = match kind {
         Kind::Counter => "counter",
         Kind::Gauge => "gauge",
@@ -90,14 +84,7 @@ fn summary(
     }
     let count = Number::Whole(distribution.count);
     sample(page, exposed, "_count", labels, None, count)?;
-    sample(
-        page,
-        exposed,
-        "_sum",
-        labels,
-        None,
-        number(distribution.sum as f64),
-    )
+    sample(page, exposed, "_sum", labels, None, number(distribution.sum as f64))
 }
 
 fn sample(

@@ -58,9 +58,7 @@ pub(crate) async fn gather(node: &Node, prefix: &str, deadline: Instant) -> Vec<
         }
     }
     for readings in &mut all {
-        readings
-            .members
-            .sort_by(|(one, _), (other, _)| one.cmp(other));
+        readings.members.sort_by(|(one, _), (other, _)| one.cmp(other));
     }
     all.retain(|readings| !readings.members.is_empty());
     all

@@ -73,14 +73,8 @@ pub(crate) struct Ticket<T = f64>(Option<Arc<Question<T>>>);
 
 impl<T> Question<T> {
     pub(super) fn new(ask: impl Fn(Ticket<T>) + Send + Sync + 'static) -> Question<T> {
-        let pending = Pending {
-            is_asked: false,
-            pages: Vec::new(),
-        };
-        Question {
-            ask: Box::new(ask),
-            pending: Mutex::new(pending),
-        }
+        let pending = Pending { is_asked: false, pages: Vec::new() };
+        Question { ask: Box::new(ask), pending: Mutex::new(pending) }
     }
 
     /// Requests the value, or waits for the answer to an earlier request.
@@ -173,14 +167,7 @@ pub(crate) struct Registry(Mutex<Inner>);
 
 impl Registry {
     pub(super) fn add(&self, entry: Entry<'_>) -> Result<(), MetricError> {
-        let Entry {
-            name,
-            help,
-            unit,
-            labels,
-            owner,
-            metric,
-        } = entry;
+        let Entry { name, help, unit, labels, owner, metric } = entry;
         name::check(name, &labels, unit)?;
         let kind = metric.kind();
         let exposed = name::exposed(name, kind, unit);
@@ -218,19 +205,16 @@ impl Registry {
         if let Some(owned) = owner.and_then(|owner| inner.owners.get_mut(&owner)) {
             owned.push((name.to_owned(), labels.clone()));
         }
-        let members = inner
-            .families
-            .entry(name.to_owned())
-            .or_insert_with(|| Registered {
-                family: Arc::new(Family {
-                    name: name.to_owned(),
-                    exposed,
-                    help: help.chars().take(NAME_MAX).collect(),
-                    kind,
-                    unit,
-                }),
-                members: HashMap::new(),
-            });
+        let members = inner.families.entry(name.to_owned()).or_insert_with(|| Registered {
+            family: Arc::new(Family {
+                name: name.to_owned(),
+                exposed,
+                help: help.chars().take(NAME_MAX).collect(),
+                kind,
+                unit,
+            }),
+            members: HashMap::new(),
+        });
         members.members.insert(labels, (metric, owner));
         Ok(())
     }
@@ -267,18 +251,15 @@ impl Registry {
     /// Returns families and metrics whose names start with `prefix`, sorted by name.
     pub(super) fn list(&self, prefix: &str) -> Vec<(Arc<Family>, Members)> {
         let inner = self.0.lock();
-        let families = inner
-            .families
-            .values()
-            .map(|Registered { family, members }| {
-                let wanted = members.iter().filter(|(labels, _)| {
-                    name::flat(&family.name, family.kind, labels).starts_with(prefix)
-                });
-                let wanted = wanted.map(|(labels, (metric, _))| (labels.clone(), metric.clone()));
-                let mut wanted: Members = wanted.collect();
-                wanted.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-                (family.clone(), wanted)
+        let families = inner.families.values().map(|Registered { family, members }| {
+            let wanted = members.iter().filter(|(labels, _)| {
+                name::flat(&family.name, family.kind, labels).starts_with(prefix)
             });
+            let wanted = wanted.map(|(labels, (metric, _))| (labels.clone(), metric.clone()));
+            let mut wanted: Members = wanted.collect();
+            wanted.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+            (family.clone(), wanted)
+        });
         let found = families.filter(|(_, members)| !members.is_empty());
         let mut found: Vec<_> = found.collect();
         found.sort_unstable_by(|(one, _), (other, _)| one.name.cmp(&other.name));
@@ -299,11 +280,7 @@ impl Registry {
 impl Registered {
     fn takes(&self, kind: Kind, unit: Option<&'static str>, labels: &Labels) -> bool {
         let names = |labels: &Labels| labels.iter().map(|(name, _)| *name).collect::<Vec<_>>();
-        let alike = self
-            .members
-            .keys()
-            .next()
-            .is_none_or(|other| names(other) == names(labels));
+        let alike = self.members.keys().next().is_none_or(|other| names(other) == names(labels));
         alike && self.family.kind == kind && self.family.unit == unit
     }
 }

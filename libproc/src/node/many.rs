@@ -61,9 +61,7 @@ impl Node {
         message: &M,
     ) -> Vec<impl Future<Output = Result<M::Result, AskError>> + Send + 'static + use<P, M>> {
         let outcomes = self.post_asks(to, message, false).into_iter();
-        outcomes
-            .map(|outcome| async move { unbox(&mut outcome.await) })
-            .collect()
+        outcomes.map(|outcome| async move { unbox(&mut outcome.await) }).collect()
     }
 
     /// Like [`ask_many`](Node::ask_many), but each future only waits until its process has handled the
@@ -74,9 +72,7 @@ impl Node {
         message: &M,
     ) -> Vec<impl Future<Output = Result<(), AskError>> + Send + 'static + use<P, M>> {
         let outcomes = self.post_asks(to, message, true).into_iter();
-        outcomes
-            .map(|outcome| async move { outcome.await.map(drop) })
-            .collect()
+        outcomes.map(|outcome| async move { outcome.await.map(drop) }).collect()
     }
 
     /// Sends asks, and returns their outcomes. They count as waits of the `async` handler that calls this, if any.

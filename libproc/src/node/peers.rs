@@ -71,9 +71,7 @@ impl Node {
     pub(crate) fn connected_to(&self, incarnation: u64) -> Option<Arc<Peer>> {
         let peers = self.0.peers.lock();
         let mut peers = peers.values();
-        peers
-            .find(|peer| peer.incarnation() == Some(incarnation))
-            .cloned()
+        peers.find(|peer| peer.incarnation() == Some(incarnation)).cloned()
     }
 
     /// Makes `peer` an alias of `other`, which is the same node, and moves its queued messages

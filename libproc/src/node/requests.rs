@@ -58,9 +58,7 @@ impl Node {
         future: F,
     ) -> impl Future<Output = Option<F::Output>> + use<F> {
         // A thread without a runtime has no timers.
-        let late = Runtime::try_current()
-            .is_err()
-            .then(|| self.late_after(limit));
+        let late = Runtime::try_current().is_err().then(|| self.late_after(limit));
         async move {
             match late {
                 None => tokio::time::timeout(limit, future).await.ok(),

@@ -42,9 +42,7 @@ impl Node {
         self.slots(part).filter_map(move |slot| {
             let mailbox = slot.0.lock();
             let upid = living(&mailbox)?;
-            upid.id()
-                .starts_with(prefix)
-                .then(|| self.describe(&mailbox, upid))
+            upid.id().starts_with(prefix).then(|| self.describe(&mailbox, upid))
         })
     }
 
@@ -111,23 +109,10 @@ impl Node {
             state: match mailbox {
                 Mailbox { alive: false, .. } => State::Ending,
                 // A pinned process is stored at its worker, even between its turns.
-                Mailbox {
-                    body: None,
-                    pinned: 0,
-                    ..
-                } => State::Running,
-                Mailbox {
-                    scheduled: Scheduled::Yes,
-                    ..
-                } => State::Queued,
-                Mailbox {
-                    scheduled: Scheduled::Awaiting,
-                    ..
-                } => State::Awaiting,
-                Mailbox {
-                    scheduled: Scheduled::No,
-                    ..
-                } => State::Idle,
+                Mailbox { body: None, pinned: 0, .. } => State::Running,
+                Mailbox { scheduled: Scheduled::Yes, .. } => State::Queued,
+                Mailbox { scheduled: Scheduled::Awaiting, .. } => State::Awaiting,
+                Mailbox { scheduled: Scheduled::No, .. } => State::Idle,
             },
             mailbox: mailbox.len(),
             capacity: mailbox.kind.map_or(0, |kind| kind.capacity),

@@ -34,10 +34,7 @@ pub fn open<A: Process + Handler<M>, M: Wire>(
     if reply.is_none() {
         return actor.handle(message, ctx).handle(ctx, None);
     }
-    let owed = Due {
-        worker: ctx.worker().clone(),
-        reply,
-    };
+    let owed = Due { worker: ctx.worker().clone(), reply };
     let mut response = Some(actor.handle(message, ctx));
     // Most handlers return the value itself, which needs no channel.
     if let Some(value) = value_of(&mut response) {
@@ -117,11 +114,7 @@ impl Due<'_> {
     }
 
     fn send_soon<T: Send + 'static>(self, soon: Soon<T>, encode: Encode<T>, is_request: bool) {
-        let Later {
-            mut answer,
-            guard,
-            is_handling,
-        } = match soon {
+        let Later { mut answer, guard, is_handling } = match soon {
             Soon::Now(value) => return self.send(value, encode),
             Soon::Later(later) => later,
         };

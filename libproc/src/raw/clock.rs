@@ -5,10 +5,7 @@
 #[cfg(target_os = "linux")]
 #[inline]
 pub(crate) fn coarse_time() -> u64 {
-    let mut time = libc::timespec {
-        tv_sec: 0,
-        tv_nsec: 0,
-    };
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `time` is a valid place for the result. The call only fails for unknown clocks, and
     // then leaves it as it is.
     unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC_COARSE, &mut time) };

@@ -27,11 +27,7 @@ pub(crate) struct Ring<T> {
 impl<T> Ring<T> {
     /// Creates an empty queue with room for `capacity` entries, rounded up to a power of two.
     pub(crate) fn with_capacity(capacity: usize) -> Ring<T> {
-        Ring {
-            places: Box::new_uninit_slice(capacity.next_power_of_two()),
-            head: 0,
-            len: 0,
-        }
+        Ring { places: Box::new_uninit_slice(capacity.next_power_of_two()), head: 0, len: 0 }
     }
 
     #[inline]
@@ -237,10 +233,7 @@ mod tests {
                 _ => ring.rewind(),
             }
             assert!(ring.iter().map(|(n, _)| n).eq(&model), "seed {seed}");
-            assert_eq!(
-                (ring.len(), ring.is_empty()),
-                (model.len(), model.is_empty())
-            );
+            assert_eq!((ring.len(), ring.is_empty()), (model.len(), model.is_empty()));
             assert_eq!(Rc::strong_count(&alive), 1 + ring.len() + other.len());
         }
         drop((ring, other));
@@ -266,10 +259,7 @@ mod tests {
         let alive = Rc::new(());
         let mut ring = Ring::with_capacity(4);
         for number in 0..6 {
-            ring.push_back(Fragile {
-                _alive: alive.clone(),
-                panics: number == 2,
-            });
+            ring.push_back(Fragile { _alive: alive.clone(), panics: number == 2 });
         }
         let made = catch_unwind(AssertUnwindSafe(|| ring.push_with(|| panic!("not made"))));
         assert!(made.is_err() && ring.len() == 6);

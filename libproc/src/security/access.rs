@@ -109,10 +109,7 @@ mod tests {
             (HttpAccess::Pages, [true, true], false),
             (HttpAccess::Anybody, [true, true], true),
         ] {
-            assert_eq!(
-                [near, far].map(|who| access.allows(who, &scheme, true, None)),
-                pages
-            );
+            assert_eq!([near, far].map(|who| access.allows(who, &scheme, true, None)), pages);
             for who in [near, far, delegate] {
                 assert_eq!(access.allows(who, &scheme, false, None), rest, "{access:?}");
             }
@@ -132,12 +129,7 @@ mod tests {
             assert!(opens(&format!("Bearer {}", keys(&[key]).http_token())));
         }
         let token = keys(&[[3; 32]]).http_token();
-        for wrong in [
-            format!("Bearer {token}"),
-            token,
-            "Bearer".into(),
-            "Basic x".into(),
-        ] {
+        for wrong in [format!("Bearer {token}"), token, "Bearer".into(), "Basic x".into()] {
             assert!(!opens(&wrong), "{wrong}");
         }
     }

@@ -78,13 +78,8 @@ impl Authority {
     fn with_key(common_name: &str, key: KeyPair) -> Result<Authority, SecurityError> {
         let mut params = authority(common_name);
         good_until(&mut params, from_now(AUTHORITY_LIFE));
-        let certificate = params
-            .self_signed(&key)
-            .map_err(SecurityError::certificate)?;
-        Ok(Authority {
-            certificate_pem: certificate.pem(),
-            issuer: Issuer::new(params, key),
-        })
+        let certificate = params.self_signed(&key).map_err(SecurityError::certificate)?;
+        Ok(Authority { certificate_pem: certificate.pem(), issuer: Issuer::new(params, key) })
     }
 
     /// Restores an authority created by [`Authority::new`] with the same name.
@@ -131,10 +126,8 @@ impl Authority {
         let mut params = CertificateParams::default();
         params.distinguished_name = named(&names.common_name);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
         good_until(&mut params, until);
         params.subject_alt_names = alternatives(names, rank)?;
@@ -166,16 +159,10 @@ fn named(common_name: &str) -> DistinguishedName {
 }
 
 fn alternatives(names: &Names, rank: Rank) -> Result<Vec<SanType>, SecurityError> {
-    let mut alternatives: Vec<SanType> = names
-        .addresses
-        .iter()
-        .map(|ip| SanType::IpAddress(*ip))
-        .collect();
+    let mut alternatives: Vec<SanType> =
+        names.addresses.iter().map(|ip| SanType::IpAddress(*ip)).collect();
     for host in &names.hosts {
-        let host = host
-            .as_str()
-            .try_into()
-            .map_err(SecurityError::certificate)?;
+        let host = host.as_str().try_into().map_err(SecurityError::certificate)?;
         alternatives.push(SanType::DnsName(host));
     }
     for (has, uri) in [(names.roaming, ROAMING), (rank == Rank::Delegate, DELEGATE)] {

@@ -45,11 +45,7 @@ pub enum LocalUser {
 
 impl Caller {
     pub(crate) fn new(shown: Shown, user: LocalUser) -> Caller {
-        Caller {
-            shown,
-            user,
-            is_roaming: false,
-        }
+        Caller { shown, user, is_roaming: false }
     }
 
     /// Returns the caller with a certificate that is not bound to an address.

@@ -50,10 +50,7 @@ impl Identity {
         let (certificate, key) = (certificate.into(), key.into());
         let chain = files::read(&certificate, files::CERTIFICATES_MAX)?;
         let secret = files::read_secret(&key, files::CERTIFICATES_MAX)?;
-        Ok(Identity {
-            files: Some((certificate, key)),
-            ..Identity::from_pem(&chain, &secret)?
-        })
+        Ok(Identity { files: Some((certificate, key)), ..Identity::from_pem(&chain, &secret)? })
     }
 
     /// Parses a certificate, or a chain that starts with it, and its private key in PEM format.
@@ -72,29 +69,19 @@ impl Identity {
     /// Returns no identity, for HTTP clients without a certificate. Nodes need one.
     #[must_use]
     pub fn none() -> Identity {
-        Identity {
-            chain: Vec::new(),
-            key: PrivateKeyDer::Pkcs8(Vec::new().into()),
-            files: None,
-        }
+        Identity { chain: Vec::new(), key: PrivateKeyDer::Pkcs8(Vec::new().into()), files: None }
     }
 }
 
 impl Clone for Identity {
     fn clone(&self) -> Identity {
-        Identity {
-            chain: self.chain.clone(),
-            key: self.key.clone_key(),
-            files: self.files.clone(),
-        }
+        Identity { chain: self.chain.clone(), key: self.key.clone_key(), files: self.files.clone() }
     }
 }
 
 impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Identity")
-            .field("files", &self.files)
-            .finish_non_exhaustive()
+        f.debug_struct("Identity").field("files", &self.files).finish_non_exhaustive()
     }
 }
 
@@ -106,10 +93,7 @@ impl Authorities {
     pub fn from_file(file: impl Into<PathBuf>) -> Result<Authorities, SecurityError> {
         let file = file.into();
         let pem = files::read(&file, files::CERTIFICATES_MAX)?;
-        Ok(Authorities {
-            file: Some(file),
-            ..Authorities::from_pem(&pem)?
-        })
+        Ok(Authorities { file: Some(file), ..Authorities::from_pem(&pem)? })
     }
 
     /// Parses the certificates of one or more authorities in PEM format.
@@ -117,10 +101,7 @@ impl Authorities {
     /// # Errors
     /// If there is no certificate.
     pub fn from_pem(pem: &[u8]) -> Result<Authorities, SecurityError> {
-        Ok(Authorities {
-            certificates: certificates(pem)?,
-            file: None,
-        })
+        Ok(Authorities { certificates: certificates(pem)?, file: None })
     }
 
     /// Returns the certificates in DER format, for [`Authorities::from_ders`].
@@ -321,17 +302,9 @@ fn roots(
     delegator: Option<&str>,
 ) -> Result<RootCertStore, SecurityError> {
     let mut roots = RootCertStore::empty();
-    let delegator = delegator
-        .map(|pem| certificates(pem.as_bytes()))
-        .transpose()?;
-    for certificate in authorities
-        .certificates
-        .iter()
-        .chain(delegator.iter().flatten())
-    {
-        roots
-            .add(certificate.clone())
-            .map_err(SecurityError::certificate)?;
+    let delegator = delegator.map(|pem| certificates(pem.as_bytes())).transpose()?;
+    for certificate in authorities.certificates.iter().chain(delegator.iter().flatten()) {
+        roots.add(certificate.clone()).map_err(SecurityError::certificate)?;
     }
     Ok(roots)
 }
@@ -417,9 +390,7 @@ pub(crate) fn is_roaming(chain: &[CertificateDer<'_>]) -> bool {
 fn common_name(subject: &[u8]) -> String {
     /// Object identifier 2.5.4.3 in DER encoding.
     const COMMON_NAME: [u8; 5] = [0x06, 0x03, 0x55, 0x04, 0x03];
-    let found = subject
-        .windows(COMMON_NAME.len())
-        .position(|part| part == COMMON_NAME);
+    let found = subject.windows(COMMON_NAME.len()).position(|part| part == COMMON_NAME);
     let value = found.and_then(|at| match subject.get(at + COMMON_NAME.len() + 1..)? {
         [0x81, length, rest @ ..] => rest.get(..usize::from(*length)),
         [length @ ..=0x7f, rest @ ..] => rest.get(..usize::from(*length)),

@@ -92,13 +92,7 @@ impl Delegation {
             Kind::Secret { label, .. } | Kind::Tls { label, .. } if label.len() > LABEL_MAX => {
                 Err(SecurityError::Credentials)
             }
-            Kind::Tls {
-                certificate_pem,
-                key_pem,
-                authorities,
-                key,
-                ..
-            } if key.is_empty() => {
+            Kind::Tls { certificate_pem, key_pem, authorities, key, .. } if key.is_empty() => {
                 let ders = authorities.into_iter().map(|der| der.into_vec()).collect();
                 let tls = Tls::of_delegate(&certificate_pem, &key_pem, ders)?;
                 Ok(Scheme::Tls(Arc::new(tls)))
@@ -159,19 +153,14 @@ impl Delegations {
         let key = key.delegated(address, label).bytes().to_vec();
         match (&scheme, delegator) {
             (Scheme::Tls(tls), Some(delegator)) => delegator.delegate(tls, address, label, key),
-            _ => Ok(Delegation(Kind::Secret {
-                label: label.to_owned(),
-                key,
-            })),
+            _ => Ok(Delegation(Kind::Secret { label: label.to_owned(), key })),
         }
     }
 
     /// Returns the keys of credentials with this label. Empty: nothing has been delegated.
     pub(crate) fn keys_of(&self, address: SocketAddr, label: &str) -> Vec<Key> {
         let own = self.issuer.lock();
-        let own = own
-            .iter()
-            .map(|issuer| issuer.key.delegated(address, label));
+        let own = own.iter().map(|issuer| issuer.key.delegated(address, label));
         let earlier = self.earlier.lock();
         let earlier = earlier.get(label).into_iter().flatten();
         own.chain(earlier.cloned()).collect()

@@ -33,22 +33,12 @@ impl Delegator {
         label: &str,
         key: Vec<u8>,
     ) -> Result<Delegation, SecurityError> {
-        let loopback = [
-            IpAddr::V4(Ipv4Addr::LOCALHOST),
-            IpAddr::V6(Ipv6Addr::LOCALHOST),
-        ];
+        let loopback = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
         // The process runs on the same machine, which may have no other address.
-        let mut addresses: Vec<IpAddr> = [address.ip()]
-            .into_iter()
-            .chain(outward())
-            .chain(loopback)
-            .collect();
+        let mut addresses: Vec<IpAddr> =
+            [address.ip()].into_iter().chain(outward()).chain(loopback).collect();
         addresses.dedup();
-        let names = Names {
-            common_name: label.to_owned(),
-            addresses,
-            ..Names::default()
-        };
+        let names = Names { common_name: label.to_owned(), addresses, ..Names::default() };
         let issued = self.0.certify(&names, Rank::Delegate, from_now(LIFE))?;
         let authorities = tls.authorities.ders();
         Ok(Delegation::of_certificate(issued, authorities, label, key))

@@ -46,9 +46,7 @@ impl Denials {
 
     /// Returns the number of rejections by reason.
     pub(crate) fn by_reason(&self) -> impl Iterator<Item = (Denied, u64)> {
-        Denied::ALL
-            .iter()
-            .map(|denied| (*denied, self.counts[*denied as usize].get()))
+        Denied::ALL.iter().map(|denied| (*denied, self.counts[*denied as usize].get()))
     }
 
     /// Counts a rejection. If it is time for a log message, returns the number of unlogged ones.

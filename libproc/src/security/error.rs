@@ -55,10 +55,9 @@ impl fmt::Display for SecurityError {
                     file"
                 )
             }
-            SecurityError::KeyCount(count) => write!(
-                f,
-                "{count} shared secrets were given: use one, or two during rotation"
-            ),
+            SecurityError::KeyCount(count) => {
+                write!(f, "{count} shared secrets were given: use one, or two during rotation")
+            }
             SecurityError::Pem(what) => write!(f, "there is no {what} in PEM format"),
             SecurityError::Certificate(_) => f.write_str("the certificate cannot be used"),
             SecurityError::Dates(why) => write!(

@@ -52,8 +52,5 @@ fn read_with_mode(path: &Path, max: u64) -> io::Result<(Vec<u8>, u32)> {
 }
 
 fn error(path: &Path, source: io::Error) -> SecurityError {
-    SecurityError::Read {
-        path: path.to_owned(),
-        source,
-    }
+    SecurityError::Read { path: path.to_owned(), source }
 }

@@ -206,24 +206,15 @@ mod tests {
         // In this file, each local IPv4 address is on the line before "/32 host LOCAL".
         let routes = std::fs::read_to_string("/proc/net/fib_trie").expect("Linux has it");
         let lines: Vec<&str> = routes.lines().map(str::trim).collect();
-        let (local, mut seen) = (
-            lines.windows(2).filter(|pair| pair[1] == "/32 host LOCAL"),
-            0,
-        );
+        let (local, mut seen) = (lines.windows(2).filter(|pair| pair[1] == "/32 host LOCAL"), 0);
         let afar = "198.51.100.7".parse().expect("a valid address");
         for pair in local {
-            let ip = pair[0]
-                .trim_start_matches("|-- ")
-                .parse()
-                .expect("a valid address");
+            let ip = pair[0].trim_start_matches("|-- ").parse().expect("a valid address");
             assert!(is_here(ip, afar), "{ip}");
             seen += 1;
         }
         assert!(seen > 0, "not even 127.0.0.1: {routes}");
-        assert!(!is_here(
-            afar,
-            "127.0.0.1".parse().expect("a valid address")
-        ));
+        assert!(!is_here(afar, "127.0.0.1".parse().expect("a valid address")));
     }
 
     #[test]

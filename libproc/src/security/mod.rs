@@ -278,10 +278,9 @@ impl fmt::Debug for Security {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.scheme() {
             Scheme::None => f.write_str("Security::None"),
-            Scheme::Secret(secret) => f
-                .debug_tuple("Security::Secret")
-                .field(&secret.keys)
-                .finish(),
+            Scheme::Secret(secret) => {
+                f.debug_tuple("Security::Secret").field(&secret.keys).finish()
+            }
             Scheme::Tls(tls) => f.debug_tuple("Security::Tls").field(&tls).finish(),
         }
     }

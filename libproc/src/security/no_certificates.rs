@@ -81,9 +81,7 @@ pub(crate) fn shown(chain: &[Certificate]) -> Option<Shown> {
 }
 
 pub(crate) fn names(chain: &[Certificate], _: IpAddr, _: SocketAddr) -> bool {
-    chain
-        .first()
-        .is_some_and(|certificate| match *certificate {})
+    chain.first().is_some_and(|certificate| match *certificate {})
 }
 
 pub(crate) fn denial(_: &io::Error) -> Option<Denied> {
@@ -91,7 +89,5 @@ pub(crate) fn denial(_: &io::Error) -> Option<Denied> {
 }
 
 pub(crate) fn is_roaming(chain: &[Certificate]) -> bool {
-    chain
-        .first()
-        .is_some_and(|certificate| match *certificate {})
+    chain.first().is_some_and(|certificate| match *certificate {})
 }

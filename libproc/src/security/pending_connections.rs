@@ -34,10 +34,7 @@ pub(crate) struct ConnectionSlot {
 
 impl PendingConnections {
     pub(crate) fn new(max: usize) -> PendingConnections {
-        PendingConnections {
-            max: max.max(1),
-            slots: Arc::default(),
-        }
+        PendingConnections { max: max.max(1), slots: Arc::default() }
     }
 
     /// Takes a slot. If none is free, closes the oldest connection.
@@ -51,11 +48,7 @@ impl PendingConnections {
         slots.next += 1;
         let evicted = Arc::new(Notify::new());
         slots.taken.push((number, evicted.clone()));
-        ConnectionSlot {
-            number,
-            slots: self.slots.clone(),
-            evicted,
-        }
+        ConnectionSlot { number, slots: self.slots.clone(), evicted }
     }
 
     #[cfg(test)]

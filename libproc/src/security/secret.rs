@@ -94,10 +94,7 @@ impl Keys {
 
 impl fmt::Debug for Keys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Keys")
-            .field("count", &self.keys.len())
-            .field("files", &self.files)
-            .finish()
+        f.debug_struct("Keys").field("count", &self.keys.len()).field("files", &self.files).finish()
     }
 }
 
@@ -117,10 +114,7 @@ impl Key {
     /// Derives the key for delegated credentials. The node at `delegator` can derive it again, but
     /// nobody can compute the original key from it.
     pub(crate) fn delegated(&self, delegator: SocketAddr, label: &str) -> Key {
-        let parts = [
-            delegator.to_string().into_bytes(),
-            label.as_bytes().to_vec(),
-        ];
+        let parts = [delegator.to_string().into_bytes(), label.as_bytes().to_vec()];
         let parts: Vec<&[u8]> = parts.iter().map(Vec::as_slice).collect();
         let key = self.mac("delegate", &parts).finalize();
         Key(Zeroizing::new(key.to_vec()))
@@ -158,10 +152,8 @@ impl Key {
     }
 
     fn mac_for(&self, purpose: &str, parts: &[&[u8]]) -> HMAC {
-        let all: Vec<&[u8]> = [purpose.as_bytes()]
-            .into_iter()
-            .chain(parts.iter().copied())
-            .collect();
+        let all: Vec<&[u8]> =
+            [purpose.as_bytes()].into_iter().chain(parts.iter().copied()).collect();
         self.mac("other protocol", &all)
     }
 
@@ -175,9 +167,8 @@ impl Key {
     /// so that parts cannot be shifted.
     fn mac(&self, purpose: &str, parts: &[&[u8]]) -> HMAC {
         let mut mac = HMAC::new(&*self.0);
-        for part in [b"tepui libproc 1", purpose.as_bytes()]
-            .into_iter()
-            .chain(parts.iter().copied())
+        for part in
+            [b"tepui libproc 1", purpose.as_bytes()].into_iter().chain(parts.iter().copied())
         {
             mac.update((part.len() as u64).to_le_bytes());
             mac.update(part);
@@ -247,15 +238,9 @@ mod tests {
         let long = Keys::from_bytes(&[[1; 100]]).expect("a key").http_token();
         assert!(long.starts_with("2488310e6ca5c525"), "{long}");
         assert!(keys.keys[0].is_token(&token) && keys.keys[0].is_token(&token.to_uppercase()));
-        for wrong in [
-            "",
-            "0",
-            &token[1..],
-            &token[2..],
-            &"0".repeat(64),
-            "not hex",
-            &format!("{token}00"),
-        ] {
+        for wrong in
+            ["", "0", &token[1..], &token[2..], &"0".repeat(64), "not hex", &format!("{token}00")]
+        {
             assert!(!keys.keys[0].is_token(wrong), "{wrong}");
         }
         assert!(!keys.keys[1].is_token(&token));
@@ -263,21 +248,9 @@ mod tests {
 
     #[test]
     fn short_keys_and_wrong_number_of_keys_are_rejected() {
-        assert!(matches!(
-            Keys::from_bytes(&["short"]),
-            Err(SecurityError::ShortKey(5))
-        ));
-        assert!(matches!(
-            Keys::from_bytes(&[[0; 5000]]),
-            Err(SecurityError::LongKey)
-        ));
-        assert!(matches!(
-            Keys::from_bytes(&[[0; 32]; 3]),
-            Err(SecurityError::KeyCount(3))
-        ));
-        assert!(matches!(
-            Keys::from_bytes(&[[0; 32]; 0]),
-            Err(SecurityError::KeyCount(0))
-        ));
+        assert!(matches!(Keys::from_bytes(&["short"]), Err(SecurityError::ShortKey(5))));
+        assert!(matches!(Keys::from_bytes(&[[0; 5000]]), Err(SecurityError::LongKey)));
+        assert!(matches!(Keys::from_bytes(&[[0; 32]; 3]), Err(SecurityError::KeyCount(3))));
+        assert!(matches!(Keys::from_bytes(&[[0; 32]; 0]), Err(SecurityError::KeyCount(0))));
     }
 }

@@ -20,9 +20,7 @@ const MANY: &str = "TEPUI_SEEDS";
 #[must_use]
 pub fn seeds(count: u64) -> Vec<u64> {
     if let Ok(one) = env::var(ONE) {
-        let seed = one
-            .parse()
-            .unwrap_or_else(|_| panic!("{ONE}={one} is not a number"));
+        let seed = one.parse().unwrap_or_else(|_| panic!("{ONE}={one} is not a number"));
         return vec![seed];
     }
     let Ok(many) = env::var(MANY) else {
@@ -44,16 +42,9 @@ fn range(text: &str) -> Option<Range<u64>> {
 #[must_use]
 pub fn replay(seed: u64) -> String {
     let package = env::var("CARGO_PKG_NAME").unwrap_or_else(|_| "…".to_owned());
-    let features = if package == env!("CARGO_PKG_NAME") {
-        " --features sim"
-    } else {
-        ""
-    };
+    let features = if package == env!("CARGO_PKG_NAME") { " --features sim" } else { "" };
     let thread = std::thread::current();
-    let test = thread
-        .name()
-        .filter(|name| *name != "main")
-        .unwrap_or_default();
+    let test = thread.name().filter(|name| *name != "main").unwrap_or_default();
     format!("{ONE}={seed} cargo test -p {package}{features} {test}")
 }
 

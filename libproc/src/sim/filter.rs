@@ -131,13 +131,7 @@ impl Node {
     /// [`filter`](crate::sim::filter).
     #[must_use = "say what is to become of the messages"]
     pub fn filter<M: Wire>(&self) -> Filter<M> {
-        Filter {
-            node: self.clone(),
-            to: None,
-            from: None,
-            when: None,
-            of: PhantomData,
-        }
+        Filter { node: self.clone(), to: None, from: None, when: None, of: PhantomData }
     }
 
     /// Removes all rules created with [`filter`](Node::filter).
@@ -173,9 +167,8 @@ impl<M: Wire> Filter<M> {
     /// Matches only messages for which `is_so` returns true. Called after all other conditions
     /// match. Must not add or remove rules.
     pub fn when(mut self, mut is_so: impl FnMut(&M) -> bool + Send + 'static) -> Filter<M> {
-        self.when = Some(Box::new(move |message| {
-            message.downcast_ref::<M>().is_some_and(&mut is_so)
-        }));
+        self.when =
+            Some(Box::new(move |message| message.downcast_ref::<M>().is_some_and(&mut is_so)));
         self
     }
 }
@@ -255,20 +248,14 @@ impl<M: Wire> Filter<M> {
             used: used.clone(),
         };
         filters.change(|rules| rules.push(rule));
-        Standing {
-            node: self.node,
-            number,
-            used,
-        }
+        Standing { node: self.node, number, used }
     }
 }
 
 /// Returns a copy of a message, made by encoding and decoding it.
 pub(super) fn copy<M: Wire>(message: &M) -> M {
     let bytes = rmp_serde::to_vec_named(message);
-    let copy = bytes
-        .ok()
-        .and_then(|bytes| rmp_serde::from_slice(&bytes).ok());
+    let copy = bytes.ok().and_then(|bytes| rmp_serde::from_slice(&bytes).ok());
     copy.unwrap_or_else(|| panic!("{} cannot be decoded after encoding", M::NAME))
 }
 

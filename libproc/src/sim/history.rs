@@ -59,13 +59,7 @@ struct Tape {
 
 impl Tape {
     const fn new() -> Tape {
-        Tape {
-            history: History {
-                letters: 0,
-                hash: 0,
-            },
-            events: None,
-        }
+        Tape { history: History { letters: 0, hash: 0 }, events: None }
     }
 }
 

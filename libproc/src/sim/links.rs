@@ -69,8 +69,7 @@ impl World {
         assert!((0.0..=1.0).contains(&rate), "{rate} is not a probability");
         self.log(format_args!("lose {a} | {b}: {rate}"));
         self.mark(a, b);
-        self.order(Order::Loss(a.to_owned(), b.to_owned(), rate))
-            .await;
+        self.order(Order::Loss(a.to_owned(), b.to_owned(), rate)).await;
     }
 
     /// Restores the normal latency of a link and ends packet loss.

@@ -45,11 +45,7 @@ pub struct Simulation {
 impl Simulation {
     /// Creates a simulation determined by `seed`.
     pub fn new(seed: u64) -> Simulation {
-        Simulation {
-            seed,
-            limit: LIMIT,
-            step: STEP,
-        }
+        Simulation { seed, limit: LIMIT, step: STEP }
     }
 
     /// Sets the maximum simulated time, after which the simulation fails (default: 1 h).

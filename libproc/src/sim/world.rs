@@ -179,11 +179,7 @@ impl World {
     where
         Fut: Future<Output = turmoil::Result> + 'static,
     {
-        let before = self
-            .0
-            .hosts
-            .borrow_mut()
-            .insert(host.to_owned(), Host::default());
+        let before = self.0.hosts.borrow_mut().insert(host.to_owned(), Host::default());
         assert!(before.is_none(), "there is already a host {host}");
         self.log(format_args!("start {host}"));
         let software: Software = Box::new(move || Box::pin(software()));
@@ -282,10 +278,7 @@ impl World {
         if known.crashed == crashed {
             return false;
         }
-        *known = Host {
-            crashed,
-            node: None,
-        };
+        *known = Host { crashed, node: None };
         true
     }
 }

@@ -48,11 +48,9 @@ pub(crate) async fn accept(node: Node, stream: Stream) {
         return;
     };
     match opened {
-        Ok(Ok(Opened::Http {
-            stream,
-            opening,
-            client,
-        })) => serve(&node, stream, opening, client, slot).await,
+        Ok(Ok(Opened::Http { stream, opening, client })) => {
+            serve(&node, stream, opening, client, slot).await
+        }
         Ok(Ok(Opened::Done)) => {}
         Ok(Err(error)) => {
             if error.kind() == io::ErrorKind::InvalidData {
@@ -143,11 +141,7 @@ async fn open(node: &Node, mut stream: Stream) -> io::Result<Opened> {
         ip: from.ip(),
         caller: handshake::caller(node, &stream, certified(node, &stream, from))?,
     };
-    Ok(Opened::Http {
-        stream,
-        opening,
-        client,
-    })
+    Ok(Opened::Http { stream, opening, client })
 }
 
 /// Returns the name in the certificate of an HTTP client. The certificate must also contain the

@@ -37,11 +37,7 @@ struct Last {
 }
 
 impl Last {
-    const NOTHING: Last = Last {
-        peer: 0,
-        header: [0; ADDRESS],
-        count: 0,
-    };
+    const NOTHING: Last = Last { peer: 0, header: [0; ADDRESS], count: 0 };
 }
 
 /// Encoded messages, all with the same header.
@@ -72,19 +68,9 @@ pub(super) fn sent(
     let (last, address) = (LAST.get(), Arc::as_ptr(peer) as usize);
     let is_same = last.peer == address && last.header == header;
     let count = if is_same { last.count + 1 } else { 1 };
-    LAST.set(Last {
-        peer: address,
-        header,
-        count,
-    });
+    LAST.set(Last { peer: address, header, count });
     if count == BURST {
-        let route = Route {
-            peer: peer.clone(),
-            from: from.clone(),
-            to: to.clone(),
-            name,
-            header,
-        };
+        let route = Route { peer: peer.clone(), from: from.clone(), to: to.clone(), name, header };
         with_batch(|batch| batch.route = Some(route));
     }
 }
@@ -138,11 +124,7 @@ fn with_batch<T>(run: impl FnOnce(&mut Batch) -> T) -> Option<T> {
 }
 
 impl Batch {
-    const EMPTY: Batch = Batch {
-        route: None,
-        bytes: Vec::new(),
-        messages: 0,
-    };
+    const EMPTY: Batch = Batch { route: None, bytes: Vec::new(), messages: 0 };
 
     #[inline]
     fn add(&mut self, to: &Upid, message: &Outgoing<'_>) -> bool {
@@ -236,10 +218,8 @@ mod tests {
     #[test]
     fn burst_keeps_its_receiver_and_order_when_numbers_change() {
         let ran = crate::run_alone(async {
-            let (here, there) = (
-                Node::bind("127.0.0.1:0").await?,
-                Node::bind("127.0.0.1:0").await?,
-            );
+            let (here, there) =
+                (Node::bind("127.0.0.1:0").await?, Node::bind("127.0.0.1:0").await?);
             let (index, generation) = (0, 1);
             let from = Handle { index, generation };
             let from = Upid::at_home("from".into(), here.home().clone(), from);
@@ -256,11 +236,7 @@ mod tests {
             };
             let turn = TurnBatch;
             (0..10).for_each(|number| send(&one, number));
-            assert_eq!(
-                read(&peer).len(),
-                BURST as usize,
-                "the others are collected"
-            );
+            assert_eq!(read(&peer).len(), BURST as usize, "the others are collected");
             let mut other = Outbox::new(1 << 20);
             let ten = |bytes: &mut Vec<u8>| {
                 bytes.push(10);

@@ -95,10 +95,7 @@ impl Drop for Asleep {
     fn drop(&mut self) {
         // During thread exit the state may already be destroyed.
         let _ = STATE.try_with(|state| {
-            state.set(State {
-                awake: false,
-                ..state.get()
-            });
+            state.set(State { awake: false, ..state.get() });
         });
     }
 }
@@ -164,10 +161,7 @@ mod tests {
                 }
             }
             assert!((MISSES..20).contains(&tried), "{tried} of 1000");
-            STATE.set(State {
-                skip: 0,
-                ..STATE.get()
-            });
+            STATE.set(State { skip: 0, ..STATE.get() });
             on_read(Duration::from_millis(1));
             on_read(Duration::from_millis(1));
             while STATE.get().awake {

@@ -90,10 +90,7 @@ pub(super) struct Liveness {
 
 impl Liveness {
     pub(super) fn now() -> Liveness {
-        Liveness {
-            at: Cell::new(Instant::now()),
-            is_processing: Cell::new(false),
-        }
+        Liveness { at: Cell::new(Instant::now()), is_processing: Cell::new(false) }
     }
 
     /// Records that bytes have arrived. Returns the current time.

@@ -249,10 +249,7 @@ mod tests {
         for end in 0..whole.len() {
             assert_eq!(split(&whole[..end]), Ok(None));
         }
-        let link = Frame {
-            kind: Kind::Link,
-            body: b"a",
-        };
+        let link = Frame { kind: Kind::Link, body: b"a" };
         assert_eq!(split(&whole), Ok(Some(link)));
         assert_eq!(link.length(), whole.len());
     }

@@ -134,19 +134,14 @@ pub(super) struct GreetingStream {
 
 impl GreetingStream {
     pub(super) fn new(stream: Stream) -> GreetingStream {
-        GreetingStream {
-            stream,
-            unread: BytesMut::with_capacity(GREETING_MAX),
-        }
+        GreetingStream { stream, unread: BytesMut::with_capacity(GREETING_MAX) }
     }
 
     /// Sends an [encoded](encode) greeting, preceded by `opening`, in one write. Returns the
     /// greeting.
     pub(super) async fn send(&mut self, opening: &[u8], body: Vec<u8>) -> io::Result<Vec<u8>> {
         let length = (body.len() as u32).to_le_bytes();
-        self.stream
-            .write_all(&[opening, &length, &body].concat())
-            .await?;
+        self.stream.write_all(&[opening, &length, &body].concat()).await?;
         self.stream.flush().await?;
         Ok(body)
     }

@@ -239,10 +239,9 @@ async fn exchange(
     greetings.send(&[], encode(&Proofs { proofs })?).await?;
     let sealed: Sealed = decode_answer(&greetings.receive().await?)?;
     let said: [&[u8]; 3] = [&hello, &received, &sealed.welcome];
-    let proven = sealed.proof.is_some_and(|proof| {
-        keys.iter()
-            .any(|key| key.verifies(Side::Answerer, &said, &proof))
-    });
+    let proven = sealed
+        .proof
+        .is_some_and(|proof| keys.iter().any(|key| key.verifies(Side::Answerer, &said, &proof)));
     if !proven {
         return Err(Denied::WrongSecret.into());
     }
@@ -372,10 +371,7 @@ async fn admit(
         }
         (Scheme::None, None) => (Shown::Nothing, None),
         (Scheme::Tls(_), None) => {
-            let chain = greetings
-                .stream
-                .certificates()
-                .ok_or(Denied::CertificateWanted)?;
+            let chain = greetings.stream.certificates().ok_or(Denied::CertificateWanted)?;
             if !security::names(chain, hello.address.ip(), from) {
                 return Err(Denied::OtherAddress.into());
             }
@@ -389,8 +385,7 @@ async fn admit(
     if security::is_taken_by_another(hello.address, caller.local_user()) {
         return Err(Denied::OtherAddress.into());
     }
-    node.known_addresses()
-        .claimed(hello.address, caller.shown().rank())?;
+    node.known_addresses().claimed(hello.address, caller.shown().rank())?;
     Ok((caller, proven))
 }
 
@@ -419,10 +414,8 @@ async fn challenge(
         return Err(Denied::Relayed.into());
     }
     let (keys, shown) = keys(node, scheme, hello.label.as_deref())?;
-    let challenge: Result<Challenge, Denied> = Ok(Challenge {
-        nonce: nonce(),
-        label: own_label(scheme),
-    });
+    let challenge: Result<Challenge, Denied> =
+        Ok(Challenge { nonce: nonce(), label: own_label(scheme) });
     let received = greetings.send(&[], encode(&challenge)?).await?;
     let proofs: Proofs = decode(&greetings.receive().await?)?;
     let proves = |key: &Key| {

@@ -75,10 +75,7 @@ impl Peer {
 
     /// Handles a link from a process of the peer to a local one.
     pub(crate) fn watch(self: &Arc<Self>, epoch: u64, id: &str) {
-        let watch = PeerWatch {
-            peer: self.clone(),
-            epoch,
-        };
+        let watch = PeerWatch { peer: self.clone(), epoch };
         match self.node().watch_for(id, watch) {
             Some(at) => {
                 self.on_connection(epoch, |state| {
@@ -120,10 +117,7 @@ fn exits(
     reason: &ExitReason,
 ) -> impl Iterator<Item = (Handle, System)> {
     watchers.into_iter().map(move |(watcher, address)| {
-        let exited = Exited {
-            upid: Upid::elsewhere(id, address),
-            reason: reason.clone(),
-        };
+        let exited = Exited { upid: Upid::elsewhere(id, address), reason: reason.clone() };
         (watcher, System::Exited(Box::new(exited)))
     })
 }

@@ -73,12 +73,7 @@ impl Numbers {
         header[..4].copy_from_slice(&to.to_le_bytes());
         header[4..8].copy_from_slice(&from_number.to_le_bytes());
         header[8..].copy_from_slice(&name_number.to_le_bytes());
-        self.last = Some(Last {
-            to,
-            from: packed(from),
-            name: Static(name),
-            header,
-        });
+        self.last = Some(Last { to, from: packed(from), name: Static(name), header });
         header
     }
 
@@ -92,11 +87,7 @@ impl Numbers {
         for (name, number) in &self.names {
             names[*number as usize] = *name;
         }
-        NumberTable {
-            to: &self.addresses,
-            from,
-            names,
-        }
+        NumberTable { to: &self.addresses, from, names }
     }
 
     #[inline]
@@ -215,11 +206,7 @@ mod tests {
     #[test]
     fn id_is_defined_once_per_connection() {
         let mut numbers = Numbers::default();
-        let (a, again, b) = (
-            upid("a@1.2.3.4:5"),
-            upid("a@1.2.3.4:5"),
-            upid("b@1.2.3.4:5"),
-        );
+        let (a, again, b) = (upid("a@1.2.3.4:5"), upid("a@1.2.3.4:5"), upid("b@1.2.3.4:5"));
         assert_eq!(numbers.to(&a), (0, true));
         assert_eq!(numbers.to(&again), (0, false));
         assert_eq!(numbers.to(&b), (1, true));
@@ -264,11 +251,7 @@ mod tests {
         });
         let at = |index| {
             let generation = 1;
-            Upid::of(
-                "x".into(),
-                home.clone(),
-                Handle { index, generation }.pack(),
-            )
+            Upid::of("x".into(), home.clone(), Handle { index, generation }.pack())
         };
         let places = [3, 3 + RECENT as u32, 3 + 2 * RECENT as u32];
         for (number, index) in (0..).zip(places) {

@@ -256,11 +256,7 @@ impl Outbox {
         let chunk = self.chunk();
         let start = chunk.bytes.len();
         let mut head = [0; HEAD + ADDRESS];
-        head[LENGTH] = if number.is_some() {
-            Kind::Ask as u8
-        } else {
-            Kind::Tell as u8
-        };
+        head[LENGTH] = if number.is_some() { Kind::Ask as u8 } else { Kind::Tell as u8 };
         head[HEAD..].copy_from_slice(&address);
         chunk.bytes.extend_from_slice(&head);
         if let Some(number) = number {
@@ -283,11 +279,7 @@ impl Outbox {
             return;
         }
         let empty = self.spare.pop().unwrap_or_default();
-        self.chunks.push_back(Chunk {
-            bytes: std::mem::replace(bytes, empty),
-            messages,
-            owed: 0,
-        });
+        self.chunks.push_back(Chunk { bytes: std::mem::replace(bytes, empty), messages, owed: 0 });
     }
 
     /// Returns the header of a message. Adds frames that define its numbers, if they are new.
@@ -393,10 +385,8 @@ impl Outbox {
         let start = chunk.bytes.len();
         begin(&mut chunk.bytes, Kind::Exited);
         // Never too large: its only text was truncated above.
-        let length = finish(&mut chunk.bytes, start, &|bytes| {
-            body::encode(&(id, &text), bytes)
-        })
-        .unwrap_or(0);
+        let length = finish(&mut chunk.bytes, start, &|bytes| body::encode(&(id, &text), bytes))
+            .unwrap_or(0);
         chunk.owed += length;
         self.owed += length;
         self.queued += length;
@@ -462,23 +452,13 @@ impl Outbox {
     /// Returns the chunk to write to.
     #[inline]
     fn chunk(&mut self) -> &mut Chunk {
-        let full = self
-            .chunks
-            .back()
-            .is_none_or(|last| last.bytes.len() >= CHUNK);
+        let full = self.chunks.back().is_none_or(|last| last.bytes.len() >= CHUNK);
         if full {
             // The first chunk of a burst grows as needed. Later ones are likely to be filled.
-            let room = if self.chunks.is_empty() {
-                0
-            } else {
-                CHUNK + CHUNK / 4
-            };
+            let room = if self.chunks.is_empty() { 0 } else { CHUNK + CHUNK / 4 };
             let spare = self.spare.pop();
             let bytes = spare.unwrap_or_else(|| Vec::with_capacity(room));
-            self.chunks.push_back(Chunk {
-                bytes,
-                ..Chunk::default()
-            });
+            self.chunks.push_back(Chunk { bytes, ..Chunk::default() });
         }
         let last = self.chunks.len() - 1;
         &mut self.chunks[last]

@@ -254,9 +254,7 @@ impl Peer {
             Phase::Idle | Phase::Retired => true,
             Phase::Dialing => !ours_first,
             Phase::Connected => {
-                let fresh = state
-                    .since
-                    .is_some_and(|since| since.elapsed() < handshake::TIMEOUT);
+                let fresh = state.since.is_some_and(|since| since.elapsed() < handshake::TIMEOUT);
                 !(ours_first && fresh && state.incarnation == incarnation)
             }
         }
@@ -264,15 +262,7 @@ impl Peer {
 
     /// Serves a new connection to this peer on the current thread. Ends the previous one, if any.
     pub(crate) fn connected(self: &Arc<Self>, met: NewConnection, dialed: bool) {
-        let NewConnection {
-            stream,
-            unread,
-            incarnation,
-            caller,
-            pauses,
-            many,
-            handshake,
-        } = met;
+        let NewConnection { stream, unread, incarnation, caller, pauses, many, handshake } = met;
         let mut state = self.state.lock();
         if dialed && state.phase != Phase::Dialing {
             return; // the peer's own dial succeeded first
@@ -296,12 +286,7 @@ impl Peer {
         drop(state);
         drop(handshake);
         tracing::debug!(peer = %self.address, dialed, "node connected");
-        spawn_task(connection::serve(
-            self.clone(),
-            epoch,
-            (stream, caller),
-            unread,
-        ));
+        spawn_task(connection::serve(self.clone(), epoch, (stream, caller), unread));
     }
 
     /// Handles a failed dial.

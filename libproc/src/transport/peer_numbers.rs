@@ -106,10 +106,7 @@ impl PeerNumbers {
             NO_SENDER => &self.no_sender,
             from => self.from.get(from as usize).ok_or(BadFrame::Undefined)?,
         };
-        let entry = self
-            .to
-            .get_mut(address.to as usize)
-            .ok_or(BadFrame::Undefined)?;
+        let entry = self.to.get_mut(address.to as usize).ok_or(BadFrame::Undefined)?;
         let name = usize::from(address.name);
         if name >= self.names.len() {
             return Err(BadFrame::Undefined);
@@ -145,11 +142,7 @@ impl PeerNumbers {
             return Ok(Delivery::NotAccepted);
         }
         let queue = kind.queue;
-        Ok(Delivery::Message(
-            from.clone(),
-            Protocol { messages, queue },
-            message.decode,
-        ))
+        Ok(Delivery::Message(from.clone(), Protocol { messages, queue }, message.decode))
     }
 
     /// Checks that the numbers in a message header are defined.
@@ -157,11 +150,7 @@ impl PeerNumbers {
         let to = (address.to as usize) < self.to.len();
         let from = address.from == NO_SENDER || (address.from as usize) < self.from.len();
         let name = usize::from(address.name) < self.names.len();
-        if to && from && name {
-            Ok(())
-        } else {
-            Err(BadFrame::Undefined)
-        }
+        if to && from && name { Ok(()) } else { Err(BadFrame::Undefined) }
     }
 
     /// Returns receiver, sender and name of a message, for the log.
@@ -170,9 +159,7 @@ impl PeerNumbers {
         let name = self.names.get(usize::from(address.name));
         (
             to.map_or("", |entry| &entry.target.id),
-            self.from
-                .get(address.from as usize)
-                .unwrap_or(&self.no_sender),
+            self.from.get(address.from as usize).unwrap_or(&self.no_sender),
             name.map_or("", |name| name),
         )
     }
@@ -181,9 +168,7 @@ impl PeerNumbers {
 /// Returns the index of a protocol in `protocols`. Adds it if necessary.
 #[cold]
 fn index_of(protocols: &mut Vec<ResolvedProtocol>, messages: &'static [MessageInfo]) -> usize {
-    let known = protocols
-        .iter()
-        .position(|known| std::ptr::eq(known.messages, messages));
+    let known = protocols.iter().position(|known| std::ptr::eq(known.messages, messages));
     known.unwrap_or_else(|| {
         let places = Vec::new();
         protocols.push(ResolvedProtocol { messages, places });

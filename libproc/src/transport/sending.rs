@@ -114,10 +114,7 @@ impl<'a> Outgoing<'a> {
 
     /// Like [`new`](Outgoing::new), for a sender that can wait for room.
     pub(super) fn patient<M: Wire>(write: Write<'a>) -> Outgoing<'a> {
-        Outgoing {
-            can_wait: true,
-            ..Outgoing::new::<M>(write, false)
-        }
+        Outgoing { can_wait: true, ..Outgoing::new::<M>(write, false) }
     }
 }
 
@@ -392,10 +389,7 @@ impl Peer {
 
     fn pending(&self, epoch: u64, number: u64) -> Option<Pending> {
         let mut state = self.lock();
-        state
-            .is_epoch(epoch)
-            .then(|| state.asks.remove(&(number & !FLAGS)))
-            .flatten()
+        state.is_epoch(epoch).then(|| state.asks.remove(&(number & !FLAGS))).flatten()
     }
 }
 

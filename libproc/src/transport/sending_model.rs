@@ -116,9 +116,8 @@ impl State {
 
     /// Returns the states after one step of any thread.
     fn successors(&self, writer_notifies: bool) -> Vec<State> {
-        let mut all: Vec<State> = (0..SENDERS)
-            .filter_map(|sender| self.after_step_of(sender))
-            .collect();
+        let mut all: Vec<State> =
+            (0..SENDERS).filter_map(|sender| self.after_step_of(sender)).collect();
         if self.queued > 0 {
             let mut written = self.clone();
             written.queued -= 1;

@@ -144,11 +144,7 @@ impl Worker {
         let Some(other) = pool.sleeper(|other| !Arc::ptr_eq(other, &self.local.shared)) else {
             return;
         };
-        let given = self
-            .local
-            .queue
-            .borrow_mut()
-            .split(|process| process & PINNED != 0);
+        let given = self.local.queue.borrow_mut().split(|process| process & PINNED != 0);
         if !given.is_empty() {
             pool.give(&other, given);
         }

@@ -35,9 +35,7 @@ impl IdleQueues {
         if queues.len() <= most {
             return;
         }
-        let oldest = queues
-            .pop_front()
-            .and_then(|index| worker.node().table().slot(index));
+        let oldest = queues.pop_front().and_then(|index| worker.node().table().slot(index));
         let Some(slot) = oldest else { return };
         let mut mailbox = slot.0.lock();
         if mailbox.capacity_class != capacity_class {

@@ -24,9 +24,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let somebody_else = variable.clone();
 
     let mut registry = variable.value().cloned().unwrap_or_default();
-    registry
-        .agents
-        .push(format!("agent-{}", registry.agents.len() + 1));
+    registry.agents.push(format!("agent-{}", registry.agents.len() + 1));
     let variable = variable.mutate(registry);
     match state.store(variable).await? {
         Some(stored) => println!("stored: {:?}", stored.value()),

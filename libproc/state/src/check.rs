@@ -45,10 +45,7 @@ pub fn split<K: Ord, C, A>(
 ) -> BTreeMap<K, Vec<Operation<C, A>>> {
     let mut parts: BTreeMap<K, Vec<_>> = BTreeMap::new();
     for operation in history {
-        parts
-            .entry(key(&operation.call))
-            .or_default()
-            .push(operation);
+        parts.entry(key(&operation.call)).or_default().push(operation);
     }
     parts
 }
@@ -101,9 +98,7 @@ impl<'a, M: Model> Search<'a, M> {
             history,
             answers,
             next: (0..places).map(|place| (place + 1) % places).collect(),
-            previous: (0..places)
-                .map(|place| (place + places - 1) % places)
-                .collect(),
+            previous: (0..places).map(|place| (place + places - 1) % places).collect(),
             moments,
             tried: HashSet::new(),
             happened: vec![0; history.len().div_ceil(64)],
@@ -123,10 +118,7 @@ impl<'a, M: Model> Search<'a, M> {
             let operation = &self.history[moment.operation];
             if moment.is_call {
                 let (after, answer) = M::apply(&state, &operation.call);
-                let fits = operation
-                    .answer
-                    .as_ref()
-                    .is_none_or(|(told, _)| *told == answer);
+                let fits = operation.answer.as_ref().is_none_or(|(told, _)| *told == answer);
                 if fits && self.is_new(moment.operation, &after) {
                     self.flip(moment.operation);
                     chosen.push((place, std::mem::replace(&mut state, after)));

@@ -27,10 +27,8 @@ impl Encoded {
     /// # Errors
     /// When the value cannot be serialized.
     pub fn of<T: Serialize>(name: &str, value: &T) -> Result<Encoded, Error> {
-        let encoded = rmp_serde::to_vec_named(value).map_err(|error| Error::Encode {
-            name: name.to_owned(),
-            source: Arc::new(error),
-        })?;
+        let encoded = rmp_serde::to_vec_named(value)
+            .map_err(|error| Error::Encode { name: name.to_owned(), source: Arc::new(error) })?;
         Ok(Encoded(encoded.into()))
     }
 
@@ -39,10 +37,8 @@ impl Encoded {
     /// # Errors
     /// When the value has another type.
     pub fn decode<T: DeserializeOwned>(&self, name: &str) -> Result<T, Error> {
-        libproc::__private::decode_within(&self.0, DEPTH_MAX).map_err(|error| Error::Type {
-            name: name.to_owned(),
-            source: Arc::new(error),
-        })
+        libproc::__private::decode_within(&self.0, DEPTH_MAX)
+            .map_err(|error| Error::Type { name: name.to_owned(), source: Arc::new(error) })
     }
 
     /// Returns the size in bytes.

@@ -52,9 +52,7 @@ impl Storage for MemoryStorage {
         };
         let hold = changes.iter().all(holds);
         if hold {
-            changes
-                .into_iter()
-                .for_each(|change| apply(&mut entries, change));
+            changes.into_iter().for_each(|change| apply(&mut entries, change));
         }
         ready(Ok(hold)).boxed()
     }

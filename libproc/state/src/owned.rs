@@ -56,10 +56,7 @@ impl State {
         if let Some(left) = unfinished.value().copied()
             && Some(left.owner) == last
         {
-            let left = Unfinished {
-                owner: number,
-                ..left
-            };
+            let left = Unfinished { owner: number, ..left };
             transaction.store(unfinished.mutate(left))?;
         }
         let is_owner = self.commit(transaction).await? && self.finish(&owner).await?;
@@ -107,9 +104,7 @@ impl State {
         transaction.check(&owner);
         let is_made = self.commit_owned(&owner, transaction).await?;
         // Other clients may have changed variables while the parts were applied.
-        self.complete_replacement()
-            .await
-            .map(|was_open| is_made || was_open)
+        self.complete_replacement().await.map(|was_open| is_made || was_open)
     }
 
     /// Completes a [replacement](State::replace_with_entries) of all variables that was interrupted. Must be
@@ -119,12 +114,7 @@ impl State {
     /// When the storage fails.
     pub async fn complete_replacement(&self) -> Result<bool, Error> {
         let mut was_open = false;
-        while self
-            .fetch::<Unfinished>(UNFINISHED)
-            .await?
-            .value()
-            .is_some()
-        {
+        while self.fetch::<Unfinished>(UNFINISHED).await?.value().is_some() {
             was_open |= self.take_over(REPLACEMENTS).await?.is_some();
         }
         Ok(was_open)
@@ -143,10 +133,7 @@ impl State {
         for (number, part) in parts.iter().enumerate() {
             let name = part_name(unfinished.id, number);
             let part: Part = part.iter().map(target).collect();
-            if !self
-                .store_owned(owner, Variable::absent(&name).mutate(part))
-                .await?
-            {
+            if !self.store_owned(owner, Variable::absent(&name).mutate(part)).await? {
                 return Ok(false);
             }
         }
@@ -188,14 +175,9 @@ impl State {
     async fn finish(&self, owner: &Variable<u64>) -> Result<bool, Error> {
         let parts = self.fetch_all::<Part>(&format!("{UNFINISHED}/")).await?;
         let record = self.fetch::<Unfinished>(UNFINISHED).await?;
-        let unfinished = record
-            .value()
-            .filter(|left| Some(&left.owner) == owner.value());
+        let unfinished = record.value().filter(|left| Some(&left.owner) == owner.value());
         if let Some(unfinished) = unfinished {
-            tracing::info!(
-                parts = unfinished.parts,
-                "completing a commit of the previous owner"
-            );
+            tracing::info!(parts = unfinished.parts, "completing a commit of the previous owner");
             let entries = self.storage().entries_of("").await?.into_iter();
             let mut entries: HashMap<String, Entry> =
                 entries.map(|entry| (entry.name.clone(), entry)).collect();
@@ -204,10 +186,7 @@ impl State {
                 let changes = part.value().into_iter().flatten();
                 let changes = changes
                     .filter_map(|(name, value)| change(name, value.as_ref(), entries.remove(name)));
-                if !self
-                    .commit(Transaction::of(changes.collect(), owner))
-                    .await?
-                {
+                if !self.commit(Transaction::of(changes.collect(), owner)).await? {
                     return Ok(false);
                 }
             }
@@ -241,10 +220,7 @@ impl State {
 impl Transaction {
     /// Creates a transaction of the owner.
     fn of(changes: Vec<Change>, owner: &Variable<u64>) -> Transaction {
-        let mut transaction = Transaction {
-            changes,
-            ..Transaction::default()
-        };
+        let mut transaction = Transaction { changes, ..Transaction::default() };
         transaction.check(owner);
         transaction
     }
@@ -271,11 +247,7 @@ fn change(name: &str, value: Option<&Bytes>, before: Option<Entry>) -> Option<Ch
     let name = name.to_owned();
     match (value, expected) {
         (Some(value), expected) => Some(Change::Set {
-            entry: Entry {
-                name,
-                version: crate::Version::fresh(),
-                value: value.clone(),
-            },
+            entry: Entry { name, version: crate::Version::fresh(), value: value.clone() },
             expected,
         }),
         (None, Some(expected)) => Some(Change::Expunge { name, expected }),
@@ -469,10 +441,7 @@ mod tests {
             let values = all.iter().filter(|entry| entry.name.starts_with('v'));
             let values: Vec<u8> = values.map(|entry| entry.value[0]).collect();
             let is_new = values == vec![2; new.len()];
-            assert!(
-                is_new || values == vec![1; old.len()],
-                "{commits}: {values:?}"
-            );
+            assert!(is_new || values == vec![1; old.len()], "{commits}: {values:?}");
             assert!(is_new || replaced.is_err());
             outcomes[usize::from(is_new)] += 1;
         }
@@ -493,34 +462,16 @@ mod tests {
         let more: Vec<_> = (0..50).map(|name| (name, Some(2))).collect();
         assert!(write(&state, &first, &more).await.is_err());
         storage.left.store(i64::MAX, Ordering::SeqCst);
-        assert!(
-            state
-                .names()
-                .await
-                .unwrap()
-                .iter()
-                .any(|name| name == UNFINISHED)
-        );
+        assert!(state.names().await.unwrap().iter().any(|name| name == UNFINISHED));
         // A program of an earlier version takes over, and changes a variable.
         let number = state.fetch::<u64>(OWNER).await.unwrap();
         let next = number.value().unwrap() + 1;
         state.store(number.mutate(next)).await.unwrap().unwrap();
         let last = state.fetch::<(u32, Vec<u8>)>("v49").await.unwrap();
-        state
-            .store(last.mutate((3, Vec::new())))
-            .await
-            .unwrap()
-            .unwrap();
+        state.store(last.mutate((3, Vec::new()))).await.unwrap().unwrap();
         assert!(!write(&state, &first, &all).await.unwrap());
         state.take_over(OWNER).await.unwrap().unwrap();
         assert_eq!(read(&state).await["v49"], 3);
-        assert!(
-            state
-                .names()
-                .await
-                .unwrap()
-                .iter()
-                .all(|name| !name.starts_with(UNFINISHED))
-        );
+        assert!(state.names().await.unwrap().iter().all(|name| !name.starts_with(UNFINISHED)));
     }
 }

@@ -255,10 +255,7 @@ mod tests {
         let bytes = example().encode();
         for length in 1..bytes.len() {
             let error = Snapshot::decode(&bytes[..length]).unwrap_err();
-            assert!(
-                matches!(error, SnapshotError::Truncated),
-                "{length}: {error}"
-            );
+            assert!(matches!(error, SnapshotError::Truncated), "{length}: {error}");
         }
         for at in 16..bytes.len() {
             let mut damaged = bytes.clone();

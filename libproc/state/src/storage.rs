@@ -275,9 +275,6 @@ impl StorageError {
         doing: impl Into<String>,
         source: impl StdError + Send + Sync + 'static,
     ) -> StorageError {
-        StorageError::Failed {
-            doing: doing.into(),
-            source: Arc::new(source),
-        }
+        StorageError::Failed { doing: doing.into(), source: Arc::new(source) }
     }
 }

@@ -56,21 +56,13 @@ impl<T> Variable<T> {
     /// Returns a variable without a value. Storing it succeeds only if no variable with this name
     /// exists.
     pub fn absent(name: &str) -> Variable<T> {
-        Variable {
-            name: name.to_owned(),
-            version: None,
-            value: None,
-        }
+        Variable { name: name.to_owned(), version: None, value: None }
     }
 
     /// Returns a variable without its value, as of a [version](Variable::version) that the caller has kept.
     /// For callers that do not keep all values in memory.
     pub fn at(name: &str, version: Version) -> Variable<T> {
-        Variable {
-            name: name.to_owned(),
-            version: Some(version),
-            value: None,
-        }
+        Variable { name: name.to_owned(), version: Some(version), value: None }
     }
 
     /// Returns the version. `None`: the variable does not exist.
@@ -97,19 +89,13 @@ impl<T> Variable<T> {
     /// stores the variable later.
     #[must_use]
     pub fn without_value(self) -> Variable<T> {
-        Variable {
-            value: None,
-            ..self
-        }
+        Variable { value: None, ..self }
     }
 
     /// Replaces the value. Takes effect for others once the variable is [stored](State::store).
     #[must_use = "what is not stored is lost"]
     pub fn mutate(self, value: T) -> Variable<T> {
-        Variable {
-            value: Some(value),
-            ..self
-        }
+        Variable { value: Some(value), ..self }
     }
 }
 
@@ -138,9 +124,7 @@ impl std::fmt::Debug for State {
 impl State {
     /// Creates a state on top of a storage.
     pub fn new(storage: impl Storage) -> State {
-        State {
-            storage: Arc::new(storage),
-        }
+        State { storage: Arc::new(storage) }
     }
 
     pub(crate) fn storage(&self) -> &dyn Storage {
@@ -292,10 +276,7 @@ impl State {
                 transaction.store_encoded(variable)?;
             }
             for (name, version) in before {
-                transaction.changes.push(Change::Expunge {
-                    name,
-                    expected: version,
-                });
+                transaction.changes.push(Change::Expunge { name, expected: version });
             }
             if self.commit_replacement(transaction).await? {
                 return Ok(());
@@ -359,10 +340,7 @@ impl Transaction {
         };
         let encoded = Encoded::of(&variable.name, value)?;
         let version = self.set(variable.name.clone(), variable.version, encoded);
-        Ok(Some(Variable {
-            version: Some(version),
-            ..variable
-        }))
+        Ok(Some(Variable { version: Some(version), ..variable }))
     }
 
     /// Like [`store`](Transaction::store), for a value that is already encoded.
@@ -378,20 +356,13 @@ impl Transaction {
             return Ok(None);
         };
         let version = self.set(variable.name.clone(), variable.version, encoded);
-        Ok(Some(Variable {
-            version: Some(version),
-            ..variable
-        }))
+        Ok(Some(Variable { version: Some(version), ..variable }))
     }
 
     fn set(&mut self, name: String, expected: Option<Version>, encoded: Encoded) -> Version {
         self.bytes += encoded.bytes() + name.len();
         let (version, value) = (Version::fresh(), encoded.0);
-        let entry = Entry {
-            name,
-            version,
-            value,
-        };
+        let entry = Entry { name, version, value };
         self.changes.push(Change::Set { entry, expected });
         version
     }
@@ -434,9 +405,5 @@ fn check(name: &str) -> Result<(), Error> {
 
 fn decode<T: DeserializeOwned>(entry: Entry) -> Result<Variable<T>, Error> {
     let value = Encoded(entry.value).decode(&entry.name)?;
-    Ok(Variable {
-        name: entry.name,
-        version: Some(entry.version),
-        value: Some(value),
-    })
+    Ok(Variable { name: entry.name, version: Some(entry.version), value: Some(value) })
 }

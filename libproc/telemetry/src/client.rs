@@ -32,10 +32,7 @@ impl Client {
             let tls = TlsConfig::builder().root_certs(authorities(settings));
             config = config.tls_config(tls.build());
         }
-        Client {
-            agent: Agent::new_with_config(config.build()),
-            failing: AtomicBool::new(false),
-        }
+        Client { agent: Agent::new_with_config(config.build()), failing: AtomicBool::new(false) }
     }
 
     fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, ureq::Error> {

@@ -81,15 +81,9 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Recorder {
         let mut fields = Fields::default();
         values.record(&mut fields);
         if is_of_message(span.metadata()) {
-            fields
-                .attributes
-                .retain(|field| !IDS.contains(&field.key.as_str()));
+            fields.attributes.retain(|field| !IDS.contains(&field.key.as_str()));
         }
-        if let Some(data) = span
-            .extensions_mut()
-            .get_mut::<Recorded>()
-            .and_then(Recorded::data)
-        {
+        if let Some(data) = span.extensions_mut().get_mut::<Recorded>().and_then(Recorded::data) {
             fields.add_to(data);
         }
     }
@@ -100,9 +94,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Recorder {
         };
         let is_recorded = |span: &SpanRef<'_, S>| {
             let extensions = span.extensions();
-            extensions
-                .get::<Recorded>()
-                .is_some_and(|recorded| recorded.data.is_some())
+            extensions.get::<Recorded>().is_some_and(|recorded| recorded.data.is_some())
         };
         if !is_recorded(&span) {
             return;
@@ -110,10 +102,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Recorder {
         let mut fields = Fields::default();
         event.record(&mut fields);
         let metadata = event.metadata();
-        let text = fields
-            .message
-            .take()
-            .unwrap_or_else(|| metadata.name().to_owned());
+        let text = fields.message.take().unwrap_or_else(|| metadata.name().to_owned());
         let mut extensions = span.extensions_mut();
         let Some(data) = extensions.get_mut::<Recorded>().and_then(Recorded::data) else {
             return;
@@ -167,11 +156,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Recorder {
     fn on_close(&self, id: Id, ctx: Context<'_, S>) {
         let Some(span) = ctx.span(&id) else { return };
         let recorded = span.extensions_mut().remove::<Recorded>();
-        let Some(Recorded {
-            context: Some(_),
-            data: Some(mut data),
-        }) = recorded
-        else {
+        let Some(Recorded { context: Some(_), data: Some(mut data) }) = recorded else {
             return;
         };
         if let Some(processor) = &self.0.processor
@@ -195,9 +180,7 @@ fn is_of_message(metadata: &Metadata<'_>) -> bool {
 
 fn context_of<'a, S: LookupSpan<'a>>(span: &SpanRef<'a, S>) -> Option<TraceContext> {
     let extensions = span.extensions();
-    extensions
-        .get::<Recorded>()
-        .and_then(|recorded| recorded.context)
+    extensions.get::<Recorded>().and_then(|recorded| recorded.context)
 }
 
 /// Messages from another node, and from outside any process, are the entry points of a service.

@@ -128,12 +128,9 @@ impl From<TelemetryError> for std::io::Error {
 /// The address of the collector or `RUST_LOG` is invalid, or the program already has a `tracing` subscriber.
 pub fn start(service: &str) -> Result<Exporter, TelemetryError> {
     let exporter = Exporter::from_env(service)?;
-    let logs = tracing_subscriber::fmt::layer()
-        .with_ansi(false)
-        .with_writer(std::io::stderr);
-    let subscriber = tracing_subscriber::registry()
-        .with(exporter.layer())
-        .with(logs.with_filter(logged()?));
+    let logs = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(std::io::stderr);
+    let subscriber =
+        tracing_subscriber::registry().with(exporter.layer()).with(logs.with_filter(logged()?));
     tracing::subscriber::set_global_default(subscriber)
         .map_err(|_| TelemetryError::SubscriberExists)?;
     for error in exporter.ignored() {
@@ -160,9 +157,7 @@ fn logged() -> Result<Targets, TelemetryError> {
 /// on request.
 #[must_use]
 pub fn is_requested() -> bool {
-    settings::ENDPOINTS
-        .iter()
-        .any(|name| std::env::var(name).is_ok_and(|value| !value.is_empty()))
+    settings::ENDPOINTS.iter().any(|name| std::env::var(name).is_ok_and(|value| !value.is_empty()))
 }
 
 /// A connection to a collector. Sends the remaining spans when it is dropped.
@@ -206,11 +201,7 @@ impl Exporter {
         };
         let over = AtomicBool::new(false);
         let ignored = settings.ignored;
-        Ok(Exporter(Arc::new(Shared {
-            processor,
-            over,
-            ignored,
-        })))
+        Ok(Exporter(Arc::new(Shared { processor, over, ignored })))
     }
 
     /// Returns errors about settings that are invalid, in place of which the default applies. Programs that do not use

@@ -8,10 +8,8 @@ use crate::TelemetryError;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Variables with the address of the collector. The first one takes precedence.
-pub(crate) const ENDPOINTS: [&str; 2] = [
-    "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
-    "OTEL_EXPORTER_OTLP_ENDPOINT",
-];
+pub(crate) const ENDPOINTS: [&str; 2] =
+    ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
 
 /// Settings from the environment.
 #[derive(Debug)]
@@ -54,19 +52,11 @@ impl Settings {
         // Settings for traces take precedence over those for all signals.
         let otlp = |of_traces, of_all| set(of_traces).or_else(|| set(of_all));
 
-        let protocol = otlp(
-            "OTEL_EXPORTER_OTLP_TRACES_PROTOCOL",
-            "OTEL_EXPORTER_OTLP_PROTOCOL",
-        );
+        let protocol = otlp("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL");
         let endpoint = otlp(ENDPOINTS[0], ENDPOINTS[1]);
-        let timeout = otlp(
-            "OTEL_EXPORTER_OTLP_TRACES_TIMEOUT",
-            "OTEL_EXPORTER_OTLP_TIMEOUT",
-        );
-        let certificate = otlp(
-            "OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE",
-            "OTEL_EXPORTER_OTLP_CERTIFICATE",
-        );
+        let timeout = otlp("OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_EXPORTER_OTLP_TIMEOUT");
+        let certificate =
+            otlp("OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE", "OTEL_EXPORTER_OTLP_CERTIFICATE");
         let attributes = get("OTEL_RESOURCE_ATTRIBUTES").unwrap_or_default();
         let names = |entry: &str| entry.trim_start().starts_with("service.name=");
         let disabled = get("OTEL_SDK_DISABLED").is_some_and(|it| it.eq_ignore_ascii_case("true"));
@@ -107,11 +97,7 @@ fn or<T>(default: T, read: Result<T, TelemetryError>, ignored: &mut Vec<Telemetr
 type Variable = Option<(&'static str, String)>;
 
 fn invalid((variable, value): (&'static str, String), expected: &'static str) -> TelemetryError {
-    TelemetryError::Variable {
-        variable,
-        value,
-        expected,
-    }
+    TelemetryError::Variable { variable, value, expected }
 }
 
 fn exports(exporter: Variable) -> Result<bool, TelemetryError> {
@@ -224,15 +210,11 @@ mod tests {
             let numbers = (settings.sampled, settings.timeout);
             assert_eq!(numbers, (1.0, Duration::from_secs(10)));
         }
-        let ratio = read(&[
-            ("OTEL_TRACES_SAMPLER", "traceidratio"),
-            ("OTEL_TRACES_SAMPLER_ARG", "7"),
-        ]);
+        let ratio =
+            read(&[("OTEL_TRACES_SAMPLER", "traceidratio"), ("OTEL_TRACES_SAMPLER_ARG", "7")]);
         assert_eq!((ratio.sampled, ratio.ignored.len()), (1.0, 1));
-        let disabled = read(&[
-            ("OTEL_SDK_DISABLED", "true"),
-            ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc"),
-        ]);
+        let disabled =
+            read(&[("OTEL_SDK_DISABLED", "true"), ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")]);
         assert!(!disabled.enabled && disabled.ignored.is_empty());
     }
 }

@@ -69,7 +69,5 @@ pub async fn connect(
     };
     let stream = TcpStream::connect(to).await?;
     let name = ServerName::IpAddress(to.ip().into());
-    TlsConnector::from(Arc::new(config))
-        .connect(name, stream)
-        .await
+    TlsConnector::from(Arc::new(config)).connect(name, stream).await
 }

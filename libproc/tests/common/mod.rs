@@ -86,17 +86,11 @@ impl Process for Counter {
 
 impl Counter {
     pub fn starting_at(total: u64) -> Counter {
-        Counter {
-            total,
-            ..Counter::default()
-        }
+        Counter { total, ..Counter::default() }
     }
 
     fn set(&mut self, request: http::Request, _: &mut Context<Self>) -> http::Response {
-        match std::str::from_utf8(request.body())
-            .ok()
-            .and_then(|text| text.parse().ok())
-        {
+        match std::str::from_utf8(request.body()).ok().and_then(|text| text.parse().ok()) {
             Some(total) => {
                 self.total = total;
                 http::Response::text("set")
@@ -118,13 +112,10 @@ impl Handler<AddLater> for Counter {
     type Result = Later<u64>;
     fn handle(&mut self, message: AddLater, ctx: &mut Context<Self>) -> Later<u64> {
         let (answer, later) = Later::new();
-        ctx.after(
-            Duration::from_millis(message.after_ms),
-            move |counter, _| {
-                counter.total += message.by;
-                answer.send(counter.total);
-            },
-        );
+        ctx.after(Duration::from_millis(message.after_ms), move |counter, _| {
+            counter.total += message.by;
+            answer.send(counter.total);
+        });
         later
     }
 }
@@ -180,13 +171,7 @@ impl Handler<Exited> for Counter {
     type Result = ();
     fn handle(&mut self, Exited { upid, reason }: Exited, ctx: &mut Context<Self>) {
         if let Some(listener) = &self.listener {
-            ctx.tell(
-                listener,
-                Gone {
-                    whom: upid,
-                    how: reason.to_string(),
-                },
-            );
+            ctx.tell(listener, Gone { whom: upid, how: reason.to_string() });
         }
     }
 }
@@ -222,10 +207,7 @@ impl Handler<Tick> for Counter {
     fn handle(&mut self, Tick { times, listener }: Tick, ctx: &mut Context<Self>) {
         ctx.tell(&listener, Total { total: times });
         if times > 0 {
-            let again = TickAgain(Tick {
-                times: times - 1,
-                listener,
-            });
+            let again = TickAgain(Tick { times: times - 1, listener });
             ctx.delay(Duration::from_secs(60), again);
         }
     }
@@ -247,9 +229,7 @@ impl Handler<TickAgain> for Counter {
 
 /// Returns the number of a node's dead letters with this reason.
 pub fn dead(node: &Node, reason: DeadReason) -> u64 {
-    node.dead_letters()
-        .find(|(other, _)| *other == reason)
-        .map_or(0, |(_, count)| count)
+    node.dead_letters().find(|(other, _)| *other == reason).map_or(0, |(_, count)| count)
 }
 
 /// Runs a test on this thread, with real sockets and real time. The limit only ends a test that
@@ -272,11 +252,7 @@ pub async fn node() -> Node {
 /// Runs a test on this thread, with a paused clock.
 pub fn paused(test: impl Future<Output = ()>) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime
-        .enable_all()
-        .start_paused(true)
-        .build()
-        .expect("a runtime starts");
+    let runtime = runtime.enable_all().start_paused(true).build().expect("a runtime starts");
     tokio::task::LocalSet::new().block_on(&runtime, test);
 }
 

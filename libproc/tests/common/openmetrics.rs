@@ -11,9 +11,7 @@ pub type Samples = BTreeMap<(String, String), f64>;
 /// # Errors
 /// Returns the first line that violates the specification, and why.
 pub fn read(page: &str) -> Result<Samples, String> {
-    let lines = page
-        .strip_suffix("# EOF\n")
-        .ok_or("it does not end in `# EOF`")?;
+    let lines = page.strip_suffix("# EOF\n").ok_or("it does not end in `# EOF`")?;
     let mut reader = Reader::default();
     for line in lines.lines() {
         reader.line(line).map_err(|why| format!("{why}: {line}"))?;
@@ -71,10 +69,7 @@ impl Reader {
             "TYPE" => self.of.replace(value.to_owned()).is_some(),
             "UNIT" => self.unit.replace(value.to_owned()).is_some(),
             "HELP" => {
-                let plain = value
-                    .replace("\\\\", "")
-                    .replace("\\n", "")
-                    .replace("\\\"", "");
+                let plain = value.replace("\\\\", "").replace("\\n", "").replace("\\\"", "");
                 if plain.contains('\\') || value.is_empty() {
                     return Err("a help text that is not escaped".into());
                 }
@@ -82,11 +77,7 @@ impl Reader {
             }
             _ => return Err("unknown metadata".into()),
         };
-        if again {
-            Err("said twice".into())
-        } else {
-            Ok(())
-        }
+        if again { Err("said twice".into()) } else { Ok(()) }
     }
 
     fn endings(&self) -> Result<&'static [&'static str], String> {
@@ -103,9 +94,7 @@ impl Reader {
         let end = line.find(['{', ' ']).ok_or("no value")?;
         let (name, rest) = line.split_at(end);
         let ending = name.strip_prefix(self.family.as_str());
-        let ending = ending
-            .filter(|_| is_name(name, true))
-            .ok_or("of another family")?;
+        let ending = ending.filter(|_| is_name(name, true)).ok_or("of another family")?;
         if !self.endings()?.contains(&ending) {
             return Err("an ending that this type does not have".into());
         }
@@ -164,10 +153,7 @@ impl Reader {
             return Ok(());
         }
         let family = &self.family;
-        if let Some(unit) = self
-            .unit
-            .as_ref()
-            .filter(|unit| !family.ends_with(&format!("_{unit}")))
+        if let Some(unit) = self.unit.as_ref().filter(|unit| !family.ends_with(&format!("_{unit}")))
         {
             return Err(format!("{family} does not end in its unit {unit}"));
         }

@@ -39,19 +39,12 @@ fn greeting(body: &impl Serialize) -> Vec<u8> {
 
 /// Returns the greeting of a node at `address` that has dialed `to`.
 pub fn hello(address: SocketAddr, incarnation: u64, to: SocketAddr) -> Vec<u8> {
-    greeting(&Hello {
-        version: 2,
-        address,
-        incarnation,
-        to,
-    })
+    greeting(&Hello { version: 2, address, incarnation, to })
 }
 
 /// Connects to `node` and greets it like a node at `address`.
 pub async fn greet(node: &Node, address: SocketAddr, incarnation: u64) -> TcpStream {
-    let mut stream = TcpStream::connect(node.address())
-        .await
-        .expect("the port is open");
+    let mut stream = TcpStream::connect(node.address()).await.expect("the port is open");
     let hello = hello(address, incarnation, node.address());
     let greeting = [PREFACE, &hello].concat();
     stream.write_all(&greeting).await.expect("reading succeeds");
@@ -66,16 +59,10 @@ pub async fn answer(stream: &mut TcpStream, incarnation: u64) {
     assert_eq!(preface, PREFACE);
     read_greeting(stream).await;
     let accepted = true;
-    let welcome = Welcome {
-        incarnation,
-        accepted,
-    };
+    let welcome = Welcome { incarnation, accepted };
     let welcome = rmp_serde::to_vec_named(&welcome).expect("encoding succeeds");
     let sealed: Result<Sealed, ()> = Ok(Sealed { welcome });
-    stream
-        .write_all(&greeting(&sealed))
-        .await
-        .expect("reading succeeds");
+    stream.write_all(&greeting(&sealed)).await.expect("reading succeeds");
 }
 
 async fn read_greeting(stream: &mut TcpStream) {
@@ -95,11 +82,7 @@ pub fn frame(kind: u8, body: &[u8]) -> Vec<u8> {
 
 /// Returns a tell from outside any process. `to` and `name` must have been defined.
 pub fn letter(to: u32, name: u16, body: &[u8]) -> Vec<u8> {
-    let address = [
-        &to.to_le_bytes()[..],
-        &u32::MAX.to_le_bytes(),
-        &name.to_le_bytes(),
-    ];
+    let address = [&to.to_le_bytes()[..], &u32::MAX.to_le_bytes(), &name.to_le_bytes()];
     frame(4, &[&address.concat()[..], body].concat())
 }
 

@@ -33,31 +33,23 @@ pub async fn metric(node: &Node, name: &str) -> u64 {
     let page = http(node.address(), "/metrics/snapshot", None).await;
     let body = page.split("\r\n\r\n").nth(1).expect("a body");
     let page: serde_json::Value = serde_json::from_str(body).expect("it is JSON");
-    page[name]
-        .as_u64()
-        .unwrap_or_else(|| panic!("no {name} in {page}"))
+    page[name].as_u64().unwrap_or_else(|| panic!("no {name} in {page}"))
 }
 
 pub async fn http(to: SocketAddr, path: &str, token: Option<&str>) -> String {
     let stream = TcpStream::connect(to).await.expect("the port is open");
-    let shown = token
-        .map(|token| format!("Authorization: Bearer {token}\r\n"))
-        .unwrap_or_default();
+    let shown = token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
     super::web::exchange(stream, &format!("GET {path}\r\n{shown}")).await
 }
 
 pub async fn listener() -> (TcpListener, SocketAddr) {
-    let listener = TcpListener::bind("127.0.0.1:0")
-        .await
-        .expect("a port is free");
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let address = listener.local_addr().expect("the socket is bound");
     (listener, address)
 }
 
 pub fn counter_at(address: SocketAddr) -> Pid<Counting> {
-    format!("counter@{address}")
-        .parse()
-        .expect("a valid address")
+    format!("counter@{address}").parse().expect("a valid address")
 }
 
 pub fn contains(bytes: &[u8], part: &[u8]) -> bool {

@@ -59,13 +59,7 @@ fn ask_of_a_task_is_no_deadlock() {
             let (answers, mut received) = mpsc::unbounded_channel();
             let delegator = |node: &Node, id: &str| {
                 let answers = answers.clone();
-                node.spawn(
-                    id,
-                    Delegator {
-                        other: None,
-                        answers,
-                    },
-                )
+                node.spawn(id, Delegator { other: None, answers })
             };
             let id = format!("one-{}", other_node.address().port());
             let (one, two) = (delegator(&here, &id), delegator(other_node, "two"));
@@ -167,23 +161,12 @@ impl AsyncHandler<AskWaiter> for Sleeper {
 fn answer_of_a_task_is_no_deadlock() {
     alone(async {
         let (here, there) = (node().await, node().await);
-        let cases = [
-            (&here, false),
-            (&here, true),
-            (&there, false),
-            (&there, true),
-        ];
+        let cases = [(&here, false), (&here, true), (&there, false), (&there, true)];
         for (other_node, later) in cases {
             let began = Arc::new(Notify::new());
             let sleeper = other_node.spawn_anonymous(Sleeper(began.clone()));
             let waiter = here.spawn_anonymous(Waiter);
-            let one = here.ask(
-                &waiter,
-                AskSleeper {
-                    sleeper: sleeper.clone(),
-                    later,
-                },
-            );
+            let one = here.ask(&waiter, AskSleeper { sleeper: sleeper.clone(), later });
             began.notified().await;
             let two = here.ask(&sleeper, AskWaiter { waiter });
             assert_eq!((one.await, two.await), (Ok(Ok(1)), Ok(Ok(2))));

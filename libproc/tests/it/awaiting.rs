@@ -105,12 +105,7 @@ process! {
 }
 
 fn customer(node: &Node, id: &str, shop: &Pid<Shopping>, bank: &Pid<Banking>) -> Pid<Buying> {
-    let customer = Customer {
-        shop: shop.clone(),
-        bank: bank.clone(),
-        spent: 0,
-        log: Vec::new(),
-    };
+    let customer = Customer { shop: shop.clone(), bank: bank.clone(), spent: 0, log: Vec::new() };
     node.spawn(id, customer)
 }
 
@@ -247,9 +242,7 @@ fn drain_and_receipts_wait_for_async_handler() {
         let node = node().await;
         let (shop, bank) = sellers(&node);
         let customer = customer(&node, "customer", &shop, &bank);
-        node.deliver(&customer, Buy { item: 5 })
-            .await
-            .expect("it is handled");
+        node.deliver(&customer, Buy { item: 5 }).await.expect("it is handled");
         assert_eq!(node.ask(&bank, Withdraw { amount: 0 }).await, Ok(Ok(90)));
         let asked = node.ask(&customer, Buy { item: 40 });
         node.drain(10 * SECOND).await;
@@ -408,29 +401,20 @@ fn deadlock_between_two_nodes_is_found() {
     alone(async {
         let (here, there) = (node().await, node().await);
         let [ann, bob] = friends(&here, &there);
-        assert_eq!(
-            here.ask(&ann, Greet { times: 1 }).await,
-            Ok(Ok("bob".into()))
-        );
+        assert_eq!(here.ask(&ann, Greet { times: 1 }).await, Ok(Ok("bob".into())));
         for times in [2, 3] {
             let greeted = here.ask(&ann, Greet { times }).await;
             assert_eq!(greeted, Ok(Err(AskError::Deadlock)));
         }
         // Both ask at the same time: one of them fails, or both.
-        let greeted = [
-            here.ask(&ann, Greet { times: 1 }),
-            there.ask(&bob, Greet { times: 1 }),
-        ];
+        let greeted = [here.ask(&ann, Greet { times: 1 }), there.ask(&bob, Greet { times: 1 })];
         for greeted in greeted {
             let greeted = greeted.await.expect("they answer");
             assert!(!matches!(greeted, Err(AskError::Timeout)));
         }
         for _ in 0..50 {
             let (one, two) = (here.ask(&ann, AskName {}), there.ask(&bob, Name {}));
-            assert_eq!(
-                (one.await, two.await),
-                (Ok(Ok("bob".into())), Ok("bob".into()))
-            );
+            assert_eq!((one.await, two.await), (Ok(Ok("bob".into())), Ok("bob".into())));
         }
         here.shutdown().await;
         there.shutdown().await;

@@ -142,24 +142,13 @@ fn linked_spawn_reports_immediate_exit() {
                 let how = "failed: over before it began".to_owned();
                 assert_eq!(listener.expect::<Gone>().await, Gone { whom, how });
             }
-            let long = hire("long", vec![1])
-                .await
-                .expect("the process is alive")
-                .expect("it began");
+            let long =
+                hire("long", vec![1]).await.expect("the process is alive").expect("it began");
             let taken = hire("long", vec![1]).await.expect("the process is alive");
             assert_eq!(taken, Err(SpawnOnError::IdTaken("long".to_owned())));
             let crashed = hire("other", vec![99]).await.expect("the process is alive");
-            assert_eq!(
-                crashed,
-                Err(SpawnOnError::Crashed("not with 99".to_owned()))
-            );
-            here.tell(
-                &long,
-                Relay {
-                    via: vec![],
-                    back: listener.pid(),
-                },
-            );
+            assert_eq!(crashed, Err(SpawnOnError::Crashed("not with 99".to_owned())));
+            here.tell(&long, Relay { via: vec![], back: listener.pid() });
             assert_eq!(listener.expect::<Total>().await, Total { total: 7 });
             let node = if at == here.address() { &here } else { &there };
             node.terminate(long.upid());
@@ -168,11 +157,7 @@ fn linked_spawn_reports_immediate_exit() {
         }
         let nowhere: SocketAddr = "127.0.0.1:1".parse().expect("a valid address");
         let id = "short".to_owned();
-        let hire = Hire {
-            at: nowhere,
-            id,
-            args: vec![],
-        };
+        let hire = Hire { at: nowhere, id, args: vec![] };
         let dead = here.ask(&boss, hire).await.expect("the process is alive");
         assert_eq!(dead, Err(SpawnOnError::Node(AskError::Refused)));
         listener.expect_nothing(Duration::from_millis(20)).await;
@@ -190,16 +175,8 @@ fn linked_spawn_reports_lost_node() {
         let listens = listener.pid();
         let boss = here.spawn("boss", Boss { listener: listens });
         let (at, id) = (there.address(), "short".to_owned());
-        let hire = Hire {
-            at,
-            id,
-            args: vec![1],
-        };
-        let short = here
-            .ask(&boss, hire)
-            .await
-            .expect("the process is alive")
-            .expect("it began");
+        let hire = Hire { at, id, args: vec![1] };
+        let short = here.ask(&boss, hire).await.expect("the process is alive").expect("it began");
         there.shutdown().await;
         let gone = listener.expect::<Gone>().await;
         assert_eq!(gone.whom, *short.upid());
@@ -231,14 +208,10 @@ fn slow_spawn_times_out() {
     alone(async {
         let here = node().await;
         // Accepts connections but never sends anything.
-        let mute = tokio::net::TcpListener::bind("127.0.0.1:0")
-            .await
-            .expect("a port is free");
+        let mute = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
         let at = mute.local_addr().expect("the socket is bound");
         let within = Duration::from_millis(20);
-        let late = here
-            .spawn_on_within::<Short>(at, "short", vec![1], within)
-            .await;
+        let late = here.spawn_on_within::<Short>(at, "short", vec![1], within).await;
         assert_eq!(late, Err(SpawnOnError::Node(AskError::Timeout)));
         here.shutdown().await;
     });

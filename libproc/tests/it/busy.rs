@@ -73,10 +73,7 @@ fn idle_process_answers_while_another_is_busy() {
         let (here, there) = (node().await, node().await);
         let done = Arc::<AtomicU64>::default();
         let (busy, idle) = (Worker::default(), Worker::default());
-        let busy = Worker {
-            done: done.clone(),
-            ..busy
-        };
+        let busy = Worker { done: done.clone(), ..busy };
         let (busy, idle) = (there.spawn("busy", busy), there.spawn("idle", idle));
         assert_eq!(here.ask(&idle, Done {}).await, Ok(0));
         for _ in 0..LETTERS {
@@ -106,10 +103,7 @@ fn busy_process_moves_off_network_thread() {
         let here = Node::builder().workers(1).bind("127.0.0.1:0").await?;
         let there = with_two_workers().await?;
         // A node's connections are served by the thread that has started it.
-        let busy = Worker {
-            network: Some(std::thread::current().id()),
-            ..Worker::default()
-        };
+        let busy = Worker { network: Some(std::thread::current().id()), ..Worker::default() };
         let busy = there.spawn("busy", busy);
         for _ in 0..LETTERS {
             here.tell(&busy, Work {});
@@ -120,10 +114,7 @@ fn busy_process_moves_off_network_thread() {
         Ok(elsewhere)
     });
     let elsewhere = ran.expect("a port is free").expect("there is an answer");
-    assert!(
-        elsewhere > LETTERS / 2,
-        "{elsewhere} of {LETTERS} elsewhere"
-    );
+    assert!(elsewhere > LETTERS / 2, "{elsewhere} of {LETTERS} elsewhere");
 }
 
 #[test]
@@ -251,21 +242,15 @@ fn heartbeat_overtakes_large_messages_of_other_connections() {
         heartbeat(&mut quiet).await;
         let load = Load("x".repeat(2000));
         let body = rmp_serde::to_vec_named(&Lift { load }).expect("encoding succeeds");
-        let frames = [
-            raw::frame(TO, b"lifter"),
-            raw::frame(NAME, b"Lift"),
-            raw::letter(0, 0, &body),
-        ];
+        let frames =
+            [raw::frame(TO, b"lifter"), raw::frame(NAME, b"Lift"), raw::letter(0, 0, &body)];
         // The node runs on this thread, so it finds all messages at the same time.
         for peer in &busy {
             assert!(peer.try_write(&frames.concat()).is_ok());
         }
         heartbeat(&mut quiet).await;
         let decoded = DECODED.load(Relaxed);
-        assert!(
-            decoded < u64::from(PEERS) / 2,
-            "{decoded} were decoded before"
-        );
+        assert!(decoded < u64::from(PEERS) / 2, "{decoded} were decoded before");
         node.shutdown().await;
     });
 }
@@ -294,9 +279,7 @@ fn reserved_worker_serves_connections_while_a_handler_blocks() {
         let other = third.spawn("other", Worker::default());
         let (release, released) = std::sync::mpsc::channel();
         let blocker = there.spawn("blocker", Blocker(released));
-        let block = Block {
-            other: other.clone(),
-        };
+        let block = Block { other: other.clone() };
         let blocked = here.ask(&blocker, block);
         // Both connections work: the accepted one, and the one that the handler has opened.
         while third.ask(&other, Done {}).await? == 0 {

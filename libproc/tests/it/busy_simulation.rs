@@ -29,9 +29,7 @@ async fn crowded(world: &World) -> (Pid<Counting>, Pid<Counting>, Node) {
 async fn answers_soon(world: &World, from: &Node, to: &Pid<Counting>) {
     for _ in 0..20 {
         let asked = world.elapsed();
-        from.ask(to, Add { by: 1 })
-            .await
-            .expect("the process is alive");
+        from.ask(to, Add { by: 1 }).await.expect("the process is alive");
         let took = world.elapsed().saturating_sub(asked);
         assert!(took < SOON, "{to} answered after {took:?}");
     }
@@ -146,10 +144,8 @@ fn busy_process_receives_messages_answer_and_exit_in_order() {
     sim::run(1, async |world| {
         let (here, there) = (world.start("here").await, world.start("there").await);
         drop(here.filter::<Tell>().slow_all(MS));
-        let (asker, asked) = (
-            here.spawn("asker", Talker::default()),
-            there.spawn("asked", Talker::default()),
-        );
+        let (asker, asked) =
+            (here.spawn("asker", Talker::default()), there.spawn("asked", Talker::default()));
         here.tell(&asker, Talk { to: asked });
         world.sleep(Duration::from_secs(2)).await;
         let expected: Vec<u64> = (0..=SAID + 1).collect();

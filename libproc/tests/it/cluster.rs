@@ -35,10 +35,8 @@ async fn member_at(address: &str, name: &str, seeds: &[&Node]) -> Node {
 }
 
 fn names(members: &[Member]) -> Vec<String> {
-    let mut names: Vec<_> = members
-        .iter()
-        .map(|member| member.info.get_name().to_owned())
-        .collect();
+    let mut names: Vec<_> =
+        members.iter().map(|member| member.info.get_name().to_owned()).collect();
     names.sort_unstable();
     names
 }
@@ -83,10 +81,7 @@ impl Handler<MemberEvent> for Ear {
             MemberEvent::Lost(member) => ("lost", member),
         };
         // The test may have ended.
-        drop(
-            self.heard
-                .send(format!("{} {what}", member.info.get_name())),
-        );
+        drop(self.heard.send(format!("{} {what}", member.info.get_name())));
     }
 }
 
@@ -129,8 +124,7 @@ fn members_join_change_leave_and_rejoin() {
             assert_eq!(names(&members), ["a", "b", "c"]);
         }
         let info = MemberInfo::new().name("bb").entry("zone", "north");
-        b.set_member_info(info.clone())
-            .expect("it is in the cluster");
+        b.set_member_info(info.clone()).expect("it is in the cluster");
         heard(&mut ear, &["bb changed"]).await;
         let known = a.members().into_iter().find(|m| m.address == b.address());
         assert_eq!(known.expect("a member").info, info);
@@ -176,10 +170,7 @@ fn limits_of_clusters_and_groups_are_enforced() {
         assert_eq!(node.cluster(many), Err(ClusterError::TooManySeeds));
         assert_eq!(node.cluster([]), Ok(()));
         assert_eq!(node.cluster([]), Err(ClusterError::InCluster));
-        assert_eq!(
-            node.set_member_info(long.clone()),
-            Err(ClusterError::InvalidInfo)
-        );
+        assert_eq!(node.set_member_info(long.clone()), Err(ClusterError::InvalidInfo));
         let bound = Node::builder().member(long).bind("127.0.0.1:0").await;
         assert!(bound.is_err());
         node.shutdown().await;
@@ -192,47 +183,32 @@ fn group_contains_living_processes_of_all_nodes() {
     alone(async {
         let a = member("a", &[]).await;
         let early = a.spawn("early", Counter::default());
-        a.join("workers", early.upid())
-            .expect("the process is local");
+        a.join("workers", early.upid()).expect("the process is local");
         let b = member("b", &[&a]).await;
         let (tell, mut ear) = mpsc::unbounded_channel();
         b.spawn("ear", Ear { heard: tell });
         heard(&mut ear, &["a joined", "b joined", "+early"]).await;
         assert_eq!(b.group::<Counting>("workers"), vec![early.clone()]);
-        assert_eq!(
-            b.ask(&b.group::<Counting>("workers")[0], Add { by: 3 })
-                .await,
-            Ok(3)
-        );
+        assert_eq!(b.ask(&b.group::<Counting>("workers")[0], Add { by: 3 }).await, Ok(3));
         let late = a.spawn("late", Counter::default());
         for _ in 0..2 {
-            a.join("workers", late.upid())
-                .expect("the process is local");
+            a.join("workers", late.upid()).expect("the process is local");
             a.join("others", late.upid()).expect("the process is local");
         }
         heard(&mut ear, &["+late"]).await;
         a.leave("workers", early.upid());
         heard(&mut ear, &["-early"]).await;
-        a.tell(
-            &late,
-            Panic {
-                text: "out".to_owned(),
-            },
-        );
+        a.tell(&late, Panic { text: "out".to_owned() });
         heard(&mut ear, &["-late"]).await;
         assert_eq!(b.group::<Counting>("others"), []);
         // A new process with the same id is not in the group.
         let late = a.spawn("late", Counter::default());
         assert_eq!(a.group::<Counting>("others"), []);
-        assert_eq!(
-            a.join("", late.upid()),
-            Err(GroupError::InvalidName(String::new()))
-        );
+        assert_eq!(a.join("", late.upid()), Err(GroupError::InvalidName(String::new())));
         assert_eq!(b.join("workers", late.upid()), Err(GroupError::NotHere));
         let absent = Upid::new("absent", a.address()).expect("a valid id");
         assert_eq!(a.join("workers", &absent), Err(GroupError::NoProcess));
-        a.join("workers", late.upid())
-            .expect("the process is local");
+        a.join("workers", late.upid()).expect("the process is local");
         heard(&mut ear, &["+late"]).await;
         a.shutdown().await;
         heard(&mut ear, &["-late", "a left"]).await;
@@ -245,24 +221,13 @@ fn group_contains_living_processes_of_all_nodes() {
 fn multithreaded_nodes_join_cluster() {
     let counts = libproc::run(async {
         let options = || ClusterOptions::new().period(PERIOD);
-        let first = Node::builder()
-            .workers(2)
-            .cluster(options())
-            .bind("127.0.0.1:0")
-            .await?;
+        let first = Node::builder().workers(2).cluster(options()).bind("127.0.0.1:0").await?;
         let seeds = options().seeds([first.address()]);
-        let second = Node::builder()
-            .workers(2)
-            .cluster(seeds)
-            .bind("127.0.0.1:0")
-            .await?;
-        let workers: Vec<_> = (0..200)
-            .map(|n| second.spawn(&format!("worker{n}"), Counter::default()))
-            .collect();
+        let second = Node::builder().workers(2).cluster(seeds).bind("127.0.0.1:0").await?;
+        let workers: Vec<_> =
+            (0..200).map(|n| second.spawn(&format!("worker{n}"), Counter::default())).collect();
         for worker in &workers {
-            second
-                .join("workers", worker.upid())
-                .expect("the process is local");
+            second.join("workers", worker.upid()).expect("the process is local");
         }
         let group = |node: &Node| node.group::<Counting>("workers").len();
         while group(&first) != 200 {

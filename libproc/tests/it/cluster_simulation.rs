@@ -105,21 +105,16 @@ async fn host(name: &'static str, truth: Rc<Truth>) -> turmoil::Result {
     truth.nodes.borrow_mut().insert(name, node.clone());
     node.offer::<Only>();
     let stays = node.spawn("stays", Counter::default());
-    node.join("workers", stays.upid())
-        .expect("the process is local");
+    node.join("workers", stays.upid()).expect("the process is local");
     if name == "a" {
         let placement = Placement::round_robin().role("worker");
         let only = ChildSpec::placed::<Only>("only", placement, &()).expect("encoding succeeds");
-        node.spawn(
-            "supervisor",
-            Supervisor::one_for_one().limit(100, TROUBLE).child(only),
-        );
+        node.spawn("supervisor", Supervisor::one_for_one().limit(100, TROUBLE).child(only));
     }
     let mut chance = libproc::env::rng();
     while !truth.done.get() {
         let brief = node.spawn("brief", Counter::default());
-        node.join("workers", brief.upid())
-            .expect("the process is local");
+        node.join("workers", brief.upid()).expect("the process is local");
         tokio::time::sleep(Duration::from_millis(chance.random_range(100..8000))).await;
         node.terminate(brief.upid());
         node.exit_of(brief.upid()).await;
@@ -131,10 +126,7 @@ async fn host(name: &'static str, truth: Rc<Truth>) -> turmoil::Result {
 fn is_well(truth: &Truth) -> Result<(), String> {
     let nodes = truth.nodes.borrow();
     let addresses: BTreeSet<_> = nodes.values().map(Node::address).collect();
-    let workers: BTreeSet<_> = addresses
-        .iter()
-        .map(|address| format!("stays@{address}"))
-        .collect();
+    let workers: BTreeSet<_> = addresses.iter().map(|address| format!("stays@{address}")).collect();
     for (name, node) in nodes.iter() {
         let members = node.members();
         let seen: BTreeSet<_> = members.iter().map(|member| member.address).collect();
@@ -235,17 +227,12 @@ fn run(seed: u64) -> (History, Vec<String>) {
         }
     }
     let count = truth.count.get();
-    events.push(format!(
-        "{count} children, well {well:?} after the last repair"
-    ));
+    events.push(format!("{count} children, well {well:?} after the last repair"));
     let state = is_well(&truth);
     assert_eq!(state, Ok(()), "seed {seed}: {events:#?}");
     assert_eq!(truth.twins.take(), [""; 0], "seed {seed}: {events:#?}");
     let children = truth.children.borrow().len();
-    assert_eq!(
-        children, 1,
-        "seed {seed}: the child lives somewhere; {events:#?}"
-    );
+    assert_eq!(children, 1, "seed {seed}: the child lives somewhere; {events:#?}");
     truth.nodes.borrow_mut().clear();
     (history(), events)
 }
@@ -265,11 +252,7 @@ fn cluster_recovers_from_faults_without_duplicate_children() {
     let seeds: u64 = std::env::var("TEPUI_SEEDS").map_or(2, |n| n.parse().expect("a number"));
     for seed in 0..seeds {
         let (first, events) = run(seed);
-        println!(
-            "seed {seed}: {} letters, {}",
-            first.letters,
-            events[events.len() - 1]
-        );
+        println!("seed {seed}: {} letters, {}", first.letters, events[events.len() - 1]);
         assert_eq!(run(seed).0, first, "seed {seed} replays");
     }
 }

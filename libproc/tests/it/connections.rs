@@ -51,10 +51,7 @@ fn held(seed: u64) -> History {
         assert!(noticed <= Duration::from_secs(21), "{noticed:?}");
         for _ in 0..2 {
             let gone = listener.expect::<Gone>().await;
-            assert_eq!(
-                (&gone.whom, gone.how.as_str()),
-                (counter.upid(), "disconnected")
-            );
+            assert_eq!((&gone.whom, gone.how.as_str()), (counter.upid(), "disconnected"));
         }
         turmoil::release("client", "counter");
         // The held message arrives now, on a connection that is no longer served.
@@ -96,10 +93,7 @@ fn crashed(seed: u64) -> History {
         assert_eq!(node.ask(&counter, Add { by: 5 }).await, Ok(5));
         // Without traffic, only heartbeats or a dial by the peer reveal the restart.
         let gone = listener.expect::<Gone>().await;
-        assert_eq!(
-            (&gone.whom, gone.how.as_str()),
-            (counter.upid(), "disconnected")
-        );
+        assert_eq!((&gone.whom, gone.how.as_str()), (counter.upid(), "disconnected"));
         let mut total = node.ask(&counter, Add { by: 1 }).await;
         while total.is_err() {
             total = node.ask(&counter, Add { by: 1 }).await;

@@ -103,9 +103,8 @@ async fn heard(office: &mut Probe<DeadLetterOffice>) -> Vec<DeadLetter> {
 fn cut_off(seed: u64) -> History {
     const PAGES: u64 = 12;
     let mut sim = simulation_in_steps(seed, LONG, STEP);
-    let from: Upid = format!("writer@{}:5050", sim.lookup("writer"))
-        .parse()
-        .expect("a valid address");
+    let from: Upid =
+        format!("writer@{}:5050", sim.lookup("writer")).parse().expect("a valid address");
     let there = from.clone();
     sim.client("reader", async move {
         let node = node_of("reader").await?;
@@ -128,10 +127,7 @@ fn cut_off(seed: u64) -> History {
         node.report_dead_letters(&office.pid());
         let reader = reader_of("reader");
         let writer = node.spawn("writer", Writer);
-        let write = Write {
-            reader: reader.clone(),
-            pages: PAGES,
-        };
+        let write = Write { reader: reader.clone(), pages: PAGES };
         node.tell(&writer, write.clone());
         tokio::time::sleep(Duration::from_secs(5)).await;
         turmoil::hold("writer", "reader");

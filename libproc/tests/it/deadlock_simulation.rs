@@ -148,10 +148,7 @@ fn run(seed: u64) -> u64 {
         }
         for number in 0..PROCESSES {
             let node = world.node(HOSTS[number % HOSTS.len()]).await;
-            let worker = Worker {
-                number,
-                all: Vec::new(),
-            };
+            let worker = Worker { number, all: Vec::new() };
             all.push(node.spawn(&format!("worker-{number}"), worker));
         }
         let here = world.here().await;
@@ -218,9 +215,7 @@ fn deadlock_over_several_nodes_is_found_soon() {
             let here = world.here().await;
             for (number, link) in links.iter().enumerate() {
                 let next = links[(number + 1) % links.len()].clone();
-                here.ask(link, Follow { next })
-                    .await
-                    .expect("it is running");
+                here.ask(link, Follow { next }).await.expect("it is running");
             }
             for pause in [Duration::ZERO, MS * 300] {
                 let pass = |times| here.ask(&links[0], Pass { times, pause });
@@ -228,10 +223,7 @@ fn deadlock_over_several_nodes_is_found_soon() {
                 let began = world.elapsed();
                 assert_eq!(pass(nodes).await, Ok(Err(AskError::Deadlock)));
                 let took = world.elapsed().saturating_sub(began);
-                assert!(
-                    took < pause + MS * 300,
-                    "{nodes} nodes, {pause:?}: {took:?}"
-                );
+                assert!(took < pause + MS * 300, "{nodes} nodes, {pause:?}: {took:?}");
             }
         });
     }

@@ -14,11 +14,7 @@ fn delegated_secret_is_valid_for_delegator_only() {
         let on_agent = agent.spawn("counter", Counter::default());
         let on_master = master.spawn("counter", Counter::default());
         assert_eq!(agent.ask(&on_master, Add { by: 1 }).await, Ok(1));
-        let passed = agent
-            .daemon()
-            .delegate("executor 1")
-            .expect("it has a secret")
-            .to_bytes();
+        let passed = agent.daemon().delegate("executor 1").expect("it has a secret").to_bytes();
         let delegation = || Delegation::from_bytes(&passed).expect("it was made so");
         let security = || Security::delegated(delegation()).expect("it was made so");
 
@@ -32,10 +28,7 @@ fn delegated_secret_is_valid_for_delegator_only() {
         let other = node_with(security()).await;
         let asked = other.ask(&on_executor, Add { by: 1 }).await;
         assert_eq!(asked, denied(Denied::NotForDelegates));
-        assert!(matches!(
-            executor.daemon().delegate("more"),
-            Err(SecurityError::Delegated)
-        ));
+        assert!(matches!(executor.daemon().delegate("more"), Err(SecurityError::Delegated)));
 
         // The agent can also dial the executor after a lost connection.
         executor.shutdown().await;
@@ -62,14 +55,8 @@ fn delegated_credentials_outlive_the_settings_of_the_cluster() {
     const OWN: [u8; 32] = [7; 32];
     alone(async {
         let agent = node_with(knowing(&[OLD])).await;
-        agent
-            .daemon()
-            .delegation_key(&OWN)
-            .expect("it is long enough");
-        let delegation = agent
-            .daemon()
-            .delegate("executor 1")
-            .expect("it can be made");
+        agent.daemon().delegation_key(&OWN).expect("it is long enough");
+        let delegation = agent.daemon().delegate("executor 1").expect("it can be made");
         let executor = Security::delegated(delegation).expect("it was made so");
         let executor = node_with(executor).await;
         let on_executor = executor.spawn("counter", Counter::default());
@@ -78,26 +65,15 @@ fn delegated_credentials_outlive_the_settings_of_the_cluster() {
         agent.shutdown().await;
         let authority = authority();
         let certified = tls(&authority, &issued(&authority, &["127.0.0.1"]));
-        for settings in [
-            knowing(&[NEW]),
-            certified,
-            Security::none(),
-            knowing(&[OLD]),
-        ] {
+        for settings in [knowing(&[NEW]), certified, Security::none(), knowing(&[OLD])] {
             let agent = node_again(address, settings).await;
-            agent
-                .daemon()
-                .delegation_key(&OWN)
-                .expect("it is long enough");
+            agent.daemon().delegation_key(&OWN).expect("it is long enough");
             let on_agent = agent.spawn("counter", Counter::default());
             assert_eq!(add_again(&executor, &on_agent, 1).await, Ok(1));
             // The agent can also be the first to connect.
             agent.shutdown().await;
             let agent = node_again(address, agent.security().clone()).await;
-            agent
-                .daemon()
-                .delegation_key(&OWN)
-                .expect("it is long enough");
+            agent.daemon().delegation_key(&OWN).expect("it is long enough");
             agent.daemon().expect_delegate(executor.address());
             total += 1;
             assert_eq!(add_again(&agent, &on_executor, 1).await, Ok(total));
@@ -128,10 +104,7 @@ fn credentials_of_earlier_versions_can_outlive_the_secret() {
     alone(async {
         let agent = node_with(knowing(&[OLD])).await;
         let keys = agent.daemon().earlier_delegate_keys("executor 1");
-        let earlier = Earlier::Secret {
-            label: "executor 1".to_owned(),
-            key: keys[0].clone(),
-        };
+        let earlier = Earlier::Secret { label: "executor 1".to_owned(), key: keys[0].clone() };
         let bytes = rmp_serde::to_vec_named(&earlier).expect("plain data can be encoded");
         let delegation = Delegation::from_bytes(&bytes).expect("it was made so");
         let executor = node_with(Security::delegated(delegation).expect("it was made so")).await;

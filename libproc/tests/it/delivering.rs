@@ -35,10 +35,7 @@ fn delivered_message_was_handled_but_may_be_answered_later() {
         let (here, there) = (node().await, node().await);
         let counter = there.spawn("counter", Counter::default());
         for node in [&here, &there] {
-            let later = AddLater {
-                by: 1,
-                after_ms: HOUR_MS,
-            };
+            let later = AddLater { by: 1, after_ms: HOUR_MS };
             assert_eq!(node.deliver(&counter, later).await, Ok(()));
             assert_eq!(node.deliver(&counter, Add { by: 2 }).await, Ok(()));
         }

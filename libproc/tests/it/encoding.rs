@@ -63,11 +63,7 @@ process! {
 }
 
 fn broken_loads() -> [Load; 3] {
-    [
-        Load::EncodingPanics,
-        Load::EncodingFails,
-        Load::DecodingPanics,
-    ]
+    [Load::EncodingPanics, Load::EncodingFails, Load::DecodingPanics]
 }
 
 #[test]
@@ -76,10 +72,8 @@ fn message_that_cannot_be_encoded_or_decoded_fails_alone() {
         // Without heartbeats, frames behind a broken one must not wait for the next read.
         let node = || Node::builder().silence(Duration::from_secs(3600));
         let (here, there) = (node().bind("127.0.0.1:0"), node().bind("127.0.0.1:0"));
-        let (here, there) = (
-            here.await.expect("a port is free"),
-            there.await.expect("a port is free"),
-        );
+        let (here, there) =
+            (here.await.expect("a port is free"), there.await.expect("a port is free"));
         let (near, far) = (Carrier::default(), Carrier::default());
         let (near, far) = (here.spawn("near", near), there.spawn("far", far));
         // Would fail if the connection broke.

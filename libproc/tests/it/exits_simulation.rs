@@ -119,14 +119,7 @@ fn exit_follows_the_messages_of_its_process_unless_they_wait() {
         };
         let link = |count, pause| {
             let worker = b.spawn("worker", Worker);
-            a.tell(
-                &watcher,
-                Link {
-                    worker,
-                    count,
-                    pause,
-                },
-            );
+            a.tell(&watcher, Link { worker, count, pause });
         };
         // Beyond the capacity, the connection holds back the messages, and the exit behind them.
         for count in [1, 8, 9, 200] {

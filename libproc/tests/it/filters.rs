@@ -50,11 +50,7 @@ fn filter_matches_receiver_sender_and_content() {
         to_two.lift();
         assert_eq!(node.ask(&two, Add { by: 0 }).await, Ok(0));
         for asker in [&two, &one] {
-            let ask = AskFor {
-                counter: one.clone(),
-                by: 0,
-                listener: listener.pid(),
-            };
+            let ask = AskFor { counter: one.clone(), by: 0, listener: listener.pid() };
             node.tell(asker, ask);
         }
         assert_eq!(from_one.await.from.as_ref(), Some(one.upid()));
@@ -95,11 +91,7 @@ fn delayed_message_keeps_its_sender() {
         let asker = node.spawn("asker", Counter::default());
         let delayed = node.filter::<Add>().delay_next(60 * SECOND);
         let since = tokio::time::Instant::now();
-        let ask = |by| AskFor {
-            counter: counter.clone(),
-            by,
-            listener: listener.pid(),
-        };
+        let ask = |by| AskFor { counter: counter.clone(), by, listener: listener.pid() };
         node.tell(&asker, ask(1));
         node.tell(&asker, ask(10));
         assert_eq!(delayed.await.from.as_ref(), Some(asker.upid()));
@@ -136,12 +128,8 @@ fn filters_apply_to_probes() {
         let mut probe = node.probe::<Listening>("probe");
         let totals = node.filter::<Total>();
         totals.when(|total| total.total == 1).drop_all();
-        node.filter::<Total>()
-            .when(|total| total.total == 2)
-            .delay_next(SECOND);
-        node.filter::<Total>()
-            .when(|total| total.total == 3)
-            .double_next();
+        node.filter::<Total>().when(|total| total.total == 2).delay_next(SECOND);
+        node.filter::<Total>().when(|total| total.total == 3).double_next();
         for total in 1..=4 {
             node.tell(&probe.pid(), Total { total });
         }

@@ -34,9 +34,7 @@ fn random_bytes_do_not_harm_the_node() {
             openings.push(noise);
         }
         for opening in openings {
-            let mut stream = TcpStream::connect(there.address())
-                .await
-                .expect("the port is open");
+            let mut stream = TcpStream::connect(there.address()).await.expect("the port is open");
             stream.write_all(&opening).await.expect("reading succeeds");
             stream.shutdown().await.ok();
             let mut answer = Vec::new();
@@ -52,9 +50,7 @@ fn random_bytes_do_not_harm_the_node() {
 async fn greet_and_send(node: &Node, frames: &[u8]) -> Vec<u8> {
     let address = "127.0.0.1:9".parse().expect("a valid address");
     let hello = raw::hello(address, 1, node.address());
-    let mut stream = TcpStream::connect(node.address())
-        .await
-        .expect("the port is open");
+    let mut stream = TcpStream::connect(node.address()).await.expect("the port is open");
     for part in [raw::PREFACE, &hello, frames] {
         stream.write_all(part).await.expect("writing succeeds");
     }
@@ -74,43 +70,20 @@ fn invalid_frames_are_rejected_or_counted() {
         let there = node().await;
         let counter = there.spawn("counter", Counter::default());
         let letter = |to: u32, name: u16, body: &[u8]| {
-            let head = [
-                &to.to_le_bytes()[..],
-                &u32::MAX.to_le_bytes(),
-                &name.to_le_bytes(),
-            ];
+            let head = [&to.to_le_bytes()[..], &u32::MAX.to_le_bytes(), &name.to_le_bytes()];
             frame(4, &[&head.concat()[..], body].concat())
         };
-        let known = [
-            frame(1, b"counter"),
-            frame(3, b"Add"),
-            frame(3, b"Nonsense"),
-        ]
-        .concat();
+        let known = [frame(1, b"counter"), frame(3, b"Add"), frame(3, b"Nonsense")].concat();
         let absent = [frame(1, b"absent"), frame(3, b"Add")].concat();
         // Undefined numbers, an unknown kind and a truncated frame close the connection.
-        for bad in [
-            letter(7, 0, b""),
-            frame(77, b""),
-            frame(4, b"\x01"),
-            frame(1, b"a@b"),
-        ] {
+        for bad in [letter(7, 0, b""), frame(77, b""), frame(4, b"\x01"), frame(1, b"a@b")] {
             greet_and_send(&there, &[&known[..], &bad, &letter(0, 0, &[0x81])].concat()).await;
         }
-        assert_eq!(
-            dead(&there, DeadReason::Undecodable),
-            0,
-            "nothing was read after the bad one"
-        );
+        assert_eq!(dead(&there, DeadReason::Undecodable), 0, "nothing was read after the bad one");
         // An undecodable body, an unknown message and an unknown process are counted, and the
         // connection stays open.
         let add = rmp_serde::to_vec_named(&Add { by: 3 }).expect("encoding succeeds");
-        let frames = [
-            &known[..],
-            &letter(0, 0, &[0xc1]),
-            &letter(0, 1, &add),
-            &letter(0, 0, &add),
-        ];
+        let frames = [&known[..], &letter(0, 0, &[0xc1]), &letter(0, 1, &add), &letter(0, 0, &add)];
         greet_and_send(&there, &frames.concat()).await;
         greet_and_send(&there, &[&absent[..], &letter(0, 0, &add)].concat()).await;
         assert_eq!(there.ask(&counter, Add { by: 0 }).await, Ok(3));

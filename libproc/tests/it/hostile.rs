@@ -30,10 +30,7 @@ fn lying_peer_is_disconnected() {
         let too_many_names = raw::frame(3, b"Add").repeat(5000);
         let lies: [(&str, Vec<u8>); 12] = [
             ("four gibibytes", vec![255; 4]),
-            (
-                "a byte too long",
-                (16u32 << 20).wrapping_add(1).to_le_bytes().to_vec(),
-            ),
+            ("a byte too long", (16u32 << 20).wrapping_add(1).to_le_bytes().to_vec()),
             ("an empty frame", vec![0; 4]),
             ("an unknown kind", raw::frame(77, b"")),
             ("a letter without its head", raw::frame(4, b"\x00")),
@@ -80,10 +77,7 @@ fn flooding_peer_uses_limited_memory() {
                 sent += bytes.len();
                 let unsent: u64 = there.backlogs().iter().map(|log| log.unsent_bytes).sum();
                 let held: u64 = there.backlogs().iter().map(|log| log.held_bytes).sum();
-                assert!(
-                    unsent < 24 << 20 && held < 25 << 20,
-                    "{flood}: {unsent}, {held}"
-                );
+                assert!(unsent < 24 << 20 && held < 25 << 20, "{flood}: {unsent}, {held}");
                 if sent > 64 << 20 {
                     break; // processed as fast as it arrives, without using memory
                 }
@@ -109,9 +103,7 @@ fn stalled_peer_affects_only_its_connection() {
         // Stall and disconnect at every position of a connection.
         for end in 0..whole.len() {
             let mut peer = raw::greet(&there, raw::elsewhere(9), end as u64).await;
-            peer.write_all(&whole[..end])
-                .await
-                .expect("reading succeeds");
+            peer.write_all(&whole[..end]).await.expect("reading succeeds");
         }
         let mut stalled = raw::greet(&there, raw::elsewhere(9), 1000).await;
         let sixteen_mebibytes = (16u32 << 20).to_le_bytes();
@@ -128,37 +120,20 @@ fn stalled_peer_affects_only_its_connection() {
 #[test]
 fn unresponsive_peer_times_out_once() {
     alone(async {
-        let deaf = TcpListener::bind("127.0.0.1:0")
-            .await
-            .expect("a port is free");
+        let deaf = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
         let address = deaf.local_addr().expect("the socket is bound");
         let builder = Node::builder().silence(Duration::from_millis(90));
         let here = builder.bind("127.0.0.1:0").await.expect("a port is free");
         let watcher = here.spawn("watcher", Counter::default());
         let mut listener = here.probe::<Listening>("listener");
-        let whom: Upid = format!("counter@{address}")
-            .parse()
-            .expect("a valid address");
+        let whom: Upid = format!("counter@{address}").parse().expect("a valid address");
         let listens = listener.pid();
-        here.tell(
-            &watcher,
-            Watch {
-                whom: whom.clone(),
-                listener: listens,
-            },
-        );
+        here.tell(&watcher, Watch { whom: whom.clone(), listener: listens });
         let (mut peer, _) = deaf.accept().await.expect("it dials");
         raw::answer(&mut peer, 1).await;
         let counter = Pid::<Counting>::assume(whom.clone());
         let bytes = "x".repeat(1 << 20);
-        let store = |_| {
-            here.ask(
-                &counter,
-                Store {
-                    bytes: bytes.clone(),
-                },
-            )
-        };
+        let store = |_| here.ask(&counter, Store { bytes: bytes.clone() });
         let stored: Vec<_> = (0..12).map(store).collect();
         for stored in stored {
             assert_eq!(stored.await, Err(AskError::Unreachable));

@@ -74,11 +74,7 @@ fn disabled_tracing_keeps_trace_of_client() {
     alone(async {
         let node = node().await;
         node.spawn("guide", Guide);
-        assert!(
-            http(&node, "GET /guide/where")
-                .await
-                .ends_with("\r\n\r\nnowhere")
-        );
+        assert!(http(&node, "GET /guide/where").await.ends_with("\r\n\r\nnowhere"));
         let context = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         let request = format!("GET /guide/where\r\ntraceparent: {context}\r\n\r\n");
         let response = http(&node, &request).await;

@@ -30,18 +30,13 @@ async fn between(from: TcpStream, to: TcpStream) -> Vec<u8> {
 #[test]
 fn relay_with_own_address_is_rejected() {
     alone(async {
-        let (here, there) = (
-            node_with(knowing(&[OLD])).await,
-            node_with(knowing(&[OLD])).await,
-        );
+        let (here, there) = (node_with(knowing(&[OLD])).await, node_with(knowing(&[OLD])).await);
         there.spawn("counter", Counter::default());
         let (relay, address) = listener().await;
         let asked = here.ask(&counter_at(address), Add { by: 1 });
         let relayed = async {
             let (dialer, _) = relay.accept().await.expect("the node dials");
-            let onward = TcpStream::connect(there.address())
-                .await
-                .expect("the port is open");
+            let onward = TcpStream::connect(there.address()).await.expect("the port is open");
             between(dialer, onward).await
         };
         let (asked, _) = tokio::join!(asked, relayed);
@@ -75,10 +70,7 @@ fn handshake_cannot_be_replayed() {
         let mut replay = TcpStream::connect(behind).await.expect("the port is open");
         replay.write_all(&heard).await.expect("reading succeeds");
         let mut answer = Vec::new();
-        replay
-            .read_to_end(&mut answer)
-            .await
-            .expect("there is an answer");
+        replay.read_to_end(&mut answer).await.expect("there is an answer");
         assert!(contains(&answer, b"WrongSecret"), "{answer:?}");
         assert_eq!(there.ask(&counter, Add { by: 0 }).await, Ok(1));
         there.shutdown().await;
@@ -126,25 +118,16 @@ fn reflected_proof_is_rejected() {
                 greeting(&mut dialer).await;
                 let challenge: Result<_, ()> = Ok(Challenge { nonce: [9; 16] });
                 let challenge = rmp_serde::to_vec_named(&challenge).expect("encoding succeeds");
-                dialer
-                    .write_all(&said(challenge))
-                    .await
-                    .expect("reading succeeds");
+                dialer.write_all(&said(challenge)).await.expect("reading succeeds");
                 let proofs = greeting(&mut dialer).await;
                 let proofs: Proofs =
                     rmp_serde::from_slice(&proofs[4..]).expect("decoding succeeds");
-                let welcome = Welcome {
-                    incarnation: 1,
-                    accepted: true,
-                };
+                let welcome = Welcome { incarnation: 1, accepted: true };
                 let welcome = rmp_serde::to_vec_named(&welcome).expect("encoding succeeds");
                 let proof = proves.then(|| proofs.proofs[0]);
                 let sealed: Result<_, ()> = Ok(Sealed { welcome, proof });
                 let sealed = rmp_serde::to_vec_named(&sealed).expect("encoding succeeds");
-                dialer
-                    .write_all(&said(sealed))
-                    .await
-                    .expect("reading succeeds");
+                dialer.write_all(&said(sealed)).await.expect("reading succeeds");
                 let mut letters = Vec::new();
                 dialer.read_to_end(&mut letters).await.expect("it hangs up");
                 letters

@@ -23,18 +23,14 @@ fn core() -> (String, Vec<(PathBuf, String)>) {
             }
         }
     }
-    let lib = sources
-        .iter()
-        .position(|(path, _)| path == Path::new("lib.rs"));
+    let lib = sources.iter().position(|(path, _)| path == Path::new("lib.rs"));
     let (_, lib) = sources.swap_remove(lib.expect("there is a lib.rs"));
     (lib, sources)
 }
 
 /// Returns a text without its comment lines: documentation may mention everything.
 fn code(text: &str) -> String {
-    let code = text
-        .lines()
-        .filter(|line| !line.trim_start().starts_with("//"));
+    let code = text.lines().filter(|line| !line.trim_start().starts_with("//"));
     code.collect::<Vec<_>>().join("\n")
 }
 

@@ -14,19 +14,11 @@ fn link_reports_every_exit_reason_once() {
         let quits = there.spawn("quits", Counter::default());
         let panics = there.spawn("panics", Counter::default());
         let stays = there.spawn("stays", Counter::default());
-        let absent: Upid = format!("absent@{}", there.address())
-            .parse()
-            .expect("a valid address");
+        let absent: Upid = format!("absent@{}", there.address()).parse().expect("a valid address");
         let nowhere: Upid = "nobody@127.0.0.1:1".parse().expect("a valid address");
         let upids = [quits.upid(), panics.upid(), stays.upid(), &absent, &nowhere];
         for whom in upids.map(Clone::clone) {
-            here.tell(
-                &watcher,
-                Watch {
-                    whom,
-                    listener: listener.pid(),
-                },
-            );
+            here.tell(&watcher, Watch { whom, listener: listener.pid() });
         }
         let mut gone = Vec::new();
         for _ in 0..2 {
@@ -34,20 +26,12 @@ fn link_reports_every_exit_reason_once() {
         }
         there.tell(&quits, Quit {});
         gone.push(listener.expect::<Gone>().await);
-        there.tell(
-            &panics,
-            Panic {
-                text: "oh".to_owned(),
-            },
-        );
+        there.tell(&panics, Panic { text: "oh".to_owned() });
         gone.push(listener.expect::<Gone>().await);
         there.shutdown().await;
         gone.push(listener.expect::<Gone>().await);
         gone.sort_by_key(|gone| gone.whom.id().to_owned());
-        let ends: Vec<_> = gone
-            .iter()
-            .map(|gone| (gone.whom.id(), gone.how.as_str()))
-            .collect();
+        let ends: Vec<_> = gone.iter().map(|gone| (gone.whom.id(), gone.how.as_str())).collect();
         let expected = [
             ("absent", "no such process"),
             ("nobody", "unreachable"),
@@ -69,13 +53,7 @@ fn restarted_peer_is_reconnected() {
         let counter = there.spawn("counter", Counter::default());
         let watcher = here.spawn("watcher", Counter::default());
         let mut listener = here.probe::<Listening>("listener");
-        here.tell(
-            &watcher,
-            Watch {
-                whom: counter.upid().clone(),
-                listener: listener.pid(),
-            },
-        );
+        here.tell(&watcher, Watch { whom: counter.upid().clone(), listener: listener.pid() });
         assert_eq!(here.ask(&counter, Add { by: 5 }).await, Ok(5));
         let held = here.ask(&counter, Hold {});
         there.shutdown().await;
@@ -98,15 +76,9 @@ fn restarted_peer_is_reconnected() {
 fn silent_peer_times_out() {
     alone(async {
         // Accepts connections but never sends anything.
-        let mute = tokio::net::TcpListener::bind("127.0.0.1:0")
-            .await
-            .expect("a port is free");
+        let mute = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
         let silence = Duration::from_millis(60);
-        let here = Node::builder()
-            .silence(silence)
-            .bind("127.0.0.1:0")
-            .await
-            .expect("binds");
+        let here = Node::builder().silence(silence).bind("127.0.0.1:0").await.expect("binds");
         let nobody = format!("nobody@{}", mute.local_addr().expect("the socket is bound"));
         let nobody: Pid<Counting> = nobody.parse().expect("a valid address");
         assert_eq!(here.ask(&nobody, Hold {}).await, Err(AskError::Unreachable));

@@ -102,27 +102,11 @@ fn run(seed: u64, fault: Fault) -> (History, BTreeMap<String, ExitReason>) {
         let boss = node.spawn("boss", Boss { exits });
         let upid = |id: &str| Upid::new(id, at).expect("a valid id");
         while node.lookup::<Counting>(at, "watched").await.is_err() {}
-        node.tell(
-            &boss,
-            Link {
-                whom: upid("linked"),
-            },
-        );
+        node.tell(&boss, Link { whom: upid("linked") });
         let watched = node.exit_of(&upid("watched"));
-        assert!(
-            node.ask(
-                &boss,
-                Hire {
-                    at,
-                    id: "hired".to_owned()
-                }
-            )
-            .await?
-        );
+        assert!(node.ask(&boss, Hire { at, id: "hired".to_owned() }).await?);
         // All three links have been registered on this connection.
-        node.lookup::<Counting>(at, "hired")
-            .await
-            .expect("the process exists");
+        node.lookup::<Counting>(at, "hired").await.expect("the process exists");
         *arm.borrow_mut() = true;
         let mut all = BTreeMap::from([("watched".to_owned(), watched.await)]);
         while all.len() < 3 {
@@ -132,27 +116,14 @@ fn run(seed: u64, fault: Fault) -> (History, BTreeMap<String, ExitReason>) {
         // No further exits are reported, even when the other host is reachable again.
         tokio::time::sleep(Duration::from_secs(40)).await;
         assert!(exited.try_recv().is_err());
-        if matches!(
-            fault,
-            Fault::Partition | Fault::Mute | Fault::Hold | Fault::Bounce
-        ) {
+        if matches!(fault, Fault::Partition | Fault::Mute | Fault::Hold | Fault::Bounce) {
             while node.lookup::<Counting>(at, "linked").await.is_err() {}
             // A spawned process is not bound to its creator, so it survives the partition, without
             // a link.
             let hired = node.lookup::<Counting>(at, "hired").await;
             assert_eq!(hired.is_ok(), !matches!(fault, Fault::Bounce));
-            node.tell(
-                &boss,
-                Link {
-                    whom: upid("linked"),
-                },
-            );
-            node.tell(
-                &boss,
-                Link {
-                    whom: upid("absent"),
-                },
-            );
+            node.tell(&boss, Link { whom: upid("linked") });
+            node.tell(&boss, Link { whom: upid("absent") });
             let (id, reason) = exited.recv().await.expect("the boss is alive");
             assert_eq!((id.as_str(), reason), ("absent", ExitReason::NoProcess));
             assert!(exited.try_recv().is_err());
@@ -178,9 +149,7 @@ fn run(seed: u64, fault: Fault) -> (History, BTreeMap<String, ExitReason>) {
         }
         let over = struck.is_some_and(|at| sim.elapsed() - at > Duration::from_secs(30));
         if over && !ended.borrow().contains_key("over") {
-            ended
-                .borrow_mut()
-                .insert("over".to_owned(), ExitReason::Stopped);
+            ended.borrow_mut().insert("over".to_owned(), ExitReason::Stopped);
             match fault {
                 Fault::Partition => sim.repair("here", "there"),
                 Fault::Mute => sim.repair_oneway("there", "here"),
@@ -195,14 +164,8 @@ fn run(seed: u64, fault: Fault) -> (History, BTreeMap<String, ExitReason>) {
 
 #[test]
 fn links_exit_once_after_any_fault() {
-    let faults = [
-        Fault::Partition,
-        Fault::Mute,
-        Fault::Hold,
-        Fault::Crash,
-        Fault::Bounce,
-        Fault::Shutdown,
-    ];
+    let faults =
+        [Fault::Partition, Fault::Mute, Fault::Hold, Fault::Crash, Fault::Bounce, Fault::Shutdown];
     for fault in faults {
         for seed in 0..2 {
             let (history, ended) = run(seed, fault);
@@ -214,17 +177,9 @@ fn links_exit_once_after_any_fault() {
                         assert!(gone.contains(reason), "{fault:?} {seed}: {ended:?}");
                     }
                 }
-                _ => assert_eq!(
-                    reasons,
-                    [&ExitReason::Disconnected; 3],
-                    "{fault:?}, seed {seed}"
-                ),
+                _ => assert_eq!(reasons, [&ExitReason::Disconnected; 3], "{fault:?}, seed {seed}"),
             }
-            assert_eq!(
-                run(seed, fault).0,
-                history,
-                "{fault:?}, seed {seed} replays"
-            );
+            assert_eq!(run(seed, fault).0, history, "{fault:?}, seed {seed} replays");
         }
     }
 }

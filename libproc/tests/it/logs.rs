@@ -81,10 +81,7 @@ fn undelivered_message_is_logged_with_its_receiver() {
     let is_report = |line: &&String| line.contains("there is no process at this address");
     let reports: Vec<_> = log.iter().filter(is_report).collect();
     assert_eq!(reports.len(), 1, "{log:?}");
-    assert!(
-        reports[0].contains("to=missing@") && reports[0].contains("Add"),
-        "{log:?}"
-    );
+    assert!(reports[0].contains("to=missing@") && reports[0].contains("Add"), "{log:?}");
 }
 
 #[test]
@@ -127,10 +124,7 @@ fn first_process_spawned_after_shutdown_is_logged() {
             node.spawn(id, Sleeper);
         }
     });
-    let reports: Vec<_> = log
-        .iter()
-        .filter(|line| line.contains("not started"))
-        .collect();
+    let reports: Vec<_> = log.iter().filter(|line| line.contains("not started")).collect();
     assert_eq!(reports.len(), 1, "{log:?}");
     assert!(reports[0].contains("upid=first@"), "{log:?}");
 }

@@ -64,11 +64,7 @@ impl<const REJECTS: bool> Actor for Sink<REJECTS> {
 impl<const REJECTS: bool> Process for Sink<REJECTS> {
     type Protocol = Sinking;
     const CAPACITY: u32 = if REJECTS { CAPACITY } else { 4096 };
-    const OVERFLOW: Overflow = if REJECTS {
-        Overflow::Reject
-    } else {
-        Overflow::Block
-    };
+    const OVERFLOW: Overflow = if REJECTS { Overflow::Reject } else { Overflow::Block };
 }
 
 impl<const REJECTS: bool> Handler<Item> for Sink<REJECTS> {

@@ -61,10 +61,7 @@ fn fixed_node_must_have_the_role() {
         let child = ChildSpec::placed::<Counter>("a", right, &0).unwrap();
         let supervisor = nodes[0].spawn("supervisor", Supervisor::one_for_one().child(child));
         let children = nodes[0].ask(&supervisor, AwaitChildren {}).await.unwrap();
-        assert_eq!(
-            children[0].upid,
-            Some(world.pid::<()>("a", "n1").upid().clone())
-        );
+        assert_eq!(children[0].upid, Some(world.pid::<()>("a", "n1").upid().clone()));
     });
 }
 

@@ -64,10 +64,7 @@ impl Handler<Close> for Shop {
 }
 
 fn shop(shelves: u32) -> Shop {
-    Shop {
-        sold: None,
-        shelves,
-    }
+    Shop { sold: None, shelves }
 }
 
 #[test]
@@ -86,20 +83,14 @@ fn process_metrics_are_removed_on_exit() {
         assert_eq!(page, expected);
         let samples = exposed(&node).await;
         let market_label = r#"[("shop", "market")]"#.to_owned();
-        assert_eq!(
-            samples[&("shop_sold_total".into(), market_label.clone())],
-            5.0
-        );
+        assert_eq!(samples[&("shop_sold_total".into(), market_label.clone())], 5.0);
         assert_eq!(samples[&("shop_shelves".into(), market_label)], 4.0);
 
         let gone = node.exit_of(market.upid());
         node.tell(&market, Close {});
         gone.await;
         let page = snapshot(&node, "?prefix=shop/").await;
-        assert_eq!(
-            page.to_string(),
-            r#"{"shop/shelves/corner":3,"shop/sold/corner":2}"#
-        );
+        assert_eq!(page.to_string(), r#"{"shop/shelves/corner":3,"shop/sold/corner":2}"#);
         // The name is free again.
         let market = node.spawn("market", shop(9));
         assert_eq!(node.ask(&market, Buy { goods: 1 }).await, Ok(1));
@@ -113,30 +104,18 @@ fn all_metric_types_are_formatted() {
     alone(async {
         let node = node().await;
         let metrics = node.metrics();
-        let started = metrics
-            .counter("jobs/started_total", "Jobs")
-            .expect("the name is free");
+        let started = metrics.counter("jobs/started_total", "Jobs").expect("the name is free");
         let load = metrics.gauge("load", "").expect("the name is free");
-        let disk = metrics
-            .in_unit("bytes")
-            .gauge("disk/free", "Room \"left\"\nin \\tmp");
+        let disk = metrics.in_unit("bytes").gauge("disk/free", "Room \"left\"\nin \\tmp");
         disk.expect("the name is free").set(1e9);
-        metrics
-            .pull_gauge("answer", "The answer", || 42.5)
-            .expect("the name is free");
+        metrics.pull_gauge("answer", "The answer", || 42.5).expect("the name is free");
         metrics
             .pull_gauge("broken", "Cannot be read", || panic!("as planned"))
             .expect("the name is free");
-        metrics
-            .pull_gauge("hot", "Too hot", || f64::INFINITY)
-            .expect("the name is free");
-        let sizes = metrics
-            .histogram("sizes", "Sizes of jobs")
-            .expect("the name is free");
+        metrics.pull_gauge("hot", "Too hot", || f64::INFINITY).expect("the name is free");
+        let sizes = metrics.histogram("sizes", "Sizes of jobs").expect("the name is free");
         let nasty = metrics.labelled("kind", "a\"b\\c{},=");
-        let took = nasty
-            .timer("jobs/took", "Time jobs take")
-            .expect("the name is free");
+        let took = nasty.timer("jobs/took", "Time jobs take").expect("the name is free");
         started.add(7);
         load.set(0.5);
         load.add(-2.0);
@@ -145,28 +124,13 @@ fn all_metric_types_are_formatted() {
         took.start().cancel();
 
         let page = snapshot(&node, "").await;
-        assert_eq!(
-            (&page["jobs/started_total"], &page["load"]),
-            (&7.into(), &(-1.5).into())
-        );
+        assert_eq!((&page["jobs/started_total"], &page["load"]), (&7.into(), &(-1.5).into()));
         assert_eq!((&page["answer"], &page["hot"]), (&42.5.into(), &Json::Null));
-        assert_eq!(
-            (&page["broken"], &page["disk/free"]),
-            (&Json::Null, &1_000_000_000u64.into())
-        );
-        assert_eq!(
-            (&page["sizes"], &page["sizes/count"]),
-            (&100.into(), &100.into())
-        );
-        assert_eq!(
-            (&page["sizes/p50"], &page["sizes/max"]),
-            (&50.into(), &100.into())
-        );
+        assert_eq!((&page["broken"], &page["disk/free"]), (&Json::Null, &1_000_000_000u64.into()));
+        assert_eq!((&page["sizes"], &page["sizes/count"]), (&100.into(), &100.into()));
+        assert_eq!((&page["sizes/p50"], &page["sizes/max"]), (&50.into(), &100.into()));
         let took = "jobs/took_ms/a\"b\\c{},=";
-        assert_eq!(
-            (&page[took], &page[format!("{took}/count")]),
-            (&20.into(), &1.into())
-        );
+        assert_eq!((&page[took], &page[format!("{took}/count")]), (&20.into(), &1.into()));
         for ending in ["min", "max", "p50", "p90", "p95", "p99", "p999", "p9999"] {
             let ms = page[format!("{took}/{ending}")].as_f64().expect("a number");
             assert!((ms - 20.0).abs() <= 0.2, "{ending} is {ms}");
@@ -175,22 +139,13 @@ fn all_metric_types_are_formatted() {
         let samples = exposed(&node).await;
         let plain = |name: &str| samples[&(name.to_owned(), "[]".to_owned())];
         assert_eq!((plain("jobs_started_total"), plain("load")), (7.0, -1.5));
-        assert_eq!(
-            (plain("disk_free_bytes"), plain("hot")),
-            (1e9, f64::INFINITY)
-        );
+        assert_eq!((plain("disk_free_bytes"), plain("hot")), (1e9, f64::INFINITY));
         assert_eq!((plain("sizes_sum"), plain("sizes_count")), (5050.0, 100.0));
         let kind = ("kind", "a\"b\\c{},=");
-        let count = (
-            "jobs_took_seconds_count".to_owned(),
-            format!("{:?}", [kind]),
-        );
+        let count = ("jobs_took_seconds_count".to_owned(), format!("{:?}", [kind]));
         assert_eq!(samples[&count], 1.0);
         let median = format!("{:?}", [kind, ("quantile", "0.5")]);
-        assert!(
-            samples.contains_key(&("jobs_took_seconds".to_owned(), median)),
-            "{samples:?}"
-        );
+        assert!(samples.contains_key(&("jobs_took_seconds".to_owned(), median)), "{samples:?}");
         node.shutdown().await;
     });
 }
@@ -208,34 +163,20 @@ fn colliding_metric_names_are_rejected() {
         assert_eq!(counter("a/b"), taken("a/b"));
         assert_eq!(gauge("a/b"), taken("a/b"));
         assert_eq!(gauge("a_b"), taken("a_b"), "both are a_b in OpenMetrics");
-        assert_eq!(
-            gauge("a/b/total"),
-            taken("a/b/total"),
-            "the counter's sample is a_b_total"
-        );
+        assert_eq!(gauge("a/b/total"), taken("a/b/total"), "the counter's sample is a_b_total");
         let red = metrics.labelled("colour", "red");
         assert_eq!(red.gauge("c", "").map(drop), Ok(()));
-        assert_eq!(
-            gauge("c/red"),
-            taken("c/red"),
-            "both are c/red in the snapshot"
-        );
+        assert_eq!(gauge("c/red"), taken("c/red"), "both are c/red in the snapshot");
         assert_eq!(gauge("c"), mismatch("c"));
         assert_eq!(red.counter("c", "").map(drop), mismatch("c").or(taken("c")));
         let blue = metrics.labelled("colour", "blue");
         assert_eq!(blue.counter("c", "").map(drop), mismatch("c"));
-        assert_eq!(
-            blue.in_unit("bytes").gauge("c", "").map(drop),
-            mismatch("c")
-        );
+        assert_eq!(blue.in_unit("bytes").gauge("c", "").map(drop), mismatch("c"));
         assert_eq!(blue.gauge("c", "").map(drop), Ok(()));
         assert_eq!(metrics.timer("t", "").map(drop), Ok(()));
         assert_eq!(gauge("t_ms/p50"), taken("t_ms/p50"));
         for reserved in ["libproc/mine", "libproc_mine"] {
-            assert_eq!(
-                gauge(reserved),
-                Err(MetricError::Invalid(reserved.to_owned()))
-            );
+            assert_eq!(gauge(reserved), Err(MetricError::Invalid(reserved.to_owned())));
         }
         assert!(!metrics.remove("c"), "that one has a label");
         assert!(red.remove("c") && blue.remove("c") && !red.remove("c"));
@@ -273,40 +214,28 @@ fn built_in_metrics_are_shown() {
             assert!(node.ask(&counter, Add { by: 1 }).await.is_ok());
         }
         let page = snapshot(&other, "").await;
-        let number = |name: &str| {
-            page[name]
-                .as_f64()
-                .unwrap_or_else(|| panic!("no {name}: {page}"))
-        };
+        let number =
+            |name: &str| page[name].as_f64().unwrap_or_else(|| panic!("no {name}: {page}"));
         assert_eq!(number("libproc/processes"), 1.0);
         assert_eq!(number("libproc/letters_handled"), 10.0);
         assert_eq!(number("libproc/peers/connected"), 1.0);
         assert!(number("libproc/frames_received") >= 10.0);
         assert!(number("libproc/bytes_received") > 0.0 && number("libproc/bytes_sent") > 0.0);
-        assert_eq!(
-            number(&format!("libproc/outbox_bytes/{}", node.address())),
-            0.0
-        );
+        assert_eq!(number(&format!("libproc/outbox_bytes/{}", node.address())), 0.0);
         assert_eq!(number("libproc/dead_letters/NoProcess"), 0.0);
         assert_eq!(number("libproc/http_requests"), 1.0);
         assert_eq!(number("libproc/workers/queue/0"), 0.0);
         assert!(number("libproc/uptime_seconds") > 0.0);
         let page = snapshot(&other, "?prefix=libproc/http").await;
         assert_eq!(
-            (
-                &page["libproc/http_responses/2xx"],
-                &page["libproc/processes"]
-            ),
+            (&page["libproc/http_responses/2xx"], &page["libproc/processes"]),
             (&1.into(), &Json::Null)
         );
         assert_eq!(page["libproc/http_latency_ms/count"], 1);
         let samples = exposed(&other).await;
         assert!(samples.contains_key(&("libproc_letters_handled_total".into(), "[]".into())));
         let hold = node.ask(&counter, Hold {});
-        assert!(
-            node.ask(&counter, Add { by: 0 }).await.is_ok(),
-            "and so the other has arrived"
-        );
+        assert!(node.ask(&counter, Add { by: 0 }).await.is_ok(), "and so the other has arrived");
         assert_eq!(snapshot(&node, "").await["libproc/asks_outstanding"], 1);
         drop(hold);
         node.shutdown().await;
@@ -330,10 +259,7 @@ fn prometheus_text_format_is_sent_on_request() {
                         shop_sold_total 2\n";
         assert!(page.ends_with(&format!("\r\n\r\n{expected}")), "{page}");
         let head = page.to_lowercase();
-        assert!(
-            head.contains("content-type: text/plain; version=0.0.4; charset=utf-8"),
-            "{page}"
-        );
+        assert!(head.contains("content-type: text/plain; version=0.0.4; charset=utf-8"), "{page}");
         let page = read("text/plain;q=0.1, application/openmetrics-text").await;
         assert!(page.ends_with("# EOF\n"), "{page}");
         node.shutdown().await;
@@ -411,14 +337,8 @@ fn computed_families_appear_once_and_only_on_the_text_page() {
             assert_eq!(page.matches(line).count(), 1, "{line}\n{page}");
         }
         let some = body(&node, "/metrics?prefix=adm").await;
-        assert!(
-            some.contains("admissions_total") && !some.contains("patients"),
-            "{some}"
-        );
-        assert_eq!(
-            snapshot(&node, "?prefix=patients").await,
-            serde_json::json!({})
-        );
+        assert!(some.contains("admissions_total") && !some.contains("patients"), "{some}");
+        assert_eq!(snapshot(&node, "?prefix=patients").await, serde_json::json!({}));
         let exit = node.exit_of(first.upid());
         node.terminate(first.upid());
         exit.await;

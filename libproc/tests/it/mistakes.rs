@@ -146,18 +146,11 @@ const IN_TYPES: &[Mistake] = &[
 fn compiled(folder: &Path, name: &str) -> Vec<PathBuf> {
     let files = fs::read_dir(folder).expect("the folder of this program can be read");
     let is_crate = |path: &PathBuf| {
-        let file = path
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
+        let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         file.starts_with(&format!("lib{name}-")) && file.ends_with(".rlib")
     };
-    let mut crates: Vec<PathBuf> = files
-        .flatten()
-        .map(|file| file.path())
-        .filter(is_crate)
-        .collect();
+    let mut crates: Vec<PathBuf> =
+        files.flatten().map(|file| file.path()).filter(is_crate).collect();
     crates.sort_by_key(|path| fs::metadata(path).and_then(|data| data.modified()).ok());
     crates.reverse();
     crates
@@ -172,12 +165,7 @@ fn errors(name: &str, code: &str) -> Vec<(usize, String)> {
     let tokio = compiled(folder, "tokio").remove(0);
     for libproc in compiled(folder, "libproc") {
         let compiled = Command::new(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()))
-            .args([
-                "--edition=2024",
-                "--crate-type=lib",
-                "--emit=metadata",
-                "--error-format=short",
-            ])
+            .args(["--edition=2024", "--crate-type=lib", "--emit=metadata", "--error-format=short"])
             .arg("--out-dir")
             .arg(env!("CARGO_TARGET_TMPDIR"))
             .arg(format!("-Ldependency={}", folder.display()))
@@ -206,10 +194,7 @@ fn check(name: &str, mistakes: &[Mistake]) {
     let mut begins = Vec::new();
     for (number, (mistake, _)) in mistakes.iter().enumerate() {
         begins.push(code.lines().count() + 1);
-        let _ = writeln!(
-            code,
-            "mod m{number} {{ use libproc::prelude::*; struct A; {mistake} }}"
-        );
+        let _ = writeln!(code, "mod m{number} {{ use libproc::prelude::*; struct A; {mistake} }}");
     }
     begins.push(usize::MAX);
     let errors = errors(name, &code);
@@ -219,10 +204,7 @@ fn check(name: &str, mistakes: &[Mistake]) {
         let mut own = errors.iter().filter(|(line, _)| lines.contains(line));
         let first = own.next().map_or("no error", |(_, message)| message);
         if !first.starts_with(expected) {
-            let _ = writeln!(
-                missing,
-                "{mistake}\n  expected: {expected}\n  found: {first}"
-            );
+            let _ = writeln!(missing, "{mistake}\n  expected: {expected}\n  found: {first}");
         }
     }
     assert!(missing.is_empty(), "{missing}");

@@ -85,13 +85,9 @@ fn actix_actor_can_be_addressed() {
     alone(async {
         let (here, there) = (node().await, node().await);
         let other = here.spawn("summer", Summer);
-        let ordinary = Ordinary {
-            node: here.clone(),
-            other,
-        };
-        let ordinary: Pid<Summing> = here
-            .adopt("ordinary", ordinary.start())
-            .expect("no other has the id");
+        let ordinary = Ordinary { node: here.clone(), other };
+        let ordinary: Pid<Summing> =
+            here.adopt("ordinary", ordinary.start()).expect("no other has the id");
         assert_eq!(here.ask(&ordinary, Sum { of: vec![1, 2] }).await, Ok(6));
         assert_eq!(there.ask(&ordinary, Sum { of: vec![3, 4] }).await, Ok(14));
         there.tell(&ordinary, Stop {});
@@ -138,9 +134,7 @@ impl Handler<Sum> for Pinned {
         }
         let this = self.0.clone();
         let delay = std::future::ready(Rc::strong_count(&this));
-        ctx.defer(delay, |this, count, _| {
-            assert!(count >= Rc::strong_count(&this.0))
-        });
+        ctx.defer(delay, |this, count, _| assert!(count >= Rc::strong_count(&this.0)));
         of.iter().sum()
     }
 }
@@ -159,20 +153,13 @@ fn pinned_process_stays_on_its_worker() {
         let make = || Pinned(Rc::new(std::thread::current().id()));
         let pinned = [0, 1].map(|worker| {
             let id = format!("pinned-{worker}");
-            node.spawn_pinned(&id, worker, make)
-                .expect("no other has the id")
+            node.spawn_pinned(&id, worker, make).expect("no other has the id")
         });
         let taken = node.spawn_pinned("pinned-1", 0, make);
-        assert_eq!(
-            taken.err(),
-            Some(SpawnError::IdTaken("pinned-1".to_owned()))
-        );
+        assert_eq!(taken.err(), Some(SpawnError::IdTaken("pinned-1".to_owned())));
         for round in 0..1000 {
             for pid in &pinned {
-                assert_eq!(
-                    node.ask(pid, Sum { of: vec![round, 1] }).await,
-                    Ok(round + 1)
-                );
+                assert_eq!(node.ask(pid, Sum { of: vec![round, 1] }).await, Ok(round + 1));
             }
         }
         for pid in &pinned {
@@ -192,9 +179,7 @@ fn panic_while_creating_pinned_process_ends_only_that_process() {
     alone(async {
         let node = node().await;
         let make = || -> Pinned { panic!("no hands") };
-        let pinned = node
-            .spawn_pinned("pinned", 0, make)
-            .expect("no other has the id");
+        let pinned = node.spawn_pinned("pinned", 0, make).expect("no other has the id");
         let reason = node.exit_of(pinned.upid()).await;
         assert_eq!(reason, ExitReason::Panicked("no hands".to_owned()));
         let summer = node.spawn("summer", Summer);
@@ -236,10 +221,7 @@ fn process_spawned_after_shutdown_has_ended() {
             assert_eq!(asked, Err(AskError::NoProcess));
             assert_eq!(node.exit_of(late.upid()).await, ExitReason::NoProcess);
         }
-        let refused = [
-            node.try_spawn("late", Summer),
-            node.spawn_pinned("late", 0, || Summer),
-        ];
+        let refused = [node.try_spawn("late", Summer), node.spawn_pinned("late", 0, || Summer)];
         for refused in refused {
             assert_eq!(refused.err(), Some(SpawnError::Draining));
         }

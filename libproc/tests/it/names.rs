@@ -54,10 +54,7 @@ fn node_with_two_addresses_is_one_peer() {
         let exits = [own.upid(), other.upid()].map(|upid| here.exit_of(upid));
         for total in 0..50 {
             // Both asks are sent before there is a connection.
-            let asked = (
-                here.ask(&own, Add { by: 1 }),
-                here.ask(&other, Add { by: 0 }),
-            );
+            let asked = (here.ask(&own, Add { by: 1 }), here.ask(&other, Add { by: 0 }));
             assert_eq!(asked.0.await, Ok(total + 1));
             assert!(asked.1.await.is_ok());
         }
@@ -80,10 +77,7 @@ fn node_dialed_by_two_threads_is_one_peer() {
         let other = counter_at(other);
         for total in 1..=NODES {
             let here = Node::builder().workers(2).bind("127.0.0.1:0").await?;
-            let asked = (
-                here.ask(&own, Add { by: 1 }),
-                here.ask(&other, Add { by: 0 }),
-            );
+            let asked = (here.ask(&own, Add { by: 1 }), here.ask(&other, Add { by: 0 }));
             assert_eq!(asked.0.await, Ok(total));
             let other = asked.1.await;
             assert!(other.is_ok(), "{other:?}");
@@ -100,21 +94,13 @@ fn unusable_address_is_named_in_the_error() {
     alone(async {
         let taken = node().await;
         for (address, kind, advice) in [
-            (
-                taken.address().to_string(),
-                ErrorKind::AddrInUse,
-                "choose another port",
-            ),
+            (taken.address().to_string(), ErrorKind::AddrInUse, "choose another port"),
             (
                 "192.0.2.1:0".to_owned(), // reserved for examples
                 ErrorKind::AddrNotAvailable,
                 "does not have this IP address",
             ),
-            (
-                "localhost".to_owned(),
-                ErrorKind::InvalidInput,
-                "of the form ip:port or host:port",
-            ),
+            ("localhost".to_owned(), ErrorKind::InvalidInput, "of the form ip:port or host:port"),
         ] {
             let error = Node::bind(&address).await.err();
             let error = error.expect("it cannot be used");
@@ -180,10 +166,7 @@ fn node_can_ask_itself_by_second_address() {
         let (node, other) = with_two_names().await;
         node.spawn("counter", Counter::default());
         assert_eq!(node.ask(&counter_at(other), Add { by: 2 }).await, Ok(2));
-        assert_eq!(
-            node.ask(&counter_at(node.address()), Add { by: 2 }).await,
-            Ok(4)
-        );
+        assert_eq!(node.ask(&counter_at(node.address()), Add { by: 2 }).await, Ok(4));
         node.shutdown().await;
     });
 }
@@ -235,9 +218,7 @@ fn remote_spawn_works_if_program_uses_id_system() {
         let chat = there.spawn("system", Chat);
         let found = here.lookup::<Chatting>(there.address(), "system").await;
         assert_eq!(found, Ok(chat));
-        let counter = here
-            .spawn_on::<Counter>(there.address(), "counter", 7)
-            .await;
+        let counter = here.spawn_on::<Counter>(there.address(), "counter", 7).await;
         let counter = counter.expect("the kind is offered");
         assert_eq!(here.ask(&counter, Add { by: 1 }).await, Ok(8));
         here.shutdown().await;

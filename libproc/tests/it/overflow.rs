@@ -68,8 +68,7 @@ async fn collector<O: Policy>() -> (Node, Pid<Collecting>) {
 
 fn dead(node: &Node) -> BTreeMap<String, u64> {
     let dead = node.dead_letters().filter(|(_, count)| *count > 0);
-    dead.map(|(reason, count)| (format!("{reason:?}"), count))
-        .collect()
+    dead.map(|(reason, count)| (format!("{reason:?}"), count)).collect()
 }
 
 /// Sends five messages before the process has a turn. Returns those it handled, and the number of
@@ -82,10 +81,7 @@ fn five_at_once<O: Policy>() -> (Vec<u32>, u64) {
             node.tell(&pid, Item { number });
         }
         tokio::task::yield_now().await;
-        result.0 = node
-            .ask(&pid, Collected {})
-            .await
-            .expect("the process is alive");
+        result.0 = node.ask(&pid, Collected {}).await.expect("the process is alive");
         result.1 = dead(&node).get("MailboxFull").copied().unwrap_or(0);
         node.shutdown().await;
     });
@@ -166,25 +162,15 @@ fn dead_letters_are_reported_to_subscribers() {
         };
         assert_eq!(office.expect::<DeadLetter>().await, full);
 
-        let nobody: Pid<Collecting> = format!("nobody@{}", node.address())
-            .parse()
-            .expect("a valid address");
+        let nobody: Pid<Collecting> =
+            format!("nobody@{}", node.address()).parse().expect("a valid address");
         node.tell(&nobody, Item { number: 1 });
-        let gone = DeadLetter {
-            reason: DeadReason::NoProcess,
-            to: nobody.upid().clone(),
-            ..full
-        };
+        let gone = DeadLetter { reason: DeadReason::NoProcess, to: nobody.upid().clone(), ..full };
         assert_eq!(office.expect::<DeadLetter>().await, gone);
 
         // After the subscriber has exited, reports to it are not reported again.
         drop(office);
-        node.exit_of(
-            &format!("office@{}", node.address())
-                .parse()
-                .expect("a valid address"),
-        )
-        .await;
+        node.exit_of(&format!("office@{}", node.address()).parse().expect("a valid address")).await;
         node.tell(&nobody, Item { number: 1 });
         assert_eq!(dead(&node)["NoProcess"], 2);
         node.shutdown().await;

@@ -21,10 +21,7 @@ async fn ageless(node: &Node, path: &str) -> Json {
 
 fn ids(page: &Json) -> Vec<&str> {
     let pages = page.as_array().expect("a list");
-    pages
-        .iter()
-        .filter_map(|page| page["id"].as_str())
-        .collect()
+    pages.iter().filter_map(|page| page["id"].as_str()).collect()
 }
 
 protocol! {
@@ -45,9 +42,7 @@ impl Process for Clerk {
         routes
             .get("forms", |_, _, _| http::Response::text("none"))
             .help("Forms, where there are <some>");
-        routes
-            .post("forms/new", |_, _, _| http::Response::text("made"))
-            .help("Makes a form");
+        routes.post("forms/new", |_, _, _| http::Response::text("made")).help("Makes a form");
     }
 }
 
@@ -70,58 +65,31 @@ fn process_list_is_sorted_and_filtered() {
         let watcher: Pid<Counting> = watcher.parse().expect("a valid address");
         let listener = node.probe::<Listening>("listener");
         let whom = Upid::new("b", node.address()).expect("a valid id");
-        node.tell(
-            &watcher,
-            Watch {
-                whom,
-                listener: listener.pid(),
-            },
-        );
+        node.tell(&watcher, Watch { whom, listener: listener.pid() });
         assert_eq!(node.ask(&watcher, Add { by: 0 }).await, Ok(1));
 
         let page = ageless(&node, "/processes").await;
         assert_eq!(ids(&page), ["b", "a-1", "a-2", "c", "listener"]);
         let b = &page[0];
-        assert!(
-            b["kind"]
-                .as_str()
-                .is_some_and(|kind| kind.ends_with("Counter")),
-            "{b}"
-        );
+        assert!(b["kind"].as_str().is_some_and(|kind| kind.ends_with("Counter")), "{b}");
         let numbers = ["mailbox", "capacity", "handled", "links", "watchers"];
         let numbers = numbers.map(|name| b[name].as_u64().unwrap_or_else(|| panic!("{name}: {b}")));
         assert_eq!(numbers, [0, 10_000, 2, 0, 1]);
         assert!(b["busy_ns"].is_u64(), "{b}");
-        assert_eq!(
-            (&b["state"], &page[3]["links"]),
-            (&"idle".into(), &1.into())
-        );
+        assert_eq!((&b["state"], &page[3]["links"]), (&"idle".into(), &1.into()));
 
         assert_eq!(ageless(&node, "/__processes__").await, page);
-        assert_eq!(
-            ids(&json(&node, "/processes?prefix=a-").await),
-            ["a-1", "a-2"]
-        );
+        assert_eq!(ids(&json(&node, "/processes?prefix=a-").await), ["a-1", "a-2"]);
         assert_eq!(ids(&json(&node, "/processes?limit=2").await), ["b", "a-1"]);
         let sorted = json(&node, "/processes?sort=handled&limit=3").await;
         assert_eq!(ids(&sorted), ["a-1", "c", "b"]);
         let sorted = json(&node, "/processes?sort=mailbox&limit=2").await;
-        assert_eq!(
-            ids(&sorted),
-            ["b", "a-1"],
-            "the first in the table among equals"
-        );
-        assert_eq!(
-            json(&node, "/processes?prefix=nobody").await,
-            Json::Array(vec![])
-        );
+        assert_eq!(ids(&sorted), ["b", "a-1"], "the first in the table among equals");
+        assert_eq!(json(&node, "/processes?prefix=nobody").await, Json::Array(vec![]));
 
         let one = json(&node, "/processes/%61-1").await;
         assert_eq!((&one["id"], &one["handled"]), (&"a-1".into(), &5.into()));
-        assert_eq!(
-            (&one["accepts"][0], &one["waiting"]),
-            (&"Add".into(), &serde_json::json!({}))
-        );
+        assert_eq!((&one["accepts"][0], &one["waiting"]), (&"Add".into(), &serde_json::json!({})));
         assert_eq!(json(&node, "/__processes__/a-1").await["id"], "a-1");
         for (request, expected) in [
             ("GET /processes?sort=size", "400"),
@@ -149,29 +117,15 @@ fn help_is_available_in_all_formats() {
         node.daemon().set_front("clerk");
         let text = body(&node, "/help").await;
         assert!(text.contains("\nGET /counter/total\n"), "{text}");
-        let line = text
-            .lines()
-            .find(|line| line.starts_with("POST /clerk/forms/new "));
-        assert!(
-            line.is_some_and(|line| line.ends_with(" Makes a form")),
-            "{text}"
-        );
+        let line = text.lines().find(|line| line.starts_with("POST /clerk/forms/new "));
+        assert!(line.is_some_and(|line| line.ends_with(" Makes a form")), "{text}");
         assert!(text.contains("GET /metrics/snapshot "), "{text}");
-        assert!(
-            text.contains("handled by clerk") && !text.contains("silent"),
-            "{text}"
-        );
+        assert!(text.contains("handled by clerk") && !text.contains("silent"), "{text}");
 
         let html = http(&node, "GET /help\r\nAccept: text/html,*/*\r\n\r\n").await;
         assert!(html.contains("Content-Type: text/html"), "{html}");
-        assert!(
-            html.contains("where there are &lt;some&gt;") && !html.contains("<b>"),
-            "{html}"
-        );
-        assert!(
-            html.contains("<a href=\"/clerk/forms\">/clerk/forms</a>"),
-            "{html}"
-        );
+        assert!(html.contains("where there are &lt;some&gt;") && !html.contains("<b>"), "{html}");
+        assert!(html.contains("<a href=\"/clerk/forms\">/clerk/forms</a>"), "{html}");
 
         let page = json(&node, "/help?format=json").await;
         let clerk = &page["processes"][1];
@@ -182,30 +136,15 @@ fn help_is_available_in_all_formats() {
         assert_eq!(page["front"], "clerk");
 
         let one = body(&node, "/help/clerk").await;
-        assert!(
-            one.contains("accepts Stamp") && one.contains("GET /clerk/forms"),
-            "{one}"
-        );
+        assert!(one.contains("accepts Stamp") && one.contains("GET /clerk/forms"), "{one}");
         let route = body(&node, "/help/clerk/forms/new").await;
-        assert!(
-            route.contains("Makes a form") && !route.contains("GET"),
-            "{route}"
-        );
+        assert!(route.contains("Makes a form") && !route.contains("GET"), "{route}");
         let route = json(&node, "/help/clerk/forms?format=json").await;
-        assert_eq!(
-            route["processes"][0]["routes"].as_array().map(Vec::len),
-            Some(2)
-        );
-        for (path, expected) in [
-            ("/help/nobody", "404"),
-            ("/help/clerk/form", "404"),
-            ("/help?format=pdf", "400"),
-        ] {
-            assert_eq!(
-                status(&http(&node, &format!("GET {path}")).await),
-                expected,
-                "{path}"
-            );
+        assert_eq!(route["processes"][0]["routes"].as_array().map(Vec::len), Some(2));
+        for (path, expected) in
+            [("/help/nobody", "404"), ("/help/clerk/form", "404"), ("/help?format=pdf", "400")]
+        {
+            assert_eq!(status(&http(&node, &format!("GET {path}")).await), expected, "{path}");
         }
         node.shutdown().await;
     });

@@ -203,9 +203,7 @@ impl Juggler {
                     juggler.waits_for -= 1;
                 });
             }
-            1 => ctx.wait(tokio::time::sleep(ms), |juggler, (), _| {
-                juggler.waits_for -= 1
-            }),
+            1 => ctx.wait(tokio::time::sleep(ms), |juggler, (), _| juggler.waits_for -= 1),
             2 => ctx.wait(std::future::ready(()), |juggler, (), ctx| {
                 juggler.waits_for -= 1;
                 if juggler.random(2) == 0 {

@@ -13,9 +13,7 @@ use tokio::net::TcpStream;
 #[test]
 fn pending_connections_do_not_block_members() {
     alone(async {
-        let builder = Node::builder()
-            .security(knowing(&[OLD]))
-            .pending_connections(4);
+        let builder = Node::builder().security(knowing(&[OLD])).pending_connections(4);
         let there = builder.bind("127.0.0.1:0").await.expect("a port is free");
         let counter = there.spawn("counter", Counter::default());
         let connect = || TcpStream::connect(there.address());
@@ -36,10 +34,7 @@ fn pending_connections_do_not_block_members() {
             open.push(stream);
         }
         // Invalid data is rejected immediately, whatever length it claims.
-        for nonsense in [
-            &b"\x00tepui\r\n\xff\xff\xff\xff"[..],
-            b"\x00tepui\r\n\x01\0\0\0\xc1",
-        ] {
+        for nonsense in [&b"\x00tepui\r\n\xff\xff\xff\xff"[..], b"\x00tepui\r\n\x01\0\0\0\xc1"] {
             let mut stream = connect().await.expect("the port is open");
             stream.write_all(nonsense).await.expect("reading succeeds");
             assert_eq!(stream.read_to_end(&mut Vec::new()).await.ok(), Some(0));
@@ -80,16 +75,11 @@ fn hello(to: SocketAddr, version: u16) -> Vec<u8> {
 fn incompatible_version_is_reported() {
     alone(async {
         let there = node_with(knowing(&[OLD])).await;
-        let mut stream = TcpStream::connect(there.address())
-            .await
-            .expect("the port is open");
+        let mut stream = TcpStream::connect(there.address()).await.expect("the port is open");
         let hello = hello(there.address(), 1);
         stream.write_all(&hello).await.expect("reading succeeds");
         let mut answer = Vec::new();
-        stream
-            .read_to_end(&mut answer)
-            .await
-            .expect("there is an answer");
+        stream.read_to_end(&mut answer).await.expect("there is an answer");
         assert!(contains(&answer, b"Version"), "{answer:?}");
         there.shutdown().await;
     });
@@ -102,11 +92,7 @@ fn corrupted_greetings_are_rejected() {
         let there = node_with(knowing(&[OLD])).await;
         let counter = there.spawn("counter", Counter::default());
         let mut rng = StdRng::seed_from_u64(SEED);
-        let whole = [
-            hello(there.address(), 2),
-            hello(there.address(), 2)[8..].to_vec(),
-        ]
-        .concat();
+        let whole = [hello(there.address(), 2), hello(there.address(), 2)[8..].to_vec()].concat();
         for round in 0..300 {
             let mut bytes = whole.clone();
             for _ in 0..rng.random_range(0..8) {
@@ -114,9 +100,7 @@ fn corrupted_greetings_are_rejected() {
                 bytes[at] = rng.random();
             }
             bytes.truncate(rng.random_range(8..=bytes.len()));
-            let mut stream = TcpStream::connect(there.address())
-                .await
-                .expect("the port is open");
+            let mut stream = TcpStream::connect(there.address()).await.expect("the port is open");
             // The node may have closed the connection.
             stream.write_all(&bytes).await.ok();
             stream.shutdown().await.ok();

@@ -155,15 +155,7 @@ fn overload(spawn: impl FnOnce(&Node, Sent) -> Pid<Loading> + Send + 'static) ->
         };
         drop(end);
         let full = ending.recv().expect("it ends") - refused_there;
-        let all = Outcome {
-            handled,
-            last,
-            last_sent,
-            busy,
-            full,
-            unsent,
-            held,
-        };
+        let all = Outcome { handled, last, last_sent, busy, full, unsent, held };
         outcome.0.send(all).expect("it is received below");
         here.shutdown().await;
     });
@@ -183,14 +175,7 @@ fn unsent_of(node: &Node) -> u64 {
 
 /// Checks what must hold under every policy.
 fn check(outcome: &Outcome) {
-    let Outcome {
-        handled,
-        busy,
-        full,
-        unsent,
-        held,
-        ..
-    } = *outcome;
+    let Outcome { handled, busy, full, unsent, held, .. } = *outcome;
     let letter = LETTER as u64 + 100;
     assert!(unsent <= BUFFER as u64 + letter, "{outcome:?}");
     assert!(held <= PAUSE + WINDOW + BUFFER as u64, "{outcome:?}");
@@ -265,10 +250,7 @@ fn full_mailbox_delays_neither_neighbours_nor_control_frames() {
         let mut listener = here.probe::<Listening>("listener");
         let stuck = there.spawn("stuck", Stuck);
         let counter = there.spawn("counter", Counter::default());
-        let watch = |whom: &Upid| Watch {
-            whom: whom.clone(),
-            listener: listener.pid(),
-        };
+        let watch = |whom: &Upid| Watch { whom: whom.clone(), listener: listener.pid() };
         here.tell(&watcher, watch(stuck.upid()));
         assert_eq!(here.ask(&counter, Add { by: 1 }).await, Ok(1));
         here.tell(&stuck, Total { total: 1 });
@@ -276,9 +258,7 @@ fn full_mailbox_delays_neither_neighbours_nor_control_frames() {
         assert_eq!(here.ask(&counter, Add { by: 1 }).await, Ok(2));
         tokio::time::sleep(4 * SILENCE).await;
         // Neither node timed out the other, and links are answered immediately.
-        let absent = format!("absent@{}", there.address())
-            .parse()
-            .expect("a valid address");
+        let absent = format!("absent@{}", there.address()).parse().expect("a valid address");
         here.tell(&watcher, watch(&absent));
         let gone = listener.expect::<Gone>().await;
         assert_eq!((gone.whom, gone.how.as_str()), (absent, "no such process"));
@@ -317,9 +297,7 @@ fn failed_peer_is_detected_behind_full_mailbox() {
             raw::letter(0, 0, &total),
             raw::letter(0, 0, &total),
         ];
-        peer.write_all(&says.concat())
-            .await
-            .expect("reading succeeds");
+        peer.write_all(&says.concat()).await.expect("reading succeeds");
         assert!(raw::is_ended(&mut peer).await, "silence is noticed");
         while dead(&there, DeadReason::Disconnected) < 2 {
             tokio::task::yield_now().await;
@@ -361,12 +339,10 @@ fn senders_wait_while_peer_pauses_a_process() {
     alone(async {
         let here = node().await;
         let mut peer = raw::greet(&here, raw::elsewhere(1), 1).await;
-        let counter: Pid<Counting> = format!("counter@{}", raw::elsewhere(1))
-            .parse()
-            .expect("a valid address");
-        let other: Pid<Counting> = format!("other@{}", raw::elsewhere(1))
-            .parse()
-            .expect("a valid address");
+        let counter: Pid<Counting> =
+            format!("counter@{}", raw::elsewhere(1)).parse().expect("a valid address");
+        let other: Pid<Counting> =
+            format!("other@{}", raw::elsewhere(1)).parse().expect("a valid address");
         let pause = raw::frame(PAUSED, b"counter");
         peer.write_all(&pause).await.expect("reading succeeds");
         while here.ask_within(&counter, Greet {}, Duration::ZERO).await != Err(AskError::Busy) {
@@ -395,9 +371,8 @@ fn waiting_sender_continues_after_acknowledgement() {
         let here = Node::builder().peer_buffer(BUFFER).bind("127.0.0.1:0");
         let here = here.await.expect("a port is free");
         let mut peer = raw::greet(&here, raw::elsewhere(1), 1).await;
-        let slow: Pid<Loading> = format!("slow@{}", raw::elsewhere(1))
-            .parse()
-            .expect("a valid address");
+        let slow: Pid<Loading> =
+            format!("slow@{}", raw::elsewhere(1)).parse().expect("a valid address");
         // Twice as much as the window and the queue take.
         let many = 2 * (WINDOW + BUFFER as u64) / LETTER as u64;
         let node = here.clone();

@@ -59,16 +59,11 @@ fn process_macro_declares_messages_and_handlers() {
         let counter = node.spawn("counter", Counter::default());
         assert_eq!(node.ask(&counter, Add { by: 2, times: 3 }).await, Ok(6));
         assert_eq!(node.ask(&counter, Add { by: 0, times: 3 }).await, Ok(6));
-        let parse = |text: &str| Parse {
-            text: text.to_owned(),
-        };
+        let parse = |text: &str| Parse { text: text.to_owned() };
         assert_eq!(node.ask(&counter, parse("7")).await, Ok(Ok(7)));
         let invalid = Ok(Err("x".to_owned()));
         assert_eq!(node.ask(&counter, parse("x")).await, invalid);
-        let stats = Stats {
-            total: 6,
-            started: true,
-        };
+        let stats = Stats { total: 6, started: true };
         assert_eq!(node.ask(&counter, Read {}).await, Ok(stats));
         assert_eq!(node.ask(&counter, Wait {}).await, Ok(vec![Some(6), None]));
         node.shutdown().await;
@@ -115,21 +110,11 @@ process! {
 fn process_can_have_type_parameters() {
     alone(async {
         let node = node().await;
-        let empty = Archive {
-            storage: Vec::new(),
-            _codec: PhantomData::<u8>,
-        };
+        let empty = Archive { storage: Vec::new(), _codec: PhantomData::<u8> };
         let archive = node.spawn("archive", empty);
         let text = "text".to_owned();
-        assert_eq!(
-            node.ask(&archive, Store { text: text.clone() }).await,
-            Ok(2)
-        );
-        assert!(
-            http(&node, "GET /archive/texts")
-                .await
-                .ends_with("\r\n\r\n2")
-        );
+        assert_eq!(node.ask(&archive, Store { text: text.clone() }).await, Ok(2));
+        assert!(http(&node, "GET /archive/texts").await.ends_with("\r\n\r\n2"));
         assert_eq!(node.ask(&archive, Clear {}).await, Ok(()));
         assert_eq!(node.ask(&archive, StoreLater { text }).await, Ok(1));
         (0..3).for_each(|_| node.tell(&archive, Clear {}));

@@ -25,13 +25,7 @@ fn answer_can_be_sent_later() {
     paused(async {
         let node = node().await;
         let counter = node.spawn("counter", Counter::default());
-        let asked = node.ask(
-            &counter,
-            AddLater {
-                by: 2,
-                after_ms: 60_000,
-            },
-        );
+        let asked = node.ask(&counter, AddLater { by: 2, after_ms: 60_000 });
         node.tell(&counter, Add { by: 40 });
         assert_eq!(asked.await, Ok(42));
         node.shutdown().await;
@@ -47,10 +41,7 @@ fn ask_fails_if_request_is_dropped() {
         node.tell(&counter, Quit {});
         assert_eq!(dropped.await, Err(AskError::Lost));
         assert_eq!(node.exit_of(counter.upid()).await, ExitReason::NoProcess);
-        assert_eq!(
-            node.ask(&counter, Add { by: 1 }).await,
-            Err(AskError::NoProcess)
-        );
+        assert_eq!(node.ask(&counter, Add { by: 1 }).await, Err(AskError::NoProcess));
         assert_eq!(dead(&node, DeadReason::NoProcess), 1);
         node.shutdown().await;
     });
@@ -63,24 +54,10 @@ fn continuation_runs_in_turn_of_process() {
         let one = node.spawn("one", Counter::default());
         let two = node.spawn_anonymous(Counter::default());
         let mut listener = node.probe::<Listening>("listener");
-        node.tell(
-            &one,
-            AskFor {
-                counter: two.clone(),
-                by: 7,
-                listener: listener.pid(),
-            },
-        );
+        node.tell(&one, AskFor { counter: two.clone(), by: 7, listener: listener.pid() });
         assert_eq!(listener.expect::<Total>().await, Total { total: 7 });
         node.tell(&two, Quit {});
-        node.tell(
-            &one,
-            AskFor {
-                counter: two,
-                by: 7,
-                listener: listener.pid(),
-            },
-        );
+        node.tell(&one, AskFor { counter: two, by: 7, listener: listener.pid() });
         assert_eq!(listener.expect::<Total>().await, Total { total: u64::MAX });
         node.shutdown().await;
     });
@@ -92,25 +69,14 @@ fn each_link_receives_exit_once() {
         let node = node().await;
         let watcher = node.spawn("watcher", Counter::default());
         let mut listener = node.probe::<Listening>("listener");
-        let cases = [
-            ("quits", "stopped"),
-            ("panics", "panicked: oh"),
-            ("absent", "no such process"),
-        ];
+        let cases =
+            [("quits", "stopped"), ("panics", "panicked: oh"), ("absent", "no such process")];
         for (id, how) in cases {
-            let upid: Upid = format!("{id}@{}", node.address())
-                .parse()
-                .expect("a valid address");
+            let upid: Upid = format!("{id}@{}", node.address()).parse().expect("a valid address");
             if id != "absent" {
                 node.spawn(id, Counter::default());
             }
-            node.tell(
-                &watcher,
-                Watch {
-                    whom: upid.clone(),
-                    listener: listener.pid(),
-                },
-            );
+            node.tell(&watcher, Watch { whom: upid.clone(), listener: listener.pid() });
             assert!(node.ask(&watcher, Add { by: 0 }).await.is_ok());
             match id {
                 "quits" => node.tell(&Pid::<Counting>::assume(upid.clone()), Quit {}),
@@ -121,13 +87,7 @@ fn each_link_receives_exit_once() {
                 _ => {}
             }
             let gone = listener.expect::<Gone>().await;
-            assert_eq!(
-                gone,
-                Gone {
-                    whom: upid,
-                    how: how.to_owned()
-                }
-            );
+            assert_eq!(gone, Gone { whom: upid, how: how.to_owned() });
         }
         listener.expect_nothing(Duration::from_secs(60)).await;
         node.shutdown().await;
@@ -189,12 +149,7 @@ fn panic_ends_process_and_frees_its_name() {
         let node = node().await;
         let counter = node.spawn("counter", Counter::default());
         let exit = node.exit_of(counter.upid());
-        node.tell(
-            &counter,
-            Panic {
-                text: "boom".to_owned(),
-            },
-        );
+        node.tell(&counter, Panic { text: "boom".to_owned() });
         assert_eq!(exit.await, ExitReason::Panicked("boom".to_owned()));
         let again = node.spawn("counter", Counter::default());
         assert_eq!(again, counter);
@@ -260,22 +215,13 @@ fn timers_fire_on_time() {
         let counter = node.spawn("counter", Counter::default());
         let mut listener = node.probe::<Listening>("listener");
         let started = tokio::time::Instant::now();
-        node.tell(
-            &counter,
-            Tick {
-                times: 60,
-                listener: listener.pid(),
-            },
-        );
+        node.tell(&counter, Tick { times: 60, listener: listener.pid() });
         for times in (0..=60).rev() {
             assert_eq!(listener.expect::<Total>().await, Total { total: times });
         }
         let hour = Duration::from_secs(3600);
         let elapsed = started.elapsed();
-        assert!(
-            elapsed >= hour && elapsed < hour + Duration::from_secs(1),
-            "{elapsed:?}"
-        );
+        assert!(elapsed >= hour && elapsed < hour + Duration::from_secs(1), "{elapsed:?}");
         node.shutdown().await;
     });
 }
@@ -292,10 +238,7 @@ fn full_mailbox_counts_dead_letters() {
         assert_eq!(node.ask(&counter, Add { by: 1 }).await, Err(AskError::Busy));
         assert_eq!(dead(&node, DeadReason::MailboxFull), 2);
         tokio::time::sleep(Duration::from_secs(1)).await;
-        assert_eq!(
-            node.ask(&counter, Add { by: 0 }).await,
-            Ok(u64::from(Counter::CAPACITY))
-        );
+        assert_eq!(node.ask(&counter, Add { by: 0 }).await, Ok(u64::from(Counter::CAPACITY)));
         node.shutdown().await;
     });
 }
@@ -332,9 +275,7 @@ fn wrong_protocol_causes_dead_letter() {
 fn actix_system_uses_all_cores() {
     let counted = libproc::run(async {
         let node = Node::bind("127.0.0.1:0").await?;
-        let counters: Vec<_> = (0..50)
-            .map(|_| node.spawn_anonymous(Counter::default()))
-            .collect();
+        let counters: Vec<_> = (0..50).map(|_| node.spawn_anonymous(Counter::default())).collect();
         for _ in 0..90 {
             for counter in &counters {
                 node.tell(counter, Add { by: 1 });

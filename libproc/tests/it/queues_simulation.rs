@@ -80,11 +80,7 @@ impl<const POLICY: usize> Receiver<POLICY> {
         let pid = node.spawn(&id, Sink::<POLICY>(Arc::clone(&handled)));
         let local = node.local(&pid).unwrap();
         tokio::time::sleep(4 * STEP).await;
-        Receiver {
-            pid,
-            local,
-            handled,
-        }
+        Receiver { pid, local, handled }
     }
 
     async fn running(node: &Node) -> Self {
@@ -280,10 +276,7 @@ fn blocking_process_pauses_its_senders_beyond_24_mib() {
     const MIB: usize = 1 << 20;
     Simulation::new(1).step(STEP).run(async |world| {
         let (a, b) = (world.start("a").await, world.start("b").await);
-        let (full, neighbour) = (
-            Receiver::<BLOCK>::paused(&b),
-            Receiver::<BLOCK>::running(&b),
-        );
+        let (full, neighbour) = (Receiver::<BLOCK>::paused(&b), Receiver::<BLOCK>::running(&b));
         let (full, neighbour) = (full.await, neighbour.await);
         (0..CAPACITY).for_each(|number| a.tell(&full.pid, item(number, 0)));
         world.sleep(SECOND).await;

@@ -145,17 +145,8 @@ fn reply_reaches_remote_sender() {
         assert_eq!(there.ask(&host, Add { by: 5 }).await, Ok(5));
         here.tell(&host, Greet {}); // sent from outside any process: there is no reply
         let mut listener = here.probe::<Listening>("listener");
-        here.spawn_anonymous(Guest {
-            host: host.clone(),
-            listener: listener.pid(),
-        });
-        here.spawn(
-            "guest",
-            Guest {
-                host,
-                listener: listener.pid(),
-            },
-        );
+        here.spawn_anonymous(Guest { host: host.clone(), listener: listener.pid() });
+        here.spawn("guest", Guest { host, listener: listener.pid() });
         for _ in 0..2 {
             assert_eq!(listener.expect::<Total>().await, Total { total: 5 });
         }
@@ -191,27 +182,14 @@ fn failed_ask_contains_reason() {
         let (here, there) = (node().await, node().await);
         let counter = there.spawn("counter", Counter::default());
         let nowhere: Pid<Counting> = "counter@127.0.0.1:1".parse().expect("a valid address");
-        assert_eq!(
-            here.ask(&nowhere, Add { by: 1 }).await,
-            Err(AskError::Refused)
-        );
-        let absent: Pid<Counting> = format!("absent@{}", there.address())
-            .parse()
-            .expect("a valid address");
-        assert_eq!(
-            here.ask(&absent, Add { by: 1 }).await,
-            Err(AskError::NoProcess)
-        );
+        assert_eq!(here.ask(&nowhere, Add { by: 1 }).await, Err(AskError::Refused));
+        let absent: Pid<Counting> =
+            format!("absent@{}", there.address()).parse().expect("a valid address");
+        assert_eq!(here.ask(&absent, Add { by: 1 }).await, Err(AskError::NoProcess));
         let wrong = Pid::<CountingLater>::assume(counter.upid().clone());
-        assert_eq!(
-            here.ask(&wrong, Add2 { by: 1 }).await,
-            Err(AskError::NotAccepted)
-        );
+        assert_eq!(here.ask(&wrong, Add2 { by: 1 }).await, Err(AskError::NotAccepted));
         let bytes = "x".repeat(17 << 20);
-        assert_eq!(
-            here.ask(&counter, Store { bytes }).await,
-            Err(AskError::TooLarge)
-        );
+        assert_eq!(here.ask(&counter, Store { bytes }).await, Err(AskError::TooLarge));
         let bytes = "x".repeat(9 << 20);
         assert_eq!(here.ask(&counter, Store { bytes }).await, Ok(9 << 20));
         let held = here.ask(&counter, Hold {});
@@ -228,11 +206,7 @@ fn successor_with_another_protocol_receives_messages() {
     alone(async {
         let (here, there) = (node().await, node().await);
         let probe = there.probe::<Listening>("one");
-        let known: Pid<Counting> = probe
-            .pid()
-            .to_string()
-            .parse()
-            .expect("an address is a value");
+        let known: Pid<Counting> = probe.pid().to_string().parse().expect("an address is a value");
         let refused = here.ask(&known, Add { by: 1 }).await;
         assert_eq!(refused, Err(AskError::NotAccepted));
         let exit = there.exit_of(known.upid());
@@ -267,9 +241,8 @@ fn multithreaded_nodes_communicate() {
     let total = libproc::run(async {
         let here = Node::builder().workers(2).bind("127.0.0.1:0").await?;
         let there = Node::builder().workers(2).bind("127.0.0.1:0").await?;
-        let counters: Vec<_> = (0..20)
-            .map(|n| there.spawn(&format!("counter{n}"), Counter::default()))
-            .collect();
+        let counters: Vec<_> =
+            (0..20).map(|n| there.spawn(&format!("counter{n}"), Counter::default())).collect();
         let mut total = 0;
         for _ in 0..200 {
             for counter in &counters {
@@ -290,9 +263,7 @@ fn multithreaded_nodes_communicate() {
 fn ask_to_silent_process_ends_after_the_limit_of_its_node() {
     alone(async {
         let builder = Node::builder().silence(Duration::from_millis(90));
-        let here = builder
-            .ask_limit(Duration::from_millis(200))
-            .bind("127.0.0.1:0");
+        let here = builder.ask_limit(Duration::from_millis(200)).bind("127.0.0.1:0");
         let (here, there) = (here.await.expect("a port is free"), node().await);
         let counter = there.spawn("counter", Counter::default());
         assert_eq!(here.ask(&counter, Hold {}).await, Err(AskError::Timeout));

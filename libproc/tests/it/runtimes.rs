@@ -26,10 +26,7 @@ fn is_send<T: Send>(future: T) -> T {
 
 /// Sends, asks, spawns, links and stops from tasks and threads that no node knows.
 async fn use_from_everywhere() -> std::io::Result<()> {
-    let (here, there) = (
-        Node::bind("127.0.0.1:0").await?,
-        Node::bind("127.0.0.1:0").await?,
-    );
+    let (here, there) = (Node::bind("127.0.0.1:0").await?, Node::bind("127.0.0.1:0").await?);
     let counter = there.spawn("counter", Counter::default());
 
     let (node, to) = (here.clone(), counter.clone());
@@ -88,12 +85,8 @@ fn nodes_work_inside_plain_tokio_runtimes() {
     use tokio::runtime::Builder;
     for mut runtime in [Builder::new_multi_thread(), Builder::new_current_thread()] {
         let runtime = runtime.enable_all().build().expect("a runtime starts");
-        runtime
-            .block_on(use_from_everywhere())
-            .expect("every answer is as expected");
-        runtime
-            .block_on(spawned())
-            .expect("every answer is as expected");
+        runtime.block_on(use_from_everywhere()).expect("every answer is as expected");
+        runtime.block_on(spawned()).expect("every answer is as expected");
     }
 }
 
@@ -103,9 +96,7 @@ fn node_without_local_set_on_paused_clock_is_refused() {
     let runtime = runtime.enable_all().start_paused(true).build();
     let runtime = runtime.expect("a runtime starts");
     let refused = runtime.block_on(Node::bind("127.0.0.1:0"));
-    let error = refused
-        .map(|node| node.address())
-        .expect_err("no `LocalSet`");
+    let error = refused.map(|node| node.address()).expect_err("no `LocalSet`");
     assert!(error.to_string().contains("run_paused"), "{error}");
 }
 
@@ -151,16 +142,10 @@ fn wait_for<T>(future: impl Future<Output = T>) -> T {
 /// Uses two nodes from a thread without a runtime, and stops the first one.
 fn use_from_thread(here: &Node, counter: &Pid<Counting>, drains: bool) {
     let minute = Duration::from_secs(60);
-    assert_eq!(
-        wait_for(here.ask_within(counter, Add { by: 1 }, minute)),
-        Ok(1)
-    );
+    assert_eq!(wait_for(here.ask_within(counter, Add { by: 1 }, minute)), Ok(1));
     assert_eq!(wait_for(here.deliver(counter, Add { by: 1 })), Ok(()));
     assert_eq!(wait_for(here.send(counter, Add { by: 1 })), Ok(()));
-    assert_eq!(
-        wait_for(here.members_when(|members| members.len() == 2)).len(),
-        2
-    );
+    assert_eq!(wait_for(here.members_when(|members| members.len() == 2)).len(), 2);
     let found = wait_for(here.lookup::<Counting>(counter.address(), "counter"));
     assert_eq!(found.as_ref(), Ok(counter));
     let near = here.spawn("near", Counter::default());
@@ -172,20 +157,15 @@ fn use_from_thread(here: &Node, counter: &Pid<Counting>, drains: bool) {
         true => wait_for(here.drain(minute)),
         false => wait_for(here.shutdown()),
     }
-    assert_eq!(
-        wait_for(here.ask(&near, Add { by: 1 })),
-        Err(AskError::NoProcess)
-    );
+    assert_eq!(wait_for(here.ask(&near, Add { by: 1 })), Err(AskError::NoProcess));
 }
 
 #[test]
 fn thread_without_runtime_uses_and_stops_a_node() {
     let ran = libproc::run(async {
         for drains in [false, true] {
-            let (here, there) = (
-                Node::bind("127.0.0.1:0").await?,
-                Node::bind("127.0.0.1:0").await?,
-            );
+            let (here, there) =
+                (Node::bind("127.0.0.1:0").await?, Node::bind("127.0.0.1:0").await?);
             here.cluster([])?;
             there.cluster([here.address()])?;
             let counter = there.spawn("counter", Counter::default());

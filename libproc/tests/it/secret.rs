@@ -50,10 +50,7 @@ fn secret_is_rotated_without_downtime() {
         assert_eq!(both.ask(&on_old, Add { by: 1 }).await, Ok(1));
         assert_eq!(both.ask(&on_new, Add { by: 1 }).await, Ok(1));
         assert_eq!(new.ask(&on_both, Add { by: 1 }).await, Ok(1));
-        assert_eq!(
-            new.ask(&on_old, Add { by: 1 }).await,
-            denied(Denied::WrongSecret)
-        );
+        assert_eq!(new.ask(&on_old, Add { by: 1 }).await, denied(Denied::WrongSecret));
         for node in [old, both, new] {
             node.shutdown().await;
         }
@@ -124,11 +121,7 @@ fn http_clients_need_token_except_for_pages() {
             let targets = if page == "200" { "404" } else { page };
             let found = status(&node, "/metrics/targets", None).await;
             assert_eq!(found, targets, "{access:?}");
-            assert_eq!(
-                status(&node, "/counter/total", None).await,
-                process,
-                "{access:?}"
-            );
+            assert_eq!(status(&node, "/counter/total", None).await, process, "{access:?}");
             let wrong = "0".repeat(64);
             assert_eq!(status(&node, "/counter/total", Some(&wrong)).await, process);
             assert_eq!(status(&node, "/counter/total", Some(&token)).await, "200");

@@ -128,9 +128,7 @@ impl Handler<SetTimers> for Listener {
                 listener.hear(format!("timer {number}"));
             });
         }
-        ctx.after(Duration::from_millis(30), |listener, _| {
-            listener.hear("exit of none")
-        });
+        ctx.after(Duration::from_millis(30), |listener, _| listener.hear("exit of none"));
     }
 }
 
@@ -143,9 +141,7 @@ impl Handler<Fail> for Listener {
 
 /// Returns the events of a process that sends three messages, answers and stops.
 fn in_order() -> Vec<String> {
-    ["news 0", "news 1", "news 2", "answer Ok(3)", "exit stopped"]
-        .map(str::to_owned)
-        .into()
+    ["news 0", "news 1", "news 2", "answer Ok(3)", "exit stopped"].map(str::to_owned).into()
 }
 
 #[test]
@@ -184,28 +180,19 @@ fn successor_receives_messages_after_panic() {
         let node = node().await;
         let mut probe = node.probe::<Hearing>("probe");
         let last_word = Some(probe.pid());
-        let listener = Listener {
-            last_word: last_word.clone(),
-            ..Listener::default()
-        };
+        let listener = Listener { last_word: last_word.clone(), ..Listener::default() };
         let listener = node.spawn("listener", listener);
         let exit = node.exit_of(listener.upid());
         node.tell(&listener, Fail {});
         node.tell(&listener, News { number: 1 }); // a dead letter
         assert!(matches!(exit.await, ExitReason::Panicked(_)));
-        let next = Listener {
-            last_word,
-            ..Listener::default()
-        };
+        let next = Listener { last_word, ..Listener::default() };
         node.spawn("listener", next);
         node.tell(&listener, News { number: 2 });
         node.terminate(listener.upid()); // overtakes queued messages
         assert_eq!(probe.expect::<News>().await, News { number: 7 });
         probe.expect_nothing(Duration::from_secs(1)).await;
-        assert_eq!(
-            crate::common::dead(&node, libproc::DeadReason::NoProcess),
-            2
-        );
+        assert_eq!(crate::common::dead(&node, libproc::DeadReason::NoProcess), 2);
         node.shutdown().await;
     });
 }

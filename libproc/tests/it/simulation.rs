@@ -28,10 +28,7 @@ async fn serve_counter(world: &World, host: &str) -> Pid<Counting> {
 fn watch(node: &Node, whom: &Upid) -> libproc::Probe<Listening> {
     let listener = node.probe::<Listening>("listener");
     let watcher = node.spawn("watcher", Counter::default());
-    let watch = Watch {
-        whom: whom.clone(),
-        listener: listener.pid(),
-    };
+    let watch = Watch { whom: whom.clone(), listener: listener.pid() };
     node.tell(&watcher, watch);
     listener
 }

@@ -76,11 +76,7 @@ async fn produce(node: Node, to: Pid<Consuming>, producer: u64) -> u64 {
     let bytes = Blob::from(vec![7; BYTES]);
     for number in 0..MESSAGES {
         let bytes = bytes.clone();
-        let load = Load {
-            producer,
-            number,
-            bytes,
-        };
+        let load = Load { producer, number, bytes };
         if node.send(&to, load).await.is_err() {
             return number;
         }
@@ -93,10 +89,7 @@ impl Slow {
     async fn start() -> Slow {
         let there = node().await;
         let (started, local) = oneshot::channel();
-        let consumer = Consumer {
-            consumed: vec![0; PRODUCERS],
-            started: Some(started),
-        };
+        let consumer = Consumer { consumed: vec![0; PRODUCERS], started: Some(started) };
         let consumer = there.spawn("consumer", consumer);
         let (mut here, mut producers, mut asked) = (Vec::new(), Vec::new(), Vec::new());
         for producer in 0..PRODUCERS {
@@ -159,11 +152,7 @@ fn producers_wait_for_hanging_consumer_and_continue_with_it() {
     alone(async {
         let mut slow = Slow::start().await;
         slow.check_neighbours().await;
-        assert!(
-            slow.producers
-                .iter()
-                .all(|producer| !producer.is_finished())
-        );
+        assert!(slow.producers.iter().all(|producer| !producer.is_finished()));
         assert!(slow.asked.iter().all(|asked| !asked.is_finished()));
         slow.local.run(|_, ctx| ctx.resume());
         for (producer, answer) in slow.answers().await.into_iter().enumerate() {
@@ -186,10 +175,7 @@ fn producers_do_not_wait_for_lost_consumer() {
     alone(async {
         let mut slow = Slow::start().await;
         slow.there.terminate(slow.consumer.upid());
-        assert_eq!(
-            slow.answers().await,
-            [const { Err(AskError::NoProcess) }; PRODUCERS]
-        );
+        assert_eq!(slow.answers().await, [const { Err(AskError::NoProcess) }; PRODUCERS]);
         for producer in std::mem::take(&mut slow.producers) {
             // The other node accepts the messages, which become dead letters there.
             assert_eq!(producer.await.expect("it does not panic"), MESSAGES);

@@ -32,26 +32,18 @@ impl Spawnable for Impostor {
 fn spawn_requires_offered_kind() {
     alone(async {
         let (here, there) = (node().await, node().await);
-        let none = here
-            .spawn_on::<Counter>(there.address(), "counter", 40)
-            .await;
+        let none = here.spawn_on::<Counter>(there.address(), "counter", 40).await;
         assert_eq!(none, Err(SpawnOnError::UnknownKind("counter".to_owned())));
         there.offer::<Counter>();
-        let counter = here
-            .spawn_on::<Counter>(there.address(), "counter", 40)
-            .await;
+        let counter = here.spawn_on::<Counter>(there.address(), "counter", 40).await;
         let counter = counter.expect("the kind is offered");
         assert_eq!(counter.to_string(), format!("counter@{}", there.address()));
         assert_eq!(here.ask(&counter, Add { by: 2 }).await, Ok(42));
-        let again = here
-            .spawn_on::<Counter>(there.address(), "counter", 1)
-            .await;
+        let again = here.spawn_on::<Counter>(there.address(), "counter", 1).await;
         assert_eq!(again, Err(SpawnOnError::IdTaken("counter".to_owned())));
         let invalid = here.spawn_on::<Counter>(there.address(), "a b", 1).await;
         assert_eq!(invalid, Err(SpawnOnError::InvalidId("a b".to_owned())));
-        let bad = here
-            .spawn_on::<Impostor>(there.address(), "other", vec!["x".to_owned()])
-            .await;
+        let bad = here.spawn_on::<Impostor>(there.address(), "other", vec!["x".to_owned()]).await;
         assert_eq!(bad, Err(SpawnOnError::BadArgs("counter".to_owned())));
         let nowhere = "127.0.0.1:1".parse().expect("a valid address");
         let dead = here.spawn_on::<Counter>(nowhere, "counter", 1).await;
@@ -96,8 +88,7 @@ impl Leader {
 impl Handler<Exited> for Leader {
     type Result = ();
     fn handle(&mut self, exited: Exited, _: &mut Context<Self>) {
-        self.exits
-            .push(format!("{} {}", exited.upid.id(), exited.reason));
+        self.exits.push(format!("{} {}", exited.upid.id(), exited.reason));
         self.report();
     }
 }
@@ -116,9 +107,7 @@ fn placed_process_is_linked_to_its_creator() {
         there.offer::<Counter>();
         here.members_when(|members| members.len() == 2).await;
         let started = here.ask(&leader, Start {}).await;
-        let counter = started
-            .expect("the leader answers")
-            .expect("there is a member");
+        let counter = started.expect("the leader answers").expect("there is a member");
         assert_eq!(counter.address(), there.address());
         assert_eq!(here.ask(&counter, Add { by: 2 }).await, Ok(42));
         here.tell(&counter, Quit {});

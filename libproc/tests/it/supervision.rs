@@ -37,11 +37,7 @@ impl Actor for Worker {
         self.tape.lock().push(format!("+{}", ctx.upid().id()));
     }
     fn stopping(&mut self, _: &mut Context<Self>) -> Running {
-        if self.refuses {
-            Running::Continue
-        } else {
-            Running::Stop
-        }
+        if self.refuses { Running::Continue } else { Running::Stop }
     }
     fn stopped(&mut self, ctx: &mut Context<Self>) {
         self.tape.lock().push(format!("-{}", ctx.upid().id()));
@@ -96,10 +92,7 @@ async fn node_of(host: &str) -> std::io::Result<Node> {
 
 fn worker(id: &str, tape: &Tape) -> ChildSpec {
     let tape = tape.clone();
-    ChildSpec::local(id, move || Worker {
-        tape: tape.clone(),
-        refuses: false,
-    })
+    ChildSpec::local(id, move || Worker { tape: tape.clone(), refuses: false })
 }
 
 fn taken(tape: &Tape) -> Vec<String> {
@@ -111,9 +104,7 @@ fn pid(node: &Node, id: &str) -> Pid<Working> {
 }
 
 async fn children(node: &Node, supervisor: &Pid<Supervising>) -> Vec<ChildStatus> {
-    node.ask(supervisor, Children {})
-        .await
-        .expect("the process is alive")
+    node.ask(supervisor, Children {}).await.expect("the process is alive")
 }
 
 /// Waits until all children are running.
@@ -132,10 +123,7 @@ fn panic_restarts_children_according_to_strategy() {
     on_a_node(|node| async move {
         let strategies = [
             (Supervisor::one_for_one(), vec!["+b"]),
-            (
-                Supervisor::one_for_all(),
-                vec!["-c", "-a", "+a", "+b", "+c"],
-            ),
+            (Supervisor::one_for_all(), vec!["-c", "-a", "+a", "+b", "+c"]),
             (Supervisor::rest_for_one(), vec!["-c", "+b", "+c"]),
         ];
         for (supervisor, expected) in strategies {
@@ -145,24 +133,14 @@ fn panic_restarts_children_according_to_strategy() {
             assert_eq!(taken(&tape), ["+a", "+b", "+c"]);
             let b = pid(&node, "b");
             let broken = node.exit_of(b.upid());
-            node.tell(
-                &b,
-                Break {
-                    text: "oh".to_owned(),
-                },
-            );
+            node.tell(&b, Break { text: "oh".to_owned() });
             broken.await;
             let children = all_run(&node, &supervisor).await;
             assert_eq!(taken(&tape), expected);
             assert_eq!(children[1].restarts, 1);
-            assert_eq!(
-                children[1].last_exit,
-                Some(ExitReason::Panicked("oh".to_owned()))
-            );
+            assert_eq!(children[1].last_exit, Some(ExitReason::Panicked("oh".to_owned())));
             assert_eq!(children[1].upid.as_ref(), Some(b.upid()));
-            node.ask(&supervisor, Shutdown {})
-                .await
-                .expect("the supervisor stops");
+            node.ask(&supervisor, Shutdown {}).await.expect("the supervisor stops");
             assert_eq!(taken(&tape), ["-c", "-b", "-a"]);
         }
     });
@@ -216,12 +194,7 @@ fn regular_exit_restarts_only_permanent_children() {
         }
         let transient = pid(&node, "transient");
         let gone = node.exit_of(transient.upid());
-        node.tell(
-            &transient,
-            Break {
-                text: "oh".to_owned(),
-            },
-        );
+        node.tell(&transient, Break { text: "oh".to_owned() });
         assert_eq!(gone.await, ExitReason::Panicked("oh".to_owned()));
         tokio::time::sleep(Duration::from_secs(1)).await;
         let gone = node.exit_of(transient.upid());
@@ -245,9 +218,7 @@ fn child_is_terminated_after_grace_period() {
         all_run(&node, &supervisor).await;
         node.tell(&pid(&node, "b"), Refuse {});
         let began = tokio::time::Instant::now();
-        node.ask(&supervisor, Shutdown {})
-            .await
-            .expect("the supervisor stops");
+        node.ask(&supervisor, Shutdown {}).await.expect("the supervisor stops");
         assert_eq!(began.elapsed().as_secs(), grace.as_secs());
         assert_eq!(taken(&tape), ["+a", "+b", "-b", "-a"]);
     });
@@ -267,11 +238,7 @@ fn children_end_with_their_supervisor() {
         let top = node.spawn("top", top);
         all_run(&node, &top).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        assert_eq!(
-            taken(&tape).len(),
-            2,
-            "a supervisor has started before its children have"
-        );
+        assert_eq!(taken(&tape).len(), 2, "a supervisor has started before its children have");
         let leaf = pid(&node, "leaf");
         let gone = node.exit_of(leaf.upid());
         node.terminate(pid(&node, "inner").upid());
@@ -360,12 +327,7 @@ fn placed_child_moves_when_its_node_is_lost() {
         assert_eq!(node.ask(&counter, Add { by: 2 }).await, Ok(42));
         // After a panic it restarts on the node with the fewest processes.
         let gone = node.exit_of(counter.upid());
-        node.tell(
-            &counter,
-            Panic {
-                text: "oh".to_owned(),
-            },
-        );
+        node.tell(&counter, Panic { text: "oh".to_owned() });
         assert_eq!(gone.await, ExitReason::Panicked("oh".to_owned()));
         while children(&node, &supervisor).await[1].restarts < 1 {}
         let status = all_run(&node, &supervisor).await;
@@ -386,14 +348,8 @@ fn placed_child_moves_when_its_node_is_lost() {
             }
         };
         let absent = libproc::LookupError::NoProcess("free".to_owned());
-        assert_eq!(
-            lookup,
-            Err(absent),
-            "it was stopped when it heard nothing any more"
-        );
-        node.ask(&supervisor, Shutdown {})
-            .await
-            .expect("the supervisor stops");
+        assert_eq!(lookup, Err(absent), "it was stopped when it heard nothing any more");
+        node.ask(&supervisor, Shutdown {}).await.expect("the supervisor stops");
         for id in ["fixed", "free"] {
             let gone = node.lookup::<Counting>(elsewhere, id).await;
             assert_eq!(gone, Err(libproc::LookupError::NoProcess(id.to_owned())));
@@ -425,18 +381,14 @@ fn round_robin_uses_all_members() {
         node.members_when(|members| members.len() == 3).await;
         let mut places = Vec::new();
         for n in 0..4 {
-            let counter = node
-                .spawn_placed::<Counter>(&turns, &format!("counter{n}"), n)
-                .await;
+            let counter = node.spawn_placed::<Counter>(&turns, &format!("counter{n}"), n).await;
             places.push(counter.expect("there are two").upid().address());
         }
         assert_ne!(places[0], places[1]);
         assert_eq!(places[..2], places[2..]);
         let fewest = Placement::fewest_processes();
         for n in 4..8 {
-            let counter = node
-                .spawn_placed::<Counter>(&fewest, &format!("counter{n}"), n)
-                .await;
+            let counter = node.spawn_placed::<Counter>(&fewest, &format!("counter{n}"), n).await;
             let address = counter.expect("there are two").upid().address();
             assert!(places.contains(&address), "this node offers none");
         }
@@ -471,16 +423,10 @@ fn children_are_added_at_run_time_and_removed_when_done() {
             id: "c".to_owned(),
             args: Vec::new(),
         };
-        let refused = node
-            .ask(&supervisor, unknown)
-            .await
-            .expect("the process is alive");
+        let refused = node.ask(&supervisor, unknown).await.expect("the process is alive");
         let kind = "unheard-of".to_owned();
         assert_eq!(refused, Err(libproc::SpawnOnError::UnknownKind(kind)));
-        assert!(matches!(
-            add("no id").await,
-            Err(libproc::SpawnOnError::InvalidId(_))
-        ));
+        assert!(matches!(add("no id").await, Err(libproc::SpawnOnError::InvalidId(_))));
 
         let text = "oh".to_owned();
         node.tell(&counter, Panic { text });

@@ -48,10 +48,8 @@ impl Clock {
 fn repeating_timer_runs_until_it_is_cancelled() {
     alone(async {
         let node = node().await;
-        let (clock, other) = (
-            node.spawn("clock", Clock::default()),
-            node.spawn("other", Clock::default()),
-        );
+        let (clock, other) =
+            (node.spawn("clock", Clock::default()), node.spawn("other", Clock::default()));
         assert_eq!(node.ask(&clock, Cancel {}).await, Ok((true, false)));
         assert_eq!(node.ask(&clock, Run { ticks: 3 }).await, Ok(3));
         assert_eq!(node.ask(&other, Run { ticks: 5 }).await, Ok(5)); // time for further runs

@@ -13,10 +13,7 @@ use tokio::net::TcpStream;
 
 /// Starts a node on a free port of the given local address.
 async fn node_at(ip: &str, security: Security) -> Node {
-    let node = Node::builder()
-        .security(security)
-        .bind(&format!("{ip}:0"))
-        .await;
+    let node = Node::builder().security(security).bind(&format!("{ip}:0")).await;
     node.expect("a port is free")
 }
 
@@ -35,17 +32,12 @@ async fn count(node: &Node, authority: &Authority, why: Denied) -> u64 {
     let page = get(stream.expect("a member may look"), "/metrics/snapshot").await;
     let body = page.split("\r\n\r\n").nth(1).expect("a body");
     let page: serde_json::Value = serde_json::from_str(body).expect("it is JSON");
-    page[format!("libproc/denied/{why:?}")]
-        .as_u64()
-        .expect("a counter")
+    page[format!("libproc/denied/{why:?}")].as_u64().expect("a counter")
 }
 
 async fn get(mut stream: impl AsyncRead + AsyncWrite + Unpin, path: &str) -> String {
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-    stream
-        .write_all(request.as_bytes())
-        .await
-        .expect("reading succeeds");
+    stream.write_all(request.as_bytes()).await.expect("reading succeeds");
     let mut answer = Vec::new();
     // The node may end a TLS connection without a close notification.
     stream.read_to_end(&mut answer).await.ok();
@@ -106,13 +98,8 @@ fn node_cannot_claim_address_outside_its_certificate() {
         let asked = there.ask(&on_thief, Add { by: 1 }).await;
         assert_eq!(asked, denied(Denied::OtherAddress));
         // An operator may connect from any address, but cannot be reached at one.
-        let names = Names {
-            roaming: true,
-            ..names(&[])
-        };
-        let roaming = authority
-            .issue(&names, from_now(LIFE))
-            .expect("a certificate");
+        let names = Names { roaming: true, ..names(&[]) };
+        let roaming = authority.issue(&names, from_now(LIFE)).expect("a certificate");
         let laptop = node_at("127.0.0.4", tls(&authority, &roaming)).await;
         assert_eq!(laptop.ask(&counter, Add { by: 1 }).await, Ok(1));
         laptop.shutdown().await;
@@ -133,23 +120,15 @@ fn expired_and_foreign_certificates_are_rejected() {
         let there = node_at("127.0.0.3", security(&authority, "127.0.0.3")).await;
         let counter = there.spawn("counter", Counter::default());
         let past = SystemTime::now() - Duration::from_secs(60);
-        let expired = authority
-            .issue(&names(&["127.0.0.2"]), past)
-            .expect("a certificate");
+        let expired = authority.issue(&names(&["127.0.0.2"]), past).expect("a certificate");
         let expired = tls(&authority, &expired);
         let other = certificates::authority();
         let other = tls(&authority, &issued(&other, &["127.0.0.2"]));
         for security in [expired, other] {
             let here = node_at("127.0.0.2", security).await;
-            assert_eq!(
-                here.ask(&counter, Add { by: 1 }).await,
-                denied(Denied::BadCertificate)
-            );
+            assert_eq!(here.ask(&counter, Add { by: 1 }).await, denied(Denied::BadCertificate));
             let on_here = here.spawn("counter", Counter::default());
-            assert_eq!(
-                there.ask(&on_here, Add { by: 1 }).await,
-                denied(Denied::BadCertificate)
-            );
+            assert_eq!(there.ask(&on_here, Add { by: 1 }).await, denied(Denied::BadCertificate));
             here.shutdown().await;
         }
         assert_eq!(there.ask(&counter, Add { by: 0 }).await, Ok(0));
@@ -165,39 +144,19 @@ fn tls_and_plaintext_nodes_report_the_mismatch() {
         let authority = authority();
         let there = node_at("127.0.0.3", security(&authority, "127.0.0.3")).await;
         let plain = node().await;
-        let (on_there, on_plain) = [&there, &plain]
-            .map(|node| node.spawn("counter", Counter::default()))
-            .into();
-        assert_eq!(
-            plain.ask(&on_there, Add { by: 1 }).await,
-            denied(Denied::TlsWanted)
-        );
-        assert_eq!(
-            there.ask(&on_plain, Add { by: 1 }).await,
-            denied(Denied::NoTlsThere)
-        );
-        let stream = TcpStream::connect(there.address())
-            .await
-            .expect("the port is open");
+        let (on_there, on_plain) =
+            [&there, &plain].map(|node| node.spawn("counter", Counter::default())).into();
+        assert_eq!(plain.ask(&on_there, Add { by: 1 }).await, denied(Denied::TlsWanted));
+        assert_eq!(there.ask(&on_plain, Add { by: 1 }).await, denied(Denied::NoTlsThere));
+        let stream = TcpStream::connect(there.address()).await.expect("the port is open");
         let answer = get(stream, "/metrics").await;
-        assert!(
-            answer.starts_with("HTTP/1.1 400 ") && answer.contains("https"),
-            "{answer}"
-        );
-        let error = connect(plain.address(), &authority, None)
-            .await
-            .expect_err("no TLS");
+        assert!(answer.starts_with("HTTP/1.1 400 ") && answer.contains("https"), "{answer}");
+        let error = connect(plain.address(), &authority, None).await.expect_err("no TLS");
         assert!(error.to_string().contains("ProtocolVersion"), "{error}");
-        for nonsense in [
-            &b"\x16\x03\x01\xff\xff"[..],
-            b"\x16garbage",
-            b"?",
-            b"\x00nonsense",
-        ] {
+        for nonsense in [&b"\x16\x03\x01\xff\xff"[..], b"\x16garbage", b"?", b"\x00nonsense"] {
             for node in [&there, &plain] {
-                let mut stream = TcpStream::connect(node.address())
-                    .await
-                    .expect("the port is open");
+                let mut stream =
+                    TcpStream::connect(node.address()).await.expect("the port is open");
                 stream.write_all(nonsense).await.expect("reading succeeds");
                 stream.shutdown().await.expect("it is open");
                 stream.read_to_end(&mut Vec::new()).await.ok();
@@ -232,15 +191,8 @@ fn http_clients_need_certificate_by_default() {
             let node = node_at("127.0.0.1", tls(&authority, &certificate).http(access)).await;
             node.spawn("counter", Counter::default());
             assert_eq!(status(&node, "/metrics", None).await, page, "{access:?}");
-            assert_eq!(
-                status(&node, "/counter/total", None).await,
-                process,
-                "{access:?}"
-            );
-            assert_eq!(
-                status(&node, "/counter/total", Some(&certificate)).await,
-                "200"
-            );
+            assert_eq!(status(&node, "/counter/total", None).await, process, "{access:?}");
+            assert_eq!(status(&node, "/counter/total", Some(&certificate)).await, "200");
             // The certificate must contain the client's address, for HTTP as well as for frames.
             let elsewhere = issued(&authority, &["10.9.8.7"]);
             let open = access == HttpAccess::Anybody;
@@ -253,10 +205,7 @@ fn http_clients_need_certificate_by_default() {
             if access != HttpAccess::Members {
                 let stream = connect(node.address(), &authority, None).await;
                 let mut stream = stream.expect("anybody may connect");
-                stream
-                    .write_all(&hello(node.address()))
-                    .await
-                    .expect("reading succeeds");
+                stream.write_all(&hello(node.address())).await.expect("reading succeeds");
                 let mut answer = Vec::new();
                 stream.read_to_end(&mut answer).await.ok();
                 let answer = String::from_utf8_lossy(&answer);
@@ -314,9 +263,7 @@ fn certificate_files_are_reloaded() {
         std::fs::write(path("key"), "no key").expect("it is ours");
         assert!(reloaded.reload().is_err());
         assert_eq!(asks(&second).await, Ok(3));
-        reloaded
-            .replace(&security(&first, "127.0.0.3"))
-            .expect("they are good");
+        reloaded.replace(&security(&first, "127.0.0.3")).expect("they are good");
         assert_eq!(asks(&first).await, Ok(4));
         std::fs::remove_dir_all(&directory).expect("it is ours");
         there.shutdown().await;
@@ -332,10 +279,7 @@ fn delegated_credentials_are_valid_for_delegator_only() {
         let on_agent = agent.spawn("counter", Counter::default());
         let on_master = master.spawn("counter", Counter::default());
         assert_eq!(agent.ask(&on_master, Add { by: 1 }).await, Ok(1));
-        let passed = agent
-            .daemon()
-            .delegate("executor 1")
-            .expect("it can be made");
+        let passed = agent.daemon().delegate("executor 1").expect("it can be made");
         let passed = passed.to_bytes();
         let security = || {
             let delegation = Delegation::from_bytes(&passed).expect("it was made so");

@@ -44,10 +44,7 @@ fn protocol_versions_are_compatible_on_one_node() {
         let sum = here.spawn("sum", Sum(0));
         let older: Pid<older::Summing> = Pid::assume(sum.upid().clone());
         for (total, from) in (1..).zip([&here, &there]) {
-            assert_eq!(
-                from.ask(&older, older::Add { by: 2 }).await,
-                Ok(4 * total - 2)
-            );
+            assert_eq!(from.ask(&older, older::Add { by: 2 }).await, Ok(4 * total - 2));
             from.tell(&older, older::Add { by: 2 });
             assert_eq!(from.send(&older, older::Add { by: 0 }).await, Ok(()));
             assert_eq!(from.ask(&older, older::Add { by: 0 }).await, Ok(4 * total));

@@ -102,15 +102,7 @@ fn handlers_that_wait_for_room_or_a_receipt_of_each_other_get_an_error() {
 
             let count = 100;
             let flood = |from, to: &Pid<_>| {
-                here.ask_within(
-                    from,
-                    Flood {
-                        to: to.clone(),
-                        count,
-                        bytes,
-                    },
-                    within,
-                )
+                here.ask_within(from, Flood { to: to.clone(), count, bytes }, within)
             };
             let (one, two) = tokio::join!(flood(&a, &b), flood(&b, &a));
             assert!([one.unwrap(), two.unwrap()].contains(&Err(AskError::Deadlock)));

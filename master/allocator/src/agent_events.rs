@@ -33,13 +33,7 @@ impl Allocator {
         let Some(index) = self.agents.find(id) else {
             return;
         };
-        let allocated: Vec<_> = self
-            .agents
-            .get(index)
-            .allocated
-            .clone()
-            .into_iter()
-            .collect();
+        let allocated: Vec<_> = self.agents.get(index).allocated.clone().into_iter().collect();
         for (client, resources) in allocated {
             self.uncharge(index, client, &resources);
         }

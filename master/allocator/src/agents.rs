@@ -164,13 +164,8 @@ impl Agent {
 
     /// Returns whether free and allocated resources add up to the total.
     pub(crate) fn is_consistent(&self) -> bool {
-        let sum = self
-            .allocated
-            .values()
-            .fold(self.free.clone(), |sum, more| sum + more);
-        self.allocated
-            .values()
-            .all(|allocated| !allocated.is_empty())
+        let sum = self.allocated.values().fold(self.free.clone(), |sum, more| sum + more);
+        self.allocated.values().all(|allocated| !allocated.is_empty())
             && (self.overcommitted || sum == self.total)
     }
 }
@@ -218,10 +213,7 @@ impl Agents {
 
     /// Takes the list of changed and removed agents.
     pub(crate) fn take_changed(&mut self) -> Vec<AgentIndex> {
-        self.changed
-            .as_mut()
-            .map(std::mem::take)
-            .unwrap_or_default()
+        self.changed.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     fn note_change(&mut self, index: AgentIndex) {
@@ -280,9 +272,7 @@ impl Agents {
     pub(crate) fn take_candidates(&mut self) -> Vec<AgentIndex> {
         let mut candidates = std::mem::take(&mut self.candidates);
         if std::mem::take(&mut self.all_candidates) {
-            self.slab
-                .iter_mut()
-                .for_each(|(_, agent)| agent.candidate = false);
+            self.slab.iter_mut().for_each(|(_, agent)| agent.candidate = false);
             return self.slab.indices().collect();
         }
         candidates.retain(|index| {

@@ -70,14 +70,10 @@ impl Allocator {
 
     /// Returns the client for a framework and role, creating it if necessary.
     pub(crate) fn ensure_client(&mut self, framework: FrameworkIndex, role: &Role) -> ClientIndex {
-        let client = ClientIndex {
-            framework,
-            node: self.roles.ensure(role),
-        };
+        let client = ClientIndex { framework, node: self.roles.ensure(role) };
         let entry = self.frameworks.get_mut(framework);
         if entry.client_roles.insert(role.clone()) {
-            self.roles
-                .set_willing(client, &entry.id, entry.is_willing(role));
+            self.roles.set_willing(client, &entry.id, entry.is_willing(role));
         }
         client
     }
@@ -145,8 +141,7 @@ impl Allocator {
         };
         let framework = self.frameworks.get_mut(client.framework);
         if framework.is_subscribed(&role) || self.roles.has_allocations(client) {
-            self.roles
-                .set_willing(client, &framework.id, framework.is_willing(&role));
+            self.roles.set_willing(client, &framework.id, framework.is_willing(&role));
         } else {
             framework.client_roles.remove(&role);
             self.filters.remove_client(client);
@@ -175,10 +170,6 @@ impl Allocator {
     }
 
     fn min_refuse_ms(&self) -> u64 {
-        self.options
-            .min_refuse
-            .as_millis()
-            .try_into()
-            .unwrap_or(u64::MAX)
+        self.options.min_refuse.as_millis().try_into().unwrap_or(u64::MAX)
     }
 }

@@ -79,9 +79,7 @@ pub(crate) fn is_special(resource: &Resource) -> bool {
 /// Returns whether an offer reaches one of some minimum quantities, or is not empty if there are none.
 pub(crate) fn is_allocatable(offer: &Resources, min: &[ResourceQuantities]) -> bool {
     let has = |quantities: &ResourceQuantities| {
-        quantities
-            .iter()
-            .all(|(name, amount)| offer.scalar(name) >= amount)
+        quantities.iter().all(|(name, amount)| offer.scalar(name) >= amount)
     };
     !offer.is_empty() && (min.is_empty() || min.iter().any(has))
 }

@@ -108,11 +108,9 @@ impl Allocator {
             reserved += &reserved_for(&tasks.role, agent);
         }
         let most = stricter(forecast.within_limit(&top), &unguaranteed(&forecast));
-        let most = most
-            .iter()
-            .fold(ResourceLimits::new(), |all, (name, most)| {
-                all.with(name.clone(), most + reserved.get(name))
-            });
+        let most = most.iter().fold(ResourceLimits::new(), |all, (name, most)| {
+            all.with(name.clone(), most + reserved.get(name))
+        });
         QuotaCheck {
             consumed: self.quotas.consumed(&top),
             within_limit: self.quotas.within_limit(&top),
@@ -211,9 +209,7 @@ impl Allocator {
         let lacks = self.holds.gang_on(index);
         let lacks = lacks.and_then(|_| self.quotas.lacks(&top_of(&tasks.role)));
         let is_guaranteed = lacks.is_some_and(|lacks| lacks.allow(&request.need));
-        let gang = self
-            .holds
-            .gang_before(index, owner, request, is_guaranteed, now_ms);
+        let gang = self.holds.gang_before(index, owner, request, is_guaranteed, now_ms);
         if gang.is_some() {
             obstacles.insert(Obstacle::Gang);
         }
@@ -249,10 +245,7 @@ impl Allocator {
             if *open != agent.free {
                 obstacles.insert(Obstacle::Held); // a smaller task may not have room either
             }
-            obstacles.extend(
-                self.exceeds_limit(request, agent)
-                    .then_some(Obstacle::Limit),
-            );
+            obstacles.extend(self.exceeds_limit(request, agent).then_some(Obstacle::Limit));
         }
         let declined = request.declined.get(&index);
         let declined = declined.and_then(|declined| declined.until_ms.checked_sub(now_ms));
@@ -315,23 +308,16 @@ impl Allocator {
         let top = top_of(&tasks.role);
         let lending = (tasks.priority == Priority::Low).then_some(Stage::Lending);
         let stages = [Stage::Guarantees, Stage::FairShare].into_iter();
-        let mut allowed = stages
-            .chain(lending)
-            .filter_map(|stage| self.quotas.allowance(&top, index, stage));
+        let mut allowed =
+            stages.chain(lending).filter_map(|stage| self.quotas.allowance(&top, index, stage));
         if allowed.any(|allowance| fits(&allowance)) {
             return None;
         }
-        Some(
-            if self
-                .quotas
-                .within_limit(&top)
-                .allow(&ResourceQuantities::from(&tasks.need))
-            {
-                Obstacle::Guaranteed
-            } else {
-                Obstacle::Limit
-            },
-        )
+        Some(if self.quotas.within_limit(&top).allow(&ResourceQuantities::from(&tasks.need)) {
+            Obstacle::Guaranteed
+        } else {
+            Obstacle::Limit
+        })
     }
 }
 

@@ -152,22 +152,12 @@ impl Allocator {
             Command::Hold(hold) => self.hold(&hold, now_ms),
             Command::Convert(allocation, conversion) => self.convert(&allocation, &conversion),
             Command::Recover(freed) => self.free(&freed, 0, None, now_ms),
-            Command::UseOffer {
-                rest,
-                launched,
-                filters,
-            } => {
+            Command::UseOffer { rest, launched, filters } => {
                 self.offer_used(&rest.framework, &rest.agent, &rest.role);
                 self.free(&rest, launched, Some(filters), now_ms);
             }
             Command::DeclineOffer(offer, filters) => {
-                let Allocation {
-                    framework,
-                    role,
-                    agent,
-                    resources,
-                    ..
-                } = &offer;
+                let Allocation { framework, role, agent, resources, .. } = &offer;
                 self.offer_declined(framework, agent, role, resources);
                 self.free(&offer, 0, Some(filters), now_ms);
             }
@@ -180,13 +170,7 @@ impl Allocator {
 
     /// Frees resources. If they belong to an offer for requested tasks, `launched` of them have been launched.
     fn free(&mut self, freed: &Allocation, launched: u32, filters: Option<Filters>, now_ms: u64) {
-        let Allocation {
-            framework,
-            role,
-            agent,
-            resources,
-            request,
-        } = freed;
+        let Allocation { framework, role, agent, resources, request } = freed;
         if let Some(offered) = request {
             self.end_request_offer(framework, agent, offered, launched, filters, now_ms);
         }
@@ -208,12 +192,7 @@ impl fmt::Display for Command {
             Command::ActivateAgent(id) => write!(f, "activate agent {id}"),
             Command::DeactivateAgent(id) => write!(f, "deactivate agent {id}"),
             Command::AddFramework { entry, .. } => {
-                write!(
-                    f,
-                    "add framework {} with roles {}",
-                    entry.id,
-                    list(&entry.roles)
-                )
+                write!(f, "add framework {} with roles {}", entry.id, list(&entry.roles))
             }
             Command::UpdateFramework { id, roles, .. } => {
                 write!(f, "update framework {id} to roles {}", list(roles))
@@ -256,12 +235,7 @@ impl fmt::Display for Command {
                 write!(f, "offer used: free {}, {}", of(rest), not_again(filters))
             }
             Command::DeclineOffer(offer, filters) => {
-                write!(
-                    f,
-                    "offer declined: free {}, {}",
-                    of(offer),
-                    not_again(filters)
-                )
+                write!(f, "offer declined: free {}, {}", of(offer), not_again(filters))
             }
             Command::UpdateWeights(weights) => {
                 f.write_str("set weights")?;
@@ -290,13 +264,7 @@ fn some_or_all(roles: &BTreeSet<Role>) -> String {
 }
 
 fn of(allocation: &Allocation) -> String {
-    let Allocation {
-        framework,
-        role,
-        agent,
-        resources,
-        ..
-    } = allocation;
+    let Allocation { framework, role, agent, resources, .. } = allocation;
     format!("{resources} of {framework} for {role} on {agent}")
 }
 
@@ -325,10 +293,7 @@ mod tests {
             line(Command::DeclineOffer(allocation.clone(), filters)),
             "offer declined: free cpus:2; mem:64 of f for * on a, not offered again for 5s"
         );
-        assert_eq!(
-            line(Command::Recover(allocation)),
-            "free cpus:2; mem:64 of f for * on a"
-        );
+        assert_eq!(line(Command::Recover(allocation)), "free cpus:2; mem:64 of f for * on a");
         assert_eq!(
             line(Command::Revive("f".parse().unwrap(), BTreeSet::new())),
             "revive offers to f for all roles"

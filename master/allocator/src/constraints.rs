@@ -218,13 +218,8 @@ mod tests {
     }
 
     fn holds(selector: Selector, predicate: Predicate) -> bool {
-        let constraint = Constraint {
-            selector,
-            predicate,
-        };
-        Constraints::new(vec![vec![constraint]])
-            .unwrap()
-            .fit(&traits())
+        let constraint = Constraint { selector, predicate };
+        Constraints::new(vec![vec![constraint]]).unwrap().fit(&traits())
     }
 
     #[test]
@@ -246,40 +241,19 @@ mod tests {
     #[test]
     fn predicates_are_equal_if_kind_and_text_are() {
         let regex = |text: &str| whole_match(text).unwrap();
-        assert_eq!(
-            Predicate::Matches(regex("a+")),
-            Predicate::Matches(regex("a+"))
-        );
-        assert_ne!(
-            Predicate::Matches(regex("a+")),
-            Predicate::Matches(regex("a"))
-        );
-        assert_ne!(
-            Predicate::Matches(regex("a")),
-            Predicate::NotMatches(regex("a"))
-        );
+        assert_eq!(Predicate::Matches(regex("a+")), Predicate::Matches(regex("a+")));
+        assert_ne!(Predicate::Matches(regex("a+")), Predicate::Matches(regex("a")));
+        assert_ne!(Predicate::Matches(regex("a")), Predicate::NotMatches(regex("a")));
         assert_ne!(Predicate::Exists, Predicate::NotExists);
     }
 
     #[test]
     fn regular_expressions_match_the_whole_text() {
         let regex = |text: &str| whole_match(text).unwrap();
-        assert!(holds(
-            Selector::Hostname,
-            Predicate::Matches(regex("n\\d[.]example"))
-        ));
-        assert!(!holds(
-            Selector::Hostname,
-            Predicate::Matches(regex("n\\d"))
-        ));
-        assert!(holds(
-            Selector::Hostname,
-            Predicate::NotMatches(regex("n\\d"))
-        ));
-        assert!(!holds(
-            Selector::Hostname,
-            Predicate::Matches(regex("x|n1"))
-        ));
+        assert!(holds(Selector::Hostname, Predicate::Matches(regex("n\\d[.]example"))));
+        assert!(!holds(Selector::Hostname, Predicate::Matches(regex("n\\d"))));
+        assert!(holds(Selector::Hostname, Predicate::NotMatches(regex("n\\d"))));
+        assert!(!holds(Selector::Hostname, Predicate::Matches(regex("x|n1"))));
         for wrong in ["(", "a)(b", "(?:a{1000}){1000}"] {
             assert!(whole_match(wrong).is_err(), "{wrong}");
         }
@@ -293,10 +267,8 @@ mod tests {
             predicate,
         };
         let fit = |groups| Constraints::new(groups).unwrap().fit(&traits());
-        let (rack, none) = (
-            || exists("rack", Predicate::Exists),
-            || exists("none", Predicate::Exists),
-        );
+        let (rack, none) =
+            (|| exists("rack", Predicate::Exists), || exists("none", Predicate::Exists));
         assert!(!fit(vec![vec![rack(), none()]]));
         assert!(fit(vec![vec![rack(), none()], vec![rack()]]));
         assert!(Constraints::new(vec![]).is_err());

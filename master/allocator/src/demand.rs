@@ -12,12 +12,8 @@ use crate::frameworks::Frameworks;
 use crate::requests::Request;
 
 /// Resources that are compared. Other ones are checked later.
-const COMPARED: [ResourceName; 4] = [
-    ResourceName::CPUS,
-    ResourceName::MEM,
-    ResourceName::DISK,
-    ResourceName::GPUS,
-];
+const COMPARED: [ResourceName; 4] =
+    [ResourceName::CPUS, ResourceName::MEM, ResourceName::DISK, ResourceName::GPUS];
 
 /// Amounts of the compared resources, in thousandths.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,10 +37,7 @@ impl Amounts {
     }
 
     pub(crate) fn contains(&self, other: &Self) -> bool {
-        self.0
-            .iter()
-            .zip(&other.0)
-            .all(|(ours, theirs)| ours >= theirs)
+        self.0.iter().zip(&other.0).all(|(ours, theirs)| ours >= theirs)
     }
 }
 
@@ -90,11 +83,7 @@ impl Demand {
         let mut demand = Self::default();
         for framework in frameworks.iter().filter(|framework| framework.active) {
             let Some(requests) = &framework.requests else {
-                if framework
-                    .roles
-                    .iter()
-                    .any(|role| framework.is_willing(role))
-                {
+                if framework.roles.iter().any(|role| framework.is_willing(role)) {
                     return None;
                 }
                 continue;
@@ -120,10 +109,7 @@ impl Demand {
             }
         };
         if let Some(group) = self.groups.get_mut(place) {
-            *group
-                .needs
-                .entry(Amounts::of_need(&request.need))
-                .or_default() += 1;
+            *group.needs.entry(Amounts::of_need(&request.need)).or_default() += 1;
         }
     }
 
@@ -177,19 +163,11 @@ mod tests {
     #[test]
     fn only_the_smallest_needs_are_compared() {
         let mut group = Group::default();
-        for need in [
-            "cpus:2;mem:9",
-            "cpus:1;mem:9",
-            "cpus:4;mem:1",
-            "cpus:1;mem:9;gpus:1",
-        ] {
+        for need in ["cpus:2;mem:9", "cpus:1;mem:9", "cpus:4;mem:1", "cpus:1;mem:9;gpus:1"] {
             *group.needs.entry(amounts(need)).or_default() += 1;
         }
         group.find_smallest();
-        assert_eq!(
-            group.smallest,
-            [amounts("cpus:1;mem:9"), amounts("cpus:4;mem:1")]
-        );
+        assert_eq!(group.smallest, [amounts("cpus:1;mem:9"), amounts("cpus:4;mem:1")]);
     }
 
     #[test]

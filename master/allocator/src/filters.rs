@@ -41,12 +41,7 @@ impl OfferFilters {
         until_ms: u64,
     ) {
         let who = client.framework;
-        let refusals = self
-            .by_agent
-            .entry(agent)
-            .or_default()
-            .entry(client.node)
-            .or_default();
+        let refusals = self.by_agent.entry(agent).or_default().entry(client.node).or_default();
         let theirs = |r: &OfferFilter| r.until_ms.get(&who).copied();
         let covers = |r: &OfferFilter| theirs(r) >= Some(until_ms) && r.refused.contains(&refused);
         if refusals.iter().any(covers) {
@@ -60,15 +55,11 @@ impl OfferFilters {
             }
         }
         if refusals.iter().filter_map(theirs).count() == MAX_REFUSALS {
-            let first = refusals
-                .iter_mut()
-                .filter(|refusal| theirs(refusal).is_some());
+            let first = refusals.iter_mut().filter(|refusal| theirs(refusal).is_some());
             let first = first.min_by_key(|refusal| theirs(refusal));
             gone.extend(first.and_then(|refusal| refusal.until_ms.remove(&who)));
         }
-        let same = refusals
-            .iter_mut()
-            .find(|refusal| refusal.refused == refused);
+        let same = refusals.iter_mut().find(|refusal| refusal.refused == refused);
         if let Some(same) = same {
             same.until_ms.insert(who, until_ms);
         } else {
@@ -124,10 +115,7 @@ impl OfferFilters {
         let mut clients = BTreeSet::new();
         for (node, refusals) in self.by_agent.get(&agent).into_iter().flatten() {
             let frameworks = refusals.iter().flat_map(|refusal| refusal.until_ms.keys());
-            clients.extend(frameworks.map(|who| ClientIndex {
-                framework: *who,
-                node: *node,
-            }));
+            clients.extend(frameworks.map(|who| ClientIndex { framework: *who, node: *node }));
         }
         clients.into_iter().for_each(|client| {
             self.forget(agent, client, u64::MAX);
@@ -189,10 +177,7 @@ pub(crate) struct PassedOver<'a> {
 impl<'a> PassedOver<'a> {
     pub(crate) fn new(refusals: &'a [OfferFilter], offer: &Resources) -> Self {
         let mut bits = Vec::new();
-        for refusal in refusals
-            .iter()
-            .filter(|refusal| refusal.refused.contains(offer))
-        {
+        for refusal in refusals.iter().filter(|refusal| refusal.refused.contains(offer)) {
             for who in refusal.until_ms.keys() {
                 let (word, bit) = (who.number() / 64, who.number() % 64);
                 if bits.len() <= word {
@@ -234,10 +219,7 @@ mod tests {
         let id = types::AgentId::new("a").unwrap();
         let agent = Slab::default().insert(Agent::new(&AgentEntry::new(id, Resources::new())));
         let framework = Frameworks::default().ensure(&types::FrameworkId::new("f").unwrap());
-        let client = ClientIndex {
-            framework,
-            node: Roles::new().root_index(),
-        };
+        let client = ClientIndex { framework, node: Roles::new().root_index() };
         let mut filters = OfferFilters::default();
         for (text, until_ms) in list {
             filters.add(agent, client, resources(text), until_ms);
@@ -255,10 +237,7 @@ mod tests {
 
     #[test]
     fn filter_for_more_resources_keeps_longer_filter_for_fewer() {
-        for list in [
-            [("cpus:1", 9), ("cpus:2", 5)],
-            [("cpus:2", 5), ("cpus:1", 9)],
-        ] {
+        for list in [[("cpus:1", 9), ("cpus:2", 5)], [("cpus:2", 5), ("cpus:1", 9)]] {
             let (mut filters, agent, client) = refusals(list);
             assert!(blocks(&filters, agent, client, "cpus:2"));
             assert_eq!(filters.expire(5).len(), 1);
@@ -270,10 +249,7 @@ mod tests {
 
     #[test]
     fn longer_filter_for_more_resources_replaces_shorter_one_for_fewer() {
-        for list in [
-            [("cpus:1", 5), ("cpus:2", 9)],
-            [("cpus:2", 9), ("cpus:1", 5)],
-        ] {
+        for list in [[("cpus:1", 5), ("cpus:2", 9)], [("cpus:2", 9), ("cpus:1", 5)]] {
             let (mut filters, agent, client) = refusals(list);
             assert!(filters.expire(8).is_empty());
             assert!(blocks(&filters, agent, client, "cpus:2"));

@@ -47,10 +47,7 @@ impl Allocator {
         self.named_tasks.is_outdated = true;
         self.release_unneeded_holds(index);
         let clients = self.clients_of(index);
-        if clients
-            .iter()
-            .any(|client| self.roles.has_allocations(*client))
-        {
+        if clients.iter().any(|client| self.roles.has_allocations(*client)) {
             self.free_all(index);
         }
         for client in clients {
@@ -115,11 +112,7 @@ impl Allocator {
             return;
         };
         let framework = self.frameworks.get_mut(index);
-        let named = if roles.is_empty() {
-            framework.roles.clone()
-        } else {
-            roles.clone()
-        };
+        let named = if roles.is_empty() { framework.roles.clone() } else { roles.clone() };
         framework.suppressed.extend(named);
         self.settle_all(index);
     }
@@ -131,20 +124,13 @@ impl Allocator {
             return;
         };
         let framework = self.frameworks.get_mut(index);
-        let named = if roles.is_empty() {
-            framework.roles.clone()
-        } else {
-            roles.clone()
-        };
+        let named = if roles.is_empty() { framework.roles.clone() } else { roles.clone() };
         framework.suppressed.retain(|role| !named.contains(role));
         framework.declined.retain(|role, _| !named.contains(role));
         let requests = framework.requests.iter_mut().flatten();
         requests.for_each(Request::revive);
         for node in named.iter().filter_map(|role| self.roles.find(role)) {
-            self.filters.remove_client(ClientIndex {
-                framework: index,
-                node,
-            });
+            self.filters.remove_client(ClientIndex { framework: index, node });
         }
         self.settle_all(index);
         self.agents.add_all_candidates();
@@ -161,9 +147,7 @@ impl Allocator {
     }
 
     pub(crate) fn registered(&self, id: &FrameworkId) -> Option<FrameworkIndex> {
-        self.frameworks
-            .find(id)
-            .filter(|index| self.frameworks.get(*index).registered)
+        self.frameworks.find(id).filter(|index| self.frameworks.get(*index).registered)
     }
 
     fn set_roles(
@@ -183,10 +167,7 @@ impl Allocator {
         framework.suppressed = suppressed;
         framework.takes = Takes::from_capabilities(capabilities);
         for node in left.iter().filter_map(|role| self.roles.find(role)) {
-            self.filters.remove_client(ClientIndex {
-                framework: index,
-                node,
-            });
+            self.filters.remove_client(ClientIndex { framework: index, node });
         }
         self.settle_all(index);
     }

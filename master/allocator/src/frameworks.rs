@@ -144,8 +144,7 @@ impl Framework {
 
     /// Forgets that the framework launched something on an agent.
     pub(crate) fn forget_used(&mut self, role: &Role, agent: AgentIndex) {
-        self.used_agents
-            .retain(|(of_role, used)| *used != agent || of_role != role);
+        self.used_agents.retain(|(of_role, used)| *used != agent || of_role != role);
     }
 
     /// Records that the framework declined an offer.

@@ -80,9 +80,7 @@ impl GangHold {
     pub(crate) fn admits(&self, tasks: &TaskRequest, now_ms: u64) -> bool {
         let ends_ms = |limit| now_ms.saturating_add(milliseconds(limit));
         let ends_ms = tasks.time_limit.map(ends_ms);
-        let is_short = ends_ms
-            .zip(self.starts_ms)
-            .is_some_and(|(ends, starts)| ends <= starts);
+        let is_short = ends_ms.zip(self.starts_ms).is_some_and(|(ends, starts)| ends <= starts);
         is_short || self.is_behind(tasks)
     }
 }
@@ -101,11 +99,7 @@ pub(crate) struct Turn {
 impl Turn {
     /// Returns the turn of a request that joins the line now.
     pub(crate) fn first(now_ms: u64) -> Self {
-        Self {
-            from_ms: now_ms + PATIENCE_MS,
-            again_ms: 0,
-            in_vain: 0,
-        }
+        Self { from_ms: now_ms + PATIENCE_MS, again_ms: 0, in_vain: 0 }
     }
 
     /// Returns for how long agents are kept, in milliseconds. `first`: the time for a gang that has its first turn.
@@ -143,16 +137,12 @@ impl Allocator {
             || stage != Some(Stage::Lending)
             || self.holds.has_room(index, framework, request);
         let is_guaranteed = stage == Some(Stage::Guarantees);
-        let gang = self
-            .holds
-            .gang_before(index, Some(framework), request, false, self.now_ms);
+        let gang = self.holds.gang_before(index, Some(framework), request, false, self.now_ms);
         if !self.may_use(owner, request, agent) || !may_borrow || (gang.is_some() && !is_guaranteed)
         {
             return None;
         }
-        let free = self
-            .holds
-            .leave_to(Some((framework, request)), index, &agent.free);
+        let free = self.holds.leave_to(Some((framework, request)), index, &agent.free);
         let mut offer = usable(owner, &tasks.role, &free);
         if let Some(stage) = stage {
             let top = top_of(&tasks.role);
@@ -180,8 +170,7 @@ impl Allocator {
 
     /// Returns whether a choice is for a gang.
     pub(crate) fn is_gang(&self, choice: &Choice) -> bool {
-        self.chosen(choice)
-            .is_some_and(|request| request.tasks.gang)
+        self.chosen(choice).is_some_and(|request| request.tasks.gang)
     }
 
     /// Returns whether an allocation is for tasks that start together.
@@ -196,11 +185,7 @@ impl Allocator {
     }
 
     pub(crate) fn chosen(&self, choice: &Choice) -> Option<&Request> {
-        let requests = self
-            .frameworks
-            .get(choice.client.framework)
-            .requests
-            .as_ref()?;
+        let requests = self.frameworks.get(choice.client.framework).requests.as_ref()?;
         requests.get(choice.request?.0)
     }
 
@@ -218,11 +203,7 @@ impl Allocator {
             }
             let most = request.most_alone((index, agent), self.now_ms);
             let (tasks, _) = self.room_for((owner, request), index, stage, most)?;
-            Some(Opening {
-                at_ms: Some(self.now_ms),
-                agent: index,
-                tasks: tasks.into(),
-            })
+            Some(Opening { at_ms: Some(self.now_ms), agent: index, tasks: tasks.into() })
         });
         let mut rooms: Vec<Opening> = rooms.collect();
         rooms.sort_unstable_by_key(|room| (Reverse(room.tasks), room.agent));
@@ -245,18 +226,13 @@ impl Allocator {
                 self.quotas.refresh(&mut self.agents, &self.roles);
             }
         }
-        let is_complete = self
-            .chosen(choice)
-            .is_some_and(|request| request.left() == 0);
+        let is_complete = self.chosen(choice).is_some_and(|request| request.left() == 0);
         if !is_complete {
             self.undo(choice, granted);
             return Vec::new();
         }
         self.release_unneeded_holds(owner);
-        granted
-            .into_iter()
-            .map(|(_, allocation)| allocation)
-            .collect()
+        granted.into_iter().map(|(_, allocation)| allocation).collect()
     }
 
     /// Takes back what a part of a gang was granted.
@@ -271,11 +247,7 @@ impl Allocator {
         }
         self.roles.refresh(&self.totals);
         let agents = &self.agents;
-        let requests = self
-            .frameworks
-            .get_mut(choice.client.framework)
-            .requests
-            .as_mut();
+        let requests = self.frameworks.get_mut(choice.client.framework).requests.as_mut();
         let place = choice.request.map_or(usize::MAX, |(place, _)| place);
         if let Some(request) = requests.and_then(|requests| requests.get_mut(place)) {
             request.is_stuck = true;
@@ -311,10 +283,7 @@ impl Allocator {
             request.turn.get_or_insert(Turn::first(now_ms));
             waits = true;
         }
-        let mut before = self
-            .holds
-            .gang
-            .take_if(|gang| gang.again_ms <= now_ms || !waits);
+        let mut before = self.holds.gang.take_if(|gang| gang.again_ms <= now_ms || !waits);
         for agent in before.iter().flat_map(|gang| &gang.agents) {
             self.agents.add_candidate(*agent);
         }
@@ -362,13 +331,11 @@ impl Allocator {
         }
         waiting.sort_by_key(|(rank, ..)| *rank);
         let mut too_large = Vec::new();
-        let chosen = waiting
-            .into_iter()
-            .find_map(|((_, order), place, request, turn, before)| {
-                let kept = self.keep_agents((order.2, request), turn, before);
-                too_large.extend(kept.is_none().then_some((order.2, place)));
-                kept
-            });
+        let chosen = waiting.into_iter().find_map(|((_, order), place, request, turn, before)| {
+            let kept = self.keep_agents((order.2, request), turn, before);
+            too_large.extend(kept.is_none().then_some((order.2, place)));
+            kept
+        });
         self.holds.gang = chosen;
         // The check looks at all agents, so it is not repeated in each round.
         for (framework, place) in too_large {
@@ -447,9 +414,7 @@ impl Allocator {
         let openings: Vec<Opening> = openings.into_iter().map(|(_, it)| it).collect();
         let seats = self.seats(request, openings.clone())?;
         let times = seats.iter().map(|(opening, _)| opening.at_ms);
-        let starts_ms = times
-            .collect::<Option<Vec<u64>>>()
-            .and_then(|it| it.into_iter().max());
+        let starts_ms = times.collect::<Option<Vec<u64>>>().and_then(|it| it.into_iter().max());
         let mut chosen: BTreeSet<AgentIndex> = seats.iter().map(|(it, _)| it.agent).collect();
         let mut room: u64 = 0;
         for Opening { agent, tasks, .. } in &openings {
@@ -518,17 +483,11 @@ impl Allocator {
         let steps = [Some(now), later, Some((None, attainable))];
         let steps = steps.into_iter().flatten();
         let mut before = 0;
-        steps
-            .take(if is_up_later { 3 } else { 1 })
-            .filter_map(move |(at_ms, all)| {
-                let tasks = all.saturating_sub(before);
-                before += tasks;
-                (tasks > 0).then_some(Opening {
-                    at_ms,
-                    agent: index,
-                    tasks,
-                })
-            })
+        steps.take(if is_up_later { 3 } else { 1 }).filter_map(move |(at_ms, all)| {
+            let tasks = all.saturating_sub(before);
+            before += tasks;
+            (tasks > 0).then_some(Opening { at_ms, agent: index, tasks })
+        })
     }
 
     /// Returns where all tasks of a gang can run together, in the order of the openings. `None`: they do not fit.

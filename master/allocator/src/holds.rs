@@ -185,9 +185,7 @@ pub fn keep_for_waiting<'a>(
 ) {
     for kept in kept {
         let alike = |it: &&mut TaskRequest| it.is_like(kept);
-        let has_name = waiting
-            .iter()
-            .any(|it| it.name == kept.name && it.is_like(kept));
+        let has_name = waiting.iter().any(|it| it.name == kept.name && it.is_like(kept));
         let mut alike = waiting.iter_mut().filter(alike);
         let Some(request) = alike.find(|it| !has_name || it.name == kept.name) else {
             kept.count = 0;
@@ -203,10 +201,9 @@ impl Allocator {
     /// Keeps room on an agent for tasks of a request, in addition to earlier holds for it there. Does nothing if the
     /// framework or the request is unknown.
     pub fn hold(&mut self, hold: &Hold, now_ms: u64) {
-        let (Some(framework), Some(agent)) = (
-            self.frameworks.find(&hold.framework),
-            self.agents.find(&hold.agent),
-        ) else {
+        let (Some(framework), Some(agent)) =
+            (self.frameworks.find(&hold.framework), self.agents.find(&hold.agent))
+        else {
             return;
         };
         let requests = self.frameworks.get(framework).requests.iter().flatten();
@@ -223,10 +220,7 @@ impl Allocator {
             }
             None => all.push(Held {
                 framework,
-                tasks: TaskRequest {
-                    count: hold.tasks,
-                    ..request.tasks.clone()
-                },
+                tasks: TaskRequest { count: hold.tasks, ..request.tasks.clone() },
                 resources: request.tasks.need_of(hold.tasks),
                 until_ms,
             }),
@@ -292,10 +286,9 @@ impl Allocator {
         let owner = self.frameworks.get(framework);
         let requests = owner.requests.as_deref().filter(|_| owner.active);
         let requests = requests.unwrap_or_default();
-        let waiting = requests.iter().map(|request| TaskRequest {
-            count: request.left(),
-            ..request.tasks.clone()
-        });
+        let waiting = requests
+            .iter()
+            .map(|request| TaskRequest { count: request.left(), ..request.tasks.clone() });
         let all = self.holds.by_agent.values_mut().flatten();
         let own = all.filter(|held| held.framework == framework);
         keep_for_waiting(own.map(|held| &mut held.tasks), waiting.collect());
@@ -312,9 +305,7 @@ impl Allocator {
             !all.is_empty()
         });
         let waits = |gang: &GangHold| {
-            let mut named = requests
-                .iter()
-                .filter(|request| request.has_name(&gang.request));
+            let mut named = requests.iter().filter(|request| request.has_name(&gang.request));
             named.any(|request| request.is_in_line() && request.left() > 0)
         };
         let gang = &mut self.holds.gang;
@@ -387,10 +378,7 @@ mod tests {
         };
         let kept =
             |name: &str, first, second| [(name.to_owned(), first), (name.to_owned(), second)];
-        assert_eq!(
-            trimmed(&[request("job 1", "cpus:1", 4)]),
-            kept("job 1", 2, 2)
-        );
+        assert_eq!(trimmed(&[request("job 1", "cpus:1", 4)]), kept("job 1", 2, 2));
         let renamed = [request("job 1", "cpus:2", 9), request("job 2", "cpus:1", 9)];
         assert_eq!(trimmed(&renamed), kept("job 2", 2, 3));
         assert_eq!(trimmed(&renamed[..1]), kept("job 1", 0, 0));

@@ -167,12 +167,7 @@ impl Allocator {
     /// agent again.
     pub fn next_expiry_ms(&self) -> Option<u64> {
         let skipped = self.skips.first().map(|(until_ms, _)| *until_ms);
-        self.filters
-            .next_expiry_ms()
-            .into_iter()
-            .chain(skipped)
-            .chain(self.holds.next_ms)
-            .min()
+        self.filters.next_expiry_ms().into_iter().chain(skipped).chain(self.holds.next_ms).min()
     }
 
     /// Sets the weights of roles among their siblings, from the next round on.
@@ -210,11 +205,7 @@ impl Allocator {
     /// Panics if they do not.
     pub fn assert_consistent(&self) {
         for (_, agent) in self.agents.iter() {
-            assert!(
-                agent.is_consistent(),
-                "agent {} is not consistent",
-                agent.id
-            );
+            assert!(agent.is_consistent(), "agent {} is not consistent", agent.id);
         }
     }
 

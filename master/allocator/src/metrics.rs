@@ -44,8 +44,7 @@ impl Allocator {
     /// role is unknown.
     pub fn offered_or_allocated_to(&self, role: &Role) -> ResourceQuantities {
         let node = self.roles.find(role);
-        node.map(|node| self.roles.node(node).allocated().clone())
-            .unwrap_or_default()
+        node.map(|node| self.roles.node(node).allocated().clone()).unwrap_or_default()
     }
 
     /// Returns the roles with frameworks or allocations, and their parents.
@@ -77,8 +76,6 @@ impl Allocator {
             return 0;
         };
         let frameworks = self.roles.frameworks(node);
-        frameworks
-            .map(|framework| self.filters.count(ClientIndex { framework, node }))
-            .sum()
+        frameworks.map(|framework| self.filters.count(ClientIndex { framework, node })).sum()
     }
 }

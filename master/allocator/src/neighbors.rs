@@ -87,9 +87,7 @@ impl Allocator {
     pub(crate) fn neighbors_of(&self, constraints: &[Constraint]) -> Vec<(usize, Siblings)> {
         let constraints = constraints.iter().enumerate();
         let naming = constraints.filter(|(_, constraint)| constraint.other_task().is_some());
-        naming
-            .map(|(index, constraint)| (index, self.count_named(constraint)))
-            .collect()
+        naming.map(|(index, constraint)| (index, self.count_named(constraint))).collect()
     }
 
     /// Returns where the tasks are that a constraint names. For WITHOUT, tasks count as soon as room is offered for them, so

@@ -52,11 +52,7 @@ impl Scope {
             tasks.min().unwrap_or(0).min(u64::from(u32::MAX)) as u32
         });
         // A part of a gang is of no use.
-        let most = if request.gang && most < request.count {
-            0
-        } else {
-            most
-        };
+        let most = if request.gang && most < request.count { 0 } else { most };
         if most == 0 {
             return is_urgent.then_some((Scope::Role(own), u32::MAX));
         }
@@ -381,11 +377,7 @@ mod tests {
 
     impl<F: Fn(&dyn Fn(&str) -> u32, &str) -> u32> Counted<F> {
         fn new(room: F) -> Self {
-            Self {
-                tasks: BTreeMap::new(),
-                room,
-                checks: std::cell::Cell::new(0),
-            }
+            Self { tasks: BTreeMap::new(), room, checks: std::cell::Cell::new(0) }
         }
     }
 
@@ -409,10 +401,7 @@ mod tests {
 
     #[test]
     fn fewest_and_youngest_tasks_are_stopped() {
-        let candidates = vec![
-            candidate("a", 0, &[1, 1, 1, 1]),
-            candidate("b", 1, &[1, 2, 4]),
-        ];
+        let candidates = vec![candidate("a", 0, &[1, 1, 1, 1]), candidate("b", 1, &[1, 2, 4])];
         assert_eq!(run(3, 1, candidates.clone()), ["1 on b: b-1"]);
         assert_eq!(run(4, 1, candidates.clone()), ["1 on b: b-0 b-1"]);
         let both = ["1 on b: b-0 b-1", "1 on a: a-0 a-1 a-2 a-3"];
@@ -420,11 +409,7 @@ mod tests {
             run(
                 4,
                 9,
-                candidates[..1]
-                    .iter()
-                    .cloned()
-                    .chain([candidate("b", 1, &[1, 2])])
-                    .collect()
+                candidates[..1].iter().cloned().chain([candidate("b", 1, &[1, 2])]).collect()
             ),
             both
         );
@@ -452,11 +437,8 @@ mod tests {
 
     #[test]
     fn only_tasks_that_change_their_place_count_there() {
-        let candidates = vec![
-            candidate("a", 0, &[3]),
-            candidate("b", 0, &[1]),
-            candidate("c", 0, &[4]),
-        ];
+        let candidates =
+            vec![candidate("a", 0, &[3]), candidate("b", 0, &[1]), candidate("c", 0, &[4])];
         let mut four_on_c = Counted::new(|on, agent| match agent {
             "c" => 4 - on("c"),
             _ => u32::MAX,
@@ -481,14 +463,9 @@ mod tests {
 
     #[test]
     fn many_tiny_tasks_are_placed_together() {
-        let mut candidates = vec![
-            candidate("a", 0, &[400; 9]),
-            candidate("b", 900, &[]),
-            candidate("c", 0, &[1]),
-        ];
-        candidates
-            .iter_mut()
-            .for_each(|candidate| candidate.most = u32::MAX);
+        let mut candidates =
+            vec![candidate("a", 0, &[400; 9]), candidate("b", 900, &[]), candidate("c", 0, &[1])];
+        candidates.iter_mut().for_each(|candidate| candidate.most = u32::MAX);
         let tiny: ResourceQuantities = "cpus:0.001".parse().unwrap();
         let mut rules = Counted::new(|_, _| u32::MAX);
         let chosen = preempt(&tiny, 2_000_000, candidates, false, &mut rules);
@@ -503,15 +480,10 @@ mod tests {
             priority,
             ..TaskRequest::new("job", "cpus:2".parse().unwrap(), 9)
         };
-        let quota = |cpus: &str| Quota {
-            guarantees: cpus.parse().unwrap(),
-            ..Quota::default()
-        };
+        let quota = |cpus: &str| Quota { guarantees: cpus.parse().unwrap(), ..Quota::default() };
         let role = |name: &str| name.parse::<Role>().unwrap();
-        let quotas = BTreeMap::from([
-            (role("web"), quota("cpus:7")),
-            (role("db"), quota("cpus:4")),
-        ]);
+        let quotas =
+            BTreeMap::from([(role("web"), quota("cpus:7")), (role("db"), quota("cpus:4"))]);
         let scope = |priority, used: u64| {
             let consumed = |of: &Role| match of.as_str() {
                 "web" => amounts(used),
@@ -525,10 +497,7 @@ mod tests {
         assert!(!borrowers.contains(&role("web")) && !borrowers.contains(&role("db")));
         assert!(scope(Priority::High, 1).unwrap().0.contains(&role("web")));
         assert_eq!(scope(Priority::Normal, 5), None);
-        assert_eq!(
-            scope(Priority::High, 5),
-            Some((Scope::Role(role("web")), u32::MAX))
-        );
+        assert_eq!(scope(Priority::High, 5), Some((Scope::Role(role("web")), u32::MAX)));
         assert_eq!(scope(Priority::Low, 1), None);
     }
 

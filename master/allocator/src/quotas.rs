@@ -66,10 +66,7 @@ impl Quotas {
         } else {
             self.quotas.insert(role.as_str().into(), quota);
         }
-        *self = Self {
-            quotas: std::mem::take(&mut self.quotas),
-            ..Self::default()
-        };
+        *self = Self { quotas: std::mem::take(&mut self.quotas), ..Self::default() };
     }
 
     /// Updates the sums for agents that have changed.
@@ -101,11 +98,7 @@ impl Quotas {
             left.surplus.contains(&now.surplus)
                 && before.all(|(then, now)| now.is_some_and(|now| now.contains(then)))
         });
-        if tighter {
-            BTreeSet::new()
-        } else {
-            std::mem::take(&mut self.kept_back)
-        }
+        if tighter { BTreeSet::new() } else { std::mem::take(&mut self.kept_back) }
     }
 
     /// Records the amounts after a round, and the agents of which something was kept free.
@@ -170,9 +163,8 @@ impl Quotas {
             lacks -= consumed;
         }
         let names = guarantees.iter().map(|(name, _)| name);
-        let limits = names.fold(ResourceLimits::new(), |all, name| {
-            all.with(name.clone(), lacks.get(name))
-        });
+        let limits =
+            names.fold(ResourceLimits::new(), |all, name| all.with(name.clone(), lacks.get(name)));
         (!lacks.is_empty()).then_some(limits)
     }
 
@@ -234,19 +226,13 @@ impl Quotas {
 
     /// Returns a copy of the sums over all agents, to find out what they would be if tasks ended.
     pub(crate) fn forecast(&self) -> Forecast<'_> {
-        Forecast {
-            quotas: self,
-            sums: self.sums.clone(),
-        }
+        Forecast { quotas: self, sums: self.sums.clone() }
     }
 
     fn room(&self) -> Room {
         let mut surplus = self.sums.free.clone();
         surplus -= &self.headroom;
-        Room {
-            surplus,
-            consumed: self.sums.consumed.clone(),
-        }
+        Room { surplus, consumed: self.sums.consumed.clone() }
     }
 
     fn part_of(&self, agent: &Agent, roles: &Roles) -> Part {
@@ -385,10 +371,8 @@ pub(crate) fn cut(resources: &Resources, allowance: &ResourceLimits) -> Option<R
     if allowance.allow(&open_amounts(resources)) {
         return None;
     }
-    let mut left: BTreeMap<ResourceName, Scalar> = allowance
-        .iter()
-        .map(|(name, amount)| (name.clone(), amount))
-        .collect();
+    let mut left: BTreeMap<ResourceName, Scalar> =
+        allowance.iter().map(|(name, amount)| (name.clone(), amount)).collect();
     let mut cut = Resources::new();
     for resource in resources.iter() {
         let mut part = resource.clone();
@@ -398,8 +382,7 @@ pub(crate) fn cut(resources: &Resources, allowance: &ResourceLimits) -> Option<R
             }
             *left -= part.value.as_scalar().unwrap_or(Scalar::ZERO);
         }
-        cut.insert(part)
-            .expect("a part of a valid set of resources is valid");
+        cut.insert(part).expect("a part of a valid set of resources is valid");
     }
     Some(cut)
 }

@@ -39,10 +39,7 @@ pub(crate) struct Standing {
 
 impl Standing {
     pub(crate) fn weighing(weight: Weight) -> Self {
-        Self {
-            weight,
-            ..Self::default()
-        }
+        Self { weight, ..Self::default() }
     }
 
     /// Records that the ranking was emptied.
@@ -53,10 +50,7 @@ impl Standing {
     /// Computes the position from the present allocations.
     pub(crate) fn rank(&self, totals: &Totals) -> Rank {
         let share = totals.dominant_share(&self.allocated, self.weight);
-        Rank {
-            share,
-            allocations: self.allocations,
-        }
+        Rank { share, allocations: self.allocations }
     }
 }
 

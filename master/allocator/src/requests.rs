@@ -92,18 +92,12 @@ pub(crate) struct SpreadLevel {
 impl SpreadLevel {
     /// Allows any number of tasks on an agent.
     pub(crate) fn unlimited() -> Self {
-        Self {
-            level: u32::MAX,
-            ..Self::default()
-        }
+        Self { level: u32::MAX, ..Self::default() }
     }
 
     /// Begins with one task on each agent.
     pub(crate) fn first() -> Self {
-        Self {
-            level: 1,
-            ..Self::default()
-        }
+        Self { level: 1, ..Self::default() }
     }
 
     /// Returns the level for the next pass. `None`: no task waits for it.
@@ -159,11 +153,7 @@ impl Request {
         // A smaller gang may have room where the larger one had none.
         let is_smaller = self.tasks.gang && self.tasks.count < before.tasks.count;
         let has_more = self.tasks.count > before.tasks.count || is_smaller;
-        let compares = self
-            .tasks
-            .constraints
-            .iter()
-            .any(Constraint::is_of_siblings);
+        let compares = self.tasks.constraints.iter().any(Constraint::is_of_siblings);
         let others_changed = compares && self.running != before.running;
         self.former_names = before.former_names;
         if before.tasks.name != self.tasks.name && before.offered.total() > 0 {
@@ -252,11 +242,7 @@ impl Request {
             return 0;
         }
         let left = self.left();
-        if self.excludes_itself() {
-            left.min(1)
-        } else {
-            left
-        }
+        if self.excludes_itself() { left.min(1) } else { left }
     }
 
     /// Returns how many tasks an agent can get if all others start together with them, whatever its resources are.
@@ -268,11 +254,7 @@ impl Request {
             (!is_even).then(|| constraint.room_on(agent.properties(), siblings))
         });
         let most = among.min().unwrap_or(u32::MAX);
-        if self.excludes_itself() {
-            most.min(1)
-        } else {
-            most
-        }
+        if self.excludes_itself() { most.min(1) } else { most }
     }
 
     /// Returns how many tasks an agent can get, whatever its resources are.
@@ -289,11 +271,7 @@ impl Request {
             let room = constraint.map(|it| it.room_on(agent.properties(), siblings));
             most.min(room.unwrap_or(most))
         });
-        if self.tasks.spread && most > 0 {
-            most.min(level.room(self.here(index)))
-        } else {
-            most
-        }
+        if self.tasks.spread && most > 0 { most.min(level.room(self.here(index))) } else { most }
     }
 
     /// Returns the constraints that do not allow another task on an agent.
@@ -340,10 +318,7 @@ impl Request {
 
     /// Skips an agent for some time.
     fn skip(&mut self, agent: AgentIndex, filters: Filters, used: bool, now_ms: u64) -> u64 {
-        let before = self
-            .declined
-            .get(&agent)
-            .map_or(0, |declined| declined.times);
+        let before = self.declined.get(&agent).map_or(0, |declined| declined.times);
         let times = if used { 0 } else { before.saturating_add(1) };
         let refuse_ms = filters.refuse_ms();
         let longer_ms = refuse_ms.saturating_mul(1 << times.saturating_sub(1).min(20));
@@ -394,14 +369,8 @@ pub(crate) fn first_fit(
         if !may_use(&it.tasks) || !it.is_allowed(agent) {
             return None;
         }
-        let (tasks, resources) = it
-            .tasks
-            .fit(offer, it.most_on((index, agent), level, now_ms));
-        (tasks > 0).then_some(Fit {
-            request,
-            tasks,
-            resources,
-        })
+        let (tasks, resources) = it.tasks.fit(offer, it.most_on((index, agent), level, now_ms));
+        (tasks > 0).then_some(Fit { request, tasks, resources })
     })
 }
 

@@ -274,9 +274,7 @@ impl Roles {
 
     fn client_mut(&mut self, client: ClientIndex) -> &mut Client {
         let node = &mut self.nodes[client.node];
-        node.clients
-            .get_mut(&client.framework)
-            .expect("clients are added before they are charged")
+        node.clients.get_mut(&client.framework).expect("clients are added before they are charged")
     }
 
     fn for_standings(&mut self, client: ClientIndex, mut apply: impl FnMut(&mut Standing)) {
@@ -316,10 +314,7 @@ impl Roles {
             _ if is_alone => Some(Default::default()),
             _ => Some(node.subtree.rank(totals)),
         };
-        let who = Numbered {
-            number: node.number,
-            who: index,
-        };
+        let who = Numbered { number: node.number, who: index };
         let mut standing = std::mem::take(&mut node.subtree);
         self.nodes[parent].ranking.list(who, &mut standing, rank);
         self.nodes[index].subtree = standing;
@@ -394,10 +389,7 @@ impl Node {
         };
         client.stale = false;
         let rank = client.willing.then(|| client.standing.rank(totals));
-        let who = Numbered {
-            number: client.number,
-            who: framework,
-        };
+        let who = Numbered { number: client.number, who: framework };
         self.framework_ranking.list(who, &mut client.standing, rank);
     }
 
@@ -408,10 +400,7 @@ impl Node {
             (_, 0) => Some(Default::default()),
             (_, _) => Some(self.own.rank(totals)),
         };
-        let who = Numbered {
-            number: 0,
-            who: index,
-        };
+        let who = Numbered { number: 0, who: index };
         self.ranking.list(who, &mut self.own, rank);
     }
 }

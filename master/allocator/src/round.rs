@@ -148,10 +148,7 @@ impl Allocator {
         }
         let mut likely = Vec::new();
         for (index, framework) in self.frameworks.indexed() {
-            let mut willing = framework
-                .roles
-                .iter()
-                .filter(|role| framework.is_willing(role));
+            let mut willing = framework.roles.iter().filter(|role| framework.is_willing(role));
             if framework.uses_any()
                 || framework.requests.is_some()
                 || willing.any(|role| framework.may_use(role, &most))
@@ -209,11 +206,7 @@ impl Allocator {
         if !agent.active || agent.free.is_empty() {
             return None;
         }
-        if self
-            .demand
-            .as_ref()
-            .is_some_and(|demand| !demand.may_fit(agent))
-        {
+        if self.demand.as_ref().is_some_and(|demand| !demand.may_fit(agent)) {
             return None;
         }
         if let Some(choice) = self.choose_held(index, stage) {
@@ -295,10 +288,7 @@ impl Allocator {
     ) -> Option<Choice> {
         let role = node.role()?;
         let mut offer = candidate.offer_to(role);
-        let cut = candidate
-            .allowance
-            .as_ref()
-            .and_then(|most| cut(&offer, most));
+        let cut = candidate.allowance.as_ref().and_then(|most| cut(&offer, most));
         let is_cut = cut.is_some();
         if let Some(cut) = cut {
             offer = Cow::Owned(cut);
@@ -309,9 +299,7 @@ impl Allocator {
         let worthwhile = is_allocatable(&offer, &self.options.min_allocatable);
         let refusals = self.filters.of(candidate.index, index);
         let passed_over = PassedOver::new(refusals, &offer);
-        let amounts = candidate
-            .only_likely
-            .then(|| ResourceQuantities::from(&*offer));
+        let amounts = candidate.only_likely.then(|| ResourceQuantities::from(&*offer));
         let is_guaranteed = candidate.stage == Some(Stage::Guarantees);
         let choose = |framework_index, only: Option<Priority>| {
             let passed = |who| passed_over.has(who) && self.frameworks.get(who).requests.is_none();
@@ -325,10 +313,7 @@ impl Allocator {
             {
                 return None;
             }
-            let client = ClientIndex {
-                framework: framework_index,
-                node: index,
-            };
+            let client = ClientIndex { framework: framework_index, node: index };
             let stripped = candidate.strip(&offer, framework);
             if let Some(requests) = &framework.requests {
                 let at = (candidate.index, candidate.agent);
@@ -338,12 +323,7 @@ impl Allocator {
                             || gang.admits(tasks, self.now_ms)
                     })
                 };
-                let skip = |place| {
-                    candidate
-                        .skipped
-                        .borrow_mut()
-                        .push((framework_index, place))
-                };
+                let skip = |place| candidate.skipped.borrow_mut().push((framework_index, place));
                 let times = (&self.spread, self.now_ms);
                 let fit = first_fit(requests, (role, only), at, &stripped, times, may_use, skip)?;
                 return Some(Choice {
@@ -382,13 +362,7 @@ impl Allocator {
             let is_whole = !is_cut && matches!(candidate.free, Cow::Borrowed(_));
             let is_whole = is_whole && stripped.len() == candidate.agent.free.len();
             let part = (!is_whole).then(|| stripped.into_owned());
-            Some(Choice {
-                client,
-                part,
-                request: None,
-                lent: false,
-                skipped: Vec::new(),
-            })
+            Some(Choice { client, part, request: None, lent: false, skipped: Vec::new() })
         };
         let mut passes = self.passes(candidate).iter();
         passes.find_map(|only| node.clients().find_map(|client| choose(client, *only)))
@@ -398,11 +372,7 @@ impl Allocator {
     fn passes(&self, candidate: &Candidate<'_>) -> &'static [Option<Priority>] {
         match (candidate.stage, self.has_priorities) {
             (Some(Stage::Lending), _) => &[Some(Priority::Low)],
-            (_, true) => &[
-                Some(Priority::High),
-                Some(Priority::Normal),
-                Some(Priority::Low),
-            ],
+            (_, true) => &[Some(Priority::High), Some(Priority::Normal), Some(Priority::Low)],
             (_, false) => &[None],
         }
     }
@@ -438,13 +408,7 @@ impl Allocator {
     }
 
     pub(crate) fn grant(&mut self, index: AgentIndex, choice: Choice) -> Allocation {
-        let Choice {
-            client,
-            part,
-            request,
-            lent,
-            skipped: _,
-        } = choice;
+        let Choice { client, part, request, lent, skipped: _ } = choice;
         self.likely_next = !self.likely_next;
         let agent = self.agents.get_mut(index);
         let resources = match part {
@@ -471,18 +435,7 @@ impl Allocator {
             self.use_hold(index, client.framework, tasks);
         }
         let framework = self.frameworks.get(client.framework).id.clone();
-        let role = self
-            .roles
-            .node(client.node)
-            .role()
-            .cloned()
-            .unwrap_or_default();
-        Allocation {
-            framework,
-            role,
-            agent,
-            resources,
-            request,
-        }
+        let role = self.roles.node(client.node).role().cloned().unwrap_or_default();
+        Allocation { framework, role, agent, resources, request }
     }
 }

@@ -47,9 +47,7 @@ impl Allocator {
             return;
         };
         let time = |it: Maintenance| {
-            let ends_ms = it
-                .ends_ms
-                .map_or(u64::MAX, |ends| now_ms.saturating_add(ends));
+            let ends_ms = it.ends_ms.map_or(u64::MAX, |ends| now_ms.saturating_add(ends));
             (now_ms.saturating_add(it.begins_ms), ends_ms)
         };
         let time = planned.map(time);
@@ -71,8 +69,7 @@ impl Agent {
 
     /// Returns whether maintenance is planned and has not ended.
     pub(crate) fn has_maintenance(&self, now_ms: u64) -> bool {
-        self.maintenance
-            .is_some_and(|(_, ends_ms)| now_ms < ends_ms)
+        self.maintenance.is_some_and(|(_, ends_ms)| now_ms < ends_ms)
     }
 
     /// Returns whether planned maintenance begins before a task ends that starts now.

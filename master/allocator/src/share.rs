@@ -67,10 +67,7 @@ pub(crate) struct Totals {
 
 impl Totals {
     pub(crate) fn new(excluded: Vec<ResourceName>) -> Self {
-        Self {
-            quantities: ResourceQuantities::new(),
-            excluded,
-        }
+        Self { quantities: ResourceQuantities::new(), excluded }
     }
 
     pub(crate) fn quantities(&self) -> &ResourceQuantities {
@@ -87,9 +84,7 @@ impl Totals {
 
     /// Returns the dominant share of some amounts.
     pub(crate) fn dominant_share(&self, allocated: &ResourceQuantities, weight: Weight) -> Share {
-        let counted = allocated
-            .iter()
-            .filter(|(name, _)| !self.excluded.contains(name));
+        let counted = allocated.iter().filter(|(name, _)| !self.excluded.contains(name));
         let parts = counted.map(|(name, amount)| {
             let total = self.quantities.get(name);
             part(amount, total, weight)
@@ -140,9 +135,7 @@ mod tests {
         let mut totals = Totals::new(vec![ResourceName::GPUS]);
         totals.add(&total.parse().unwrap());
         let weight = Weight::from_f64(weight).unwrap();
-        totals
-            .dominant_share(&allocated.parse().unwrap(), weight)
-            .ppm()
+        totals.dominant_share(&allocated.parse().unwrap(), weight).ppm()
     }
 
     #[test]
@@ -173,13 +166,7 @@ mod tests {
 
     #[test]
     fn largest_amounts_do_not_overflow() {
-        assert_eq!(
-            part(Scalar::MAX, Scalar::from_thousandths(1), Weight(1)),
-            u64::MAX
-        );
-        assert_eq!(
-            part(Scalar::MAX, Scalar::MAX, Weight::ONE),
-            1_000_000_000_000
-        );
+        assert_eq!(part(Scalar::MAX, Scalar::from_thousandths(1), Weight(1)), u64::MAX);
+        assert_eq!(part(Scalar::MAX, Scalar::MAX, Weight::ONE), 1_000_000_000_000);
     }
 }

@@ -29,9 +29,7 @@ impl<T> Slab<T> {
     }
 
     pub(crate) fn remove(&mut self, index: Index<T>) -> T {
-        let entry = self.entries[index.0 as usize]
-            .take()
-            .expect("the entry exists");
+        let entry = self.entries[index.0 as usize].take().expect("the entry exists");
         self.vacant.push(index.0);
         entry
     }
@@ -46,9 +44,7 @@ impl<T> Slab<T> {
 
     pub(crate) fn indices(&self) -> impl Iterator<Item = Index<T>> {
         let numbers = self.entries.iter().zip(0..);
-        numbers
-            .filter(|(entry, _)| entry.is_some())
-            .map(|(_, number)| Index::new(number))
+        numbers.filter(|(entry, _)| entry.is_some()).map(|(_, number)| Index::new(number))
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Index<T>, &T)> {
@@ -68,10 +64,7 @@ impl<T> Slab<T> {
 
 impl<T> Default for Slab<T> {
     fn default() -> Self {
-        Self {
-            entries: Vec::new(),
-            vacant: Vec::new(),
-        }
+        Self { entries: Vec::new(), vacant: Vec::new() }
     }
 }
 
@@ -79,17 +72,13 @@ impl<T> At<Index<T>> for Slab<T> {
     type Output = T;
 
     fn index(&self, index: Index<T>) -> &T {
-        self.entries[index.0 as usize]
-            .as_ref()
-            .expect("the entry of an index exists")
+        self.entries[index.0 as usize].as_ref().expect("the entry of an index exists")
     }
 }
 
 impl<T> AtMut<Index<T>> for Slab<T> {
     fn index_mut(&mut self, index: Index<T>) -> &mut T {
-        self.entries[index.0 as usize]
-            .as_mut()
-            .expect("the entry of an index exists")
+        self.entries[index.0 as usize].as_mut().expect("the entry of an index exists")
     }
 }
 
@@ -155,10 +144,7 @@ mod tests {
         assert_eq!(slab.len(), 1);
         let c = slab.insert("c");
         assert_eq!(c, a);
-        assert_eq!(
-            slab.iter().map(|(_, entry)| *entry).collect::<Vec<_>>(),
-            ["c", "b"]
-        );
+        assert_eq!(slab.iter().map(|(_, entry)| *entry).collect::<Vec<_>>(), ["c", "b"]);
         assert_eq!(slab.indices().collect::<Vec<_>>(), [c, b]);
     }
 }

@@ -230,10 +230,7 @@ pub struct TaskOf {
 impl TaskOf {
     /// Combines the ids of a framework and of its task.
     pub fn new(framework_id: &FrameworkId, task_id: &TaskId) -> TaskOf {
-        TaskOf {
-            framework_id: framework_id.clone(),
-            task_id: task_id.clone(),
-        }
+        TaskOf { framework_id: framework_id.clone(), task_id: task_id.clone() }
     }
 }
 
@@ -246,10 +243,7 @@ impl From<&Task> for TaskOf {
 impl Refused {
     /// Returns the rejection of an agent that must exit.
     pub fn because(reason: impl Into<String>) -> Refused {
-        Refused {
-            reason: reason.into(),
-            anew: false,
-        }
+        Refused { reason: reason.into(), anew: false }
     }
 }
 

@@ -271,18 +271,9 @@ mod tests {
             (r#"["hunter2"]"#, "line 1, column"),
             (r#"[{"principal": "a:hunter2", "secret": "x"}]"#, "entry 1"),
             (r#"{"credentials": {"a": "hunter2"}}"#, "line 1, column"),
-            (
-                r#"{"credentials": [{"principal": "a", "secret": "hunter2"}"#,
-                "line 1",
-            ),
-            (
-                r#"{"credentials": [{"principal": "a", "secret": 7}]}"#,
-                "line 1, column",
-            ),
-            (
-                r#"{"credentials": [{"principal": "a", "secret": ""}]}"#,
-                "1 to 4096 bytes",
-            ),
+            (r#"{"credentials": [{"principal": "a", "secret": "hunter2"}"#, "line 1"),
+            (r#"{"credentials": [{"principal": "a", "secret": 7}]}"#, "line 1, column"),
+            (r#"{"credentials": [{"principal": "a", "secret": ""}]}"#, "1 to 4096 bytes"),
         ] {
             let error = text.parse::<Credentials>().unwrap_err().to_string();
             assert!(error.contains(wrong), "{error}");
@@ -295,11 +286,7 @@ mod tests {
     #[test]
     fn wrong_secret_is_rejected() {
         let credentials: Credentials = "a x".parse().unwrap();
-        assert!(
-            credentials
-                .principal(&basic("a:x").replace("Basic", "basic"))
-                .is_some()
-        );
+        assert!(credentials.principal(&basic("a:x").replace("Basic", "basic")).is_some());
         for wrong in [
             basic("a:y"),
             basic("b:x"),

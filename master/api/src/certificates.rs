@@ -33,10 +33,7 @@ mod tests {
             (now + 14 * DAY_S - 1, Some("expires in 13 days")),
             (now + DAY_S, Some("expires in 1 day")),
             (now + 5, Some("expires within a day")),
-            (
-                0,
-                Some("has expired, and other members of the cluster reject it"),
-            ),
+            (0, Some("has expired, and other members of the cluster reject it")),
         ] {
             assert_eq!(expires_soon(expires, now * 1_000).as_deref(), text);
         }

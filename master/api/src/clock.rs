@@ -8,20 +8,13 @@ pub const TOLERANCE_MS: i64 = 60_000;
 const PRECISION_MS: i64 = 10_000;
 
 /// Units of time with their length in milliseconds, the longest first.
-const UNITS: [(&str, u64); 4] = [
-    ("d", 86_400_000),
-    ("h", 3_600_000),
-    ("m", 60_000),
-    ("s", 1_000),
-];
+const UNITS: [(&str, u64); 4] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)];
 
 /// Returns the time between two events in its largest unit: `0s`, `12s`, `3m`, `5h`, `2d`.
 pub fn elapsed(now_ms: u64, then_ms: u64) -> String {
     let distance = now_ms.saturating_sub(then_ms);
     let unit = UNITS.iter().find(|(_, unit_ms)| distance >= *unit_ms);
-    unit.map_or("0s".to_owned(), |(name, unit_ms)| {
-        format!("{}{name}", distance / unit_ms)
-    })
+    unit.map_or("0s".to_owned(), |(name, unit_ms)| format!("{}{name}", distance / unit_ms))
 }
 
 /// Returns the time by which another machine's clock is ahead of this one, in milliseconds, rounded

@@ -51,9 +51,7 @@ impl MasterState {
 
     /// Returns the name that operators know, or the address.
     pub fn name(&self) -> String {
-        self.place
-            .clone()
-            .unwrap_or_else(|| self.address.to_string())
+        self.place.clone().unwrap_or_else(|| self.address.to_string())
     }
 }
 

@@ -91,11 +91,7 @@ pub struct Reason {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub closest: Option<Closest>,
     /// Amounts of the largest of the agents.
-    #[serde(
-        default,
-        skip_serializing_if = "ResourceQuantities::is_empty",
-        with = "amounts"
-    )]
+    #[serde(default, skip_serializing_if = "ResourceQuantities::is_empty", with = "amounts")]
     pub largest: ResourceQuantities,
     /// Frameworks that have been offered the resources.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -220,10 +216,7 @@ mod tests {
             introduction: "None of the 111 agents has room:".into(),
             need: "cpus:0.5;mem:32".parse().unwrap(),
             reasons: vec![reason(80, "do not have gpu = a100"), reason(4, "are full")],
-            remedies: vec![Remedy {
-                code: "WAIT".into(),
-                text: "Waiting.".into(),
-            }],
+            remedies: vec![Remedy { code: "WAIT".into(), text: "Waiting.".into() }],
             ..Explanation::default()
         }
     }
@@ -234,15 +227,8 @@ mod tests {
                     80  do not have gpu = a100\n     4  are full\n\nWhat would help:\n  - Waiting.";
         assert_eq!(explanation().to_string(), text);
         let role = Some("shop".parse().unwrap());
-        let of_role = Explanation {
-            role,
-            ..explanation()
-        };
-        assert!(
-            of_role
-                .to_string()
-                .starts_with("Job 42 in the role shop: 3 tasks")
-        );
+        let of_role = Explanation { role, ..explanation() };
+        assert!(of_role.to_string().starts_with("Job 42 in the role shop: 3 tasks"));
     }
 
     #[test]

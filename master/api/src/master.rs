@@ -562,11 +562,7 @@ pub struct UnreachablePeer {
 impl UnreachablePeer {
     /// Describes a forwarder that cannot be reached.
     pub fn new(forwarder: SocketAddr, task: crate::agent::TaskOf, is_denied: bool) -> Self {
-        UnreachablePeer {
-            forwarder,
-            task,
-            is_denied,
-        }
+        UnreachablePeer { forwarder, task, is_denied }
     }
 }
 

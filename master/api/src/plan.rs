@@ -40,11 +40,7 @@ pub struct PlannedStop {
 }
 
 fn tasks(count: u32) -> String {
-    if count == 1 {
-        "1 task".to_owned()
-    } else {
-        format!("{count} tasks")
-    }
+    if count == 1 { "1 task".to_owned() } else { format!("{count} tasks") }
 }
 
 /// Returns the number of tasks and their machines: `3 tasks would start at once, on n04 and n05`.
@@ -88,11 +84,7 @@ impl fmt::Display for TaskPlan {
             lines.extend(stopped.iter().map(line));
         }
         if self.waiting > 0 {
-            lines.push(format!(
-                "{} would wait: {}.",
-                tasks(self.waiting),
-                self.reason
-            ));
+            lines.push(format!("{} would wait: {}.", tasks(self.waiting), self.reason));
         }
         f.write_str(&lines.join("\n"))
     }
@@ -103,10 +95,8 @@ mod tests {
     use super::*;
 
     fn room(hostname: &str, tasks: u32, stopped: &[&str]) -> PlannedRoom {
-        let stop = |task: &&str| PlannedStop {
-            task: (*task).to_owned(),
-            framework: "jobs".to_owned(),
-        };
+        let stop =
+            |task: &&str| PlannedStop { task: (*task).to_owned(), framework: "jobs".to_owned() };
         PlannedRoom {
             hostname: hostname.to_owned(),
             tasks,
@@ -128,10 +118,7 @@ mod tests {
   job-31.17 of jobs
 2 tasks would wait: needs 8 cpus, but 3 agents are full.";
         assert_eq!(plan.to_string(), text);
-        let plan = TaskPlan {
-            later: vec![room("n8", 1, &[])],
-            ..TaskPlan::default()
-        };
+        let plan = TaskPlan { later: vec![room("n8", 1, &[])], ..TaskPlan::default() };
         let text = "1 task would start when open offers are taken back, on n8.";
         assert_eq!(plan.to_string(), text);
     }

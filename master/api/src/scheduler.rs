@@ -71,10 +71,7 @@ pub enum RejectionCause {
 impl Rejected {
     /// Creates a rejection of which only the text is known.
     pub fn from_reason(reason: impl Into<String>) -> Self {
-        Self {
-            reason: reason.into(),
-            cause: RejectionCause::Unknown,
-        }
+        Self { reason: reason.into(), cause: RejectionCause::Unknown }
     }
 
     /// Returns whether the framework was removed. It can subscribe again without its id.
@@ -106,10 +103,7 @@ mod tests {
 
     #[test]
     fn rejection_is_understood_by_other_versions() {
-        let removed = Rejected {
-            reason: REMOVED.to_owned(),
-            cause: RejectionCause::Removed,
-        };
+        let removed = Rejected { reason: REMOVED.to_owned(), cause: RejectionCause::Removed };
         let bytes = rmp_serde::to_vec_named(&removed).unwrap();
         let earlier: Earlier = rmp_serde::from_slice(&bytes).unwrap();
         assert_eq!(earlier.reason, REMOVED);
@@ -121,10 +115,7 @@ mod tests {
 
     #[test]
     fn cause_of_later_version_is_unknown() {
-        let later = Later {
-            reason: "moved",
-            cause: "Evicted",
-        };
+        let later = Later { reason: "moved", cause: "Evicted" };
         let bytes = rmp_serde::to_vec_named(&later).unwrap();
         let received: Rejected = rmp_serde::from_slice(&bytes).unwrap();
         assert_eq!(received, Rejected::from_reason("moved"));

@@ -202,10 +202,7 @@ impl Recipient {
     pub fn new() -> Result<Recipient, CipherError> {
         let private_key = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new())?;
         let public_key = private_key.compute_public_key()?.as_ref().to_vec();
-        Ok(Recipient {
-            private_key,
-            public_key,
-        })
+        Ok(Recipient { private_key, public_key })
     }
 
     /// Returns the key with which the other process encrypts its message.
@@ -332,9 +329,7 @@ mod tests {
     #[test]
     fn invalid_names_are_rejected() {
         let long = "x".repeat(MAX_OWN_BYTES + 1);
-        for text in [
-            "", "/", "a/", "/a", "a//b", "*/a", "..", "a/..", "a b", "a=b", "-/b", &long,
-        ] {
+        for text in ["", "/", "a/", "/a", "a//b", "*/a", "..", "a/..", "a b", "a=b", "-/b", &long] {
             assert!(text.parse::<SecretName>().is_err(), "{text:?}");
         }
         let error = "a/b c".parse::<SecretName>().unwrap_err().to_string();

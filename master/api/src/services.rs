@@ -134,10 +134,9 @@ impl PortUser {
             PortUser::Master => ("belongs to the masters", ""),
             PortUser::Agent => ("belongs to an agent", ""),
             PortUser::Forwarder => ("belongs to the forwarders of the agents", ""),
-            PortUser::Scheduler => (
-                "belongs to a scheduler",
-                ", or start that scheduler with another --port",
-            ),
+            PortUser::Scheduler => {
+                ("belongs to a scheduler", ", or start that scheduler with another --port")
+            }
             PortUser::Service => ("is published by an app of another scheduler", ""),
             PortUser::FormerService => (
                 "is kept for another role, which has published it recently",
@@ -423,14 +422,9 @@ mod tests {
 
     #[test]
     fn changes_lead_to_the_same_routes() {
-        let one = Routes::new(
-            [service(1, 8000), service(2, 8001)],
-            [backend(1, 1), backend(2, 2)],
-        );
-        let other = Routes::new(
-            [service(3, 8000), service(2, 9000)],
-            [backend(2, 2), backend(2, 3)],
-        );
+        let one = Routes::new([service(1, 8000), service(2, 8001)], [backend(1, 1), backend(2, 2)]);
+        let other =
+            Routes::new([service(3, 8000), service(2, 9000)], [backend(2, 2), backend(2, 3)]);
         for (from, to) in [(&one, &other), (&other, &one), (&Routes::default(), &one)] {
             let changes = from.changes_to(to);
             let mut changed = from.clone();
@@ -441,10 +435,8 @@ mod tests {
             assert!(changed.changes_to(to).is_empty());
             assert_ne!(from.digest(), to.digest());
         }
-        let reversed = Routes::new(
-            [service(2, 8001), service(1, 8000)],
-            [backend(2, 2), backend(1, 1)],
-        );
+        let reversed =
+            Routes::new([service(2, 8001), service(1, 8000)], [backend(2, 2), backend(1, 1)]);
         assert_eq!(reversed.digest(), one.digest());
     }
 }

@@ -53,10 +53,7 @@ pub struct Window {
 
 impl Window {
     /// Default size, if the size of the terminal is unknown.
-    pub const USUAL: Window = Window {
-        rows: 24,
-        columns: 80,
-    };
+    pub const USUAL: Window = Window { rows: 24, columns: 80 };
 }
 
 /// A session attached to a running task.

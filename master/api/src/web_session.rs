@@ -57,10 +57,7 @@ mod tests {
 
     #[test]
     fn messages_survive_the_connection() {
-        let wrote = FromSession::Wrote(Wrote {
-            stream: Stream::Stderr,
-            data: vec![0, 255],
-        });
+        let wrote = FromSession::Wrote(Wrote { stream: Stream::Stderr, data: vec![0, 255] });
         let refused = FromSession::Opened(Err(SessionError::Refused("no".to_owned())));
         for message in [wrote, refused, FromSession::Received] {
             assert_eq!(decode(&encode(&message)), Some(message));

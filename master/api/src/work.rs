@@ -48,11 +48,7 @@ impl From<Vec<WorkStatus>> for WorkReport {
     fn from(mut work: Vec<WorkStatus>) -> WorkReport {
         let omitted = work.len().saturating_sub(WORK_MAX) as u64;
         work.truncate(WORK_MAX);
-        WorkReport {
-            work,
-            omitted,
-            version: Some(crate::VERSION.to_owned()),
-        }
+        WorkReport { work, omitted, version: Some(crate::VERSION.to_owned()) }
     }
 }
 
@@ -149,12 +145,7 @@ impl WorkStatus {
             _ if ready < wanted => state::DEGRADED,
             _ => state::RUNNING,
         };
-        WorkStatus {
-            ready,
-            wanted,
-            failure,
-            ..WorkStatus::new(kind::SERVICE, id, state)
-        }
+        WorkStatus { ready, wanted, failure, ..WorkStatus::new(kind::SERVICE, id, state) }
     }
 
     /// Returns whether tasks have failed several times, the last one within [`STABLE_MS`].
@@ -205,11 +196,7 @@ impl Wait {
 
     /// Creates a reason without a next attempt.
     pub fn new(code: &str, text: impl Into<String>) -> Wait {
-        Wait {
-            code: code.to_owned(),
-            text: text.into(),
-            until_ms: None,
-        }
+        Wait { code: code.to_owned(), text: text.into(), until_ms: None }
     }
 
     /// Returns the text, with the time until the next attempt.
@@ -257,15 +244,8 @@ pub struct Volume {
 impl WorkStatus {
     /// Describes a volume for which a user has to choose.
     pub fn of_volume(id: &str, app: &str, hostname: &str, is_orphaned: bool) -> WorkStatus {
-        let volume = Volume {
-            app: app.to_owned(),
-            hostname: hostname.to_owned(),
-            is_orphaned,
-        };
-        WorkStatus {
-            volume: Some(volume),
-            ..WorkStatus::new(kind::VOLUME, id, state::WAITING)
-        }
+        let volume = Volume { app: app.to_owned(), hostname: hostname.to_owned(), is_orphaned };
+        WorkStatus { volume: Some(volume), ..WorkStatus::new(kind::VOLUME, id, state::WAITING) }
     }
 }
 

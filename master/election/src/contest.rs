@@ -46,26 +46,19 @@ impl std::fmt::Debug for Candidacy {
 impl Candidacy {
     /// Creates a candidacy. `standing` reports its state, and `resign` ends it.
     pub fn new(standing: watch::Receiver<Standing>, resign: BoxFuture<'static, ()>) -> Candidacy {
-        Candidacy {
-            standing,
-            resign: Some(resign),
-        }
+        Candidacy { standing, resign: Some(resign) }
     }
 
     /// Waits until the master is the leader or the candidacy has ended. Returns the new state.
     pub async fn decided(&mut self) -> Standing {
-        let decided = self
-            .standing
-            .wait_for(|standing| *standing != Standing::Waiting);
+        let decided = self.standing.wait_for(|standing| *standing != Standing::Waiting);
         // The task that reports the state has ended.
         decided.await.map_or(Standing::Lost, |standing| *standing)
     }
 
     /// Waits until the candidacy has ended.
     pub async fn lost(&mut self) {
-        let lost = self
-            .standing
-            .wait_for(|standing| *standing == Standing::Lost);
+        let lost = self.standing.wait_for(|standing| *standing == Standing::Lost);
         drop(lost.await);
     }
 

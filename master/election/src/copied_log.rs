@@ -181,12 +181,7 @@ mod tests {
         let replicas = (1..=3).map(|node| (NodeId(node.into()), address(node)));
         let at = Place::Directory(directory.clone());
         let options = |node| {
-            LogOptions::new(
-                REGISTRY_LOG,
-                NodeId(node),
-                replicas.clone().collect(),
-                at.clone(),
-            )
+            LogOptions::new(REGISTRY_LOG, NodeId(node), replicas.clone().collect(), at.clone())
         };
         assert_eq!(owner(&options(1), &directory), None);
         let disk = Arc::new(Directory::make(&directory).unwrap());

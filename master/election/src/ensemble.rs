@@ -137,10 +137,7 @@ impl Ensemble {
         if let Some(imported) = imported {
             imported_registry::bring(node, &log, masters, imported, done);
         }
-        let here = LogStorageOptions {
-            here: true,
-            ..LogStorageOptions::default()
-        };
+        let here = LogStorageOptions { here: true, ..LogStorageOptions::default() };
         let storage = LogStorage::new(node, log.clone(), here);
         let contest = LogContest::new(log, storage.clone(), candidates);
         Ok((contest, State::new(storage)))
@@ -168,10 +165,7 @@ mod tests {
     use super::*;
 
     fn master(host: &str) -> (HostPort, SocketAddr) {
-        let master = HostPort {
-            host: host.to_owned(),
-            port: 5050,
-        };
+        let master = HostPort { host: host.to_owned(), port: 5050 };
         let last = host.bytes().next_back().unwrap();
         (master, SocketAddr::from(([10, 0, 0, last], 5050)))
     }

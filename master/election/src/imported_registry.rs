@@ -204,10 +204,7 @@ impl ImportedRegistry {
         }
         let mut candidates = BTreeMap::from([(node.address(), self.content().await)]);
         for master in masters.iter().filter(|master| **master != node.address()) {
-            match node
-                .ask_within(&reporter(*master), GetContent {}, ANSWER)
-                .await
-            {
+            match node.ask_within(&reporter(*master), GetContent {}, ANSWER).await {
                 Ok(Some(content)) => drop(candidates.insert(*master, content)),
                 // Masters of earlier versions do not support the message.
                 Ok(None) | Err(AskError::NotAccepted) => {}
@@ -291,17 +288,10 @@ impl ImportCandidates {
             Some(imported) => Some(imported.content().await),
             None => None,
         };
-        let reporter = ImportReporter {
-            brings: brings.clone(),
-            content,
-        };
+        let reporter = ImportReporter { brings: brings.clone(), content };
         node.try_spawn(IMPORT_PROCESS, reporter)?;
         let node = node.clone();
-        Ok(ImportCandidates {
-            node,
-            masters,
-            brings,
-        })
+        Ok(ImportCandidates { node, masters, brings })
     }
 
     /// Waits until `storage` contains variables, or no master has a registry to import. The replica
@@ -364,11 +354,7 @@ mod tests {
         let address = |index: usize| SocketAddr::from(([10, 0, 0, index as u8 + 1], 5050));
         let candidates = contents.iter().enumerate().map(|(index, content)| {
             let (settings, agents) = *content;
-            let content = Content {
-                settings,
-                agents,
-                frameworks: 0,
-            };
+            let content = Content { settings, agents, frameworks: 0 };
             (address(index), content)
         });
         let chosen = preferred(&candidates.collect())?;
@@ -408,11 +394,7 @@ mod tests {
             "kept/services/life",
             "registry",
         ];
-        let expected = Content {
-            settings: 0,
-            agents: 1,
-            frameworks: 1,
-        };
+        let expected = Content { settings: 0, agents: 1, frameworks: 1 };
         assert_eq!(of(&fresh), expected);
         let requested = [
             "kept/services/kept/app/web",
@@ -429,11 +411,7 @@ mod tests {
     fn access_rules_are_a_setting_after_a_grant_or_a_token() {
         #[derive(Serialize)]
         enum Record {
-            Access {
-                is_enforced: bool,
-                grants: Vec<Grant>,
-                seed: Option<&'static str>,
-            },
+            Access { is_enforced: bool, grants: Vec<Grant>, seed: Option<&'static str> },
         }
         let access = |who: &str, seed| {
             let grant = Grant {
@@ -442,11 +420,7 @@ mod tests {
                 level: Level::View,
                 users: std::collections::BTreeSet::new(),
             };
-            let record = Record::Access {
-                is_enforced: true,
-                grants: vec![grant],
-                seed,
-            };
+            let record = Record::Access { is_enforced: true, grants: vec![grant], seed };
             is_setting(&variable(ACCESS, &record))
         };
         assert!(!access(EVERYONE, None));

@@ -21,10 +21,5 @@ pub fn kept_by_masters(node: &Node, detector: Detector, name: &str) -> State {
         let address = detector.leader()?.pid.upid().address();
         Some(Pid::assume(Upid::new(VARIABLES, address).ok()?))
     };
-    State::new(RemoteStorage::new(
-        node,
-        find,
-        &format!("{name}/"),
-        PATIENCE,
-    ))
+    State::new(RemoteStorage::new(node, find, &format!("{name}/"), PATIENCE))
 }

@@ -62,10 +62,7 @@ impl LeaseContest {
                         _ => Instant::now(),
                     };
                     if found.value().is_none() || since.elapsed() >= SILENCE {
-                        let lease = Lease {
-                            leader: leader.clone(),
-                            renewals: 0,
-                        };
+                        let lease = Lease { leader: leader.clone(), renewals: 0 };
                         let begun = Instant::now();
                         match self.state.store(found.clone().mutate(lease)).await {
                             Ok(Some(taken)) => return (taken, begun),
@@ -88,10 +85,7 @@ impl LeaseContest {
             let Some(lease) = held.value().cloned() else {
                 return;
             };
-            let renewed = Lease {
-                renewals: lease.renewals + 1,
-                ..lease
-            };
+            let renewed = Lease { renewals: lease.renewals + 1, ..lease };
             let begun = Instant::now();
             let storing = self.state.store(held.clone().mutate(renewed));
             match timeout_at(since + HELD, storing).await {
@@ -147,10 +141,7 @@ impl LeaseContest {
 
 fn log_failure(error: &state::Error) {
     let error = error as &dyn std::error::Error;
-    tracing::warn!(
-        error,
-        "cannot access the shared state of the schedulers, retrying"
-    );
+    tracing::warn!(error, "cannot access the shared state of the schedulers, retrying");
 }
 
 impl Contest for LeaseContest {
@@ -182,9 +173,7 @@ impl Contest for LeaseContest {
             while !found.is_closed() {
                 match state.fetch::<Lease>(LEADER).await {
                     Ok(lease) => {
-                        let leader = lease
-                            .into_value()
-                            .and_then(|lease| Leader::of(lease.leader));
+                        let leader = lease.into_value().and_then(|lease| Leader::of(lease.leader));
                         found.send_if_modified(|known| {
                             let other = *known != leader;
                             *known = leader;
@@ -283,10 +272,7 @@ mod tests {
             let contest = LeaseContest::new(State::new(shared.clone()));
             let mut leader = contest.join(&node, &info("leader")).await.unwrap();
             assert_eq!(leader.decided().await, Standing::Leading);
-            let stalling = Stalling {
-                shared,
-                stalls: AtomicBool::new(true),
-            };
+            let stalling = Stalling { shared, stalls: AtomicBool::new(true) };
             let contest = LeaseContest::new(State::new(stalling));
             let mut standby = contest.join(&node, &info("standby")).await.unwrap();
             let decided = tokio::time::timeout(6 * SILENCE, standby.decided()).await;
@@ -297,10 +283,7 @@ mod tests {
     #[test]
     fn silent_leader_is_replaced_and_cannot_continue() {
         run(async |node, contest: LeaseContest| {
-            let lease = Lease {
-                leader: info("killed"),
-                renewals: 3,
-            };
+            let lease = Lease { leader: info("killed"), renewals: 3 };
             let stored = contest.state.store(Variable::absent(LEADER).mutate(lease));
             let stored = stored.await.unwrap().unwrap();
             let begun = Instant::now();
@@ -309,10 +292,7 @@ mod tests {
             assert!(begun.elapsed() >= SILENCE);
             // The previous leader was only suspended. Its renewal fails because the version has
             // changed.
-            let renewed = stored.clone().mutate(Lease {
-                leader: info("killed"),
-                renewals: 4,
-            });
+            let renewed = stored.clone().mutate(Lease { leader: info("killed"), renewals: 4 });
             assert!(contest.state.store(renewed).await.unwrap().is_none());
             let leader = contest.detector(&node).found().await;
             assert_eq!(leader.info.unwrap().id, "next");

@@ -60,11 +60,7 @@ impl LogContest {
     /// Creates the election. `storage` must be in `log`, write exclusively, and only while the
     /// replica on this node is the leader. It is used by the elected master.
     pub(crate) fn new(log: Log, storage: LogStorage, candidates: ImportCandidates) -> LogContest {
-        LogContest {
-            log,
-            storage,
-            candidates,
-        }
+        LogContest { log, storage, candidates }
     }
 
     /// Returns the address of the replica. When it exits, this master can neither vote nor lead any
@@ -220,9 +216,7 @@ async fn detect(
     loop {
         publish(None, found);
         // The master on this node is known without a request.
-        let there = leadership
-            .address
-            .filter(|address| *address != node.address());
+        let there = leadership.address.filter(|address| *address != node.address());
         leadership = tokio::select! {
             biased;
             changed = log.leadership(Some(leadership)) => changed?,

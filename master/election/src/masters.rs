@@ -53,10 +53,7 @@ impl HostPort {
 
 impl From<SocketAddr> for HostPort {
     fn from(address: SocketAddr) -> HostPort {
-        HostPort {
-            host: address.ip().to_string(),
-            port: address.port(),
-        }
+        HostPort { host: address.ip().to_string(), port: address.port() }
     }
 }
 
@@ -239,17 +236,7 @@ mod tests {
 
     #[test]
     fn invalid_addresses_are_rejected() {
-        for text in [
-            "",
-            ":",
-            "host:",
-            ":1",
-            "host:0",
-            "h:1,",
-            "@h:1",
-            "zk://a:1",
-            "http://a:1",
-        ] {
+        for text in ["", ":", "host:", ":1", "host:0", "h:1,", "@h:1", "zk://a:1", "http://a:1"] {
             assert!(text.parse::<Masters>().is_err(), "{text}");
         }
         let many: Vec<String> = (0..=MASTERS_MAX).map(|i| format!("h{i}")).collect();

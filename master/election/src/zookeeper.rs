@@ -35,10 +35,7 @@ pub struct ZooKeeperContest {
 impl ZooKeeperContest {
     /// Creates an election. The masters create their znodes below `path`.
     pub fn new(ensemble: impl Ensemble, path: &str) -> ZooKeeperContest {
-        ZooKeeperContest {
-            ensemble: Arc::new(ensemble),
-            path: path.to_owned(),
-        }
+        ZooKeeperContest { ensemble: Arc::new(ensemble), path: path.to_owned() }
     }
 }
 
@@ -67,9 +64,7 @@ impl ZooKeeperContest {
         self.withdraw_former(&keeper, &info.address).await?;
         let data = mesos_api::MasterInfo::from(info).to_json();
         let path = format!("{}/{LABEL}", self.path);
-        let znode = keeper
-            .create(&path, data.into(), Mode::EphemeralSequential)
-            .await?;
+        let znode = keeper.create(&path, data.into(), Mode::EphemeralSequential).await?;
         tracing::info!(%znode, "registered in ZooKeeper");
         let (tell, standing) = watch::channel(Standing::Waiting);
         let candidate = Candidate {
@@ -194,9 +189,7 @@ fn number(child: &str) -> Option<u64> {
 
 /// Returns the znode of the leader, which has the lowest sequence number.
 fn least(children: &[String]) -> Option<&String> {
-    let numbered = children
-        .iter()
-        .filter_map(|child| Some((number(child)?, child)));
+    let numbered = children.iter().filter_map(|child| Some((number(child)?, child)));
     numbered.min().map(|(_, child)| child)
 }
 
@@ -271,10 +264,7 @@ fn read(child: &str, data: &[u8]) -> Option<Leader> {
     };
     let leader = child.starts_with(LABEL).then(read).flatten();
     if leader.is_none() {
-        tracing::warn!(
-            znode = child,
-            "cannot parse the znode of the leading master"
-        );
+        tracing::warn!(znode = child, "cannot parse the znode of the leading master");
     }
     leader
 }
@@ -314,12 +304,8 @@ mod tests {
 
     #[test]
     fn lowest_sequence_number_leads() {
-        let children = |names: &[&str]| {
-            names
-                .iter()
-                .map(|name| (*name).to_owned())
-                .collect::<Vec<_>>()
-        };
+        let children =
+            |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
         let all = children(&[
             "log_replicas",
             "json.info_0000000012",
@@ -360,16 +346,9 @@ mod tests {
         };
         let data: Vec<u8> = mesos_api::MasterInfo::from(&info).to_json().into();
         let text = String::from_utf8(data.clone()).unwrap();
-        for part in [
-            "\"ip\":16777343",
-            "\"pid\":\"master@127.0.0.1:15060\"",
-            "\"port\":15060",
-        ] {
+        for part in ["\"ip\":16777343", "\"pid\":\"master@127.0.0.1:15060\"", "\"port\":15060"] {
             assert!(text.contains(part), "{text}");
         }
-        assert_eq!(
-            read("json.info_0000000001", &data).unwrap().info,
-            Some(info)
-        );
+        assert_eq!(read("json.info_0000000001", &data).unwrap().info, Some(info));
     }
 }

@@ -14,10 +14,7 @@ use types::MasterInfo;
 const WHAT: &str = "weights";
 
 fn place_of(node: &Node) -> HostPort {
-    HostPort {
-        host: node.address().ip().to_string(),
-        port: node.address().port(),
-    }
+    HostPort { host: node.address().ip().to_string(), port: node.address().port() }
 }
 
 #[test]

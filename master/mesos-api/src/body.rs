@@ -30,9 +30,7 @@ impl Encoding {
     /// Returns the encoding for a media type. Ignores case and parameters such as `charset`.
     pub fn from_media_type(text: &str) -> Option<Self> {
         let name = text.split(';').next().unwrap_or_default().trim();
-        Self::ALL
-            .into_iter()
-            .find(|encoding| encoding.media_type().eq_ignore_ascii_case(name))
+        Self::ALL.into_iter().find(|encoding| encoding.media_type().eq_ignore_ascii_case(name))
     }
 
     /// Encodes a message.
@@ -93,46 +91,26 @@ pub struct BadCall {
 
 impl BadCall {
     pub(crate) fn new(status: u16, field: impl Into<String>, text: impl Into<String>) -> Self {
-        Self {
-            status,
-            field: field.into(),
-            text: text.into(),
-        }
+        Self { status, field: field.into(), text: text.into() }
     }
 
     /// Creates the error for a call whose content is invalid.
     pub(crate) fn invalid(api: &str, fault: Fault) -> Self {
-        let status = if fault.kind == FaultKind::Unknown {
-            501
-        } else {
-            400
-        };
-        Self::new(
-            status,
-            fault.field,
-            format!("Failed to validate {api}: {}", fault.text),
-        )
+        let status = if fault.kind == FaultKind::Unknown { 501 } else { 400 };
+        Self::new(status, fault.field, format!("Failed to validate {api}: {}", fault.text))
     }
 }
 
 /// Creates the error for a missing type, or a missing body for the type.
 pub(crate) fn absent(field: &'static str) -> Fault {
     let text = format!("Expecting '{field}' to be present");
-    Fault {
-        kind: FaultKind::Missing,
-        field: field.to_owned(),
-        text,
-    }
+    Fault { kind: FaultKind::Missing, field: field.to_owned(), text }
 }
 
 /// Creates the error for a message with the type `UNKNOWN`.
 pub(crate) fn unknown_type() -> Fault {
     let text = "The type UNKNOWN cannot be used in a call".to_owned();
-    Fault {
-        kind: FaultKind::Unknown,
-        field: "type".to_owned(),
-        text,
-    }
+    Fault { kind: FaultKind::Unknown, field: "type".to_owned(), text }
 }
 
 /// Determines the encoding of a request from its `Content-Type`.
@@ -142,11 +120,7 @@ pub(crate) fn unknown_type() -> Fault {
 /// Status 400 if the header is missing, 415 for other media types.
 pub fn request_encoding(content_type: Option<&str>) -> Result<Encoding, BadCall> {
     let Some(content_type) = content_type else {
-        return Err(BadCall::new(
-            400,
-            "",
-            "Expecting 'Content-Type' to be present",
-        ));
+        return Err(BadCall::new(400, "", "Expecting 'Content-Type' to be present"));
     };
     Encoding::from_media_type(content_type).ok_or_else(|| {
         BadCall::new(

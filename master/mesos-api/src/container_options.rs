@@ -260,10 +260,7 @@ fn bytes(value: &str) -> Option<u64> {
 /// Parses `PATH:OPTIONS`, with the options `size`, `mode`, `exec` and others of mount(8).
 fn tmpfs(value: &str) -> Option<TmpfsOption> {
     let (target, options) = value.split_once(':').unwrap_or((value, ""));
-    let mut mount = TmpfsOption {
-        target: target.into(),
-        ..TmpfsOption::default()
-    };
+    let mut mount = TmpfsOption { target: target.into(), ..TmpfsOption::default() };
     for option in options.split(',').filter(|option| !option.is_empty()) {
         match option.split_once('=') {
             Some(("size", size)) => mount.bytes = Some(bytes(size)?),
@@ -286,11 +283,7 @@ fn limit(value: &str) -> Option<RLimit> {
         (soft, "-1") => (Some(soft.parse().ok()?), Some(u64::MAX)),
         (soft, hard) => (Some(soft.parse().ok()?), Some(hard.parse().ok()?)),
     };
-    Some(RLimit {
-        kind: Some(kind),
-        hard,
-        soft,
-    })
+    Some(RLimit { kind: Some(kind), hard, soft })
 }
 
 #[cfg(test)]

@@ -52,12 +52,10 @@ impl Form {
 /// Status 406 if the client accepts neither encoding.
 pub fn response_encoding(accept: Option<&str>) -> Result<Encoding, BadCall> {
     let types = Encoding::ALL.map(Encoding::media_type);
-    preferred(&types, accept)
-        .map(|i| Encoding::ALL[i])
-        .ok_or_else(|| {
-            let text = "Expecting 'Accept' to allow 'application/x-protobuf' or 'application/json'";
-            BadCall::new(406, "", text)
-        })
+    preferred(&types, accept).map(|i| Encoding::ALL[i]).ok_or_else(|| {
+        let text = "Expecting 'Accept' to allow 'application/x-protobuf' or 'application/json'";
+        BadCall::new(406, "", text)
+    })
 }
 
 /// Returns the format of a response that may be a stream, in the agent's operator API.
@@ -67,11 +65,7 @@ pub fn response_encoding(accept: Option<&str>) -> Result<Encoding, BadCall> {
 /// Status 406 if the client accepts no supported format, or sets `Message-Accept` without
 /// requesting a stream.
 pub fn response_form(accept: Option<&str>, message_accept: Option<&str>) -> Result<Form, BadCall> {
-    let types = [
-        Encoding::Json.media_type(),
-        Encoding::Protobuf.media_type(),
-        RECORDIO,
-    ];
+    let types = [Encoding::Json.media_type(), Encoding::Protobuf.media_type(), RECORDIO];
     let form = match preferred(&types, accept) {
         Some(0) => Form::Message(Encoding::Json),
         Some(1) => Form::Message(Encoding::Protobuf),
@@ -113,13 +107,11 @@ pub fn request_form(
             let text = "Expecting 'Message-Content-Type' to be set for a streaming request";
             return Err(BadCall::new(400, "", text));
         };
-        return Encoding::from_media_type(message)
-            .map(Form::Records)
-            .ok_or_else(|| {
-                let text = "Expecting 'Message-Content-Type' of application/json or \
+        return Encoding::from_media_type(message).map(Form::Records).ok_or_else(|| {
+            let text = "Expecting 'Message-Content-Type' of application/json or \
                         application/x-protobuf";
-                BadCall::new(415, "", text)
-            });
+            BadCall::new(415, "", text)
+        });
     }
     let encoding = request_encoding(content_type)?;
     if message_content_type.is_some() {
@@ -139,9 +131,7 @@ pub fn accepts_gzip(accept_encoding: Option<&str>) -> bool {
         let mut ranges = ranges(header).filter(|range| range.name.eq_ignore_ascii_case(name));
         ranges.next().map(|range| range.quality)
     };
-    named("gzip")
-        .or_else(|| named("*"))
-        .is_some_and(|quality| quality > 0)
+    named("gzip").or_else(|| named("*")).is_some_and(|quality| quality > 0)
 }
 
 /// Returns the index of the preferred media type: the one with the highest quality, or the first of
@@ -170,9 +160,7 @@ fn quality(media_type: &str, accept: &str) -> u32 {
         Some(_) | None => None,
     };
     let fitting = ranges(accept).filter_map(|range| Some((particularity(range.name)?, range)));
-    fitting
-        .max_by_key(|(particularity, _)| *particularity)
-        .map_or(0, |(_, range)| range.quality)
+    fitting.max_by_key(|(particularity, _)| *particularity).map_or(0, |(_, range)| range.quality)
 }
 
 struct Range<'a> {
@@ -187,21 +175,14 @@ fn ranges(header: &str) -> impl Iterator<Item = Range<'_>> {
         let parameters = part.split(';').skip(1);
         let quality = parameters.filter_map(|parameter| {
             let (name, value) = parameter.split_once('=')?;
-            name.trim()
-                .eq_ignore_ascii_case("q")
-                .then_some(value.trim())
+            name.trim().eq_ignore_ascii_case("q").then_some(value.trim())
         });
-        let quality = quality
-            .last()
-            .map_or(1_000, |text| match text.parse::<f64>() {
-                Ok(quality) if (0.0..=1.0).contains(&quality) => (quality * 1_000.0).round() as u32,
-                // invalid qualities are ignored
-                Ok(_) | Err(_) => 1_000,
-            });
-        Range {
-            name: bare(part),
-            quality,
-        }
+        let quality = quality.last().map_or(1_000, |text| match text.parse::<f64>() {
+            Ok(quality) if (0.0..=1.0).contains(&quality) => (quality * 1_000.0).round() as u32,
+            // invalid qualities are ignored
+            Ok(_) | Err(_) => 1_000,
+        });
+        Range { name: bare(part), quality }
     })
 }
 
@@ -221,13 +202,7 @@ mod tests {
 
     #[test]
     fn json_is_preferred_by_default() {
-        for accept in [
-            None,
-            Some(""),
-            Some("*/*"),
-            Some("application/*"),
-            Some("text/html, */*"),
-        ] {
+        for accept in [None, Some(""), Some("*/*"), Some("application/*"), Some("text/html, */*")] {
             assert_eq!(response_encoding(accept), Ok(Json), "{accept:?}");
         }
         let both = "application/x-protobuf, application/json";
@@ -247,21 +222,13 @@ mod tests {
         for accept in protobuf {
             assert_eq!(response_encoding(Some(accept)), Ok(Protobuf), "{accept}");
         }
-        assert_eq!(
-            response_encoding(Some("application/json;q=nonsense")),
-            Ok(Json)
-        );
+        assert_eq!(response_encoding(Some("application/json;q=nonsense")), Ok(Json));
     }
 
     #[test]
     fn unsupported_media_types_are_rejected() {
-        for accept in [
-            "text/html",
-            "application/json;q=0",
-            "*/*;q=0",
-            "application",
-            "garbage;;,",
-        ] {
+        for accept in ["text/html", "application/json;q=0", "*/*;q=0", "application", "garbage;;,"]
+        {
             assert_eq!(status(response_encoding(Some(accept))), 406, "{accept}");
         }
     }
@@ -269,14 +236,8 @@ mod tests {
     #[test]
     fn request_requires_content_type() {
         assert_eq!(request_encoding(Some("application/json")), Ok(Json));
-        assert_eq!(
-            request_encoding(Some("application/json; charset=utf-8")),
-            Ok(Json)
-        );
-        assert_eq!(
-            request_encoding(Some("application/x-protobuf")),
-            Ok(Protobuf)
-        );
+        assert_eq!(request_encoding(Some("application/json; charset=utf-8")), Ok(Json));
+        assert_eq!(request_encoding(Some("application/x-protobuf")), Ok(Protobuf));
         assert_eq!(status(request_encoding(None)), 400);
         assert_eq!(status(request_encoding(Some("text/plain"))), 415);
     }
@@ -288,23 +249,14 @@ mod tests {
         assert_eq!(status(request_form(json, json)), 415);
         assert_eq!(request_form(Some(RECORDIO), json), Ok(Form::Records(Json)));
         assert_eq!(status(request_form(Some(RECORDIO), None)), 400);
-        assert_eq!(
-            status(request_form(Some(RECORDIO), Some("text/plain"))),
-            415
-        );
+        assert_eq!(status(request_form(Some(RECORDIO), Some("text/plain"))), 415);
         assert_eq!(status(request_form(None, None)), 400);
 
         assert_eq!(response_form(None, None), Ok(Form::Message(Json)));
         assert_eq!(response_form(Some(RECORDIO), None), Ok(Form::Records(Json)));
         let protobuf = Some("application/x-protobuf");
-        assert_eq!(
-            response_form(Some(RECORDIO), protobuf),
-            Ok(Form::Records(Protobuf))
-        );
-        assert_eq!(
-            status(response_form(Some(RECORDIO), Some("text/plain"))),
-            406
-        );
+        assert_eq!(response_form(Some(RECORDIO), protobuf), Ok(Form::Records(Protobuf)));
+        assert_eq!(status(response_form(Some(RECORDIO), Some("text/plain"))), 406);
         assert_eq!(status(response_form(json, json)), 406);
         assert_eq!(status(response_form(Some("text/plain"), None)), 406);
         let records = Form::Records(Protobuf);

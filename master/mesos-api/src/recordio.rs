@@ -64,12 +64,7 @@ pub enum RecordError {
 impl Decoder {
     /// Creates a decoder for records of at most `max_record_bytes` bytes.
     pub fn new(max_record_bytes: usize) -> Self {
-        Self {
-            received: BytesMut::new(),
-            length: None,
-            max_record_bytes,
-            broken: None,
-        }
+        Self { received: BytesMut::new(), length: None, max_record_bytes, broken: None }
     }
 
     /// Adds a received piece. Read all complete records before adding the next one, to keep the
@@ -134,11 +129,7 @@ impl Decoder {
         let Some(end) = start.iter().position(|byte| *byte == b'\n') else {
             // Reports an invalid byte immediately, since no more data might arrive.
             let possible = start.len() <= MAX_DIGITS && start.iter().all(u8::is_ascii_digit);
-            return if possible {
-                Ok(None)
-            } else {
-                Err(wrong(start))
-            };
+            return if possible { Ok(None) } else { Err(wrong(start)) };
         };
         let digits = &start[..end];
         if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
@@ -175,28 +166,14 @@ mod tests {
 
     #[test]
     fn record_is_preceded_by_its_size() {
-        assert_eq!(
-            encode(b"{\"type\":\"HEARTBEAT\"}"),
-            "20\n{\"type\":\"HEARTBEAT\"}"
-        );
+        assert_eq!(encode(b"{\"type\":\"HEARTBEAT\"}"), "20\n{\"type\":\"HEARTBEAT\"}");
         assert_eq!(encode(b""), "0\n");
     }
 
     #[test]
     fn invalid_size_ends_the_stream() {
-        for bad in [
-            "x",
-            "-1\n",
-            "\n",
-            " 1\na",
-            "1 \na",
-            "0x1\na",
-            "123456789012345678901",
-        ] {
-            assert!(
-                matches!(decode(bad.as_bytes()), Err(RecordError::Length(_))),
-                "{bad:?}"
-            );
+        for bad in ["x", "-1\n", "\n", " 1\na", "1 \na", "0x1\na", "123456789012345678901"] {
+            assert!(matches!(decode(bad.as_bytes()), Err(RecordError::Length(_))), "{bad:?}");
         }
         let mut decoder = Decoder::new(100);
         decoder.push(b"?");
@@ -210,21 +187,14 @@ mod tests {
         let too_long = |length| Err(RecordError::TooLong { length, max: 100 });
         assert_eq!(decode(b"101\n"), too_long(101));
         assert_eq!(decode(b"18446744073709551615\n"), too_long(u64::MAX));
-        assert!(matches!(
-            decode(b"18446744073709551616\n"),
-            Err(RecordError::Length(_))
-        ));
+        assert!(matches!(decode(b"18446744073709551616\n"), Err(RecordError::Length(_))));
     }
 
     #[test]
     fn truncated_stream_is_an_error() {
         assert_eq!(decode(b""), Ok(Vec::new()));
         for cut in ["1", "1\n", "12\nhello"] {
-            assert_eq!(
-                decode(cut.as_bytes()),
-                Err(RecordError::Truncated),
-                "{cut:?}"
-            );
+            assert_eq!(decode(cut.as_bytes()), Err(RecordError::Truncated), "{cut:?}");
         }
     }
 

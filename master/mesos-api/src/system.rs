@@ -7,9 +7,7 @@ pub fn metrics() -> Vec<(String, f64)> {
     let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let mut metrics = vec![("system/cpus_total".to_owned(), cpus as f64)];
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    let load = load
-        .split(' ')
-        .map_while(|number| number.parse::<f64>().ok());
+    let load = load.split(' ').map_while(|number| number.parse::<f64>().ok());
     for (minutes, load) in ["1min", "5min", "15min"].into_iter().zip(load) {
         metrics.push((format!("system/load_{minutes}"), load));
     }

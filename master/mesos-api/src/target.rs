@@ -12,9 +12,7 @@ const MAX_PARAMETERS: usize = 100;
 /// valid UTF-8.
 pub fn parts(path: &str) -> Option<Vec<Cow<'_, str>>> {
     let parts = path.split('/').filter(|part| !part.is_empty());
-    parts
-        .map(|part| percent_decode_str(part).decode_utf8().ok())
-        .collect()
+    parts.map(|part| percent_decode_str(part).decode_utf8().ok()).collect()
 }
 
 /// Returns the route for a path: the longest one that is a prefix of the path. For example,
@@ -30,26 +28,17 @@ pub fn route<'r>(path: &str, process: &str, routes: &[&'r str]) -> Option<&'r st
     let serves = |route: &str| {
         let parts: Vec<&str> = route.split('/').filter(|part| !part.is_empty()).collect();
         let fits = parts.len() <= path.len()
-            && parts
-                .iter()
-                .zip(path)
-                .all(|(ours, theirs)| *ours == without_suffix(theirs));
+            && parts.iter().zip(path).all(|(ours, theirs)| *ours == without_suffix(theirs));
         fits.then_some(parts.len())
     };
-    let serving = routes
-        .iter()
-        .filter_map(|route| Some((serves(route)?, *route)));
-    serving
-        .max_by_key(|(parts, _)| *parts)
-        .map(|(_, route)| route)
+    let serving = routes.iter().filter_map(|route| Some((serves(route)?, *route)));
+    serving.max_by_key(|(parts, _)| *parts).map(|(_, route)| route)
 }
 
 /// Returns the first parameter with this name in a query such as `path=%2Flog&offset=0`.
 pub fn parameter<'q>(query: &'q str, name: &str) -> Option<Cow<'q, str>> {
     let mut parameters = form_urlencoded::parse(query.as_bytes()).take(MAX_PARAMETERS);
-    parameters
-        .find(|(ours, _)| ours == name)
-        .map(|(_, value)| value)
+    parameters.find(|(ours, _)| ours == name).map(|(_, value)| value)
 }
 
 fn without_suffix(part: &str) -> &str {
@@ -62,10 +51,7 @@ mod tests {
 
     #[test]
     fn path_is_split_and_decoded() {
-        assert_eq!(
-            parts("/slave%281%29//state/").unwrap(),
-            ["slave(1)", "state"]
-        );
+        assert_eq!(parts("/slave%281%29//state/").unwrap(), ["slave(1)", "state"]);
         assert_eq!(parts("/a%2Fb/%C3%BC").unwrap(), ["a/b", "ü"]);
         assert_eq!(parts("/100%/%zz").unwrap(), ["100%", "%zz"]);
         assert_eq!(parts("/"), Some(Vec::new()));
@@ -79,18 +65,12 @@ mod tests {
         assert_eq!(route("/api/v1"), Some("/api/v1"));
         assert_eq!(route("/api/v1/operator"), Some("/api/v1"));
         assert_eq!(route("/api/v1/scheduler"), Some("/api/v1/scheduler"));
-        assert_eq!(
-            route("/master/api/v1/scheduler/"),
-            Some("/api/v1/scheduler")
-        );
+        assert_eq!(route("/master/api/v1/scheduler/"), Some("/api/v1/scheduler"));
         assert_eq!(route("/master/state.json"), Some("/state"));
         assert_eq!(route("/slave(1)/state"), None);
         assert_eq!(route("/api"), None);
         assert_eq!(route("/"), None);
-        assert_eq!(
-            super::route("/slave(1)/state", "slave(1)", &routes),
-            Some("/state")
-        );
+        assert_eq!(super::route("/slave(1)/state", "slave(1)", &routes), Some("/state"));
     }
 
     #[test]

@@ -56,10 +56,7 @@ impl LogSwitch {
     /// Creates a switch from a function that sets the log level. Zero is the normal level, higher
     /// ones log more. `None` restores the initial level.
     pub fn new(turn: impl Fn(Option<u32>) -> Result<(), String> + Send + Sync + 'static) -> Self {
-        Self(Arc::new(Inner {
-            turn: Box::new(turn),
-            times: AtomicU64::new(0),
-        }))
+        Self(Arc::new(Inner { turn: Box::new(turn), times: AtomicU64::new(0) }))
     }
 
     /// Handles `SET_LOGGING_LEVEL`: changes the log level for the duration `said`.
@@ -128,11 +125,7 @@ pub fn toggled(query: &str) -> Result<Option<(u32, DurationInfo)>, String> {
 /// Converts the duration of a change.
 fn lasting(said: DurationInfo) -> Result<Duration, String> {
     let lasting = Duration::try_from(said).map_err(|unfit| unfit.text)?;
-    if lasting <= LONGEST {
-        Ok(lasting)
-    } else {
-        Err("is longer than a year".to_owned())
-    }
+    if lasting <= LONGEST { Ok(lasting) } else { Err("is longer than a year".to_owned()) }
 }
 
 #[cfg(test)]
@@ -141,9 +134,7 @@ mod tests {
 
     #[test]
     fn logging_query_requires_level_and_duration() {
-        let second = DurationInfo {
-            nanoseconds: 1_000_000_000,
-        };
+        let second = DurationInfo { nanoseconds: 1_000_000_000 };
         assert_eq!(toggled("level=2&duration=1secs"), Ok(Some((2, second))));
         assert_eq!(toggled("jsonp=f"), Ok(None));
         for (bad, says) in [

@@ -39,9 +39,7 @@ pub fn watch(settings: OidcSettings, client: Agent) -> Result<Arc<OidcIssuer>> {
 
 /// Refuses URLs without TLS, because others on the network could replace the keys. Plain HTTP is allowed on this machine.
 fn check_url(url: &str) -> Result<()> {
-    let uri: Uri = url
-        .parse()
-        .with_context(|| format!("`{url}` is not a URL"))?;
+    let uri: Uri = url.parse().with_context(|| format!("`{url}` is not a URL"))?;
     let host = uri.host().unwrap_or_default();
     let is_here = ["localhost", "127.0.0.1", "[::1]"].contains(&host);
     match uri.scheme_str() {
@@ -83,17 +81,13 @@ fn read_keys(client: &Agent, settings: &OidcSettings) -> Result<Vec<JwsKey>> {
         Some(url) => url.clone(),
         None => {
             let issuer = settings.issuer.trim_end_matches('/');
-            let page = get(
-                client,
-                &format!("{issuer}/.well-known/openid-configuration"),
-            )?;
+            let page = get(client, &format!("{issuer}/.well-known/openid-configuration"))?;
             let named = page["issuer"].as_str().unwrap_or_default();
             if named != settings.issuer {
                 bail!("the issuer calls itself `{named}`: use this as `issuer`");
             }
             let url = page["jwks_uri"].as_str();
-            url.ok_or_else(|| anyhow!("the issuer does not name its keys"))?
-                .to_owned()
+            url.ok_or_else(|| anyhow!("the issuer does not name its keys"))?.to_owned()
         }
     };
     check_url(&url)?;
@@ -107,11 +101,7 @@ fn read_keys(client: &Agent, settings: &OidcSettings) -> Result<Vec<JwsKey>> {
 }
 
 fn get(client: &Agent, url: &str) -> Result<Value> {
-    let request = client
-        .get(url)
-        .config()
-        .timeout_global(Some(ANSWER))
-        .build();
+    let request = client.get(url).config().timeout_global(Some(ANSWER)).build();
     let failed = || format!("could not read {url}");
     let mut response = request.call().with_context(failed)?;
     if !response.status().is_success() {
@@ -129,19 +119,11 @@ mod tests {
 
     #[test]
     fn keys_come_over_a_safe_connection() {
-        for url in [
-            "https://login.example.com/a",
-            "http://localhost:80",
-            "http://[::1]:5/",
-        ] {
+        for url in ["https://login.example.com/a", "http://localhost:80", "http://[::1]:5/"] {
             assert!(check_url(url).is_ok(), "{url}");
         }
-        for url in [
-            "http://login.example.com",
-            "http://localhost.example.com",
-            "/keys",
-            "ftp://a",
-        ] {
+        for url in ["http://login.example.com", "http://localhost.example.com", "/keys", "ftp://a"]
+        {
             assert!(check_url(url).is_err(), "{url}");
         }
     }

@@ -34,9 +34,6 @@ mod tests {
         assert_eq!(CallType::Subscribe.as_str(), "SUBSCRIBE");
         let names = (HealthCheck::default(), Event::default(), GetAgents {});
         assert!(format!("{names:?}").contains("HealthCheck"));
-        assert!(
-            "".parse::<Credentials>()
-                .is_ok_and(|credentials| credentials.is_empty())
-        );
+        assert!("".parse::<Credentials>().is_ok_and(|credentials| credentials.is_empty()));
     }
 }

@@ -133,10 +133,7 @@ impl Group {
     /// Returns the request for the waiting tasks.
     fn entry(&self) -> RequestEntry {
         RequestEntry {
-            tasks: TaskRequest {
-                count: self.waits(),
-                ..self.request.clone()
-            },
+            tasks: TaskRequest { count: self.waits(), ..self.request.clone() },
             running: self.running.clone(),
         }
     }
@@ -167,11 +164,7 @@ impl Simulation {
             && let Some(((at_ms, _), step)) = self.steps.pop_first()
         {
             let was_idle = self.pending == 0;
-            let cpus: f64 = self
-                .agents
-                .values()
-                .map(|it| it.total_cpus().as_f64())
-                .sum();
+            let cpus: f64 = self.agents.values().map(|it| it.total_cpus().as_f64()).sum();
             self.cpu_ms += cpus * (at_ms - self.now_ms) as f64;
             self.now_ms = at_ms;
             self.apply(step)?;
@@ -184,11 +177,7 @@ impl Simulation {
             }
         }
         for group in self.frameworks.values().flatten() {
-            let role = self
-                .outcome
-                .roles
-                .entry(group.request.role.clone())
-                .or_default();
+            let role = self.outcome.roles.entry(group.request.role.clone()).or_default();
             role.never_started += u64::from(group.waits());
         }
         self.outcome.duration_ms = ended_ms;
@@ -288,9 +277,7 @@ impl Simulation {
             FrameworkId::new(format!("{} of {}", record.framework, record.role).replace('/', "-"))?;
         if !self.frameworks.contains_key(&id) {
             let mut entry = FrameworkEntry::new(id.clone(), [record.role.clone()]);
-            entry
-                .capabilities
-                .insert(types::FrameworkCapability::GpuResources);
+            entry.capabilities.insert(types::FrameworkCapability::GpuResources);
             self.allocator.add_framework(entry);
         }
         let groups = self.frameworks.entry(id.clone()).or_default();
@@ -358,9 +345,7 @@ impl Simulation {
 
     fn group_of(&mut self, framework: &FrameworkId, request: &str) -> Option<&mut Group> {
         let groups = self.frameworks.get_mut(framework)?;
-        groups
-            .iter_mut()
-            .find(|group| group.request.name == request)
+        groups.iter_mut().find(|group| group.request.name == request)
     }
 
     fn launch(&mut self, offer: Allocation) {
@@ -399,16 +384,9 @@ impl Simulation {
             };
             self.running.insert(self.sequence, task);
         }
-        let rest = Allocation {
-            resources: left,
-            ..offer
-        };
+        let rest = Allocation { resources: left, ..offer };
         let filters = Filters::NONE;
-        let used = Command::UseOffer {
-            rest,
-            launched,
-            filters,
-        };
+        let used = Command::UseOffer { rest, launched, filters };
         self.allocator.apply(used, now_ms);
     }
 
@@ -449,11 +427,7 @@ impl Simulation {
             return;
         };
         self.of_role(&role).stopped += 1;
-        let submission = Submission {
-            since_ms: self.now_ms,
-            runs_ms: task.runs_ms,
-            count: 1,
-        };
+        let submission = Submission { since_ms: self.now_ms, runs_ms: task.runs_ms, count: 1 };
         if let Some(group) = self.group_of(&task.framework, &task.request) {
             group.waiting.push_front(submission);
         }
@@ -493,13 +467,7 @@ mod tests {
         let roles = outcome.roles.into_iter();
         let line = |(role, it): (Role, RoleOutcome)| {
             let waits = (it.median_wait_ms / 1_000, it.longest_wait_ms / 1_000);
-            (
-                role.to_string(),
-                it.started,
-                waits.0,
-                waits.1,
-                it.stopped + it.never_started,
-            )
+            (role.to_string(), it.started, waits.0, waits.1, it.stopped + it.never_started)
         };
         roles.map(line).collect()
     }
@@ -511,10 +479,7 @@ mod tests {
         let tasks = r#"{"tasks": 5, "need": "cpus:1", "runs": 10}"#;
         let huge = r#"{"tasks": 1, "need": "cpus:3", "runs": 10, "role": "a"}"#;
         let outcome = run(&[AGENT, tasks, huge]);
-        assert_eq!(
-            outcome,
-            [("*".into(), 5, 10, 20, 0), ("a".into(), 0, 0, 0, 1)]
-        );
+        assert_eq!(outcome, [("*".into(), 5, 10, 20, 0), ("a".into(), 0, 0, 0, 1)]);
     }
 
     #[test]
@@ -542,17 +507,8 @@ mod tests {
             r#"{"at": 1, "tasks": 2, "need": "cpus:2", "runs": 9, "role": "mpi", "gang": true}"#;
         let small = r#"{"at": 50, "tasks": 3, "need": "cpus:2", "runs": 100, "role": "small""#;
         let waits = |limit: &str| {
-            let outcome = run(&[
-                AGENT,
-                second,
-                long,
-                short,
-                gang,
-                &format!("{small}{limit}}}"),
-            ]);
-            let waits = outcome
-                .into_iter()
-                .map(|(_, _, median, longest, _)| (median, longest));
+            let outcome = run(&[AGENT, second, long, short, gang, &format!("{small}{limit}}}")]);
+            let waits = outcome.into_iter().map(|(_, _, median, longest, _)| (median, longest));
             waits.collect::<Vec<_>>()
         };
         // One agent is free after 20 seconds. The other one is free after 300, and after 400 at the latest.
@@ -570,10 +526,7 @@ mod tests {
         let lost = r#"{"at": 12, "agent": "n2"}"#;
         // Nothing runs after 13 seconds. The first agent is kept until 21, and then the gang is too large for the cluster.
         let outcome = run(&[AGENT, second, tasks, gang, lost]);
-        assert_eq!(
-            outcome,
-            [("*".into(), 3, 0, 9, 1), ("mpi".into(), 0, 0, 0, 2)]
-        );
+        assert_eq!(outcome, [("*".into(), 3, 0, 9, 1), ("mpi".into(), 0, 0, 0, 2)]);
     }
 
     #[test]
@@ -610,9 +563,7 @@ mod tests {
     fn gang_starts_although_guaranteed_resources_stay_free() {
         let mut trace = vec![r#"{"role": "web", "guarantee": "cpus:10"}"#.to_owned()];
         for number in 0..20 {
-            trace.push(format!(
-                r#"{{"agent": "n{number}", "resources": "cpus:1"}}"#
-            ));
+            trace.push(format!(r#"{{"agent": "n{number}", "resources": "cpus:1"}}"#));
         }
         // One of ten agents becomes free every few seconds, but never three at a time.
         for runs in [7, 11, 13, 17, 19, 23, 29, 31, 37, 41] {

@@ -135,9 +135,7 @@ impl Record {
         } else if has("role") {
             Record::Role(serde_json::from_value(json)?)
         } else {
-            return Err(anyhow!(
-                "expected an object with the field agent, tasks or role"
-            ));
+            return Err(anyhow!("expected an object with the field agent, tasks or role"));
         };
         record.check()?;
         Ok(record)
@@ -151,10 +149,7 @@ impl Record {
                 if let Some(resources) = &record.resources {
                     resources.parse::<Resources>().context("resources")?;
                 }
-                record
-                    .attributes
-                    .parse::<Attributes>()
-                    .context("attributes")?;
+                record.attributes.parse::<Attributes>().context("attributes")?;
             }
             Record::Tasks(record) => {
                 let need: Resources = record.need.parse().context("need")?;
@@ -207,9 +202,7 @@ pub fn recorded(agents: &[AgentSummary], tasks: &[TaskSummary], now_ms: u64) -> 
         let amounts = ResourceQuantities::from(&resources.unreserved().non_revocable());
         amounts.to_string().replace("; ", ";")
     };
-    let open = agents
-        .iter()
-        .filter(|agent| agent.state == AgentState::Active);
+    let open = agents.iter().filter(|agent| agent.state == AgentState::Active);
     let mut hostnames = BTreeSet::new();
     let agents = open.map(|agent| {
         // Several agents can run on one machine.
@@ -252,9 +245,7 @@ pub fn recorded(agents: &[AgentSummary], tasks: &[TaskSummary], now_ms: u64) -> 
             time_limit: summary.task.max_completion_time.map(|it| it.as_secs_f64()),
         })
     });
-    agents
-        .chain(tasks.filter(|record| record.check().is_ok()))
-        .collect()
+    agents.chain(tasks.filter(|record| record.check().is_ok())).collect()
 }
 
 #[cfg(test)]
@@ -274,25 +265,13 @@ mod tests {
     #[test]
     fn invalid_line_is_named() {
         for (line, expected) in [
-            (
-                r#"{"at": 1}"#,
-                "expected an object with the field agent, tasks or role",
-            ),
-            (
-                r#"{"tasks": 1, "need": "{}", "runs": 1}"#,
-                "need no resources",
-            ),
-            (
-                r#"{"tasks": 1, "need": "cpus:1", "runs": -1}"#,
-                "not a time",
-            ),
+            (r#"{"at": 1}"#, "expected an object with the field agent, tasks or role"),
+            (r#"{"tasks": 1, "need": "{}", "runs": 1}"#, "need no resources"),
+            (r#"{"tasks": 1, "need": "cpus:1", "runs": -1}"#, "not a time"),
             (r#"{"agent": "n1", "cpus": 4}"#, "unknown field `cpus`"),
         ] {
             let error = format!("{:#}", parse(&format!("\n{line}")).unwrap_err());
-            assert!(
-                error.starts_with("line 2: ") && error.contains(expected),
-                "{error}"
-            );
+            assert!(error.starts_with("line 2: ") && error.contains(expected), "{error}");
         }
     }
 }

@@ -134,11 +134,7 @@ impl MasterProcess {
         let outlives = granting != *client && self.check(client, &action, &needs).is_ok();
         let permitted = self.permit(&granting, action);
         permitted.map_err(|refused| {
-            if outlives {
-                format!("{refused}. {OUTLIVES}")
-            } else {
-                refused.to_string()
-            }
+            if outlives { format!("{refused}. {OUTLIVES}") } else { refused.to_string() }
         })
     }
 
@@ -152,10 +148,7 @@ impl MasterProcess {
         };
         let names = client.known_names();
         let is_own = |who: &String| who == EVERYONE || names.contains(who);
-        let grants = rules
-            .grants
-            .iter()
-            .filter(|it| is_own(&it.who) || may_see(&it.role));
+        let grants = rules.grants.iter().filter(|it| is_own(&it.who) || may_see(&it.role));
         AccessSummary {
             mode: rules.mode,
             has_acls: rules.acls.is_some(),
@@ -172,7 +165,7 @@ impl MasterProcess {
     ) -> Result<AccessRecord, String> {
         if self.options.acls.is_some() && !matches!(change, AccessChange::RevokeTokens { .. }) {
             return Err(
-                "the masters have --acls, which replace grants: change that file".to_owned(),
+                "the masters have --acls, which replace grants: change that file".to_owned()
             );
         }
         let mut record = self.access_record();
@@ -186,9 +179,7 @@ impl MasterProcess {
                 if removed == 0 {
                     let role =
                         role.map_or_else(String::new, |role| format!(" for the role {role}"));
-                    return Err(format!(
-                        "{who} has no grant{role}: see `tepui admin access list`"
-                    ));
+                    return Err(format!("{who} has no grant{role}: see `tepui admin access list`"));
                 }
             }
             AccessChange::RevokeTokens { who } => {
@@ -242,19 +233,11 @@ impl MasterProcess {
         question: &AccessQuestion,
         asker: &Requester,
     ) -> Result<Result<String, String>, String> {
-        let AccessQuestion {
-            who,
-            action,
-            what,
-            user,
-            groups,
-        } = question;
-        let permission: Permission = action
-            .parse()
-            .map_err(|error: api::access::UnknownPermission| error.to_string())?;
-        let mut needs = self.as_seen_by(asker, |master| {
-            master.objects_named(permission, what.as_deref())
-        })?;
+        let AccessQuestion { who, action, what, user, groups } = question;
+        let permission: Permission =
+            action.parse().map_err(|error: api::access::UnknownPermission| error.to_string())?;
+        let mut needs =
+            self.as_seen_by(asker, |master| master.objects_named(permission, what.as_deref()))?;
         let own = asker.known_names();
         let is_own = own.first() == Some(who);
         let others = [who].into_iter().chain(groups);

@@ -64,11 +64,7 @@ impl MasterProcess {
         let stored = stored.cloned().unwrap_or_default();
         let acls = self.options.acls.clone();
         let is_enforced = stored.is_enforced || acls.is_some();
-        let mode = if is_enforced {
-            Mode::Enforce
-        } else {
-            Mode::Off
-        };
+        let mode = if is_enforced { Mode::Enforce } else { Mode::Off };
         Rules {
             mode: self.options.access.unwrap_or(mode),
             tokens: stored.token_keys().with_revoked(stored.revoked),

@@ -24,10 +24,9 @@ impl MasterProcess {
             }
             Action::SetQuotas(quotas) => of_roles(Permission::UpdateQuotas, quotas.keys()),
             Action::RemoveQuota(role) => of_roles(Permission::UpdateQuotas, [role]),
-            Action::SetWeights(weights) => of_roles(
-                Permission::UpdateWeights,
-                weights.iter().map(|(role, _)| role),
-            ),
+            Action::SetWeights(weights) => {
+                of_roles(Permission::UpdateWeights, weights.iter().map(|(role, _)| role))
+            }
             Action::Maintain(Maintenance::TakeDown(_)) => cluster(Permission::StartMaintenance),
             Action::Maintain(Maintenance::BringUp(_)) => cluster(Permission::StopMaintenance),
             Action::Maintain(_) => cluster(Permission::UpdateMaintenance),
@@ -121,10 +120,9 @@ impl MasterProcess {
             {
                 vec![Need::cluster(Permission::Operate)]
             }
-            AccessChange::Revoke {
-                who,
-                role: Some(role),
-            } if is_operator(who, role) => vec![Need::cluster(Permission::Operate)],
+            AccessChange::Revoke { who, role: Some(role) } if is_operator(who, role) => {
+                vec![Need::cluster(Permission::Operate)]
+            }
             AccessChange::Grant(grant) => {
                 let as_user = |user: &str| Need {
                     user: Some(user.to_owned()),
@@ -133,9 +131,7 @@ impl MasterProcess {
                 let users = grant.granted_users().into_iter().map(as_user);
                 [within(&grant.role)].into_iter().chain(users).collect()
             }
-            AccessChange::Revoke {
-                role: Some(role), ..
-            } => vec![within(role)],
+            AccessChange::Revoke { role: Some(role), .. } => vec![within(role)],
             AccessChange::Revoke { role: None, .. }
             | AccessChange::RevokeTokens { .. }
             | AccessChange::Enforce(_) => vec![Need::cluster(Permission::Operate)],
@@ -144,11 +140,8 @@ impl MasterProcess {
 
     /// Returns the volume with a name such as `shop/db/data`: its role and id. An id alone is sufficient if it is unique.
     pub(super) fn of_volume(&self, permission: Permission, name: &str) -> Option<Need> {
-        let agents: Vec<(&AgentId, _)> = self
-            .cluster
-            .agents()
-            .map(|agent| (&agent.id, &agent.info.resources))
-            .collect();
+        let agents: Vec<(&AgentId, _)> =
+            self.cluster.agents().map(|agent| (&agent.id, &agent.info.resources)).collect();
         let volumes = agents.iter().flat_map(|(_, resources)| resources.iter());
         let found = volumes.filter_map(|resource| {
             let id = &persistence(resource)?.id;
@@ -165,7 +158,5 @@ impl MasterProcess {
 
 fn of_roles<'r>(permission: Permission, roles: impl IntoIterator<Item = &'r Role>) -> Vec<Need> {
     let roles = roles.into_iter().cloned();
-    roles
-        .map(|role| Need::within(permission, Some(role)))
-        .collect()
+    roles.map(|role| Need::within(permission, Some(role))).collect()
 }

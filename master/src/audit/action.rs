@@ -189,11 +189,7 @@ impl MasterProcess {
             Action::ReadUpload(digest) => audit::Action::access("read_upload", digest),
             Action::SetLogLevel(level) => audit::Action::change("set_log_level", level),
             Action::ReadLog => audit::Action::access("read_log", "master"),
-            Action::MuteAlert {
-                alert,
-                name,
-                minutes,
-            } => match minutes {
+            Action::MuteAlert { alert, name, minutes } => match minutes {
                 Some(0) => audit::Action::change("unmute_alert", alert).labelled(name),
                 // The console parses the number of minutes in this text.
                 Some(minutes) => audit::Action::change("mute_alert", alert)
@@ -282,9 +278,7 @@ fn operation_text(operation: &Operation) -> String {
 
 fn quota_text(quota: &Quota) -> String {
     let limits = quota.limits.iter();
-    let limits: Vec<String> = limits
-        .map(|(name, most)| format!("{name}:{most}"))
-        .collect();
+    let limits: Vec<String> = limits.map(|(name, most)| format!("{name}:{most}")).collect();
     let guaranteed = &quota.guarantees;
     match (guaranteed.is_empty(), limits.is_empty()) {
         (true, true) => "no guarantee and no limit".to_owned(),

@@ -64,16 +64,11 @@ impl Reporter {
     /// Returns a reported change as it is stored.
     fn checked(&self, entry: Entry) -> Entry {
         match self {
-            Reporter::Agent(host) => Entry {
-                program: format!("agent {host}"),
-                ..entry
-            },
+            Reporter::Agent(host) => Entry { program: format!("agent {host}"), ..entry },
             Reporter::Service => entry,
-            Reporter::OfUser { program, user } => Entry {
-                program: program.clone(),
-                by: user.clone(),
-                ..entry
-            },
+            Reporter::OfUser { program, user } => {
+                Entry { program: program.clone(), by: user.clone(), ..entry }
+            }
         }
     }
 }
@@ -127,10 +122,7 @@ impl MasterProcess {
         let changes = changes.filter(|(_, entry)| {
             sees_all || is_own(entry) || entry.role.as_ref().is_some_and(sees_role)
         });
-        let changes = changes.map(|(number, entry)| HistoryEntry {
-            number,
-            entry: entry.clone(),
-        });
+        let changes = changes.map(|(number, entry)| HistoryEntry { number, entry: entry.clone() });
         changes.collect()
     }
 

@@ -126,10 +126,7 @@ mod tests {
             let lost =
                 |i| Action::change("agent_lost", format!("S{i}")).labelled(format!("n{i:02}"));
             let late = [(MachineEvent::Lost, (0..count).map(lost).collect::<Vec<_>>())];
-            let mut events = MachineEvents {
-                count,
-                late: late.into(),
-            };
+            let mut events = MachineEvents { count, late: late.into() };
             let actions = events.end();
             assert_eq!((events.count, events.late.len()), (0, 0));
             let text = |it: &Action| (it.on.clone(), it.label.clone(), it.detail.clone());

@@ -109,10 +109,7 @@ pub(crate) fn of_registry() -> state::remote::Audit {
         };
         let action = audit::Action::work(name, "registry"); // `tepui snapshot` adds it to the restored history
         let purpose = action.purpose;
-        audit::record(
-            &Entry::new(client.identity(), PROGRAM, action, outcome),
-            purpose,
-        );
+        audit::record(&Entry::new(client.identity(), PROGRAM, action, outcome), purpose);
     })
 }
 
@@ -126,10 +123,7 @@ impl MasterProcess {
         ctx: &Context<Self>,
     ) {
         let name = self.cluster.framework(framework).map(|it| &*it.info.name);
-        let of = format!(
-            "for the task {task} of {}",
-            name.unwrap_or(framework.as_str())
-        );
+        let of = format!("for the task {task} of {}", name.unwrap_or(framework.as_str()));
         let outcome = match refused {
             None => Ok(()),
             Some(why) => Err(Rejected::Refused(format!("{of}: {why}"))),
@@ -148,10 +142,7 @@ impl Change {
 
     /// Returns the record of this change for an agent that is deactivated or drained.
     pub(crate) fn by_operator(&self) -> OperatorChange {
-        OperatorChange {
-            by: Some(self.operator()),
-            since_ms: Some(unix_ms()),
-        }
+        OperatorChange { by: Some(self.operator()), since_ms: Some(unix_ms()) }
     }
 
     /// Records that the change was made.

@@ -20,11 +20,7 @@ impl LeaderAnnouncer {
         detector: Detector,
         masters: Vec<String>,
     ) -> Self {
-        Self {
-            own,
-            detector,
-            masters,
-        }
+        Self { own, detector, masters }
     }
 }
 

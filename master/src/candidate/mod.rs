@@ -75,12 +75,7 @@ pub fn stand(node: &Node, options: Options, contest: impl Contest, state: State)
     candidate.become_standby();
     let over = node.exit_of(leader_announcer.upid());
     let task = tokio::task::spawn_local(candidate.run(over, stopped));
-    Stand {
-        leader_announcer,
-        own,
-        stop,
-        task,
-    }
+    Stand { leader_announcer, own, stop, task }
 }
 
 /// Returns a detector that also reports the master on this node, which that of a [`Contest`] need not do.

@@ -119,12 +119,7 @@ mod tests {
 
     #[test]
     fn leader_page_is_parsed() {
-        for path in [
-            "/redirect",
-            "/master/redirect",
-            "/master/redirect.json",
-            "/redirect/",
-        ] {
+        for path in ["/redirect", "/master/redirect", "/master/redirect.json", "/redirect/"] {
             assert!(is_redirect(path), "{path}");
         }
         for path in ["/", "/state", "/redirect/x", "/master/state?redirect"] {

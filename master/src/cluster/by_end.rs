@@ -18,9 +18,7 @@ fn end(id: &TaskId) -> u64 {
     let bytes = id.as_str().as_bytes();
     match bytes.last_chunk() {
         Some(end) => u64::from_be_bytes(*end),
-        None => bytes
-            .iter()
-            .fold(0, |end, byte| end << 8 | u64::from(*byte)),
+        None => bytes.iter().fold(0, |end, byte| end << 8 | u64::from(*byte)),
     }
 }
 

@@ -17,9 +17,7 @@ impl ClusterState {
     ///
     /// Panics if the state is inconsistent.
     pub(crate) fn check(&self) {
-        self.agents
-            .values()
-            .for_each(|agent| self.check_agent(agent));
+        self.agents.values().for_each(|agent| self.check_agent(agent));
         let frameworks = self.frameworks.values();
         frameworks.for_each(|framework| self.check_framework(framework));
         for (id, offer) in &self.offers {
@@ -28,10 +26,7 @@ impl ClusterState {
             let framework = &self.frameworks[&offer.framework_id];
             assert!(agent.connected && agent.offers.contains(id), "offer {id}");
             assert!(!self.deactivations.contains_key(&agent.id), "offer {id}");
-            assert!(
-                framework.is_active() && framework.offers.contains(id),
-                "offer {id}"
-            );
+            assert!(framework.is_active() && framework.offers.contains(id), "offer {id}");
         }
         assert_eq!(self.agent_at.len(), self.agents.len());
         for (upid, id) in &self.framework_at {
@@ -49,15 +44,8 @@ impl ClusterState {
     fn check_agent(&self, agent: &Agent) {
         let id = &agent.id;
         assert_eq!(self.agent_at.get(agent.pid.upid()), Some(id));
-        assert!(
-            !self.unreachable.contains_key(id),
-            "agent {id} is registered and unreachable"
-        );
-        let used: Resources = self
-            .charges(id)
-            .iter()
-            .map(|charge| &charge.resources)
-            .sum();
+        assert!(!self.unreachable.contains_key(id), "agent {id} is registered and unreachable");
+        let used: Resources = self.charges(id).iter().map(|charge| &charge.resources).sum();
         assert_eq!(agent.used, used, "used of agent {id}");
         let live: u32 = self.charges(id).iter().map(|charge| charge.tasks).sum();
         assert_eq!(agent.live_tasks, live, "tasks of agent {id}");
@@ -65,10 +53,7 @@ impl ClusterState {
         let ending = charges.filter(|charge| charge.ends_by_ms.is_some());
         let ending: Resources = ending.map(|charge| charge.resources).sum();
         assert_eq!(agent.ending.resources, ending, "ending of agent {id}");
-        let offers = agent
-            .offers
-            .iter()
-            .map(|offer| &self.offers[offer].resources);
+        let offers = agent.offers.iter().map(|offer| &self.offers[offer].resources);
         let offered: Resources = offers.sum();
         assert_eq!(agent.offered, offered, "offered of agent {id}");
         let left = &agent.info.resources - &agent.used;
@@ -82,12 +67,7 @@ impl ClusterState {
         }
         for (framework, executor) in &agent.executors {
             let key = (id.clone(), executor.clone());
-            assert!(
-                self.frameworks[framework]
-                    .work
-                    .executors()
-                    .contains_key(&key)
-            );
+            assert!(self.frameworks[framework].work.executors().contains_key(&key));
         }
     }
 
@@ -114,10 +94,7 @@ impl ClusterState {
         assert!(framework.unreachable.len() == 0 || self.with_unreachable.contains(id));
         assert!(framework.kills.keys().all(|task| framework.may_run(task)));
         if framework.is_active() {
-            let pid = framework
-                .pid
-                .as_ref()
-                .expect("an active framework has an address");
+            let pid = framework.pid.as_ref().expect("an active framework has an address");
             assert_eq!(self.framework_at.get(pid.upid()), Some(id));
         }
     }

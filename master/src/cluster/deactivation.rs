@@ -172,10 +172,6 @@ impl Word {
             Reason::AgentRemovedByOperator if state == TaskState::Lost => Reason::AgentRemoved,
             reason => reason,
         };
-        Self {
-            state,
-            reason,
-            ..self
-        }
+        Self { state, reason, ..self }
     }
 }

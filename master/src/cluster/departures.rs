@@ -97,10 +97,7 @@ impl ClusterState {
 
     fn take_agent(&mut self, id: &AgentId) -> Option<Agent> {
         let mut agent = self.agents.remove(id)?;
-        assert!(
-            agent.offers.is_empty(),
-            "the offers of an agent are removed first"
-        );
+        assert!(agent.offers.is_empty(), "the offers of an agent are removed first");
         self.agent_at.remove(agent.pid.upid());
         for (framework, executor) in std::mem::take(&mut agent.executors) {
             if let Some(framework) = self.frameworks.get_mut(&framework) {
@@ -116,15 +113,10 @@ impl ClusterState {
         let Some(framework) = self.frameworks.get(id) else {
             return Vec::new();
         };
-        assert!(
-            framework.offers.is_empty(),
-            "the offers of a framework are removed first"
-        );
+        assert!(framework.offers.is_empty(), "the offers of a framework are removed first");
         let agents: Vec<AgentId> = framework.agents().into_iter().collect();
-        let tasks: Vec<TaskId> = framework
-            .tasks()
-            .map(|entry| entry.task.task_id.clone())
-            .collect();
+        let tasks: Vec<TaskId> =
+            framework.tasks().map(|entry| entry.task.task_id.clone()).collect();
         let executors: Vec<_> = framework.work.executors().keys().cloned().collect();
         for task in tasks {
             self.end_task(id, &task, word);

@@ -16,10 +16,7 @@ pub(super) struct EndedTasks {
 
 impl EndedTasks {
     pub(super) fn new() -> Self {
-        Self {
-            entries: History::new(),
-            counts: OrdMap::new(),
-        }
+        Self { entries: History::new(), counts: OrdMap::new() }
     }
 
     pub(super) fn len(&self) -> usize {

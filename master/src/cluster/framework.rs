@@ -125,10 +125,7 @@ impl TaskEntry {
             None if self.is_acknowledged() => Some(word.of_task(task)),
             // Commands have no data, and succeed only with this exit code.
             None if task.state == TaskState::Finished && task.executor_id.is_none() => {
-                Some(TaskStatus {
-                    exit_code: Some(0),
-                    ..word.of_task(task)
-                })
+                Some(TaskStatus { exit_code: Some(0), ..word.of_task(task) })
             }
             Some(_) | None => None,
         }
@@ -170,10 +167,7 @@ impl Framework {
     /// Creates a framework without tasks.
     pub(crate) fn new(id: FrameworkId, info: FrameworkInfo, state: FrameworkState) -> Self {
         Self {
-            info: FrameworkInfo {
-                id: Some(id.clone()),
-                ..info
-            },
+            info: FrameworkInfo { id: Some(id.clone()), ..info },
             id,
             pid: None,
             requester: Default::default(),

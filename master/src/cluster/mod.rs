@@ -312,10 +312,7 @@ impl ClusterState {
         let Some(framework) = self.frameworks.get_mut(id) else {
             return;
         };
-        assert!(
-            framework.offers.is_empty(),
-            "the offers of a framework are removed first"
-        );
+        assert!(framework.offers.is_empty(), "the offers of a framework are removed first");
         if let Some(pid) = &framework.pid
             && self.framework_at.get(pid.upid()) == Some(id)
         {

@@ -33,9 +33,8 @@ impl ClusterState {
     /// Adds an offer of free resources.
     pub(crate) fn add_offer(&mut self, offer: Offer) -> Result<(), NoRoom> {
         let framework = self.frameworks.get_mut(&offer.framework_id);
-        let framework = framework
-            .filter(|framework| framework.is_active())
-            .ok_or(NoRoom::Framework)?;
+        let framework =
+            framework.filter(|framework| framework.is_active()).ok_or(NoRoom::Framework)?;
         let agent = self.agents.get_mut(&offer.agent_id);
         let is_active = !self.deactivations.contains_key(&offer.agent_id);
         let agent = agent
@@ -44,10 +43,7 @@ impl ClusterState {
         if !agent.free().contains(&offer.resources.non_shared()) {
             return Err(NoRoom::Resources);
         }
-        assert!(
-            !self.offers.contains_key(&offer.id),
-            "an offer is made once"
-        );
+        assert!(!self.offers.contains_key(&offer.id), "an offer is made once");
         agent.offered += &offer.resources;
         agent.offers.insert(offer.id.clone());
         framework.offers.insert(offer.id.clone());

@@ -34,11 +34,7 @@ impl Report {
             task.statuses.drain(..surplus);
             entries.push(Arc::new(TaskEntry::reported(task)));
         }
-        Report {
-            frameworks,
-            executors,
-            tasks: entries,
-        }
+        Report { frameworks, executors, tasks: entries }
     }
 
     pub(crate) fn tasks(&self) -> impl ExactSizeIterator<Item = &Task> {
@@ -192,13 +188,7 @@ impl ClusterState {
                 }
             }
         }
-        let Intake {
-            reported,
-            charges,
-            added,
-            mut result,
-            ..
-        } = intake;
+        let Intake { reported, charges, added, mut result, .. } = intake;
         if let Some(agent) = self.agents.get_mut(id) {
             agent.tasks.extend(added);
         }
@@ -242,13 +232,9 @@ impl ClusterState {
 
     /// Adds unknown frameworks of reported tasks and executors.
     fn take_in_frameworks(&mut self, report: &Report, at_ms: u64, result: &mut Readmission) {
-        let of_executors = report
-            .executors
-            .iter()
-            .filter_map(|e| e.framework_id.as_ref());
-        let runs = report
-            .tasks
-            .chunk_by(|one, next| one.task.framework_id == next.task.framework_id);
+        let of_executors = report.executors.iter().filter_map(|e| e.framework_id.as_ref());
+        let runs =
+            report.tasks.chunk_by(|one, next| one.task.framework_id == next.task.framework_id);
         let of_tasks = runs.map(|run| &run[0].task.framework_id);
         let needed: BTreeSet<&FrameworkId> = of_executors.chain(of_tasks).collect();
         for id in needed {
@@ -259,10 +245,7 @@ impl ClusterState {
             if self.frameworks.contains_key(id) {
                 continue;
             }
-            let told = report
-                .frameworks
-                .iter()
-                .find(|info| info.id.as_ref() == Some(id));
+            let told = report.frameworks.iter().find(|info| info.id.as_ref() == Some(id));
             let told = told.filter(|info| info.validate().is_ok()).cloned();
             let info = told.unwrap_or_else(|| FrameworkInfo::new(""));
             let mut framework = Framework::new(id.clone(), info, FrameworkState::Recovered);
@@ -313,12 +296,8 @@ impl ClusterState {
         result: &mut Readmission,
     ) {
         let gone = gone(at_ms);
-        let missing: Vec<TaskOf> = self.agents[id]
-            .tasks
-            .iter()
-            .filter(|of| !reported.contains(*of))
-            .cloned()
-            .collect();
+        let missing: Vec<TaskOf> =
+            self.agents[id].tasks.iter().filter(|of| !reported.contains(*of)).cloned().collect();
         for of in missing {
             let framework = &self.frameworks[&of.framework_id];
             let task = &framework.work.tasks()[&of.task_id].task;
@@ -328,9 +307,7 @@ impl ClusterState {
             }
             let word = gone.for_framework(framework.is_partition_aware());
             let told = self.end_lost_task(&of, word);
-            result
-                .told
-                .extend(told.map(|status| (of.framework_id, status)));
+            result.told.extend(told.map(|status| (of.framework_id, status)));
         }
     }
 
@@ -343,19 +320,14 @@ impl ClusterState {
             let of = |task_id: &TaskId| (framework.id.clone(), task_id.clone(), aware);
             tasks.map(of).collect::<Vec<_>>()
         };
-        let lost: Vec<_> = self
-            .frameworks_with_unreachable()
-            .flat_map(on_agent)
-            .collect();
+        let lost: Vec<_> = self.frameworks_with_unreachable().flat_map(on_agent).collect();
         for (framework_id, task_id, aware) in lost {
             let state = gone.state.for_framework(aware);
             let word = Word { state, ..gone };
             let told = self.end_unreachable(&framework_id, &task_id, word);
             // Frameworks that are not partition-aware were told TASK_LOST when the agent became
             // unreachable.
-            result
-                .told
-                .extend(told.filter(|_| aware).map(|status| (framework_id, status)));
+            result.told.extend(told.filter(|_| aware).map(|status| (framework_id, status)));
         }
     }
 

@@ -169,8 +169,7 @@ impl Framework {
                 seen.unreachable.remove(&task.task_id);
             }
         }
-        seen.completed
-            .retain(|entry: &TaskEntry| is_seen(&entry.task));
+        seen.completed.retain(|entry: &TaskEntry| is_seen(&entry.task));
         for (key, executor) in self.work.executors() {
             let of = (&executor.info, &executor.role);
             if !viewer.sees_executor(Permission::ViewExecutors, &self.info, of) {

@@ -89,11 +89,7 @@ impl Services {
         let records: BTreeMap<u16, ServiceRecord> =
             records.map(|it| (it.service.number, it)).collect();
         let last = records.keys().next_back().copied().unwrap_or_default();
-        Services {
-            records,
-            last,
-            ..Services::default()
-        }
+        Services { records, last, ..Services::default() }
     }
 
     /// Returns whether there are neither services nor kept ports.
@@ -194,11 +190,7 @@ impl Services {
         let is_over = |it: &ServiceRecord| it.kept.iter().any(|(_, until)| *until <= now_ms);
         let has_changed = daemons != self.daemons || self.records.values().any(is_over);
         (self.now_ms, self.daemons) = (now_ms, daemons);
-        if has_changed {
-            self.replace(self.clone())
-        } else {
-            ServiceChanges::default()
-        }
+        if has_changed { self.replace(self.clone()) } else { ServiceChanges::default() }
     }
 
     /// Changes the services of a framework. A service without names and ports is removed, and with `complete` also those
@@ -280,25 +272,17 @@ impl Services {
         let published = info.ports.iter().filter_map(ServicePort::on_machines);
         let wanted: BTreeSet<_> = published.collect();
         let given_up = had.difference(&wanted);
-        let mut kept: Vec<_> = given_up
-            .map(|port| (*port, self.now_ms + KEEP_MS))
-            .collect();
+        let mut kept: Vec<_> = given_up.map(|port| (*port, self.now_ms + KEEP_MS)).collect();
         kept.extend(former.into_iter().flat_map(|it| it.kept));
         kept.truncate(PORTS_MAX);
         let mut record = ServiceRecord {
             refused: BTreeSet::new(),
             scope: Scope::new(role.clone(), is_private),
             kept,
-            service: Service {
-                number,
-                framework_id: id.clone(),
-                info,
-            },
+            service: Service { number, framework_id: id.clone(), info },
         };
         let new = wanted.difference(&had).copied();
-        record.refused = new
-            .filter(|port| self.obstacle(*port, &record).is_some())
-            .collect();
+        record.refused = new.filter(|port| self.obstacle(*port, &record).is_some()).collect();
         self.records.insert(number, record);
         Ok(())
     }
@@ -325,11 +309,7 @@ impl Services {
     fn assign_free_ports(&mut self) {
         let refused = |record: &ServiceRecord| {
             let number = record.service.number;
-            record
-                .refused
-                .iter()
-                .map(move |port| (number, *port))
-                .collect::<Vec<_>>()
+            record.refused.iter().map(move |port| (number, *port)).collect::<Vec<_>>()
         };
         let refused: Vec<(u16, PortOfMachines)> = self.iter().flat_map(refused).collect();
         for (number, port) in refused {
@@ -345,10 +325,7 @@ impl Services {
     fn changes_to(&self, next: &Services) -> ServiceChanges {
         let is_new =
             |record: &&ServiceRecord| self.records.get(&record.service.number) != Some(*record);
-        let removed = self
-            .records
-            .keys()
-            .filter(|number| !next.records.contains_key(number));
+        let removed = self.records.keys().filter(|number| !next.records.contains_key(number));
         ServiceChanges {
             changed: next.records.values().filter(is_new).cloned().collect(),
             removed: removed.copied().collect(),
@@ -428,27 +405,16 @@ mod tests {
     #[test]
     fn service_keeps_its_number_while_it_exists() {
         let (mut services, one) = (Services::default(), framework("one"));
-        let changes = services.set(
-            (&one, &role(&one)),
-            vec![info("/a", &[1]), info("/b", &[2])],
-            true,
-        );
+        let changes =
+            services.set((&one, &role(&one)), vec![info("/a", &[1]), info("/b", &[2])], true);
         assert_eq!(changes.unwrap().changed.len(), 2);
         let number = |services: &Services, id| services.number(&one, id);
-        services
-            .set((&one, &role(&one)), vec![info("/a", &[3])], false)
-            .unwrap();
+        services.set((&one, &role(&one)), vec![info("/a", &[3])], false).unwrap();
         assert_eq!(number(&services, "/a"), Some(1));
-        let changes = services.set(
-            (&one, &role(&one)),
-            vec![info("/b", &[2]), info("/c", &[4])],
-            true,
-        );
+        let changes =
+            services.set((&one, &role(&one)), vec![info("/b", &[2]), info("/c", &[4])], true);
         assert!(changes.unwrap().changed[0].service.info.is_empty());
-        assert_eq!(
-            [number(&services, "/b"), number(&services, "/c")],
-            [Some(2), Some(3)]
-        );
+        assert_eq!([number(&services, "/b"), number(&services, "/c")], [Some(2), Some(3)]);
         let restored = Services::restored(services.records.values().cloned());
         assert_eq!(restored, services);
         assert_eq!(services.advance(KEEP_MS, BTreeMap::new()).removed, [1]);
@@ -481,9 +447,7 @@ mod tests {
     fn port_of_a_daemon_stays_only_with_a_service_that_had_it_before() {
         let (mut services, one) = (Services::default(), framework("one"));
         let owner = (&one, &Role::any());
-        services
-            .set(owner, vec![info("/a", &[8080])], true)
-            .unwrap();
+        services.set(owner, vec![info("/a", &[8080])], true).unwrap();
         let daemons = [(5050, PortUser::Master), (8080, PortUser::Scheduler)];
         services.advance(0, daemons.into());
         let mut datagrams = info("/b", &[5050]);
@@ -498,11 +462,7 @@ mod tests {
     #[test]
     fn service_of_an_earlier_version_is_shared_until_it_is_removed() {
         let shop = framework("shop");
-        let service = Service {
-            number: 1,
-            framework_id: shop.clone(),
-            info: info("/db", &[8000]),
-        };
+        let service = Service { number: 1, framework_id: shop.clone(), info: info("/db", &[8000]) };
         let stored = serde_json::json!({"service": service, "refused": []});
         let mut services = Services::restored([serde_json::from_value(stored).unwrap()]);
         let mut set = |list| {
@@ -518,12 +478,8 @@ mod tests {
     #[test]
     fn published_port_stays_with_its_first_service() {
         let (mut services, one, two) = (Services::default(), framework("one"), framework("two"));
-        services
-            .set((&one, &role(&one)), vec![info("/a", &[8000])], true)
-            .unwrap();
-        services
-            .set((&two, &role(&two)), vec![info("/b", &[8000, 9000])], true)
-            .unwrap();
+        services.set((&one, &role(&one)), vec![info("/a", &[8000])], true).unwrap();
+        services.set((&two, &role(&two)), vec![info("/b", &[8000, 9000])], true).unwrap();
         let holder =
             |services: &Services, port| services.holder(tcp(port)).map(|it| it.info.id.clone());
         assert_eq!(holder(&services, 8000).as_deref(), Some("/a"));
@@ -538,14 +494,8 @@ mod tests {
         assert_eq!(routed(&services), [1, 1]);
         let mut datagrams = info("/c", &[8000]);
         datagrams.ports[0].protocol = Protocol::Udp;
-        services
-            .set((&two, &role(&two)), vec![datagrams], false)
-            .unwrap();
-        assert_eq!(
-            routed(&services),
-            [1, 1, 1],
-            "another protocol has its own ports"
-        );
+        services.set((&two, &role(&two)), vec![datagrams], false).unwrap();
+        assert_eq!(routed(&services), [1, 1, 1], "another protocol has its own ports");
         services.remove_framework(&one);
         assert_eq!(holder(&services, 8000).as_deref(), Some("/b"));
         assert_eq!(routed(&services), [2, 1]);

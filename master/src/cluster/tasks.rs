@@ -123,9 +123,7 @@ impl ClusterState {
             return;
         }
         charge(agent, &Executor::charge(&info), None);
-        agent
-            .executors
-            .insert((framework_id.clone(), info.executor_id.clone()));
+        agent.executors.insert((framework_id.clone(), info.executor_id.clone()));
         framework.work.insert_executor(key, Executor { info, role });
     }
 
@@ -140,9 +138,7 @@ impl ClusterState {
         let key = (agent_id.clone(), executor_id.clone());
         let executor = framework.work.remove_executor(&key)?;
         if let Some(agent) = self.agents.get_mut(agent_id) {
-            agent
-                .executors
-                .remove(&(framework_id.clone(), executor_id.clone()));
+            agent.executors.remove(&(framework_id.clone(), executor_id.clone()));
         }
         let resources = Executor::charge(&executor.info);
         self.discharge(agent_id, &resources, None, 0);
@@ -269,10 +265,7 @@ impl ClusterState {
     ) -> Option<TaskState> {
         let framework = self.frameworks.get_mut(framework_id)?;
         let entry = framework.work.remove_task(task_id)?;
-        assert!(
-            entry.task.state.is_terminal(),
-            "only what has ended is history"
-        );
+        assert!(entry.task.state.is_terminal(), "only what has ended is history");
         if let Some(agent) = self.agents.get_mut(&entry.task.agent_id) {
             agent.tasks.remove(&TaskOf::new(framework_id, task_id));
         }

@@ -32,12 +32,7 @@ fn cluster() -> ClusterState {
 }
 
 fn word(state: TaskState) -> Word {
-    Word {
-        state,
-        reason: Reason::AgentRemoved,
-        message: "",
-        at_ms: 1,
-    }
+    Word { state, reason: Reason::AgentRemoved, message: "", at_ms: 1 }
 }
 
 fn agent_id(n: u8) -> AgentId {
@@ -116,11 +111,7 @@ fn connect(cluster: &mut ClusterState, n: u8, address: u8) {
 }
 
 fn take_offers_of(cluster: &mut ClusterState, of: impl Fn(&Offer) -> bool) {
-    let ids: BTreeSet<OfferId> = cluster
-        .offers()
-        .filter(|o| of(o))
-        .map(|o| o.id.clone())
-        .collect();
+    let ids: BTreeSet<OfferId> = cluster.offers().filter(|o| of(o)).map(|o| o.id.clone()).collect();
     cluster.take_offers(&ids);
 }
 
@@ -193,10 +184,7 @@ fn reported_tasks_are_ordered_by_start_and_precede_launched_ones() {
     let ended = [(2, 40), (3, 20)].map(|(n, at_ms)| started(n, at_ms, TaskState::Finished));
     cluster.recall(&agent_id(0), ended.into());
     let framework = cluster.framework(&framework_id(0)).unwrap();
-    let mut entries: Vec<_> = framework
-        .tasks()
-        .chain(framework.completed_tasks())
-        .collect();
+    let mut entries: Vec<_> = framework.tasks().chain(framework.completed_tasks()).collect();
     entries.sort_by_key(|entry| entry.sequence);
     let ids: Vec<_> = entries.iter().map(|it| it.task.task_id.as_str()).collect();
     assert_eq!(ids, ["t1", "t3", "t0", "t2"]);
@@ -233,10 +221,7 @@ fn happen(cluster: &mut ClusterState, (what, a, b, c): (u8, u8, u8, u8), number:
         }
         9 | 10 => offer(cluster, b, a, c, number),
         11 => {
-            let id = cluster
-                .offers()
-                .nth(usize::from(c) % 3)
-                .map(|o| o.id.clone());
+            let id = cluster.offers().nth(usize::from(c) % 3).map(|o| o.id.clone());
             id.map(|id| cluster.take_offer(&id));
         }
         12 | 13 => launch(cluster, b, a, c),
@@ -246,9 +231,7 @@ fn happen(cluster: &mut ClusterState, (what, a, b, c): (u8, u8, u8, u8), number:
             cluster.acknowledge(&agent, &framework, &task_id(c), id);
         }
         17 => {
-            let free = cluster
-                .agent(&agent)
-                .is_some_and(|a| !a.free().total_cpus().is_zero());
+            let free = cluster.agent(&agent).is_some_and(|a| !a.free().total_cpus().is_zero());
             if free {
                 let info = executor_info(c, &framework);
                 cluster.add_executor(&framework, &agent, info, Role::any());
@@ -306,10 +289,7 @@ fn hidden_reservations_are_shown_as_unreserved_resources() {
     cluster.lose_agent(&agent_id(1), word(TaskState::Unreachable));
 
     let grants = Arc::<Grants>::default();
-    grants.set_rules(Rules {
-        mode: Mode::Enforce,
-        ..Rules::default()
-    });
+    grants.set_rules(Rules { mode: Mode::Enforce, ..Rules::default() });
     let guest = Requester::new(None, Some(&Principal("guest".to_owned())), &grants);
     let seen = cluster.seen_by(&guest);
     let agent = seen.agent(&agent_id(0)).unwrap();
@@ -344,10 +324,7 @@ fn full_list_drops_oldest_item() {
         cluster.lose_agent(&agent_id(0), word(TaskState::Unreachable));
     }
     let framework = cluster.framework(&framework_id(1)).unwrap();
-    let left: Vec<_> = framework
-        .unreachable_tasks()
-        .map(|e| e.task.task_id.as_str())
-        .collect();
+    let left: Vec<_> = framework.unreachable_tasks().map(|e| e.task.task_id.as_str()).collect();
     assert_eq!(left, ["t2", "t3"]);
     cluster.check();
 }
@@ -361,9 +338,7 @@ fn address_belongs_to_latest_agent() {
     cluster.disconnect_framework(&framework_id(1));
     cluster.check();
     let pid = "scheduler0@127.0.0.1:1".parse().unwrap();
-    let there = cluster
-        .framework_at(&pid)
-        .map(|framework| framework.id.clone());
+    let there = cluster.framework_at(&pid).map(|framework| framework.id.clone());
     assert_eq!(there, Some(framework_id(2)));
 }
 
@@ -375,12 +350,7 @@ fn with_an_untold_end() -> ClusterState {
     cluster.add_task(task(0, 0, 0, TaskState::Staging));
     let running = TaskStatus::new(task_id(0), TaskState::Running, Source::Agent, 1);
     let running = running.acknowledged_as(UpdateId::random());
-    cluster.update_task(
-        &agent_id(0),
-        &framework_id(0),
-        &running,
-        TaskState::Finished,
-    );
+    cluster.update_task(&agent_id(0), &framework_id(0), &running, TaskState::Finished);
     cluster
 }
 
@@ -406,12 +376,7 @@ fn undelivered_end_is_lost_with_unreachable_agent() {
     );
     let mut cluster = with_an_untold_end();
     let finished = TaskStatus::new(task_id(0), TaskState::Finished, Source::Agent, 2);
-    cluster.update_task(
-        &agent_id(0),
-        &framework_id(0),
-        &finished,
-        TaskState::Finished,
-    );
+    cluster.update_task(&agent_id(0), &framework_id(0), &finished, TaskState::Finished);
     let told = cluster.lose_agent(&agent_id(0), word(TaskState::Unreachable));
     assert_eq!(states(&told), [], "the framework has the final state");
 }

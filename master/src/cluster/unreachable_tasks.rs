@@ -17,11 +17,7 @@ pub(super) struct UnreachableTasks {
 
 impl UnreachableTasks {
     pub(super) fn new() -> Self {
-        Self {
-            entries: SnapshotMap::new(),
-            by_age: OrdSet::new(),
-            by_agent: OrdMap::new(),
-        }
+        Self { entries: SnapshotMap::new(), by_age: OrdSet::new(), by_agent: OrdMap::new() }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -54,12 +50,8 @@ impl UnreachableTasks {
         on_agent.or_default().insert(id.clone());
         self.entries.insert(id, entry);
         let surplus = self.len().saturating_sub(max);
-        let oldest: Vec<TaskId> = self
-            .by_age
-            .iter()
-            .take(surplus)
-            .map(|(_, id)| id.clone())
-            .collect();
+        let oldest: Vec<TaskId> =
+            self.by_age.iter().take(surplus).map(|(_, id)| id.clone()).collect();
         for id in &oldest {
             self.remove(id);
         }
@@ -98,26 +90,12 @@ mod tests {
         let mut tasks = UnreachableTasks::new();
         assert_eq!(tasks.add(entry("b", "S1", 2), 2), []);
         assert_eq!(tasks.add(entry("a", "S1", 3), 2), []);
-        assert_eq!(
-            tasks.add(entry("c", "S2", 1), 2),
-            [id("c")],
-            "launched first"
-        );
+        assert_eq!(tasks.add(entry("c", "S2", 1), 2), [id("c")], "launched first");
         assert_eq!(tasks.add(entry("d", "S2", 4), 2), [id("b")]);
         let on = |tasks: &UnreachableTasks, it| tasks.on(&agent(it)).cloned().collect::<Vec<_>>();
-        assert_eq!(
-            (on(&tasks, "S1"), on(&tasks, "S2")),
-            (vec![id("a")], vec![id("d")])
-        );
-        assert_eq!(
-            tasks.add(entry("a", "S2", 5), 2),
-            [],
-            "the id was used again"
-        );
-        assert_eq!(
-            (on(&tasks, "S1"), on(&tasks, "S2")),
-            (vec![], vec![id("a"), id("d")])
-        );
+        assert_eq!((on(&tasks, "S1"), on(&tasks, "S2")), (vec![id("a")], vec![id("d")]));
+        assert_eq!(tasks.add(entry("a", "S2", 5), 2), [], "the id was used again");
+        assert_eq!((on(&tasks, "S1"), on(&tasks, "S2")), (vec![], vec![id("a"), id("d")]));
         assert!(tasks.remove(&id("a")).is_some() && tasks.remove(&id("a")).is_none());
         assert_eq!((tasks.len(), on(&tasks, "S2")), (1, vec![id("d")]));
         tasks.remove(&id("d"));

@@ -265,11 +265,7 @@ impl Sums {
 /// Adds one to a number, or subtracts one. Removes it when it is zero.
 fn count_one<K: Ord + Clone>(numbers: &mut OrdMap<K, u32>, key: K, is_added: bool) {
     let number = numbers.get(&key).copied().unwrap_or(0);
-    let number = if is_added {
-        number + 1
-    } else {
-        number.saturating_sub(1)
-    };
+    let number = if is_added { number + 1 } else { number.saturating_sub(1) };
     if number > 0 {
         numbers.insert(key, number);
     } else {
@@ -298,10 +294,7 @@ impl ServiceMembers {
             self.0.remove(&task.task_id);
             return;
         }
-        let member = ServiceMember {
-            service: service.to_owned(),
-            agent_id: task.agent_id.clone(),
-        };
+        let member = ServiceMember { service: service.to_owned(), agent_id: task.agent_id.clone() };
         self.0.insert(task.task_id.clone(), member);
     }
 

@@ -87,9 +87,7 @@ impl MasterProcess {
                 let answer = master.options.offer_timeout;
                 let answer_ms = answer.map_or(HELD_MAX_MS, |answer| answer.as_millis() as u64);
                 let requests = checked.iter().map(|(id, request, _)| (id, request));
-                let in_vain = master
-                    .preemptions
-                    .are_in_vain(&master.whole_snapshot(), requests);
+                let in_vain = master.preemptions.are_in_vain(&master.whole_snapshot(), requests);
                 let rooms = checked.iter().map(|(id, request, _)| {
                     let rooms = master.preemptions.rooms_for(id, &request.name);
                     let rooms = rooms.map(|(agent, tasks)| (agent.clone(), tasks));
@@ -181,11 +179,7 @@ impl Snapshot {
     ) -> Facts {
         let framework = self.cluster.framework(id);
         let need = request.amounts();
-        let checks = if request.gang {
-            self.rooms_for_gang(&request, checks)
-        } else {
-            checks
-        };
+        let checks = if request.gang { self.rooms_for_gang(&request, checks) } else { checks };
         let mut limits = checks.iter();
         let is_limited = limits.any(|check| check.obstacles.contains(&Obstacle::Limit))
             || (request.gang && !quotas.within_limit.allow(&request::at_once(&request)));
@@ -316,9 +310,7 @@ impl Snapshot {
             free += &usable(&task.resources, &task.role);
             free.contains(need)
         };
-        tasks
-            .find(makes_room)
-            .map(|task| format!("task {}", task.task_id))
+        tasks.find(makes_room).map(|task| format!("task {}", task.task_id))
     }
 
     /// Returns the limit of a first-level role, and the framework that uses most of it.

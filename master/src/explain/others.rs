@@ -63,10 +63,7 @@ impl Snapshot {
             Some(last) => !it.is_active() && last.iter().any(|request| request.count > 0),
             None => query.framework_id.is_some() || !it.waits.is_empty(),
         };
-        frameworks
-            .filter(waits)
-            .map(|it| self.explain_framework(it, offers))
-            .collect()
+        frameworks.filter(waits).map(|it| self.explain_framework(it, offers)).collect()
     }
 
     fn explain_task(&self, task: &Task) -> Explanation {
@@ -82,13 +79,11 @@ impl Snapshot {
             None => format!("{what} on {host}"),
         };
         let message = last.and_then(|last| last.message.clone());
-        let reasons = message
-            .filter(|_| task.state != TaskState::Finished)
-            .map(|text| Reason {
-                code: task.state.to_string(),
-                text,
-                ..Reason::default()
-            });
+        let reasons = message.filter(|_| task.state != TaskState::Finished).map(|text| Reason {
+            code: task.state.to_string(),
+            text,
+            ..Reason::default()
+        });
         Explanation {
             name: format!("task {}", task.task_id),
             framework_id: Some(task.framework_id.clone()),
@@ -111,25 +106,18 @@ impl Snapshot {
         for task in tasks {
             *states.entry(verb_of(task.state)).or_default() += 1;
         }
-        let states = states
-            .into_iter()
-            .map(|(state, tasks)| in_state(tasks, state));
+        let states = states.into_iter().map(|(state, tasks)| in_state(tasks, state));
         let all = count(tasks.len() as u64, "task");
         let last = tasks.iter().filter(|task| {
             let bad = task.state.is_terminal() && task.state != TaskState::Finished;
-            bad && task
-                .statuses
-                .last()
-                .is_some_and(|last| last.message.is_some())
+            bad && task.statuses.last().is_some_and(|last| last.message.is_some())
         });
         let last = last.max_by_key(|task| task.statuses.last().map(|last| last.timestamp_ms));
         let mut explained = last.map(|task| self.explain_task(task)).unwrap_or_default();
         for reason in &mut explained.reasons {
             reason.text = format!("{}: {}", explained.name, reason.text);
         }
-        let first = tasks
-            .first()
-            .and_then(|task| task.labels.get(REQUEST_LABEL));
+        let first = tasks.first().and_then(|task| task.labels.get(REQUEST_LABEL));
         let is_unknown = tasks.iter().any(|task| {
             let framework = self.cluster.framework(&task.framework_id);
             framework.is_some_and(|framework| !framework.is_active())
@@ -142,10 +130,7 @@ impl Snapshot {
         Explanation {
             name: first.unwrap_or_default().to_owned(),
             running,
-            state: format!(
-                "{summary}. Of {all}, {}.",
-                joined(&states.collect::<Vec<_>>())
-            ),
+            state: format!("{summary}. Of {all}, {}.", joined(&states.collect::<Vec<_>>())),
             summary: summary.to_owned(),
             ..explained
         }
@@ -156,24 +141,15 @@ impl Snapshot {
         let offered = amounts(&(&self.cluster.offered_to(framework)).into());
         let (sent, declined) = counts.get(&framework.id).copied().unwrap_or_default();
         let (state, summary) = match (framework.is_active(), &framework.requests) {
-            (false, _) => (
-                "is not connected, so it gets no offers.",
-                "is not connected",
-            ),
+            (false, _) => ("is not connected, so it gets no offers.", "is not connected"),
             (true, Some(_)) => ("none of its tasks waits.", "none of its tasks waits"),
             (true, None) => ("has not said what it needs.", "has not said what it needs"),
         };
-        let reason = |code: &str, text: String| Reason {
-            code: code.to_owned(),
-            text,
-            ..Reason::default()
-        };
+        let reason =
+            |code: &str, text: String| Reason { code: code.to_owned(), text, ..Reason::default() };
         let mut reasons: Vec<Reason> = Vec::new();
         if framework.is_active() && framework.requests.is_none() {
-            let said = framework
-                .waits
-                .iter()
-                .map(|text| reason("WAITS_FOR", text.clone()));
+            let said = framework.waits.iter().map(|text| reason("WAITS_FOR", text.clone()));
             reasons.extend(said);
             let text = format!("it has declined {declined} of {}", count(sent, "offer"));
             reasons.push(reason("DECLINED", text));

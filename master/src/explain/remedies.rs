@@ -59,10 +59,7 @@ pub(super) fn find(
         ("TIME_LIMIT", time_limit(facts, &single)),
         ("URGENT", urgent(facts, &single)),
         ("PREEMPTIBLE", preemptible(facts, &single, is_excluded)),
-        (
-            "LOWER_GUARANTEE",
-            lower_guarantee(facts, &single, is_excluded),
-        ),
+        ("LOWER_GUARANTEE", lower_guarantee(facts, &single, is_excluded)),
         ("SMALLER_TASKS", smaller(facts, all)),
         ("FEWER_TASKS", fewer(facts)),
         ("USE_GPUS", use_gpus(&single)),
@@ -87,11 +84,7 @@ pub(super) fn find(
 
 /// Returns what else has to happen if the change of a quota is not enough. `agents`: those with room after the change.
 fn further(agents: &[&AgentFacts]) -> &'static str {
-    if agents.is_empty() {
-        ", and the end of other tasks"
-    } else {
-        ""
-    }
+    if agents.is_empty() { ", and the end of other tasks" } else { "" }
 }
 
 /// Returns the command that raises the limit of the role by what is needed. On a full cluster, a higher limit only helps
@@ -113,13 +106,8 @@ fn raise_limit(facts: &Facts, single: &Single<'_>, is_excluded: bool) -> Option<
         let wanted = facts.quotas.consumed.get(name) + needed.get(name);
         (name.clone(), most.max(wanted))
     });
-    let limits = raised.fold(ResourceLimits::new(), |all, (name, most)| {
-        all.with(name, most)
-    });
-    let quota = Quota {
-        limits,
-        ..quota.clone()
-    };
+    let limits = raised.fold(ResourceLimits::new(), |all, (name, most)| all.with(name, most));
+    let quota = Quota { limits, ..quota.clone() };
     let command = command(role, &quota);
     Some(format!("A higher limit{further}: {command}"))
 }
@@ -151,9 +139,8 @@ fn wait(facts: &Facts, single: &Single<'_>) -> Option<String> {
     let text = match blocked.next() {
         Some((host, task)) => format!("when {task} on {host} ends"),
         None => {
-            let closest = full
-                .iter()
-                .max_by_key(|agent| percent_available(&agent.unused, &need))?;
+            let closest =
+                full.iter().max_by_key(|agent| percent_available(&agent.unused, &need))?;
             format!("when several tasks on {} have ended", closest.hostname)
         }
     };
@@ -162,10 +149,7 @@ fn wait(facts: &Facts, single: &Single<'_>) -> Option<String> {
 }
 
 fn wait_for_answer(facts: &Facts, single: &Single<'_>) -> Option<String> {
-    let mut names = single
-        .of(&Why::Offered)
-        .iter()
-        .flat_map(|it| &it.offered_to);
+    let mut names = single.of(&Why::Offered).iter().flat_map(|it| &it.offered_to);
     let (name, time) = (names.next()?, duration(facts.answer_ms));
     Some(format!(
         "Waiting: if {name} does not answer its offers, they are taken back after {time}."
@@ -183,11 +167,8 @@ fn time_limit(facts: &Facts, single: &Single<'_>) -> Option<String> {
         times.flatten().max()?
     };
     let time = duration(time_ms);
-    let where_to = if facts.request.gang {
-        "have room now".to_owned()
-    } else {
-        format!("can use {host}")
-    };
+    let where_to =
+        if facts.request.gang { "have room now".to_owned() } else { format!("can use {host}") };
     let text = format!("A time limit: tasks that end within {time} {where_to}.");
     (time_ms >= TIME_MIN_MS).then_some(text)
 }
@@ -221,15 +202,10 @@ fn lower_guarantee(facts: &Facts, single: &Single<'_>, is_excluded: bool) -> Opt
         return None;
     }
     let (needed, quotas) = (at_once(&facts.request), &facts.quotas);
-    let limits = if guaranteed.is_empty() {
-        &quotas.most
-    } else {
-        &quotas.unguaranteed
-    };
+    let limits = if guaranteed.is_empty() { &quotas.most } else { &quotas.unguaranteed };
     let missing = limits.iter();
-    let missing = missing.fold(facts.owed(), |all, (name, left)| {
-        all.with(name.clone(), needed.get(name) - left)
-    });
+    let missing = missing
+        .fold(facts.owed(), |all, (name, left)| all.with(name.clone(), needed.get(name) - left));
     let mut guarantees = facts.guarantees.iter().filter(|_| !missing.is_empty());
     let other = guarantees.find(|it| it.unused.contains(&missing))?;
     let mut quota = other.quota.clone();
@@ -263,12 +239,8 @@ fn command(role: &Role, quota: &Quota) -> String {
 /// Returns the largest size with which a task would have room.
 fn smaller(facts: &Facts, all: &[(&AgentFacts, BTreeSet<Why>)]) -> Option<String> {
     let (need, quotas) = (facts.request.amounts(), &facts.quotas);
-    let is_small = |why: &Why| {
-        matches!(
-            why,
-            Why::Full | Why::TooSmall | Why::Limit | Why::Guaranteed
-        )
-    };
+    let is_small =
+        |why: &Why| matches!(why, Why::Full | Why::TooSmall | Why::Limit | Why::Guaranteed);
     let suitable = all.iter();
     let suitable = suitable.filter(|(_, whys)| !whys.is_empty() && whys.iter().all(is_small));
     let sizes = suitable.map(|(agent, _)| {
@@ -286,13 +258,10 @@ fn smaller(facts: &Facts, all: &[(&AgentFacts, BTreeSet<Why>)]) -> Option<String
         return None;
     }
     let smaller = size.iter().filter(|(name, it)| *it < need.get(name));
-    let smaller = smaller.fold(ResourceQuantities::new(), |all, (name, it)| {
-        all.with(name.clone(), it)
-    });
+    let smaller =
+        smaller.fold(ResourceQuantities::new(), |all, (name, it)| all.with(name.clone(), it));
     let smaller = amounts(&smaller);
-    Some(format!(
-        "Smaller tasks: {host} has room for one with {smaller}."
-    ))
+    Some(format!("Smaller tasks: {host} has room for one with {smaller}."))
 }
 
 fn fewer(facts: &Facts) -> Option<String> {
@@ -331,11 +300,7 @@ fn other_agents(
     let is_brief = |why: &Why| matches!(why, Why::Offered | Why::Held | Why::Declined);
     let has_room = |(_, whys): &(_, BTreeSet<Why>)| whys.iter().all(is_brief);
     let more = u64::from(request.count).saturating_sub(facts.room());
-    let is_served = if request.gang {
-        more == 0
-    } else {
-        all.iter().any(has_room)
-    };
+    let is_served = if request.gang { more == 0 } else { all.iter().any(has_room) };
     if is_served || !facts.rooms.is_empty() {
         return (missing, None);
     }
@@ -353,11 +318,8 @@ fn other_agents(
         return ("START_AGENT", (!is_open).then_some(text)); // otherwise it is too small
     }
     let demands: Vec<String> = constraints.iter().filter_map(demand).collect();
-    let demands = if demands.is_empty() {
-        String::new()
-    } else {
-        format!(", and {}", joined(&demands))
-    };
+    let demands =
+        if demands.is_empty() { String::new() } else { format!(", and {}", joined(&demands)) };
     let mut need = request.amounts();
     need += &facts.owed();
     let need = amounts(&need);

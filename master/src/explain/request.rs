@@ -197,14 +197,10 @@ impl Facts {
     pub(super) fn owed(&self) -> ResourceQuantities {
         let (need, unguaranteed) = (self.request.amounts(), &self.quotas.unguaranteed);
         let lacks = |name: &types::ResourceName| {
-            unguaranteed
-                .get(name)
-                .is_some_and(|left| need.get(name) > left)
+            unguaranteed.get(name).is_some_and(|left| need.get(name) > left)
         };
         let owed = self.quotas.owed.iter().filter(|(name, _)| lacks(name));
-        owed.fold(ResourceQuantities::new(), |all, (name, it)| {
-            all.with(name.clone(), it)
-        })
+        owed.fold(ResourceQuantities::new(), |all, (name, it)| all.with(name.clone(), it))
     }
 
     /// Returns the number of tasks that have room now.
@@ -224,9 +220,7 @@ impl Facts {
             Constraint::new("hostname", "IS", Some(&host)).ok()
         };
         let constraints = self.request.constraints.iter();
-        constraints
-            .map(|it| with_host(it).unwrap_or_else(|| it.clone()))
-            .collect()
+        constraints.map(|it| with_host(it).unwrap_or_else(|| it.clone())).collect()
     }
 }
 
@@ -265,17 +259,9 @@ pub(crate) fn explain(facts: &Facts) -> Explanation {
     let open = || all.iter().filter(|(agent, _)| agent.closed.is_none());
     let may_ever = |(agent, whys): &(&AgentFacts, BTreeSet<Why>)| {
         let lasting = whys.iter().any(|why| why.is_lasting(request));
-        if lasting {
-            0
-        } else {
-            u64::from(agent.check.capacity)
-        }
+        if lasting { 0 } else { u64::from(agent.check.capacity) }
     };
-    let wanted = if request.gang {
-        u64::from(request.count)
-    } else {
-        1
-    };
+    let wanted = if request.gang { u64::from(request.count) } else { 1 };
     // Agents that are deactivated or disconnected may return.
     let is_too_large = all.iter().map(may_ever).sum::<u64>() < wanted;
     let is_excluded = !is_too_large && !facts.quotas.most.allow(&at_once(request));
@@ -289,11 +275,7 @@ pub(crate) fn explain(facts: &Facts) -> Explanation {
         waiting: request.count.into(),
         waiting_since_ms: request.since_ms,
         need: need.clone(),
-        constraints: request
-            .constraints
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
+        constraints: request.constraints.iter().map(ToString::to_string).collect(),
         agents: facts.agents.len() as u64,
         agents_with_room,
         impossible,
@@ -388,11 +370,7 @@ fn of_request(
     let request = &facts.request;
     let reason = |code: &str, text: String| {
         let code = code.to_owned();
-        Some(Reason {
-            code,
-            text,
-            ..Reason::default()
-        })
+        Some(Reason { code, text, ..Reason::default() })
     };
     if let Some(other) = &request.waits_for {
         return reason("WAITS_FOR", format!("waits for {other}"));
@@ -510,11 +488,7 @@ fn reason(
 ) -> Reason {
     let agents = group.agents.len() as u64;
     let (are, have) = (verb(agents, "is", "are"), verb(agents, "has", "have"));
-    let mut reason = Reason {
-        code: group.why.code().to_owned(),
-        agents,
-        ..Reason::default()
-    };
+    let mut reason = Reason { code: group.why.code().to_owned(), agents, ..Reason::default() };
     reason.text = match &group.why {
         Why::Closed(Closed::Draining) => format!("{are} being drained"),
         Why::Closed(Closed::Deactivated) => format!("{are} deactivated"),
@@ -528,12 +502,10 @@ fn reason(
             )
         }
         Why::Constraint(Some(index)) => match constraints.get(*index) {
-            Some(constraint) if group.is_on(host(constraint)) => verb(
-                agents,
-                "is another agent on that machine",
-                "are other agents on that machine",
-            )
-            .to_owned(),
+            Some(constraint) if group.is_on(host(constraint)) => {
+                verb(agents, "is another agent on that machine", "are other agents on that machine")
+                    .to_owned()
+            }
             Some(constraint) => {
                 reason.constraint = request.constraints.get(*index).map(ToString::to_string);
                 excluded(constraint, agents)
@@ -547,10 +519,8 @@ fn reason(
         Why::Region => format!("{are} in another region"),
         Why::Reserved => format!("{are} reserved for other roles or tasks"),
         Why::TooSmall => {
-            let largest = group
-                .agents
-                .iter()
-                .max_by_key(|agent| percent_available(&agent.total, need));
+            let largest =
+                group.agents.iter().max_by_key(|agent| percent_available(&agent.total, need));
             reason.largest = largest.map(|agent| agent.total.clone()).unwrap_or_default();
             too_small(&reason.largest, need, agents)
         }
@@ -561,10 +531,8 @@ fn reason(
             verb(agents, "goes", "go")
         ),
         Why::Full => {
-            let closest = group
-                .agents
-                .iter()
-                .max_by_key(|agent| percent_available(&agent.unused, need));
+            let closest =
+                group.agents.iter().max_by_key(|agent| percent_available(&agent.unused, need));
             let closest = closest.map(|agent| Closest {
                 hostname: agent.hostname.clone(),
                 lacks: agent.lacks(need),
@@ -584,10 +552,7 @@ fn reason(
                 }
             }
         }
-        Why::Gang => format!(
-            "{are} kept for {}, which needs much room at once",
-            holders(group)
-        ),
+        Why::Gang => format!("{are} kept for {}, which needs much room at once", holders(group)),
         Why::Held => format!(
             "{have} room that is kept for {}, for which other tasks were stopped",
             holders(group)

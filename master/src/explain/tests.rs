@@ -20,13 +20,8 @@ fn amounts(text: &str) -> ResourceQuantities {
 /// Returns an agent with 8 cpus of which some are unused.
 fn agent(hostname: &str, unused: u64, obstacles: impl IntoIterator<Item = Obstacle>) -> AgentFacts {
     let obstacles: BTreeSet<Obstacle> = obstacles.into_iter().collect();
-    let is_held = [Obstacle::Held, Obstacle::Gang]
-        .iter()
-        .any(|it| obstacles.contains(it));
-    let (is_free, is_small) = (
-        obstacles.is_empty(),
-        obstacles.contains(&Obstacle::TooSmall),
-    );
+    let is_held = [Obstacle::Held, Obstacle::Gang].iter().any(|it| obstacles.contains(it));
+    let (is_free, is_small) = (obstacles.is_empty(), obstacles.contains(&Obstacle::TooSmall));
     AgentFacts {
         hostname: hostname.to_owned(),
         check: AgentCheck {
@@ -75,24 +70,18 @@ fn facts(agents: Vec<AgentFacts>) -> Facts {
 
 fn reasons(explanation: &Explanation) -> Vec<(&str, u64, &str)> {
     let reasons = explanation.reasons.iter();
-    reasons
-        .map(|it| (it.code.as_str(), it.agents, it.text.as_str()))
-        .collect()
+    reasons.map(|it| (it.code.as_str(), it.agents, it.text.as_str())).collect()
 }
 
 fn remedies(explanation: &Explanation) -> Vec<(&str, &str)> {
     let remedies = explanation.remedies.iter();
-    remedies
-        .map(|it| (it.code.as_str(), it.text.as_str()))
-        .collect()
+    remedies.map(|it| (it.code.as_str(), it.text.as_str())).collect()
 }
 
 /// Returns the only reason for one agent with some facts.
 fn reason(agent: AgentFacts) -> (String, String) {
     let explained = explain(&facts(vec![agent]));
-    let [reason] = explained.reasons.as_slice() else {
-        panic!("{explained:?}")
-    };
+    let [reason] = explained.reasons.as_slice() else { panic!("{explained:?}") };
     (reason.code.clone(), reason.text.clone())
 }
 
@@ -127,26 +116,14 @@ What would help:
 
 #[test]
 fn every_reason_of_an_agent_has_a_text() {
-    let closed = |closed| AgentFacts {
-        closed: Some(closed),
-        ..agent("n1", 8, [Obstacle::Inactive])
-    };
-    let offered = AgentFacts {
-        offered_to: vec!["spark".to_owned()],
-        ..agent("n1", 8, [Obstacle::Full])
-    };
-    let owned = AgentFacts {
-        only_user: Some("alice".to_owned()),
-        ..agent("n1", 8, [])
-    };
-    let small = AgentFacts {
-        total: amounts("cpus:2;mem:1024"),
-        ..agent("n1", 2, [Obstacle::TooSmall])
-    };
-    let without = AgentFacts {
-        total: amounts("mem:1024"),
-        ..agent("n1", 0, [Obstacle::TooSmall])
-    };
+    let closed =
+        |closed| AgentFacts { closed: Some(closed), ..agent("n1", 8, [Obstacle::Inactive]) };
+    let offered =
+        AgentFacts { offered_to: vec!["spark".to_owned()], ..agent("n1", 8, [Obstacle::Full]) };
+    let owned = AgentFacts { only_user: Some("alice".to_owned()), ..agent("n1", 8, []) };
+    let small =
+        AgentFacts { total: amounts("cpus:2;mem:1024"), ..agent("n1", 2, [Obstacle::TooSmall]) };
+    let without = AgentFacts { total: amounts("mem:1024"), ..agent("n1", 0, [Obstacle::TooSmall]) };
     for (agent, code, text) in [
         (closed(Closed::Draining), "CLOSED", "is being drained"),
         (closed(Closed::Deactivated), "CLOSED", "is deactivated"),
@@ -157,36 +134,16 @@ fn every_reason_of_an_agent_has_a_text() {
             "CLOSED",
             "cannot run tasks: the disk is full",
         ),
-        (
-            owned,
-            "USER",
-            "runs all tasks as alice, which is not allowed here",
-        ),
-        (
-            agent("n1", 8, [Obstacle::Constraint(Some(0))]),
-            "CONSTRAINT",
-            "does not have gpu = a100",
-        ),
+        (owned, "USER", "runs all tasks as alice, which is not allowed here"),
+        (agent("n1", 8, [Obstacle::Constraint(Some(0))]), "CONSTRAINT", "does not have gpu = a100"),
         (
             agent("n1", 8, [Obstacle::Constraint(None)]),
             "CONSTRAINT",
             "is excluded by the offer constraints of the framework",
         ),
-        (
-            agent("n1", 8, [Obstacle::Gpus]),
-            "GPUS",
-            "has GPUs, and is kept for tasks that use them",
-        ),
-        (
-            agent("n1", 8, [Obstacle::Region]),
-            "REGION",
-            "is in another region",
-        ),
-        (
-            agent("n1", 8, [Obstacle::Reserved]),
-            "RESERVED",
-            "is reserved for other roles or tasks",
-        ),
+        (agent("n1", 8, [Obstacle::Gpus]), "GPUS", "has GPUs, and is kept for tasks that use them"),
+        (agent("n1", 8, [Obstacle::Region]), "REGION", "is in another region"),
+        (agent("n1", 8, [Obstacle::Reserved]), "RESERVED", "is reserved for other roles or tasks"),
         (small, "TOO_SMALL", "is too small: it has 2 cpus in total"),
         (without, "TOO_SMALL", "has no cpus"),
         (
@@ -199,11 +156,7 @@ fn every_reason_of_an_agent_has_a_text() {
             "MAINTENANCE",
             "goes down for maintenance before such a task would end",
         ),
-        (
-            agent("n1", 3, [Obstacle::Full]),
-            "FULL",
-            "is full: n1 needs 1 more free cpu",
-        ),
+        (agent("n1", 3, [Obstacle::Full]), "FULL", "is full: n1 needs 1 more free cpu"),
         (offered, "OFFERED", "is offered to spark"),
         (
             agent("n1", 8, [Obstacle::Held]),
@@ -230,22 +183,12 @@ fn reasons_of_the_whole_request_come_first() {
     let free = || vec![agent("n1", 8, [])];
     let mut other = facts(free());
     other.request.waits_for = Some("job 41 to end".to_owned());
-    assert_eq!(
-        reasons(&explain(&other)),
-        [("WAITS_FOR", 0, "waits for job 41 to end")]
-    );
+    assert_eq!(reasons(&explain(&other)), [("WAITS_FOR", 0, "waits for job 41 to end")]);
     assert_eq!(
         reasons(&explain(&facts(Vec::new()))),
-        [(
-            "NO_AGENTS",
-            0,
-            "no agent is registered: start one with `tepui agent`"
-        )]
+        [("NO_AGENTS", 0, "no agent is registered: start one with `tepui agent`")]
     );
-    let starting = Facts {
-        is_starting: true,
-        ..facts(free())
-    };
+    let starting = Facts { is_starting: true, ..facts(free()) };
     let text = "the master has just started, and waits for the agents of the cluster";
     assert_eq!(reasons(&explain(&starting)), [("MASTER_STARTING", 0, text)]);
     let mut gang = facts(vec![agent("n1", 4, []), agent("n2", 8, [Obstacle::Full])]);
@@ -262,18 +205,12 @@ fn reasons_of_the_whole_request_come_first() {
     gang.is_in_vain = true;
     let explained = explain(&gang);
     let last = explained.reasons.last().unwrap();
-    assert_eq!(
-        last.text,
-        "stopping preemptible tasks would not make room either"
-    );
+    assert_eq!(last.text, "stopping preemptible tasks would not make room either");
     gang.rooms = vec![("n2".to_owned(), 4)];
     let text = "preemptible tasks on n2 are being stopped, which makes room for 4 tasks";
     assert_eq!(reasons(&explain(&gang))[0], ("PREEMPTING", 0, text));
     gang.request.count = 9;
-    assert!(
-        explain(&gang).impossible,
-        "all agents together have room for 8"
-    );
+    assert!(explain(&gang).impossible, "all agents together have room for 8");
 }
 
 fn cpu_limit(cpus: u64) -> ResourceLimits {
@@ -282,10 +219,7 @@ fn cpu_limit(cpus: u64) -> ResourceLimits {
 
 /// Returns facts about tasks of the role shop, which has a limit of 200 cpus and uses 198 of them.
 fn limited(agents: Vec<AgentFacts>) -> Facts {
-    let quota = Quota {
-        limits: cpu_limit(200),
-        ..Quota::default()
-    };
+    let quota = Quota { limits: cpu_limit(200), ..Quota::default() };
     Facts {
         limit: Some(LimitFacts {
             role: "shop".parse().unwrap(),
@@ -318,18 +252,10 @@ fn reached_limit_names_the_command_that_raises_it() {
     let smaller = "Smaller tasks: n1 has room for one with 2 cpus.";
     assert_eq!(
         remedies(&explained),
-        [
-            ("RAISE_LIMIT", raise),
-            ("STOP_OTHERS", stop),
-            ("SMALLER_TASKS", smaller),
-        ]
+        [("RAISE_LIMIT", raise), ("STOP_OTHERS", stop), ("SMALLER_TASKS", smaller),]
     );
     facts.quotas.within_limit = cpu_limit(0);
-    assert_eq!(
-        remedies(&explain(&facts)).len(),
-        2,
-        "no smaller task fits either"
-    );
+    assert_eq!(remedies(&explain(&facts)).len(), 2, "no smaller task fits either");
 
     // The viewer may not see the quota, and only some frameworks.
     let limit = facts.limit.as_mut().unwrap();
@@ -348,10 +274,7 @@ fn reached_limit_names_the_command_that_raises_it() {
 fn reached_limit_of_memory_has_units() {
     let limit = |mib| ResourceLimits::new().with(ResourceName::MEM, Scalar::from_units(mib));
     let mut facts = limited(vec![agent("n1", 8, [Obstacle::Limit])]);
-    facts.limit.as_mut().unwrap().quota = Some(Quota {
-        limits: limit(4_096),
-        ..Quota::default()
-    });
+    facts.limit.as_mut().unwrap().quota = Some(Quota { limits: limit(4_096), ..Quota::default() });
     facts.quotas.consumed = amounts("mem:3840");
     facts.quotas.within_limit = limit(256);
     let text = "the role shop uses 3840 MB of its limit of 4 GB of memory; without it, 1 agent would have room";
@@ -376,17 +299,11 @@ fn quotas_have_to_allow_all_tasks_of_a_gang() {
     gang.agents[1].check.obstacles = [Obstacle::Guaranteed].into();
     gang.guarantees = vec![GuaranteeFacts {
         role: "web".parse().unwrap(),
-        quota: Quota {
-            guarantees: amounts("cpus:6"),
-            ..Quota::default()
-        },
+        quota: Quota { guarantees: amounts("cpus:6"), ..Quota::default() },
         unused: amounts("cpus:6"),
     }];
-    gang.quotas = QuotaCheck {
-        unguaranteed: cpu_limit(10),
-        most: cpu_limit(10),
-        ..QuotaCheck::default()
-    };
+    gang.quotas =
+        QuotaCheck { unguaranteed: cpu_limit(10), most: cpu_limit(10), ..QuotaCheck::default() };
     let explained = explain(&gang);
     assert!(explained.impossible);
     let text = "the tasks need 12 cpus together, but the guarantees of other roles leave 10 cpus";
@@ -406,18 +323,13 @@ fn quotas_have_to_allow_all_tasks_of_a_gang() {
 
 #[test]
 fn impossible_tasks_need_another_agent() {
-    let explained = explain(&facts(vec![agent(
-        "n1",
-        8,
-        [Obstacle::Constraint(Some(0)), Obstacle::TooSmall],
-    )]));
+    let explained =
+        explain(&facts(vec![agent("n1", 8, [Obstacle::Constraint(Some(0)), Obstacle::TooSmall])]));
     assert!(explained.impossible);
     let text = "A new agent with 4 cpus and 512 MB of memory, and gpu = a100.";
     assert_eq!(remedies(&explained), [("ADD_AGENT", text)]);
-    let drained = AgentFacts {
-        closed: Some(Closed::Draining),
-        ..agent("n2", 8, [Obstacle::Inactive])
-    };
+    let drained =
+        AgentFacts { closed: Some(Closed::Draining), ..agent("n2", 8, [Obstacle::Inactive]) };
     let unsuitable = agent("n1", 8, [Obstacle::Gpus, Obstacle::Constraint(Some(0))]);
     let explained = explain(&facts(vec![unsuitable, drained]));
     assert!(!explained.impossible, "the drain may be cancelled");
@@ -430,10 +342,8 @@ fn impossible_tasks_need_another_agent() {
 
 #[test]
 fn offers_without_an_answer_are_taken_back() {
-    let offered = AgentFacts {
-        offered_to: vec!["spark".to_owned()],
-        ..agent("n1", 8, [Obstacle::Full])
-    };
+    let offered =
+        AgentFacts { offered_to: vec!["spark".to_owned()], ..agent("n1", 8, [Obstacle::Full]) };
     let text = "Waiting: if spark does not answer its offers, they are taken back after 5 minutes.";
     let explained = explain(&facts(vec![offered]));
     assert_eq!(remedies(&explained), [("WAIT", text)]);
@@ -441,10 +351,7 @@ fn offers_without_an_answer_are_taken_back() {
 
 #[test]
 fn tasks_with_a_time_limit_can_use_kept_agents() {
-    let mut kept = vec![
-        agent("n1", 8, [Obstacle::Gang]),
-        agent("n2", 8, [Obstacle::Gang]),
-    ];
+    let mut kept = vec![agent("n1", 8, [Obstacle::Gang]), agent("n2", 8, [Obstacle::Gang])];
     let remedies = |kept: &[AgentFacts]| {
         let explained = explain(&facts(kept.to_vec()));
         let remedies = explained.remedies.into_iter();
@@ -484,16 +391,9 @@ fn only_agent_for_a_task_is_named_by_its_host() {
 
 #[test]
 fn task_that_has_room_is_about_to_be_offered_it() {
-    let explained = explain(&facts(vec![
-        agent("n1", 8, []),
-        agent("n2", 1, [Obstacle::Full]),
-    ]));
+    let explained = explain(&facts(vec![agent("n1", 8, []), agent("n2", 1, [Obstacle::Full])]));
     assert_eq!((explained.agents, explained.agents_with_room), (2, 1));
-    assert!(
-        explained.summary.ends_with("and will be offered room"),
-        "{}",
-        explained.summary
-    );
+    assert!(explained.summary.ends_with("and will be offered room"), "{}", explained.summary);
     assert!(
         explained.introduction.contains("1 of 2 agents has room"),
         "{}",
@@ -519,17 +419,11 @@ fn cpus(cpus: u64) -> Resources {
 }
 
 fn limits(cpus: u64) -> Quota {
-    Quota {
-        limits: cpu_limit(cpus),
-        ..Quota::default()
-    }
+    Quota { limits: cpu_limit(cpus), ..Quota::default() }
 }
 
 fn guarantees(cpus: u64) -> Quota {
-    Quota {
-        guarantees: amounts(&format!("cpus:{cpus}")),
-        ..Quota::default()
-    }
+    Quota { guarantees: amounts(&format!("cpus:{cpus}")), ..Quota::default() }
 }
 
 proptest! {

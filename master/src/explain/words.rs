@@ -8,12 +8,8 @@ use types::{
 };
 
 /// Units of time with their length in milliseconds.
-const UNITS: [(&str, u64); 4] = [
-    ("day", 86_400_000),
-    ("hour", 3_600_000),
-    ("minute", 60_000),
-    ("second", 1_000),
-];
+const UNITS: [(&str, u64); 4] =
+    [("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000), ("second", 1_000)];
 
 /// Returns a number with its noun: `1 task`, `3 tasks`.
 pub(super) fn count(count: u64, noun: &str) -> String {
@@ -24,10 +20,7 @@ pub(super) fn count(count: u64, noun: &str) -> String {
 /// Returns a duration in its largest unit: `14 minutes`.
 pub(super) fn duration(ms: u64) -> String {
     let unit = UNITS.iter().find(|(_, unit_ms)| ms >= *unit_ms);
-    unit.map_or_else(
-        || "a moment".to_owned(),
-        |(name, unit_ms)| count(ms / unit_ms, name),
-    )
+    unit.map_or_else(|| "a moment".to_owned(), |(name, unit_ms)| count(ms / unit_ms, name))
 }
 
 /// Returns the singular or plural form of a verb.
@@ -124,10 +117,7 @@ pub(super) fn demand(constraint: &Constraint) -> Option<String> {
 
 /// Returns why a constraint excludes a number of agents, as their predicate.
 pub(super) fn excluded(constraint: &Constraint, agents: u64) -> String {
-    let (do_not, have) = (
-        verb(agents, "does not", "do not"),
-        verb(agents, "has", "have"),
-    );
+    let (do_not, have) = (verb(agents, "does not", "do not"), verb(agents, "has", "have"));
     let is_machine = MACHINE.contains(&constraint.field());
     let field = constraint.field().trim_start_matches('@');
     let is = |of: (&str, &str)| constraint.field() == of.0;
@@ -195,9 +185,7 @@ pub(super) fn too_small(
     need: &ResourceQuantities,
     agents: u64,
 ) -> String {
-    let lacking = need
-        .iter()
-        .find(|(name, wanted)| largest.get(name) < *wanted);
+    let lacking = need.iter().find(|(name, wanted)| largest.get(name) < *wanted);
     let are = verb(agents, "is", "are");
     let Some((name, _)) = lacking else {
         return format!("{are} too small");
@@ -206,10 +194,7 @@ pub(super) fn too_small(
     match (has.is_zero(), agents) {
         (true, _) => format!("{} no {name}", verb(agents, "has", "have")),
         (false, 1) => format!("is too small: it has {} in total", amount(name, has)),
-        (false, _) => format!(
-            "are too small: the largest has {} in total",
-            amount(name, has)
-        ),
+        (false, _) => format!("are too small: the largest has {} in total", amount(name, has)),
     }
 }
 
@@ -239,10 +224,7 @@ mod tests {
     fn amounts_and_times_have_units() {
         let text = |text: &str| amounts(&text.parse().unwrap());
         assert_eq!(text("cpus:8;mem:32768"), "8 cpus and 32 GB of memory");
-        assert_eq!(
-            text("cpus:1;disk:100;gpus:1"),
-            "1 cpu, 100 MB of disk space and 1 GPU"
-        );
+        assert_eq!(text("cpus:1;disk:100;gpus:1"), "1 cpu, 100 MB of disk space and 1 GPU");
         assert_eq!(text("tokens:2.5"), "2.5 of tokens");
         assert_eq!(duration(0), "a moment");
         assert_eq!(duration(59_999), "59 seconds");
@@ -263,24 +245,15 @@ mod tests {
             ("@agent:IS:9b2e-S1", "are on other machines"),
             ("@hostname:IS:n1", "are on other machines"),
             ("@zone:IS:z1", "do not have zone = z1"),
-            (
-                "@region:CLUSTER",
-                "do not have the region of the other tasks",
-            ),
+            ("@region:CLUSTER", "do not have the region of the other tasks"),
             ("hostname:UNIQUE", "have one of these tasks already"),
             ("hostname:WITHOUT:batch", "have a task batch"),
             ("hostname:WITH:cache", "have no task cache"),
             ("zone:WITH:cache", "have no task cache in their zone"),
             ("rack:UNIQUE", "have the rack of another of these tasks"),
             ("hostname:MAX_PER:2", "have 2 of these tasks already"),
-            (
-                "rack:MAX_PER:2",
-                "have a rack with 2 of these tasks already",
-            ),
-            (
-                "rack:GROUP_BY:3",
-                "have a rack with more of these tasks than others",
-            ),
+            ("rack:MAX_PER:2", "have a rack with 2 of these tasks already"),
+            ("rack:GROUP_BY:3", "have a rack with more of these tasks than others"),
         ] {
             assert_eq!(text(constraint, 2), several);
         }
@@ -290,10 +263,7 @@ mod tests {
         for (constraint, reason) in [
             (Constraint::runs_images(), "cannot run images"),
             (Constraint::publishes_ports(), "cannot publish ports"),
-            (
-                Constraint::for_secrets(["A"])[0].clone(),
-                "do not support secrets",
-            ),
+            (Constraint::for_secrets(["A"])[0].clone(), "do not support secrets"),
         ] {
             assert!(excluded(&constraint, 2).starts_with(reason));
         }

@@ -75,13 +75,7 @@ pub(super) fn admit(
             let used = used.get(name);
             if let Some(limit) = quota.limits.get(name).filter(|limit| used + more > *limit) {
                 let (role, name) = (role.clone(), name.clone());
-                return Err(OverLimit {
-                    role,
-                    name,
-                    limit,
-                    used,
-                    more,
-                });
+                return Err(OverLimit { role, name, limit, used, more });
             }
         }
         raised.push(role.clone());
@@ -106,10 +100,7 @@ mod tests {
 
     /// Checks changes of the reservations of amounts, while `shop` uses `used` of 2 CPUs and 500 MiB of disk.
     fn fits(used: &str, steps: &[(&str, &[&str], &[&str])]) -> bool {
-        let quota = Quota {
-            limits: "cpus:2;disk:500".parse().unwrap(),
-            ..Quota::default()
-        };
+        let quota = Quota { limits: "cpus:2;disk:500".parse().unwrap(), ..Quota::default() };
         let quotas = Quotas::from([("shop".parse().unwrap(), quota)]);
         let conversion = |(amounts, from, to): &(&str, &[&str], &[&str])| Conversion {
             consumed: reserved(amounts, from),
@@ -136,20 +127,14 @@ mod tests {
         let release: (&str, &[&str], &[&str]) = ("cpus:1", &["shop"], &[]);
         assert!(fits("cpus:5", &[release]));
         assert!(fits("cpus:5", &[release, ("cpus:1", &[], &["shop/db"])]));
-        assert!(fits(
-            "cpus:5",
-            &[("cpus:1", &["shop"], &["shop", "shop/db"])]
-        ));
+        assert!(fits("cpus:5", &[("cpus:1", &["shop"], &["shop", "shop/db"])]));
         assert!(fits("cpus:5", &[("disk:1", &[], &["shop"])]));
     }
 
     #[test]
     fn role_has_left_what_all_roles_above_it_have() {
         let quota = |role: &str, limits: &str| {
-            let quota = Quota {
-                limits: limits.parse().unwrap(),
-                ..Quota::default()
-            };
+            let quota = Quota { limits: limits.parse().unwrap(), ..Quota::default() };
             (role.parse().unwrap(), quota)
         };
         let quotas = [
@@ -161,11 +146,7 @@ mod tests {
             "shop" => "cpus:3.5;disk:200".parse().unwrap(),
             _ => "cpus:1;mem:16".parse().unwrap(),
         };
-        let left = left(
-            &quotas.into_iter().collect(),
-            &"shop/db".parse().unwrap(),
-            used,
-        );
+        let left = left(&quotas.into_iter().collect(), &"shop/db".parse().unwrap(), used);
         assert_eq!(left, "cpus:0.5;disk:0;mem:48".parse().unwrap());
     }
 }

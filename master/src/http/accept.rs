@@ -20,12 +20,7 @@ impl MasterProcess {
         caller: &Caller,
         ctx: &mut Context<Self>,
     ) {
-        let Accept {
-            framework_id,
-            offer_ids,
-            operations: asked,
-            filters,
-        } = accept;
+        let Accept { framework_id, offer_ids, operations: asked, filters } = accept;
         let (mut operations, mut operation_ids) = (Vec::new(), Vec::new());
         for asked in asked {
             let feedback = asked.operation.as_ref().is_ok_and(|o| !o.launches())
@@ -55,8 +50,7 @@ impl MasterProcess {
             for task_id in asked.nameless {
                 self.metrics.tasks_refused += 1;
                 let source = Source::Master;
-                self.metrics
-                    .ended(&framework_id, TaskState::Error, source, Some(asked.reason));
+                self.metrics.ended(&framework_id, TaskState::Error, source, Some(asked.reason));
                 let fault = (asked.reason, fault.as_str());
                 tell_of_nameless(task_id, agent_id.as_ref(), fault, caller, ctx);
             }
@@ -71,13 +65,8 @@ impl MasterProcess {
                 tell_of_operation(status, caller, ctx);
             }
         }
-        let message = api::master::Accept {
-            framework_id,
-            offer_ids,
-            operations,
-            filters,
-            operation_ids,
-        };
+        let message =
+            api::master::Accept { framework_id, offer_ids, operations, filters, operation_ids };
         self.accept_offers(message, Some(&caller.upid), ctx);
     }
 
@@ -92,8 +81,7 @@ impl MasterProcess {
     ) {
         self.metrics.tasks_refused += 1;
         let (state, source) = (TaskState::Error, Source::Master);
-        self.metrics
-            .ended(&caller.framework_id, state, source, Some(reason));
+        self.metrics.ended(&caller.framework_id, state, source, Some(reason));
         let mut status = TaskStatus::new(task_id, state, source, unix_ms()).because(reason, fault);
         status.agent_id = agent_id;
         self.update(&caller.framework_id, status, ctx);

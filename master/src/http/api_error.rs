@@ -29,13 +29,7 @@ pub(crate) type ApiResult = Result<Response, ApiError>;
 
 impl ApiError {
     pub(crate) fn new(status: StatusCode, text: impl Into<String>) -> Self {
-        Self {
-            status,
-            text: text.into(),
-            allow: None,
-            challenge: None,
-            code: None,
-        }
+        Self { status, text: text.into(), allow: None, challenge: None, code: None }
     }
 
     /// Adds one of [`error_code`].
@@ -134,9 +128,7 @@ impl From<ApiError> for Response {
         let mut response = Response::error(error.status, error.text);
         let challenge = error.challenge.map(header::HeaderValue::try_from);
         if let Some(Ok(challenge)) = challenge {
-            response
-                .headers_mut()
-                .insert(header::WWW_AUTHENTICATE, challenge);
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         }
         if let Some(code) = error.code.map(header::HeaderValue::from_static) {
             response.headers_mut().insert(error_code::HEADER, code);
@@ -170,10 +162,7 @@ pub(crate) fn only(request: &Request, methods: &[Method]) -> Result<(), ApiError
         request.method()
     );
     let error = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, text);
-    Err(ApiError {
-        allow: Some(names.join(", ")),
-        ..error
-    })
+    Err(ApiError { allow: Some(names.join(", ")), ..error })
 }
 
 /// Returns a header as text. `None`: it is missing, or not text.

@@ -27,12 +27,8 @@ const OTHERS: &str = "others";
 const MIB: f64 = 1_048_576.0;
 
 /// Resources that are shown even if there are none.
-const ALWAYS: [ResourceName; 4] = [
-    ResourceName::CPUS,
-    ResourceName::DISK,
-    ResourceName::GPUS,
-    ResourceName::MEM,
-];
+const ALWAYS: [ResourceName; 4] =
+    [ResourceName::CPUS, ResourceName::DISK, ResourceName::GPUS, ResourceName::MEM];
 
 /// States of agents, each of which has exactly one.
 const AGENT_STATES: [&str; 8] = [
@@ -154,11 +150,7 @@ impl ClusterMetrics {
             count.expect("all states are listed").1 += 1;
             let is_missing = matches!(state, "awaited" | "disconnected" | "unreachable");
             if is_missing && missing.len() < SHOWN {
-                let labels = [
-                    ("agent_id", id.as_str()),
-                    ("hostname", hostname),
-                    ("state", state),
-                ];
+                let labels = [("agent_id", id.as_str()), ("hostname", hostname), ("state", state)];
                 missing.push(sample(labels, 1.0));
             }
         };
@@ -215,21 +207,9 @@ impl ClusterMetrics {
             offered += agent.offered();
         }
         for (name, help, quantities) in [
-            (
-                "tepui_cluster_capacity",
-                "Resources of all registered agents",
-                total,
-            ),
-            (
-                "tepui_cluster_allocated",
-                "Resources that tasks and executors use",
-                used,
-            ),
-            (
-                "tepui_cluster_offered",
-                "Resources in outstanding offers",
-                offered,
-            ),
+            ("tepui_cluster_capacity", "Resources of all registered agents", total),
+            ("tepui_cluster_allocated", "Resources that tasks and executors use", used),
+            ("tepui_cluster_offered", "Resources in outstanding offers", offered),
         ] {
             let all = with_all(&quantities);
             let all = all.map(|(name, amount)| amount_of(&[], name, amount));
@@ -272,19 +252,14 @@ impl ClusterMetrics {
             let unreachable = framework.unreachable_tasks().count() as u64;
             *tasks.entry(TaskState::Unreachable).or_default() += unreachable;
             let connected = u64::from(framework.is_active());
-            let one = FrameworkSums {
-                connected,
-                disconnected: 1 - connected,
-                tasks,
-            };
+            let one = FrameworkSums { connected, disconnected: 1 - connected, tasks };
             named.entry(&framework.info.name).or_default().add(&one);
         }
         let (mut frameworks, mut tasks) = (Vec::new(), Vec::new());
         for (name, seen) in largest(named) {
-            for (state, count) in [
-                ("connected", seen.connected),
-                ("disconnected", seen.disconnected),
-            ] {
+            for (state, count) in
+                [("connected", seen.connected), ("disconnected", seen.disconnected)]
+            {
                 let labels = [("framework", name), ("state", state)];
                 frameworks.push(sample(labels, count as f64));
             }
@@ -310,16 +285,8 @@ impl ClusterMetrics {
     fn add_counters(&self, families: &mut Families) {
         let counters = &self.counters;
         for (name, help, count) in [
-            (
-                "tepui_tasks_launched",
-                "Number of launched tasks",
-                counters.tasks_launched,
-            ),
-            (
-                "tepui_offers_sent",
-                "Number of offers sent to frameworks",
-                counters.offers_sent,
-            ),
+            ("tepui_tasks_launched", "Number of launched tasks", counters.tasks_launched),
+            ("tepui_offers_sent", "Number of offers sent to frameworks", counters.offers_sent),
             (
                 "tepui_offers_accepted",
                 "Number of offers that frameworks used",
@@ -372,24 +339,15 @@ impl ClusterMetrics {
 fn add_problems(families: &mut Families, problems: &[Problem]) {
     // Several problems can have the same labels.
     let labels = problems.iter().map(|it| {
-        let severity = if it.severity == Severity::Notice {
-            "notice"
-        } else {
-            "problem"
-        };
+        let severity = if it.severity == Severity::Notice { "notice" } else { "problem" };
         [
             ("code", &*it.code),
             ("subject", &*it.subject),
             ("severity", severity),
-            (
-                "framework_id",
-                it.framework_id.as_ref().map_or("", |id| id.as_str()),
-            ),
+            ("framework_id", it.framework_id.as_ref().map_or("", |id| id.as_str())),
         ]
     });
-    let samples = BTreeSet::from_iter(labels)
-        .into_iter()
-        .map(|labels| sample(labels, 1.0));
+    let samples = BTreeSet::from_iter(labels).into_iter().map(|labels| sample(labels, 1.0));
     let help = "1 for each problem and notice of `tepui status`";
     families.gauges("tepui_problem", help, samples.collect());
 }
@@ -432,10 +390,7 @@ fn amount_of(role: &[&Role], name: &ResourceName, amount: Scalar) -> Sample {
         _ => ("count", 1.0),
     };
     let role = role.iter().map(|role| ("role", role.to_string()));
-    let labels = [
-        ("resource", name.as_str().to_owned()),
-        ("unit", unit.to_owned()),
-    ];
+    let labels = [("resource", name.as_str().to_owned()), ("unit", unit.to_owned())];
     (role.chain(labels).collect(), amount.as_f64() * factor)
 }
 
@@ -477,10 +432,7 @@ mod tests {
         let amount = Scalar::from_units(2);
         let (labels, value) = amount_of(&[&role], &ResourceName::MEM, amount);
         let expected = [("role", "ops"), ("resource", "mem"), ("unit", "bytes")];
-        assert_eq!(
-            labels,
-            expected.map(|(name, value)| (name, value.to_owned()))
-        );
+        assert_eq!(labels, expected.map(|(name, value)| (name, value.to_owned())));
         assert_eq!(value, 2_097_152.0);
     }
 }

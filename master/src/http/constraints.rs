@@ -35,10 +35,7 @@ impl OfferTerms {
             };
             constraints.insert(role.clone(), groups(of_role).map_err(wrong)?);
         }
-        Ok(OfferTerms {
-            constraints,
-            original,
-        })
+        Ok(OfferTerms { constraints, original })
     }
 }
 
@@ -52,10 +49,7 @@ fn groups(role: &RoleConstraints) -> Result<Constraints, String> {
 }
 
 fn constraint(said: &AttributeConstraint) -> Result<Constraint, String> {
-    let AttributeConstraint {
-        selector,
-        predicate,
-    } = said;
+    let AttributeConstraint { selector, predicate } = said;
     let selector = match (selector.pseudoattribute_type, &selector.attribute_name) {
         (Some(PseudoattributeType::Hostname), None) => Selector::Hostname,
         (Some(PseudoattributeType::Region), None) => Selector::Region,
@@ -71,12 +65,7 @@ fn constraint(said: &AttributeConstraint) -> Result<Constraint, String> {
     let regex = |text: &str| whole_match(text).map_err(|error| error.to_string());
     let mut asked = Vec::new();
     asked.extend(predicate.exists.as_ref().map(|_| Ok(Predicate::Exists)));
-    asked.extend(
-        predicate
-            .not_exists
-            .as_ref()
-            .map(|_| Ok(Predicate::NotExists)),
-    );
+    asked.extend(predicate.not_exists.as_ref().map(|_| Ok(Predicate::NotExists)));
     let equals = predicate.text_equals.as_ref();
     asked.extend(equals.map(|said| Ok(Predicate::Equals(said.value.clone()))));
     let differs = predicate.text_not_equals.as_ref();
@@ -91,8 +80,5 @@ fn constraint(said: &AttributeConstraint) -> Result<Constraint, String> {
             return Err("Exactly one of 'AttributeConstraint::Predicate' must be set".to_owned());
         }
     };
-    Ok(Constraint {
-        selector,
-        predicate,
-    })
+    Ok(Constraint { selector, predicate })
 }

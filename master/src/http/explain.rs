@@ -43,9 +43,7 @@ fn query(request: &Request) -> Result<ExplainQuery, ApiError> {
     let task_id = named("task_id").map(|id| id.parse());
     Ok(ExplainQuery {
         name: named("name").map(|name| name.into_owned()),
-        framework_id: framework_id
-            .transpose()
-            .map_err(|_| wrong("framework_id"))?,
+        framework_id: framework_id.transpose().map_err(|_| wrong("framework_id"))?,
         task_id: task_id.transpose().map_err(|_| wrong("task_id"))?,
     })
 }

@@ -49,16 +49,10 @@ type Served = Result<Response, ApiError>;
 /// Adds the routes.
 pub(super) fn routes(routes: &mut Routes<MasterProcess>) {
     routes.any("files/browse", |master, request, ctx| {
-        later(master, request, ctx, |shown, request| {
-            v0::json(request, &shown.list()?)
-        })
+        later(master, request, ctx, |shown, request| v0::json(request, &shown.list()?))
     });
-    routes.any("files/read", |master, request, ctx| {
-        later(master, request, ctx, read)
-    });
-    routes.any("files/download", |master, request, ctx| {
-        later(master, request, ctx, download)
-    });
+    routes.any("files/read", |master, request, ctx| later(master, request, ctx, read));
+    routes.any("files/download", |master, request, ctx| later(master, request, ctx, download));
     routes.any("files/debug", |master, request, _| {
         master.gated(request, Realm::MasterReadOnly, |master, request| {
             let attached: BTreeMap<&str, &Path> = master.attached().collect();
@@ -74,14 +68,12 @@ fn later(
     ctx: &mut Context<MasterProcess>,
     work: fn(&ServedFile, &Request) -> Served,
 ) -> Answer {
-    let found = master
-        .admit_client(&request, Realm::MasterReadOnly)
-        .and_then(|_| {
-            let path = request.uri().query().and_then(|q| parameter(q, "path"));
-            let path = path.filter(|path| !path.is_empty());
-            let path = path.ok_or_else(|| ApiError::bad("Expecting 'path=value' in query.\n"))?;
-            master.shown(&path, &request)
-        });
+    let found = master.admit_client(&request, Realm::MasterReadOnly).and_then(|_| {
+        let path = request.uri().query().and_then(|q| parameter(q, "path"));
+        let path = path.filter(|path| !path.is_empty());
+        let path = path.ok_or_else(|| ApiError::bad("Expecting 'path=value' in query.\n"))?;
+        master.shown(&path, &request)
+    });
     match found {
         Ok(shown) => beside(ctx, move || work(&shown, &request)),
         Err(error) => Response::from(error).into(),
@@ -139,9 +131,7 @@ fn download(shown: &ServedFile, _: &Request) -> Served {
     let file = shown.open()?;
     let mut response = Response::with(StatusCode::OK, "application/octet-stream", "");
     let disposition = header::HeaderValue::from_static("attachment; filename=\"log\"");
-    response
-        .headers_mut()
-        .insert(header::CONTENT_DISPOSITION, disposition);
+    response.headers_mut().insert(header::CONTENT_DISPOSITION, disposition);
     let (pieces, body) = mpsc::channel(PIECES_MAX);
     std::thread::spawn(move || {
         let mut offset = 0;
@@ -174,10 +164,7 @@ impl MasterProcess {
         let asked = path.trim_end_matches('/');
         let found = self.attached().find(|(name, _)| *name == asked);
         found
-            .map(|(name, file)| ServedFile {
-                file: file.to_owned(),
-                name: name.to_owned(),
-            })
+            .map(|(name, file)| ServedFile { file: file.to_owned(), name: name.to_owned() })
             .ok_or_else(|| {
                 let shown: String = asked.chars().take(256).collect();
                 let text = format!("The master has no file '{shown}'");
@@ -201,17 +188,12 @@ impl ServedFile {
 
     /// Lists the file itself, because it is not a directory.
     pub(super) fn list(&self) -> Result<Vec<FileInfo>, ApiError> {
-        let metadata = self
-            .open()?
-            .metadata()
-            .map_err(|error| self.refuse(&error))?;
+        let metadata = self.open()?.metadata().map_err(|error| self.refuse(&error))?;
         Ok(vec![FileInfo {
             path: self.name.clone(),
             nlink: Some(i32::try_from(metadata.nlink()).unwrap_or(i32::MAX)),
             size: Some(metadata.len()),
-            mtime: Some(TimeInfo {
-                nanoseconds: metadata.mtime().saturating_mul(1_000_000_000),
-            }),
+            mtime: Some(TimeInfo { nanoseconds: metadata.mtime().saturating_mul(1_000_000_000) }),
             mode: Some(metadata.permissions().mode()),
             uid: Some(metadata.uid().to_string()),
             gid: Some(metadata.gid().to_string()),

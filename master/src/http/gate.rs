@@ -46,11 +46,7 @@ pub(crate) fn guard(options: &Options) -> Guard {
         {
             return Admission::Refused(Response::from(refused));
         }
-        if has_token {
-            Admission::Shown
-        } else {
-            Admission::Open
-        }
+        if has_token { Admission::Shown } else { Admission::Open }
     })
 }
 
@@ -95,10 +91,7 @@ fn by_token(
         }
         match oidc.and_then(|issuer| issuer.user(shown, unix_ms())) {
             Some(Ok(user)) => {
-                let lifetime = TokenLifetime {
-                    issued: Some(user.issued),
-                    expires: user.expires,
-                };
+                let lifetime = TokenLifetime { issued: Some(user.issued), expires: user.expires };
                 let checked = rules.tokens.check(&user.name, lifetime, unix_ms());
                 checked.map_err(|ended| invalid_token(&ended.to_string()))?;
                 let groups = user.groups;
@@ -128,10 +121,7 @@ fn client_of(extensions: &Extensions, grants: &Arc<Grants>) -> Requester {
 
 /// Checks that a client may read a page about the whole cluster, such as `/metrics/snapshot`.
 pub(super) fn check_page(client: &Requester, path: &str) -> Result<(), ApiError> {
-    let object = Object {
-        path: Some(path),
-        ..Object::default()
-    };
+    let object = Object { path: Some(path), ..Object::default() };
     let checked = client.check_permission(Permission::GetEndpoints, &object, |_| Ok(()));
     Ok(checked?)
 }
@@ -165,10 +155,7 @@ impl MasterProcess {
             return Ok(None);
         }
         let principal = request.extensions().get::<Principal>();
-        principal
-            .cloned()
-            .map(Some)
-            .ok_or_else(|| ApiError::challenge(realm))
+        principal.cloned().map(Some).ok_or_else(|| ApiError::challenge(realm))
     }
 
     /// Serves a request if its client is authenticated for the realm.

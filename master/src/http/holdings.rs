@@ -38,18 +38,14 @@ impl HoldingsChange {
             resources_from(resources).map_err(|error: FieldError| bad(name, error))
         };
         Ok(match self {
-            Self::Reserve(resources) => Operation::Reserve {
-                resources: read(resources, "RESERVE")?,
-            },
-            Self::Unreserve(resources) => Operation::Unreserve {
-                resources: read(resources, "UNRESERVE")?,
-            },
-            Self::Create(volumes) => Operation::Create {
-                volumes: read(volumes, "CREATE")?,
-            },
-            Self::Destroy(volumes) => Operation::Destroy {
-                volumes: read(volumes, "DESTROY")?,
-            },
+            Self::Reserve(resources) => {
+                Operation::Reserve { resources: read(resources, "RESERVE")? }
+            }
+            Self::Unreserve(resources) => {
+                Operation::Unreserve { resources: read(resources, "UNRESERVE")? }
+            }
+            Self::Create(volumes) => Operation::Create { volumes: read(volumes, "CREATE")? },
+            Self::Destroy(volumes) => Operation::Destroy { volumes: read(volumes, "DESTROY")? },
             Self::Grow(both) => {
                 let (volume, addition) = *both;
                 grow_volume(volume, addition).map_err(|error| bad("GROW_VOLUME", error))?
@@ -69,11 +65,7 @@ impl MasterProcess {
         request: &Request,
         ctx: &mut Context<Self>,
     ) -> Result<Answer, ApiError> {
-        let call::ReserveResources {
-            agent_id,
-            source,
-            resources,
-        } = call;
+        let call::ReserveResources { agent_id, source, resources } = call;
         let operation = HoldingsChange::Reserve(resources).operation()?;
         let operations = match (&operation, source.is_empty()) {
             (Operation::Reserve { resources }, false) => {
@@ -115,9 +107,7 @@ impl MasterProcess {
         let space = space.filter(|it| !it.is_persistent_volume());
         let resources = &space - &(&agent.info.resources - agent.used());
         let is_needed = !resources.is_empty();
-        let is_possible = resources
-            .iter()
-            .all(types::Resource::is_dynamically_reserved);
+        let is_possible = resources.iter().all(types::Resource::is_dynamically_reserved);
         (is_needed && is_possible).then_some(Operation::Reserve { resources })
     }
 
@@ -154,10 +144,7 @@ impl MasterProcess {
                 agent_id: agent_id.clone(),
                 ..v1::OperationStatus::default()
             };
-            let info = v1::OfferOperation {
-                id: operation_id,
-                ..(&pending.operation).into()
-            };
+            let info = v1::OfferOperation { id: operation_id, ..(&pending.operation).into() };
             let uuid = uuid::Uuid::from_u64_pair(0, number);
             v1::Operation {
                 framework_id: pending.framework_id.as_ref().map(Into::into),
@@ -165,14 +152,10 @@ impl MasterProcess {
                 info,
                 latest_status: status.clone(),
                 statuses: vec![status],
-                uuid: v1::Uuid {
-                    value: uuid.as_bytes().to_vec().into(),
-                },
+                uuid: v1::Uuid { value: uuid.as_bytes().to_vec().into() },
             }
         });
-        response::GetOperations {
-            operations: operations.collect(),
-        }
+        response::GetOperations { operations: operations.collect() }
     }
 }
 

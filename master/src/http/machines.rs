@@ -37,14 +37,9 @@ pub(super) fn schedule_of(
             let text = "List of machines in the maintenance window is empty".to_owned();
             return Err(ApiError::unfit(api, &FieldError { field, text }));
         }
-        Ok(Window {
-            machines: machines_of(window.machine_ids, api, &field)?,
-            unavailability,
-        })
+        Ok(Window { machines: machines_of(window.machine_ids, api, &field)?, unavailability })
     });
-    Ok(Maintenance::Schedule(
-        windows.collect::<Result<_, ApiError>>()?,
-    ))
+    Ok(Maintenance::Schedule(windows.collect::<Result<_, ApiError>>()?))
 }
 
 /// Converts machine ids. `field` is their path, for errors.
@@ -70,13 +65,9 @@ pub(super) fn machines_of(
             return Err(wrong(".hostname", text));
         }
         let ip = ip.map(|ip| {
-            ip.parse()
-                .map_err(|_| wrong(".ip", format!("Failed to parse IP address '{ip:.64}'")))
+            ip.parse().map_err(|_| wrong(".ip", format!("Failed to parse IP address '{ip:.64}'")))
         });
-        Ok(MachineId {
-            hostname,
-            ip: ip.transpose()?,
-        })
+        Ok(MachineId { hostname, ip: ip.transpose()? })
     });
     ids.collect()
 }
@@ -96,9 +87,7 @@ impl Snapshot {
             machine_ids: window.machines.iter().map(message_of).collect(),
             unavailability: window.unavailability.into(),
         });
-        Schedule {
-            windows: windows.collect(),
-        }
+        Schedule { windows: windows.collect() }
     }
 
     /// Returns the maintenance state of all machines, with the answers of frameworks.
@@ -123,10 +112,7 @@ impl Snapshot {
                         .unwrap_or(i64::MAX),
                 },
             });
-            DrainingMachine {
-                id: message_of(id),
-                statuses: statuses.collect(),
-            }
+            DrainingMachine { id: message_of(id), statuses: statuses.collect() }
         });
         ClusterStatus {
             draining_machines: draining.collect(),

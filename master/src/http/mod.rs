@@ -96,26 +96,15 @@ pub(crate) fn routes(routes: &mut Routes<MasterProcess>) {
 /// Declares the endpoints that Apache Mesos does not have.
 fn extensions(api: &mut Endpoints<'_>) {
     api.tag("Cluster");
-    api.get(
-        "/problems",
-        problems::serve,
-        "What is out of order, as in `tepui status`",
-    )
-    .json("ProblemList");
-    api.get(
-        "/explain",
-        explain::serve,
-        "Why tasks wait. Without parameters: all that wait",
-    )
-    .text(
-        "name",
-        "Name of a request such as `job 42`, of a framework, or of a task",
-    )
-    .text("framework_id", "Only this framework")
-    .text("task_id", "Only this task")
-    .json("ExplanationList")
-    .error(400, "An id is invalid")
-    .error(404, "Nothing has this name or id");
+    api.get("/problems", problems::serve, "What is out of order, as in `tepui status`")
+        .json("ProblemList");
+    api.get("/explain", explain::serve, "Why tasks wait. Without parameters: all that wait")
+        .text("name", "Name of a request such as `job 42`, of a framework, or of a task")
+        .text("framework_id", "Only this framework")
+        .text("task_id", "Only this task")
+        .json("ExplanationList")
+        .error(400, "An id is invalid")
+        .error(404, "Nothing has this name or id");
     api.get(
         "/metrics/targets",
         targets::serve,
@@ -153,12 +142,10 @@ fn counters(
     request: http::Request,
     ctx: &mut Context<MasterProcess>,
 ) -> http::Response {
-    master.gated(
-        request,
-        Realm::MasterReadOnly,
-        |master, request| match gate::check_page(&master.client(&request), "/metrics/snapshot") {
+    master.gated(request, Realm::MasterReadOnly, |master, request| {
+        match gate::check_page(&master.client(&request), "/metrics/snapshot") {
             Ok(()) => pages::metrics(master, request, ctx),
             Err(refused) => refused.into(),
-        },
-    )
+        }
+    })
 }

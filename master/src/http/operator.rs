@@ -80,18 +80,11 @@ impl MasterProcess {
                     Ok(encode(encoding, ResponseBody::ListFiles(list)))
                 }));
             }
-            CallBody::ReadFile(call::ReadFile {
-                path,
-                offset,
-                length,
-            }) => {
+            CallBody::ReadFile(call::ReadFile { path, offset, length }) => {
                 let (shown, offset, length) = (self.shown(path, request)?, *offset, *length);
                 return Ok(beside(ctx, move || {
                     let part = shown.read(offset, length)?;
-                    let read = response::ReadFile {
-                        size: part.size,
-                        data: part.data.into(),
-                    };
+                    let read = response::ReadFile { size: part.size, data: part.data.into() };
                     Ok(encode(encoding, ResponseBody::ReadFile(read)))
                 }));
             }
@@ -304,13 +297,8 @@ impl MasterProcess {
 
     fn get_flags(&self) -> response::GetFlags {
         let flags = self.flags().into_iter();
-        let flags = flags.map(|(name, value)| Flag {
-            name: name.to_owned(),
-            value: Some(value),
-        });
-        response::GetFlags {
-            flags: flags.collect(),
-        }
+        let flags = flags.map(|(name, value)| Flag { name: name.to_owned(), value: Some(value) });
+        response::GetFlags { flags: flags.collect() }
     }
 
     fn get_metrics(
@@ -323,29 +311,20 @@ impl MasterProcess {
         let patience = call.timeout.map(Duration::try_from).transpose();
         let patience = patience.map_err(|unfit| {
             let text = unfit.text;
-            ApiError::bad(format!(
-                "Failed to validate {API}: 'get_metrics.timeout': {text}"
-            ))
+            ApiError::bad(format!("Failed to validate {API}: 'get_metrics.timeout': {text}"))
         })?;
         check_page(&self.client(request), "/metrics/snapshot")?;
-        let wanted = Wanted {
-            prefix: String::new(),
-            patience: patience.unwrap_or(PATIENCE),
-        };
+        let wanted = Wanted { prefix: String::new(), patience: patience.unwrap_or(PATIENCE) };
         let metering = self.metering(ctx.node(), wanted);
         let write = |mut page: Page| async move {
             let values = metering.values(&mut page).await.into_iter();
-            let metrics = values.map(|(name, value)| Metric {
-                name,
-                value: Some(value),
-            });
+            let metrics = values.map(|(name, value)| Metric { name, value: Some(value) });
             let metrics = metrics.collect();
             let body = ResponseBody::GetMetrics(response::GetMetrics { metrics });
             page.raw(&encoded(encoding, body));
             page
         };
-        self.page_writer
-            .answer(request, encoding.media_type(), write)
+        self.page_writer.answer(request, encoding.media_type(), write)
     }
 }
 
@@ -412,17 +391,14 @@ fn agent_id(id: mesos_api::AgentId, call: &str) -> Result<AgentId, ApiError> {
 /// Converts a duration from protobuf. It must not be negative.
 fn duration(time: mesos_api::Duration, field: &str) -> Result<Duration, ApiError> {
     let seconds = u64::try_from(time.seconds);
-    let nanos = u32::try_from(time.nanos)
-        .ok()
-        .filter(|n| *n < 1_000_000_000);
+    let nanos = u32::try_from(time.nanos).ok().filter(|n| *n < 1_000_000_000);
     let time = seconds.ok().zip(nanos);
     let time = time.map(|(seconds, nanos)| Duration::new(seconds, nanos));
-    time.filter(|time| *time <= MAX_TASK_DURATION)
-        .ok_or_else(|| {
-            let field = field.to_owned();
-            let text = "is negative or too long".to_owned();
-            ApiError::unfit(API, &FieldError { field, text })
-        })
+    time.filter(|time| *time <= MAX_TASK_DURATION).ok_or_else(|| {
+        let field = field.to_owned();
+        let text = "is negative or too long".to_owned();
+        ApiError::unfit(API, &FieldError { field, text })
+    })
 }
 
 /// Returns the log level as the number that Apache Mesos uses: 0 is normal, higher numbers log
@@ -436,11 +412,7 @@ pub(super) fn logging_level() -> u32 {
 }
 
 fn encode(encoding: Encoding, body: ResponseBody) -> Response {
-    Response::with(
-        StatusCode::OK,
-        encoding.media_type(),
-        encoded(encoding, body),
-    )
+    Response::with(StatusCode::OK, encoding.media_type(), encoded(encoding, body))
 }
 
 fn encoded(encoding: Encoding, body: ResponseBody) -> Bytes {

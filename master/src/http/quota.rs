@@ -66,9 +66,7 @@ impl MasterProcess {
         })?;
         let quotas = Quotas::from([(role.clone(), quota.clone())]);
         let change = self.change(request, Action::SetQuotas(quotas))?;
-        Ok(later(change, |done| {
-            self.set_first_quota(role, quota, force, done, ctx)
-        }))
+        Ok(later(change, |done| self.set_first_quota(role, quota, force, done, ctx)))
     }
 
     /// REMOVE_QUOTA and `DELETE /quota/ROLE`
@@ -89,10 +87,7 @@ fn quota_of(config: QuotaConfig) -> Result<(Role, Quota), String> {
     let role = Role::new(config.role).map_err(|e| format!("Invalid 'QuotaConfig.role': {e}"))?;
     let guarantees = amounts(config.guarantees).map_err(|e| format!("guarantees: {e}"))?;
     let limits = amounts(config.limits).map_err(|e| format!("limits: {e}"))?;
-    let quota = Quota {
-        guarantees: guarantees.into(),
-        limits: limits_of(limits),
-    };
+    let quota = Quota { guarantees: guarantees.into(), limits: limits_of(limits) };
     if !quota.limits.allow(&quota.guarantees) {
         return Err(format!(
             "'QuotaConfig.guarantees' '{}' are not contained within the 'QuotaConfig.limits'",
@@ -104,9 +99,7 @@ fn quota_of(config: QuotaConfig) -> Result<(Role, Quota), String> {
 
 fn limits_of(amounts: BTreeMap<ResourceName, Scalar>) -> ResourceLimits {
     let limits = amounts.into_iter();
-    limits.fold(ResourceLimits::new(), |limits, (name, most)| {
-        limits.with(name, most)
-    })
+    limits.fold(ResourceLimits::new(), |limits, (name, most)| limits.with(name, most))
 }
 
 fn amounts(amounts: Amounts) -> Result<BTreeMap<ResourceName, Scalar>, String> {
@@ -150,23 +143,16 @@ fn first_quota_of(request: QuotaRequest) -> Result<(Role, Quota), String> {
         };
         if named.insert(resource.name.clone(), amount).is_some() {
             let name = resource.name;
-            return Err(format!(
-                "QuotaInfo contains duplicate resource name '{name:.64}'"
-            ));
+            return Err(format!("QuotaInfo contains duplicate resource name '{name:.64}'"));
         }
     }
     let amounts = amounts(named)?;
-    let quota = Quota {
-        guarantees: amounts.clone().into(),
-        limits: limits_of(amounts),
-    };
+    let quota = Quota { guarantees: amounts.clone().into(), limits: limits_of(amounts) };
     Ok((role, quota))
 }
 
 fn scalar(amount: Scalar) -> v1::Scalar {
-    v1::Scalar {
-        value: amount.as_f64(),
-    }
+    v1::Scalar { value: amount.as_f64() }
 }
 
 /// Converts amounts to unreserved resources.
@@ -197,9 +183,6 @@ impl Snapshot {
                 limits: quota.limits.iter().map(named).collect(),
             }
         });
-        QuotaStatus {
-            infos: infos.collect(),
-            configs: configs.collect(),
-        }
+        QuotaStatus { infos: infos.collect(), configs: configs.collect() }
     }
 }

@@ -30,12 +30,8 @@ pub(super) enum Read {
 }
 
 /// The parts of GET_STATE, by field number.
-const PARTS: [(u32, Read); 4] = [
-    (1, Read::Tasks),
-    (2, Read::Executors),
-    (3, Read::Frameworks),
-    (4, Read::Agents),
-];
+const PARTS: [(u32, Read); 4] =
+    [(1, Read::Tasks), (2, Read::Executors), (3, Read::Frameworks), (4, Read::Agents)];
 
 impl Read {
     /// Returns the part that a call reads. `None`: it is another call.

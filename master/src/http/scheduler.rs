@@ -193,17 +193,12 @@ impl MasterProcess {
         let framework = self.cluster.framework(&caller.framework_id);
         let is_new = framework.is_some_and(|framework| framework.requests.is_none());
         if message.requests.is_empty() && is_new {
-            self.metrics
-                .frameworks
-                .of(&caller.framework_id)
-                .called("Request");
+            self.metrics.frameworks.of(&caller.framework_id).called("Request");
             self.metrics.received("Request");
             return Ok(());
         }
         let too_many = message.requests.len() > MAX_REQUESTS;
-        let roles = framework
-            .map(|framework| framework.info.roles.clone())
-            .unwrap_or_default();
+        let roles = framework.map(|framework| framework.info.roles.clone()).unwrap_or_default();
         let strange = message.requests.iter();
         let mut strange = strange.filter(|it| it.role != Role::any() && !roles.contains(&it.role));
         let text = match strange.next() {
@@ -278,11 +273,7 @@ impl MasterProcess {
         ctx: &mut Context<Self>,
     ) -> Result<(), ApiError> {
         check_suppressed(&registration, "update_framework").map_err(ApiError::bad)?;
-        let Registration {
-            info,
-            suppressed,
-            offer_constraints,
-        } = registration;
+        let Registration { info, suppressed, offer_constraints } = registration;
         let terms = OfferTerms::from_v1(offer_constraints, &info).map_err(ApiError::bad)?;
         let id = &caller.framework_id;
         self.update_framework(id, info, suppressed, terms, ctx)
@@ -343,27 +334,18 @@ impl MasterProcess {
         events: Sink,
         ctx: &mut Context<Self>,
     ) {
-        let Registration {
-            info, suppressed, ..
-        } = registration;
+        let Registration { info, suppressed, .. } = registration;
         let shown = CurrentInfo::new(info.clone());
         let weak = events.downgrade();
         let process = SchedulerStream::new(ctx.upid().clone(), events, shown.clone());
         let scheduler = ctx.node().spawn_anonymous(process);
-        let subscribe = api::master::Subscribe {
-            info,
-            suppressed,
-            scheduler: scheduler.clone(),
-        };
+        let subscribe = api::master::Subscribe { info, suppressed, scheduler: scheduler.clone() };
         match self.subscribe(subscribe, terms, requester, ctx) {
             Ok(id) => {
                 if let Some(framework) = self.cluster.framework_mut(&id) {
                     framework.stream_id = Some(stream_id);
                 }
-                let stream = Stream {
-                    events: weak,
-                    shown,
-                };
+                let stream = Stream { events: weak, shown };
                 self.streams.open(scheduler.upid().clone(), stream);
             }
             Err(refused) => {
@@ -423,9 +405,7 @@ fn registration(call: Call) -> Result<Registration, String> {
 
 /// Checks that all suppressed roles are roles of the framework.
 fn check_suppressed(registration: &Registration, field: &str) -> Result<(), String> {
-    let Registration {
-        info, suppressed, ..
-    } = registration;
+    let Registration { info, suppressed, .. } = registration;
     let strange = suppressed.iter().find(|role| !info.roles.contains(role));
     strange.map_or(Ok(()), |role| {
         Err(format!(

@@ -34,18 +34,11 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
     api.describe("get", "/secrets", "The secrets, without their values")
         .json("SecretList")
         .error(409, NOT_STORED);
-    api.describe(
-        "put",
-        "/secrets/{name}",
-        "Sets a secret to the body of the request",
-    )
-    .needs("name", NAME)
-    .body("application/octet-stream")
-    .error(
-        400,
-        "The name is invalid, or the value is empty or too long",
-    )
-    .error(409, NOT_STORED);
+    api.describe("put", "/secrets/{name}", "Sets a secret to the body of the request")
+        .needs("name", NAME)
+        .body("application/octet-stream")
+        .error(400, "The name is invalid, or the value is empty or too long")
+        .error(409, NOT_STORED);
     api.describe("delete", "/secrets/{name}", "Removes a secret")
         .needs("name", NAME)
         .error(400, "The name is invalid")
@@ -61,11 +54,7 @@ fn serve(
     let changes = matches!(*request.method(), Method::PUT | Method::DELETE);
     master.admit_client(
         request,
-        if changes {
-            Realm::MasterReadWrite
-        } else {
-            Realm::MasterReadOnly
-        },
+        if changes { Realm::MasterReadWrite } else { Realm::MasterReadOnly },
     )?;
     if !changes {
         let secrets = master.secrets().summaries(&master.client(request));

@@ -45,11 +45,7 @@ impl Sink {
     pub(crate) fn behind(encoding: Encoding) -> (Sink, mpsc::Receiver<Bytes>) {
         let (chunks, receiver) = mpsc::channel(MAX_EVENTS);
         let waiting = Arc::default();
-        let sink = Sink {
-            encoding,
-            chunks,
-            waiting,
-        };
+        let sink = Sink { encoding, chunks, waiting };
         (sink, receiver)
     }
 

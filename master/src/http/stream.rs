@@ -85,12 +85,7 @@ pub(crate) struct SchedulerStream {
 impl SchedulerStream {
     /// Creates a process that accepts messages from `master` only.
     pub(crate) fn new(master: Upid, events: Sink, shown: CurrentInfo) -> Self {
-        Self {
-            master,
-            events,
-            shown,
-            alive: None,
-        }
+        Self { master, events, shown, alive: None }
     }
 
     fn tell(&self, event: &Event, ctx: &mut Context<Self>) {

@@ -36,13 +36,7 @@ impl Target {
             Some(name) => format!("{name}:{}", address.port()),
             None => address.to_string(),
         };
-        Target {
-            targets: [address],
-            labels: Labels {
-                component,
-                instance,
-            },
-        }
+        Target { targets: [address], labels: Labels { component, instance } }
     }
 }
 
@@ -57,11 +51,7 @@ pub(super) fn serve(
         if let Err(refused) = check_page(&master.client(&request), request.uri().path()) {
             return refused.into();
         }
-        Response::json(&targets(
-            &master.whole_snapshot(),
-            &master.options.masters,
-            here,
-        ))
+        Response::json(&targets(&master.whole_snapshot(), &master.options.masters, here))
     })
 }
 
@@ -75,9 +65,7 @@ fn targets(
     let mut targets: Vec<Target> = masters
         .iter()
         .map(|(address, name)| {
-            let host = name
-                .rsplit_once(':')
-                .map_or(name.as_str(), |(host, _)| host);
+            let host = name.rsplit_once(':').map_or(name.as_str(), |(host, _)| host);
             Target::new("master", Some(host), *address)
         })
         .collect();

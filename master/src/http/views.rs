@@ -37,11 +37,7 @@ pub(super) fn capabilities(agent: &cluster::Agent) -> impl Iterator<Item = Agent
 /// Converts the progress of draining an agent.
 pub(super) fn drain_info(drain: cluster::Drain) -> DrainInfo {
     DrainInfo {
-        state: if drain.drained {
-            DrainState::Drained
-        } else {
-            DrainState::Draining
-        },
+        state: if drain.drained { DrainState::Drained } else { DrainState::Draining },
         config: DrainConfig {
             max_grace_period: drain.config.max_grace_period.map(Into::into),
             mark_gone: drain.config.mark_gone,
@@ -80,10 +76,8 @@ impl Snapshot {
 
     /// Converts a framework with its resources.
     pub(super) fn framework_message(&self, framework: &cluster::Framework) -> Framework {
-        let offers: Vec<&types::Offer> = framework
-            .offers()
-            .filter_map(|id| self.cluster.offer(id))
-            .collect();
+        let offers: Vec<&types::Offer> =
+            framework.offers().filter_map(|id| self.cluster.offer(id)).collect();
         let mut offered: BTreeMap<&Role, Resources> = BTreeMap::new();
         for offer in &offers {
             *offered.entry(&offer.role).or_default() += &offer.resources;
@@ -93,11 +87,7 @@ impl Snapshot {
                 .into_iter()
                 .map(|offer| Offer::for_framework(offer, &framework.info))
                 .collect(),
-            inverse_offers: self
-                .leaving
-                .of_framework(&framework.id)
-                .map(Into::into)
-                .collect(),
+            inverse_offers: self.leaving.of_framework(&framework.id).map(Into::into).collect(),
             offer_constraints: framework.terms.original.clone(),
             allocated_resources: allocated(&framework.sums().used()),
             offered_resources: allocated(&offered),
@@ -140,9 +130,7 @@ impl Snapshot {
                 resources: plain_resources(&resources),
             }
         });
-        GetRoles {
-            roles: roles.collect(),
-        }
+        GetRoles { roles: roles.collect() }
     }
 
     pub(super) fn get_weights(&self) -> GetWeights {
@@ -151,9 +139,7 @@ impl Snapshot {
             weight: weight.thousandths() as f64 / 1_000.0,
             role: Some(role.to_string()),
         });
-        GetWeights {
-            weight_infos: weights.collect(),
-        }
+        GetWeights { weight_infos: weights.collect() }
     }
 
     pub(super) fn get_master(&self) -> GetMaster {

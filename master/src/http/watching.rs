@@ -121,26 +121,19 @@ impl MasterProcess {
         })?;
         // A new stream has room for one event.
         let _ = sink.send(&Event::from(EventBody::Heartbeat));
-        self.watchers.add(Watcher {
-            sink: sink.clone(),
-            viewer,
-        });
+        self.watchers.add(Watcher { sink: sink.clone(), viewer });
         if !self.watchers.beating {
             self.watchers.beating = true;
             ctx.after(HEARTBEAT, Self::beat);
         }
         let mut response = Response::new(Body::Stream(all));
         let media_type = header::HeaderValue::from_static(encoding.media_type());
-        response
-            .headers_mut()
-            .insert(header::CONTENT_TYPE, media_type);
+        response.headers_mut().insert(header::CONTENT_TYPE, media_type);
         Ok((response, sink))
     }
 
     fn beat(&mut self, ctx: &mut Context<Self>) {
-        self.tell_watchers(EventBody::Heartbeat, |_, _| {
-            Some(EventBody::Heartbeat.into())
-        });
+        self.tell_watchers(EventBody::Heartbeat, |_, _| Some(EventBody::Heartbeat.into()));
         self.watchers.beating = !self.watchers.is_empty();
         if self.watchers.beating {
             ctx.after(HEARTBEAT, Self::beat);
@@ -156,9 +149,7 @@ impl MasterProcess {
         if let Some(task) = framework.and_then(|framework| framework.task(task_id)) {
             let event = Event::from(EventBody::TaskAdded(event::TaskAdded { task: task.into() }));
             self.tell_watchers(event.clone(), |master, viewer| {
-                master
-                    .shows_task(viewer, framework_id, task_id)
-                    .then(|| event.clone())
+                master.shows_task(viewer, framework_id, task_id).then(|| event.clone())
             });
         }
     }
@@ -265,10 +256,7 @@ fn in_roles(mut framework: response::Framework, seen: &FrameworkInfo) -> respons
         let allocation = offer.allocation_info.as_ref();
         is_seen(allocation.and_then(|it| it.role.as_ref()))
     });
-    for resources in [
-        &mut framework.allocated_resources,
-        &mut framework.offered_resources,
-    ] {
+    for resources in [&mut framework.allocated_resources, &mut framework.offered_resources] {
         resources.retain(|resource| {
             let allocation = resource.allocation_info.as_ref();
             is_seen(allocation.and_then(|it| it.role.as_ref()))

@@ -23,8 +23,7 @@ impl Handshake {
     pub(super) fn of(request: &Request, protocol: &'static str) -> Result<Handshake, ApiError> {
         let wants = |name, wanted: &str| {
             let said = header_text(request, name).unwrap_or_default();
-            said.split(',')
-                .any(|one| one.trim().eq_ignore_ascii_case(wanted))
+            said.split(',').any(|one| one.trim().eq_ignore_ascii_case(wanted))
         };
         let asks = wants(header::UPGRADE, "websocket")
             && wants(header::SEC_WEBSOCKET_VERSION, "13")
@@ -36,11 +35,7 @@ impl Handshake {
             let text = format!("Expecting a WebSocket, version 13, of the protocol {protocol}.\n");
             ApiError::new(StatusCode::UPGRADE_REQUIRED, text)
         })?;
-        Ok(Handshake {
-            key,
-            upgrade,
-            protocol,
-        })
+        Ok(Handshake { key, upgrade, protocol })
     }
 
     /// Accepts the request, and calls `serve` with the connection.

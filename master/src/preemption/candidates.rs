@@ -59,9 +59,7 @@ impl Shares {
     ) -> u32 {
         let need = ResourceQuantities::from(&request.need);
         let tasks = self.spare.iter().filter_map(|(name, spare)| {
-            let left = made
-                .values()
-                .fold(spare, |left, made| left - made.get(name));
+            let left = made.values().fold(spare, |left, made| left - made.get(name));
             let each = need.get(name).thousandths();
             left.thousandths().checked_div(each)
         });
@@ -84,10 +82,8 @@ impl<'a> Placements<'a> {
         tasks: &BTreeMap<AgentId, u32>,
     ) -> Self {
         let among = request.constraints.iter().filter(|it| it.is_of_siblings());
-        let mut placed = Self {
-            snapshot,
-            others: among.map(|it| (it, Siblings::default())).collect(),
-        };
+        let mut placed =
+            Self { snapshot, others: among.map(|it| (it, Siblings::default())).collect() };
         for (agent, count) in tasks {
             placed.add(agent, *count);
         }
@@ -102,13 +98,12 @@ impl<'a> Placements<'a> {
 
     /// Returns the number of tasks that constraints allow on an agent if enough others have started.
     pub(super) fn capacity_of(&self, agent: &AgentId) -> u32 {
-        self.allowed_on(agent, |constraint, room| {
-            if room > 0 && is_even(constraint) {
-                u32::MAX
-            } else {
-                room
-            }
-        })
+        self.allowed_on(
+            agent,
+            |constraint, room| {
+                if room > 0 && is_even(constraint) { u32::MAX } else { room }
+            },
+        )
     }
 
     fn allowed_on(&self, agent: &AgentId, allowed: impl Fn(&Constraint, u32) -> u32) -> u32 {
@@ -246,13 +241,8 @@ impl Snapshot {
         lasting.values().for_each(|used| spare -= used);
         let spare = guaranteed
             .into_iter()
-            .fold(ResourceLimits::new(), |all, name| {
-                all.with(name.clone(), spare.get(name))
-            });
-        Shares {
-            known: self.known_roles(),
-            spare,
-        }
+            .fold(ResourceLimits::new(), |all, name| all.with(name.clone(), spare.get(name)));
+        Shares { known: self.known_roles(), spare }
     }
 
     /// Returns the agents on which a request would have room if tasks were stopped.
@@ -262,12 +252,7 @@ impl Snapshot {
         checks: Vec<AgentCheck>,
         preemptions: &Preemptions,
     ) -> Vec<Candidate<TaskOf>> {
-        let removable = [
-            Obstacle::Full,
-            Obstacle::Held,
-            Obstacle::Limit,
-            Obstacle::Guaranteed,
-        ];
+        let removable = [Obstacle::Full, Obstacle::Held, Obstacle::Limit, Obstacle::Guaranteed];
         let is_removable = |check: &AgentCheck| {
             let mut obstacles = check.obstacles.iter();
             obstacles.all(|obstacle| removable.contains(obstacle))
@@ -367,8 +352,5 @@ impl Snapshot {
 }
 
 fn stoppable(of: &TaskOf, task: &Task) -> Stoppable<TaskOf> {
-    Stoppable {
-        task: of.clone(),
-        amounts: usable(&task.resources, &task.role),
-    }
+    Stoppable { task: of.clone(), amounts: usable(&task.resources, &task.role) }
 }

@@ -40,9 +40,7 @@ impl Handler<PlanTasks> for MasterProcess {
             allocator.master().run(move |master, _| {
                 let is_starting = master.offers_wait_for.is_some();
                 let shows = |of: &TaskOf| master.shows_task(&viewer, &of.framework_id, &of.task_id);
-                let plan = master
-                    .whole_snapshot()
-                    .plan(&nobody, &entry.tasks, &checks, shows);
+                let plan = master.whole_snapshot().plan(&nobody, &entry.tasks, &checks, shows);
                 answer.send(Ok(TaskPlan {
                     reason: match plan.waiting {
                         0 => String::new(),
@@ -89,11 +87,7 @@ impl Snapshot {
             None => Vec::new(),
         };
         let later = preemptions.into_iter().map(|it| {
-            let Preemption {
-                agent,
-                tasks,
-                stopped,
-            } = it;
+            let Preemption { agent, tasks, stopped } = it;
             let stop = |of: TaskOf| {
                 if !shows(&of) {
                     return PlannedStop::default();
@@ -112,12 +106,7 @@ impl Snapshot {
             }
         });
         let later: Vec<PlannedRoom> = later.collect();
-        TaskPlan {
-            now,
-            later,
-            waiting,
-            reason: String::new(),
-        }
+        TaskPlan { now, later, waiting, reason: String::new() }
     }
 
     /// Returns why tasks would wait.
@@ -134,10 +123,7 @@ impl Snapshot {
             return explanation.summary;
         }
         let first = explanation.reasons.into_iter().next();
-        first.map_or_else(
-            || "the agents with room are full then".to_owned(),
-            |it| it.text,
-        )
+        first.map_or_else(|| "the agents with room are full then".to_owned(), |it| it.text)
     }
 }
 
@@ -190,7 +176,5 @@ fn free_rooms(
         }
     }
     let rooms = rooms.into_iter().filter(|(_, tasks)| *tasks > 0);
-    rooms
-        .map(|(check, tasks)| (check.agent.clone(), tasks))
-        .collect()
+    rooms.map(|(check, tasks)| (check.agent.clone(), tasks)).collect()
 }

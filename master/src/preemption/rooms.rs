@@ -83,10 +83,7 @@ impl Room {
         let (agent, count) = (on.0.clone(), on.1);
         Room {
             framework_id: id.clone(),
-            request: TaskRequest {
-                count,
-                ..request.clone()
-            },
+            request: TaskRequest { count, ..request.clone() },
             agent,
             until_ms,
         }
@@ -145,10 +142,7 @@ impl Preemptions {
         if self.stopped.is_empty() || !is_end || status.reason.is_some() {
             return status;
         }
-        match self
-            .stopped
-            .get(&TaskOf::new(framework_id, &status.task_id))
-        {
+        match self.stopped.get(&TaskOf::new(framework_id, &status.task_id)) {
             Some(stopped) => status.because(Reason::ContainerPreempted, stopped.why.clone()),
             None => status,
         }
@@ -162,10 +156,7 @@ impl Preemptions {
     ) -> Self {
         let room =
             |(agent, count): &(_, u32)| Room::new(framework_id, request, (agent, *count), u64::MAX);
-        Self {
-            rooms: rooms.iter().map(room).collect(),
-            ..Self::default()
-        }
+        Self { rooms: rooms.iter().map(room).collect(), ..Self::default() }
     }
 
     /// Returns the requests to check: those that have waited long enough, urgent ones first. If there are more than `most`,
@@ -299,9 +290,7 @@ impl Preemptions {
             (key, (waiting, request.clone()))
         });
         let mut claims: BTreeMap<_, _> = claims.collect();
-        let waiting = claims
-            .iter()
-            .map(|(key, (waiting, _))| (key.clone(), *waiting));
+        let waiting = claims.iter().map(|(key, (waiting, _))| (key.clone(), *waiting));
         self.waiting = waiting.collect();
         let most = CHECKS / cluster.agents().count().max(1);
         let due = self.take_due(now_ms, most.max(REQUESTS_MIN));
@@ -351,10 +340,7 @@ impl Preemptions {
         let waiting = requests.into_iter().flat_map(|all| all.iter());
         let waiting = waiting.map(|request| {
             let offered = offered.get(request.name.as_str()).copied().unwrap_or(0);
-            TaskRequest {
-                count: request.count.saturating_sub(offered),
-                ..request.clone()
-            }
+            TaskRequest { count: request.count.saturating_sub(offered), ..request.clone() }
         });
         let waiting: Vec<TaskRequest> = waiting.collect();
         let rooms = &mut self.rooms;
@@ -413,16 +399,8 @@ impl Preemptions {
     pub(super) fn stop(
         &mut self,
         cluster: &ClusterState,
-        Claim {
-            framework_id,
-            request,
-            ..
-        }: &Claim,
-        Preemption {
-            agent,
-            tasks,
-            stopped,
-        }: &Preemption<TaskOf>,
+        Claim { framework_id, request, .. }: &Claim,
+        Preemption { agent, tasks, stopped }: &Preemption<TaskOf>,
         now_ms: u64,
     ) -> Hold {
         let grace_ms = |of: &TaskOf| {
@@ -483,12 +461,7 @@ mod tests {
         let mut preemptions = Preemptions::default();
         let add = |preemptions: &mut Preemptions, name: &str, priority| {
             let key = (FrameworkId::new("jobs").unwrap(), name.to_owned());
-            let waiting = Waiting {
-                priority,
-                since_ms: 0,
-                checked_ms: None,
-                is_in_vain: true,
-            };
+            let waiting = Waiting { priority, since_ms: 0, checked_ms: None, is_in_vain: true };
             preemptions.waiting.insert(key, waiting);
         };
         for number in 0..7 {

@@ -45,11 +45,7 @@ pub(crate) struct Registrar {
 impl Registrar {
     /// Creates a registry in memory.
     pub(crate) fn in_memory(limits: crate::registry::RegistryLimits) -> Self {
-        Self {
-            registry: Registry::new(limits),
-            writer: None,
-            is_new: false,
-        }
+        Self { registry: Registry::new(limits), writer: None, is_new: false }
     }
 
     /// Continues with a stored registry.
@@ -85,9 +81,7 @@ impl Registrar {
 
     /// Returns the time that reading the registry has taken.
     pub(crate) fn fetch_took(&self) -> Duration {
-        self.writer
-            .as_ref()
-            .map_or(Duration::ZERO, Writer::fetch_took)
+        self.writer.as_ref().map_or(Duration::ZERO, Writer::fetch_took)
     }
 
     /// Returns the number of operations that are not stored yet.

@@ -38,10 +38,7 @@ impl Epoch {
         let is_same =
             needs.clone().count() == features.len() && needs.all(|it| features.contains(it));
         (!is_same).then(|| Epoch {
-            needs: features
-                .iter()
-                .map(|feature| (*feature).to_owned())
-                .collect(),
+            needs: features.iter().map(|feature| (*feature).to_owned()).collect(),
             ..self.clone()
         })
     }
@@ -97,11 +94,7 @@ pub(crate) async fn recover(
         if let Some(need) = before.needs.iter().find(understood) {
             return Err(RecoveryError::TooNew(need.clone()));
         }
-        let epoch = Epoch {
-            number: before.number + 1,
-            master: master.to_owned(),
-            ..before
-        };
+        let epoch = Epoch { number: before.number + 1, master: master.to_owned(), ..before };
         let number = epoch.number;
         let Some(fence) = state.store(variable.mutate(epoch)).await? else {
             continue; // another master was first
@@ -120,11 +113,7 @@ pub(crate) async fn recover(
                 handles.insert(name, Stored::new(variable));
             }
         }
-        tracing::info!(
-            epoch = number,
-            records = records.len(),
-            "registry recovered"
-        );
+        tracing::info!(epoch = number, records = records.len(), "registry recovered");
         let limits = RegistryLimits::from(options);
         return Ok(Recovered {
             is_new: number == 1 && records.is_empty(),

@@ -24,11 +24,8 @@ const STORE_BYTES: usize = 512 << 10;
 const STORE_CHANGES: usize = 2_000;
 
 /// Features of the format that earlier versions do not support: they would ignore records whose names have these prefixes.
-const FEATURES: [(&str, &str); 3] = [
-    ("secrets", SECRETS),
-    ("services", SERVICES),
-    ("access", ACCESS),
-];
+const FEATURES: [(&str, &str); 3] =
+    [("secrets", SECRETS), ("services", SERVICES), ("access", ACCESS)];
 
 /// Names of the features that a registry uses.
 pub(super) type Features = BTreeSet<&'static str>;
@@ -100,14 +97,8 @@ impl Writer {
         let (sender, requests) = mpsc::unbounded_channel();
         let bytes = handles.values().map(|stored| stored.bytes).sum::<usize>();
         let bytes = Arc::new(AtomicUsize::new(bytes));
-        let write_loop = WriteLoop {
-            state,
-            fence,
-            handles,
-            requests,
-            patience,
-            bytes: Arc::clone(&bytes),
-        };
+        let write_loop =
+            WriteLoop { state, fence, handles, requests, patience, bytes: Arc::clone(&bytes) };
         Self {
             requests: sender,
             under_way: Arc::default(),
@@ -170,22 +161,13 @@ impl WriteLoop {
             let mut edits: BTreeMap<String, Option<Record>> = BTreeMap::new();
             let mut waiting = Vec::new();
             for request in batch.drain(..) {
-                edits.extend(
-                    request
-                        .edits
-                        .into_iter()
-                        .map(|edit| (edit.name, edit.record)),
-                );
+                edits.extend(request.edits.into_iter().map(|edit| (edit.name, edit.record)));
                 waiting.push(request.done);
             }
             let stopwatch = took.start();
             let stored = self.store(edits).await;
             drop(stopwatch);
-            let outcome = if stored {
-                Ok(())
-            } else {
-                Err(RegistrarError::NotStored)
-            };
+            let outcome = if stored { Ok(()) } else { Err(RegistrarError::NotStored) };
             for Done(done, _under_way) in waiting {
                 drop(done.send(outcome.clone())); // the receiver may be gone
             }
@@ -215,8 +197,7 @@ impl WriteLoop {
     fn features(&self) -> Features {
         let has = |prefix: &str| {
             let mut rest = self.handles.range(prefix.to_owned()..);
-            rest.next()
-                .is_some_and(|(name, _)| name.starts_with(prefix))
+            rest.next().is_some_and(|(name, _)| name.starts_with(prefix))
         };
         let used = FEATURES.into_iter().filter(|(_, prefix)| has(prefix));
         used.map(|(feature, _)| feature).collect()

@@ -42,9 +42,7 @@ impl Changes {
     /// Returns the changes with higher numbers than this one, oldest first.
     pub(crate) fn after(&self, number: u64) -> impl Iterator<Item = (u64, &Entry)> {
         let first = number.saturating_add(1);
-        self.all
-            .range(first..)
-            .map(|(number, entry)| (*number, entry))
+        self.all.range(first..).map(|(number, entry)| (*number, entry))
     }
 
     /// Returns the number of the newest change, or 0.
@@ -60,10 +58,7 @@ impl Changes {
             }
             // Also grows if a master begins with an empty registry.
             let number = (self.last() + 1).max(entry.at_ms);
-            let change = ChangeRecord {
-                number,
-                entry: entry.clone(),
-            };
+            let change = ChangeRecord { number, entry: entry.clone() };
             edits.push(record::change(number, Some(change)));
             self.own += usize::from(is_own(&entry));
             self.all.insert(number, entry);
@@ -112,10 +107,7 @@ mod tests {
     use crate::registry::Record;
 
     fn entry(name: Option<&str>, number: usize) -> Entry {
-        let by = Identity {
-            name: name.map(str::to_owned),
-            ..Identity::default()
-        };
+        let by = Identity { name: name.map(str::to_owned), ..Identity::default() };
         let action = Action::change("drain_agent", number);
         let entry = Entry::new(by, "master", action, Ok(()));
         Entry { at_ms: 1, ..entry }
@@ -149,10 +141,8 @@ mod tests {
 
     #[test]
     fn alerts_stay_muted_however_much_is_changed() {
-        let mute = |alert: usize| Entry {
-            action: "mute_alert".into(),
-            ..entry(Some("ops"), alert)
-        };
+        let mute =
+            |alert: usize| Entry { action: "mute_alert".into(), ..entry(Some("ops"), alert) };
         let mut changes = Changes::default();
         add(&mut changes, mute(7));
         for number in 0..=CHANGES_MAX {
@@ -174,9 +164,7 @@ mod tests {
         assert_eq!(add(&mut changes, first), []);
         let [edit] = edits.try_into().unwrap();
         assert_eq!(edit.name, "changes/000000000000001");
-        let Some(Record::Change(stored)) = edit.record else {
-            panic!("not a change")
-        };
+        let Some(Record::Change(stored)) = edit.record else { panic!("not a change") };
         let mut restored = Changes::default();
         restored.restore(stored);
         let edits = add(&mut restored, entry(Some("ops"), 2));

@@ -34,11 +34,7 @@ struct Stored {
 impl From<Stored> for Machines {
     fn from(Stored { windows, down }: Stored) -> Self {
         let scheduled = by_machine(&windows);
-        Self {
-            windows,
-            scheduled,
-            down,
-        }
+        Self { windows, scheduled, down }
     }
 }
 
@@ -221,19 +217,13 @@ mod tests {
     use super::*;
 
     fn machine(name: &str) -> MachineId {
-        MachineId {
-            hostname: name.to_owned(),
-            ip: "10.0.0.1".parse().ok(),
-        }
+        MachineId { hostname: name.to_owned(), ip: "10.0.0.1".parse().ok() }
     }
 
     fn window(names: &[&str], start_ns: i64) -> Window {
         Window {
             machines: names.iter().map(|name| machine(name)).collect(),
-            unavailability: Unavailability {
-                start_ns,
-                duration: None,
-            },
+            unavailability: Unavailability { start_ns, duration: None },
         }
     }
 
@@ -254,10 +244,7 @@ mod tests {
         assert!(machines.is_down(&a) && !machines.is_down(&b));
         let both = machines.apply(TakeDown(vec![b.clone(), a.clone()]));
         assert_eq!(both, Err(MachineFault::NotDraining(a.clone())));
-        assert!(
-            !machines.is_down(&b),
-            "a rejected operation changes nothing"
-        );
+        assert!(!machines.is_down(&b), "a rejected operation changes nothing");
         let without = machines.apply(Schedule(vec![window(&["b"], 3)]));
         assert_eq!(without, Err(MachineFault::Down(a.clone())));
 

@@ -170,11 +170,7 @@ const MAX_RECORD_BYTES: usize = 768 << 10;
 /// Rejects a record that no storage would accept. Storing it would end the master.
 fn fits(record: &impl Serialize) -> Result<(), RegistryError> {
     let bytes = serde_json::to_vec(record).map_or(usize::MAX, |json| json.len());
-    if bytes <= MAX_RECORD_BYTES {
-        Ok(())
-    } else {
-        Err(RegistryError::TooLong(bytes))
-    }
+    if bytes <= MAX_RECORD_BYTES { Ok(()) } else { Err(RegistryError::TooLong(bytes)) }
 }
 
 /// Limits of the history.
@@ -216,10 +212,7 @@ pub(crate) struct Registry {
 
 impl Registry {
     pub(crate) fn new(limits: RegistryLimits) -> Self {
-        Self {
-            limits,
-            ..Self::default()
-        }
+        Self { limits, ..Self::default() }
     }
 
     /// Creates a registry from stored records.
@@ -388,18 +381,9 @@ impl Registry {
                 agent.deactivation.get_or_insert(first);
                 edits.push(record::agent(&agent_id, Some(agent)));
             }
-            Operation::Drain {
-                agent_id,
-                config,
-                set,
-                since_ms,
-            } => {
+            Operation::Drain { agent_id, config, set, since_ms } => {
                 let agent = self.known(&agent_id)?;
-                let drain = Some(Drain {
-                    config,
-                    since_ms,
-                    drained: false,
-                });
+                let drain = Some(Drain { config, since_ms, drained: false });
                 agent.deactivation = Some(Deactivation { drain, set });
                 edits.push(record::agent(&agent_id, Some(agent)));
             }
@@ -425,9 +409,7 @@ impl Registry {
             }
             Operation::Forget { before_ms } => self.forget(
                 |registry, oldest| {
-                    registry
-                        .unreachable_since(oldest)
-                        .is_none_or(|at| at < before_ms)
+                    registry.unreachable_since(oldest).is_none_or(|at| at < before_ms)
                 },
                 &mut edits,
             ),
@@ -575,11 +557,7 @@ impl Registry {
         framework: FrameworkRecord,
         edits: &mut Vec<Edit>,
     ) -> Result<(), RegistryError> {
-        let id = framework
-            .info
-            .id
-            .clone()
-            .ok_or(RegistryError::NoFrameworkId)?;
+        let id = framework.info.id.clone().ok_or(RegistryError::NoFrameworkId)?;
         if self.frameworks.get(&id) != Some(&framework) {
             edits.push(record::framework(&id, Some(&framework)));
             self.frameworks.insert(id, framework);

@@ -115,17 +115,12 @@ impl AccessRecord {
     /// Returns what recognizes the issued tokens.
     pub(crate) fn token_keys(&self) -> TokenKeys {
         let issuer = self.seed.as_ref().and_then(TokenSeed::issuer);
-        issuer.map_or_else(TokenKeys::default, |issuer| {
-            issuer.keys(self.revoked.clone())
-        })
+        issuer.map_or_else(TokenKeys::default, |issuer| issuer.keys(self.revoked.clone()))
     }
 
     /// Changes the grants.
     pub(crate) fn change_rules<T>(&mut self, change: impl FnOnce(&mut Rules) -> T) -> T {
-        let mut rules = Rules {
-            grants: std::mem::take(&mut self.grants),
-            ..Rules::default()
-        };
+        let mut rules = Rules { grants: std::mem::take(&mut self.grants), ..Rules::default() };
         let result = change(&mut rules);
         self.grants = rules.grants;
         result
@@ -170,12 +165,7 @@ impl AgentRecord {
 
     pub(super) fn admitted(info: AgentInfo, upid: Upid) -> Self {
         let presence = Presence::Admitted;
-        Self {
-            info,
-            upid,
-            presence,
-            deactivation: None,
-        }
+        Self { info, upid, presence, deactivation: None }
     }
 }
 
@@ -211,38 +201,23 @@ pub(crate) struct SecretRecord {
 }
 
 pub(super) fn agent(id: &AgentId, record: Option<&AgentRecord>) -> Edit {
-    Edit {
-        name: format!("agents/{id}"),
-        record: record.cloned().map(Record::Agent),
-    }
+    Edit { name: format!("agents/{id}"), record: record.cloned().map(Record::Agent) }
 }
 
 pub(super) fn framework(id: &FrameworkId, record: Option<&FrameworkRecord>) -> Edit {
-    Edit {
-        name: format!("frameworks/{id}"),
-        record: record.cloned().map(Record::Framework),
-    }
+    Edit { name: format!("frameworks/{id}"), record: record.cloned().map(Record::Framework) }
 }
 
 pub(super) fn weights(weights: &BTreeMap<Role, u64>) -> Edit {
-    Edit {
-        name: WEIGHTS.to_owned(),
-        record: Some(Record::Weights(weights.clone())),
-    }
+    Edit { name: WEIGHTS.to_owned(), record: Some(Record::Weights(weights.clone())) }
 }
 
 pub(super) fn machines(machines: &Machines) -> Edit {
-    Edit {
-        name: MACHINES.to_owned(),
-        record: Some(Record::Machines(machines.clone())),
-    }
+    Edit { name: MACHINES.to_owned(), record: Some(Record::Machines(machines.clone())) }
 }
 
 pub(super) fn quotas(quotas: &BTreeMap<Role, Quota>) -> Edit {
-    Edit {
-        name: QUOTAS.to_owned(),
-        record: Some(Record::Quotas(quotas.clone())),
-    }
+    Edit { name: QUOTAS.to_owned(), record: Some(Record::Quotas(quotas.clone())) }
 }
 
 /// Returns the name of a change. Names have the order of the numbers.
@@ -251,31 +226,19 @@ pub(super) fn change_name(number: u64) -> String {
 }
 
 pub(super) fn change(number: u64, record: Option<ChangeRecord>) -> Edit {
-    Edit {
-        name: change_name(number),
-        record: record.map(Record::Change),
-    }
+    Edit { name: change_name(number), record: record.map(Record::Change) }
 }
 
 pub(super) fn access(record: &AccessRecord) -> Edit {
-    Edit {
-        name: ACCESS.to_owned(),
-        record: Some(Record::Access(record.clone())),
-    }
+    Edit { name: ACCESS.to_owned(), record: Some(Record::Access(record.clone())) }
 }
 
 pub(super) fn secret(name: &SecretName, record: Option<&SecretRecord>) -> Edit {
-    Edit {
-        name: format!("{SECRETS}{name}"),
-        record: record.cloned().map(Record::Secret),
-    }
+    Edit { name: format!("{SECRETS}{name}"), record: record.cloned().map(Record::Secret) }
 }
 
 pub(super) fn service(number: u16, record: Option<&ServiceRecord>) -> Edit {
-    Edit {
-        name: format!("{SERVICES}{number}"),
-        record: record.cloned().map(Record::Service),
-    }
+    Edit { name: format!("{SERVICES}{number}"), record: record.cloned().map(Record::Service) }
 }
 
 #[cfg(test)]
@@ -287,9 +250,7 @@ mod tests {
         let day = Duration::from_secs(86_400);
         let mut record = AccessRecord::default();
         let is_valid = |record: &AccessRecord, token: &str| {
-            let client = record
-                .token_keys()
-                .client(&format!("Bearer {token}"), 9_000);
+            let client = record.token_keys().client(&format!("Bearer {token}"), 9_000);
             matches!(client, Some(Ok(_)))
         };
         let first = record.issue_token("ci", 9_000, day).unwrap();

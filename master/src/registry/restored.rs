@@ -19,20 +19,14 @@ pub async fn with_history(
     restoration: audit::Entry,
 ) -> Result<Vec<Entry>, state::Error> {
     let is_change = |entry: &&Entry| entry.name.starts_with(CHANGES);
-    let present: BTreeMap<&str, &Entry> = present
-        .iter()
-        .filter(is_change)
-        .map(|entry| (entry.name.as_str(), entry))
-        .collect();
+    let present: BTreeMap<&str, &Entry> =
+        present.iter().filter(is_change).map(|entry| (entry.name.as_str(), entry)).collect();
     restored.retain(|entry| !present.contains_key(entry.name.as_str()));
     restored.extend(present.into_values().cloned());
     let names = restored.iter().map(|entry| entry.name.as_str());
     let numbers = names.filter_map(|name| name.strip_prefix(CHANGES)?.parse::<u64>().ok());
     let number = numbers.max().unwrap_or(0).max(restoration.at_ms) + 1;
-    let change = ChangeRecord {
-        number,
-        entry: restoration,
-    };
+    let change = ChangeRecord { number, entry: restoration };
     let added = State::new(MemoryStorage::default());
     let variable = Variable::absent(&record::change_name(number));
     let stored = added.store(variable.mutate(Record::Change(change))).await;
@@ -51,10 +45,7 @@ mod tests {
     async fn entries(values: &[(&str, u64)]) -> Vec<Entry> {
         let state = State::new(MemoryStorage::default());
         for (on, number) in values {
-            let record = Record::Change(ChangeRecord {
-                number: *number,
-                entry: entry(on),
-            });
+            let record = Record::Change(ChangeRecord { number: *number, entry: entry(on) });
             let variable = Variable::absent(&record::change_name(*number));
             state.store(variable.mutate(record)).await.unwrap();
         }
@@ -71,10 +62,9 @@ mod tests {
     async fn history_survives_a_restored_snapshot() {
         let present = entries(&[("a", 7), ("b", 8)]).await;
         let restored = entries(&[("a", 7), ("old", 3)]).await;
-        for (present, expected) in [
-            (present, ["old", "a", "b", "new"].as_slice()),
-            (vec![], &["old", "a", "new"]),
-        ] {
+        for (present, expected) in
+            [(present, ["old", "a", "b", "new"].as_slice()), (vec![], &["old", "a", "new"])]
+        {
             let all = with_history(&present, restored.clone(), entry("new")).await;
             let records = all.unwrap().into_iter().map(|entry| {
                 let name = entry.name.clone();

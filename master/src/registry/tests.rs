@@ -4,16 +4,10 @@ use types::{FrameworkInfo, MachineId, Resources, Unavailability};
 
 use super::*;
 
-const LIMITS: RegistryLimits = RegistryLimits {
-    unreachable: 2,
-    ended_frameworks: 1,
-};
+const LIMITS: RegistryLimits = RegistryLimits { unreachable: 2, ended_frameworks: 1 };
 
 fn info(id: &str) -> AgentInfo {
-    AgentInfo {
-        id: Some(id.parse().unwrap()),
-        ..AgentInfo::new("host", 5051, Resources::new())
-    }
+    AgentInfo { id: Some(id.parse().unwrap()), ..AgentInfo::new("host", 5051, Resources::new()) }
 }
 
 fn upid() -> Upid {
@@ -31,22 +25,12 @@ fn back(id: &str) -> Operation {
 }
 
 fn unreachable(id: &str, since_ms: u64) -> Operation {
-    Operation::MarkUnreachable {
-        agent_id: id.parse().unwrap(),
-        since_ms,
-    }
+    Operation::MarkUnreachable { agent_id: id.parse().unwrap(), since_ms }
 }
 
 fn framework(id: &str, away_since_ms: Option<u64>) -> FrameworkRecord {
-    let info = FrameworkInfo {
-        id: Some(id.parse().unwrap()),
-        ..FrameworkInfo::new("framework")
-    };
-    FrameworkRecord {
-        info,
-        away_since_ms,
-        ended_ms: None,
-    }
+    let info = FrameworkInfo { id: Some(id.parse().unwrap()), ..FrameworkInfo::new("framework") };
+    FrameworkRecord { info, away_since_ms, ended_ms: None }
 }
 
 /// Applies changes as a storage does.
@@ -63,14 +47,8 @@ fn store(stored: &mut BTreeMap<String, Record>, edits: Vec<Edit>) {
 fn repeated_registration_adds_one_agent() {
     let mut registry = Registry::new(LIMITS);
     assert_eq!(registry.apply(admit("a")).unwrap().len(), 1);
-    assert_eq!(
-        registry.apply(admit("a")),
-        Err(RegistryError::NotAdmissible)
-    );
-    let info = AgentInfo {
-        id: None,
-        ..info("a")
-    };
+    assert_eq!(registry.apply(admit("a")), Err(RegistryError::NotAdmissible));
+    let info = AgentInfo { id: None, ..info("a") };
     let nameless = Operation::Admit { info, upid: upid() };
     assert_eq!(registry.apply(nameless), Err(RegistryError::NotAdmissible));
 }
@@ -120,10 +98,7 @@ fn unreachable_agents_are_limited_in_number_and_age() {
 }
 
 fn gone(id: &str, since_ms: u64) -> Operation {
-    Operation::MarkGone {
-        agent_id: id.parse().unwrap(),
-        since_ms,
-    }
+    Operation::MarkGone { agent_id: id.parse().unwrap(), since_ms }
 }
 
 fn drain(id: &str) -> Operation {
@@ -157,10 +132,7 @@ fn agent_is_deactivated_drained_and_reactivated() {
     let id: AgentId = "a".parse().unwrap();
     assert!(registry.apply(drain("a")).is_err());
     registry.apply(admit("a")).unwrap();
-    let deactivate = Operation::Deactivate {
-        agent_id: id.clone(),
-        set: OperatorChange::default(),
-    };
+    let deactivate = Operation::Deactivate { agent_id: id.clone(), set: OperatorChange::default() };
     registry.apply(deactivate).unwrap();
     let emptied = || Operation::MarkDrained("a".parse().unwrap());
     assert!(registry.apply(emptied()).is_err());
@@ -168,10 +140,7 @@ fn agent_is_deactivated_drained_and_reactivated() {
     registry.apply(unreachable("a", 7)).unwrap();
     registry.apply(emptied()).unwrap();
     registry.apply(back("a")).unwrap();
-    assert!(
-        registry.agents[&id].deactivation.is_some(),
-        "also after it has reregistered"
-    );
+    assert!(registry.agents[&id].deactivation.is_some(), "also after it has reregistered");
     registry.apply(Operation::Reactivate(id.clone())).unwrap();
     assert!(registry.apply(Operation::Reactivate(id)).is_err());
 }
@@ -184,13 +153,9 @@ fn completed_framework_stays_in_history() {
         assert_eq!(registry.apply(kept.clone()).unwrap().len(), 1);
         assert_eq!(registry.apply(kept), Ok(Vec::new()));
     }
-    registry
-        .apply(Operation::EndFramework("f".parse().unwrap(), 5))
-        .unwrap();
+    registry.apply(Operation::EndFramework("f".parse().unwrap(), 5)).unwrap();
     assert_eq!(registry.frameworks().count(), 2);
-    let edits = registry
-        .apply(Operation::EndFramework("g".parse().unwrap(), 6))
-        .unwrap();
+    let edits = registry.apply(Operation::EndFramework("g".parse().unwrap(), 6)).unwrap();
     assert_eq!(edits.len(), 2, "one has ended, and one exceeds the limit");
     assert_eq!(registry.frameworks().count(), 1);
     let unknown = Operation::EndFramework("x".parse().unwrap(), 7);
@@ -244,24 +209,15 @@ fn stored_records_are_recovered() {
 }
 
 fn quota(guarantees: &str) -> Quota {
-    Quota {
-        guarantees: guarantees.parse().unwrap(),
-        ..Quota::default()
-    }
+    Quota { guarantees: guarantees.parse().unwrap(), ..Quota::default() }
 }
 
 fn machine(hostname: &str) -> MachineId {
-    MachineId {
-        hostname: hostname.to_owned(),
-        ip: None,
-    }
+    MachineId { hostname: hostname.to_owned(), ip: None }
 }
 
 fn schedule(machines: &[&str]) -> Maintenance {
-    let unavailability = Unavailability {
-        start_ns: 5,
-        duration: None,
-    };
+    let unavailability = Unavailability { start_ns: 5, duration: None };
     Maintenance::Schedule(vec![Window {
         machines: machines.iter().map(|name| machine(name)).collect(),
         unavailability,

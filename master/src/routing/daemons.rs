@@ -14,11 +14,7 @@ pub(super) struct Daemons {
 
 /// Returns one address for all loopback addresses, which belong to the same machine.
 fn machine(ip: IpAddr) -> IpAddr {
-    if ip.is_loopback() {
-        Ipv4Addr::LOCALHOST.into()
-    } else {
-        ip
-    }
+    if ip.is_loopback() { Ipv4Addr::LOCALHOST.into() } else { ip }
 }
 
 impl Daemons {

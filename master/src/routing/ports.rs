@@ -79,11 +79,7 @@ impl Handler<WatchPorts> for MasterProcess {
             answer.send(None);
             return later;
         }
-        let watcher = Watcher {
-            version: message.version,
-            since: Instant::now(),
-            answer,
-        };
+        let watcher = Watcher { version: message.version, since: Instant::now(), answer };
         self.routing.ports.watchers.insert(id, watcher);
         self.begin_routing(ctx);
         self.answer_watchers();

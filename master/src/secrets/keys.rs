@@ -72,9 +72,7 @@ impl Keys {
         });
         let mut keys = keys.collect::<Result<Vec<_>, _>>()?.into_iter();
         Ok(Keys {
-            first: keys
-                .next()
-                .ok_or_else(|| KeyFileError::Empty(file.to_owned()))?,
+            first: keys.next().ok_or_else(|| KeyFileError::Empty(file.to_owned()))?,
             others: keys.collect(),
         })
     }
@@ -102,9 +100,7 @@ impl Keys {
         let (nonce, data) = value.data.split_first_chunk::<NONCE_LEN>()?;
         let nonce = Nonce::assume_unique_for_key(*nonce);
         let mut data = data.to_vec();
-        let opened = key
-            .cipher
-            .open_in_place(nonce, Aad::from(name.as_str()), &mut data);
+        let opened = key.cipher.open_in_place(nonce, Aad::from(name.as_str()), &mut data);
         let length = opened.ok()?.len();
         data.truncate(length);
         Some(SecretValue::new(data))

@@ -45,13 +45,7 @@ impl Recipients {
 impl Handler<FetchSecrets> for MasterProcess {
     type Result = Reply<Result<Sealed, NoSecrets>>;
     fn handle(&mut self, message: FetchSecrets, ctx: &mut Context<Self>) -> Self::Result {
-        let FetchSecrets {
-            agent_id,
-            framework_id,
-            task_id,
-            names,
-            public_key,
-        } = message;
+        let FetchSecrets { agent_id, framework_id, task_id, names, public_key } = message;
         if !self.authorize_agent(&agent_id, "FetchSecrets", ctx) {
             return Reply(Err(NoSecrets::NotYet));
         }

@@ -83,11 +83,7 @@ pub(crate) enum SecretError {
         "tasks of the role {role} may not use the secret {name}: run the task in the role {owner}, or store \
          the value under a name that begins with the role of the task"
     )]
-    Forbidden {
-        name: SecretName,
-        owner: Role,
-        role: Role,
-    },
+    Forbidden { name: SecretName, owner: Role, role: Role },
     #[error(
         "the secret {0} cannot be decrypted: add its former key to the end of the file of \
          --secrets-key-file, or set the secret again"
@@ -100,11 +96,7 @@ pub(crate) enum SecretError {
     #[error(
         "the role {role} has no program {program} that runs as the user {user}: deploy it with `tepui actors deploy`"
     )]
-    NoProgram {
-        program: String,
-        role: Role,
-        user: String,
-    },
+    NoProgram { program: String, role: Role, user: String },
     #[error("the value is empty")]
     Empty,
     #[error("could not encrypt the value: this system provides no random numbers")]
@@ -144,9 +136,7 @@ impl<'a> Secrets<'a> {
     /// Returns the secret that a task of a role gets for a name. `None`: there is none.
     fn resolve(self, name: &SecretName, role: &Role) -> Option<&'a SecretRecord> {
         let secrets = self.registry.secrets();
-        name.meanings(role)
-            .iter()
-            .find_map(|name| secrets.get(name))
+        name.meanings(role).iter().find_map(|name| secrets.get(name))
     }
 
     fn value(self, name: &str, role: &Role) -> Result<SecretValue, SecretError> {

@@ -121,9 +121,7 @@ impl Files {
         drop(files.writer.run(move || {
             let mut partial = names(&path)?;
             partial.retain(|name| name.starts_with(PARTIAL));
-            partial
-                .iter()
-                .try_for_each(|name| fs::remove_file(path.join(name)))
+            partial.iter().try_for_each(|name| fs::remove_file(path.join(name)))
         }));
         files
     }
@@ -218,10 +216,7 @@ impl Files {
             bytes: Vec::new(),
             file: None,
         };
-        Incoming {
-            writer: self.writer.clone(),
-            partial: Arc::new(Mutex::new(partial)),
-        }
+        Incoming { writer: self.writer.clone(), partial: Arc::new(Mutex::new(partial)) }
     }
 }
 

@@ -33,11 +33,7 @@ const RETRY: Duration = Duration::from_secs(5);
 /// Starts the keeper of a node. It ends with the process `owner`.
 pub(crate) fn start(node: &Node, files: &Files, detector: Detector, owner: &Upid) {
     let key = KeeperKey::new(libproc::env::rng().random());
-    let make = || Keeper {
-        files: files.clone(),
-        key: key.clone(),
-        reads: 0,
-    };
+    let make = || Keeper { files: files.clone(), key: key.clone(), reads: 0 };
     // The keeper of an earlier master may still have the id.
     let pid = node.try_spawn(KEEPER, make());
     let pid = pid.unwrap_or_else(|_| node.spawn_anonymous(make()));
@@ -126,9 +122,7 @@ impl Follower {
         loop {
             let leader = detector.found().await;
             let report = self.report().await;
-            let asked = self
-                .node
-                .ask_within(&leader.pid, ReportUploads { report }, ANSWER);
+            let asked = self.node.ask_within(&leader.pid, ReportUploads { report }, ANSWER);
             let answered = async {
                 match asked.await {
                     Ok(Ok(orders)) => return Some(orders),
@@ -191,8 +185,7 @@ impl Follower {
                 let (node, files) = (self.node.clone(), self.files.clone());
                 let digest = location.digest;
                 self.copying.insert(digest);
-                self.copies
-                    .spawn(async move { (digest, copy(node, files, location).await) });
+                self.copies.spawn(async move { (digest, copy(node, files, location).await) });
             }
             match timeout_at(due, self.copies.join_next()).await {
                 Ok(Some(Ok((digest, copied)))) => {

@@ -71,12 +71,7 @@ impl Handler<SendUpload> for MasterProcess {
             Err(refusal) => answer.send(Err(refusal)),
             Ok(Step::Expect(offset)) => answer.send(Ok(Progress::Next(offset))),
             Ok(Step::Await(number)) => self.await_copies(number, answer, ctx),
-            Ok(Step::Write {
-                number,
-                remove,
-                takes_piece,
-                is_last,
-            }) => {
+            Ok(Step::Write { number, remove, takes_piece, is_last }) => {
                 if !remove.is_empty() {
                     drop(self.remove_uploads(remove, ctx));
                 }
@@ -123,11 +118,7 @@ impl MasterProcess {
         match step {
             Ok(Step::Write { number, .. } | Step::Await(number)) => {
                 let transfer = self.uploading.transfers.entry(number);
-                transfer.or_insert(OpenTransfer {
-                    file: None,
-                    change,
-                    waiting: Vec::new(),
-                });
+                transfer.or_insert(OpenTransfer { file: None, change, waiting: Vec::new() });
                 self.watch_transfers(ctx);
                 step
             }
@@ -279,9 +270,7 @@ impl Handler<RemoveUpload> for MasterProcess {
         match self.check_removal(&client, &message) {
             Ok(()) => {
                 let stored = self.remove_uploads(vec![(message.digest, message.role)], ctx);
-                ctx.defer(stored, |_, stored, _| {
-                    done.finish(stored.map_err(Into::into))
-                });
+                ctx.defer(stored, |_, stored, _| done.finish(stored.map_err(Into::into)));
             }
             Err(refusal) => done.finish(Err(ChangeError::Upload(refusal))),
         }

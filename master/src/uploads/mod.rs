@@ -117,10 +117,7 @@ impl MasterProcess {
     }
 
     fn upload_time(&self) -> Now {
-        Now {
-            steady_ms: self.steady_ms(),
-            unix_ms: unix_ms(),
-        }
+        Now { steady_ms: self.steady_ms(), unix_ms: unix_ms() }
     }
 
     fn remove_uploads(
@@ -187,11 +184,7 @@ impl MasterProcess {
     /// Runs while there are transfers.
     fn tick_transfers(&mut self, ctx: &mut Context<Self>) {
         self.finish_transfers(ctx);
-        let Uploading {
-            transfers,
-            replication,
-            ..
-        } = &mut self.uploading;
+        let Uploading { transfers, replication, .. } = &mut self.uploading;
         transfers.retain(|number, _| replication.is_running(*number));
         let waiting = transfers.values_mut().flat_map(|it| it.waiting.drain(..));
         waiting.for_each(|answer| answer.send(Ok(Progress::Copying)));
@@ -291,9 +284,7 @@ fn users<'a>(
         let tasks = framework.tasks().chain(framework.unreachable_tasks());
         let tasks = tasks.filter(|entry| !entry.task.state.is_terminal());
         let named = tasks.flat_map(|entry| &entry.task.uploads);
-        listed
-            .chain(named)
-            .map(move |digest| (*digest, &framework.id))
+        listed.chain(named).map(move |digest| (*digest, &framework.id))
     })
 }
 

@@ -253,13 +253,7 @@ impl Replication {
         let arriving = arriving.filter(|it| catalog.get(it.digest, &it.role).is_none());
         let arriving: Vec<u64> = arriving.map(|it| it.size).collect();
         let needed = || Some(needed()?.into_iter().chain(self.arriving()).collect());
-        retention::make_room(
-            catalog,
-            (upload.size, &arriving),
-            self.room,
-            needed,
-            now.unix_ms,
-        )
+        retention::make_room(catalog, (upload.size, &arriving), self.room, needed, now.unix_ms)
     }
 
     /// Returns the uploads of the running transfers. Their records must not be removed.
@@ -299,8 +293,7 @@ impl Replication {
     /// Ends the transfers that are on a majority, or have stalled, and forgets silent keepers. The caller adds the records of the
     /// successful ones to the catalog before any other call.
     pub(super) fn finished(&mut self, now: Now) -> Vec<(u64, Result<UploadInfo, UploadRefusal>)> {
-        self.keepers
-            .retain(|_, keeper| now.steady_ms < keeper.reported_ms + SILENT_MS);
+        self.keepers.retain(|_, keeper| now.steady_ms < keeper.reported_ms + SILENT_MS);
         let mut finished = Vec::new();
         for (number, transfer) in &self.transfers {
             let digest = transfer.upload.digest;
@@ -374,9 +367,7 @@ impl Replication {
         let lacking = lacking.take(COPIES_MAX).map(|it| (it.digest, it.size));
         let lacking: Vec<(UploadDigest, u64)> = lacking.collect();
         let located = lacking.into_iter();
-        located
-            .filter_map(|(digest, size)| self.locate(digest, size))
-            .collect()
+        located.filter_map(|(digest, size)| self.locate(digest, size)).collect()
     }
 
     /// Returns the files of a keeper that no upload needs.

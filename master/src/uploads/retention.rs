@@ -42,10 +42,7 @@ pub(super) fn renewed<'a>(
     now_ms: u64,
 ) -> Vec<UploadRecord> {
     let old = records.filter(|record| now_ms.saturating_sub(record.used_ms) >= age_ms);
-    let renewed = old.map(|record| UploadRecord {
-        used_ms: now_ms,
-        ..record.clone()
-    });
+    let renewed = old.map(|record| UploadRecord { used_ms: now_ms, ..record.clone() });
     renewed.collect()
 }
 
@@ -70,9 +67,8 @@ pub(super) fn make_room(
     }
     let needed = needed();
     let all = catalog.uploads();
-    let mut unused: Vec<&UploadRecord> = all
-        .filter(|record| is_unused(record, &needed, FRESH_MS, now_ms))
-        .collect();
+    let mut unused: Vec<&UploadRecord> =
+        all.filter(|record| is_unused(record, &needed, FRESH_MS, now_ms)).collect();
     unused.sort_by_key(|record| record.used_ms);
     for record in unused {
         removed.push(record.key());
@@ -81,11 +77,7 @@ pub(super) fn make_room(
             return Ok(removed);
         }
     }
-    Err(UploadRefusal::Full {
-        size,
-        room,
-        largest: largest(catalog),
-    })
+    Err(UploadRefusal::Full { size, room, largest: largest(catalog) })
 }
 
 fn largest(catalog: &Catalog) -> Vec<(Role, u64)> {

@@ -49,11 +49,7 @@ fn report(master: usize, held: impl IntoIterator<Item = UploadDigest>) -> Keeper
 
 fn put(catalog: &mut Catalog, upload: UploadInfo, used_ms: u64) {
     let by = String::new();
-    let record = UploadRecord {
-        upload,
-        by,
-        used_ms,
-    };
+    let record = UploadRecord { upload, by, used_ms };
     catalog.apply(CatalogChange::Put(vec![record]), &mut Vec::new());
 }
 
@@ -148,13 +144,7 @@ impl World {
 
     fn told_needs(&self) -> retention::Needed {
         let is_ignored = self.fault == Some(Fault::IgnoresNeeds);
-        Some(
-            self.needed
-                .iter()
-                .filter(|_| !is_ignored)
-                .copied()
-                .collect(),
-        )
+        Some(self.needed.iter().filter(|_| !is_ignored).copied().collect())
     }
 
     fn send_piece(&mut self) -> Result<(), String> {
@@ -165,16 +155,8 @@ impl World {
         let (needed, leader) = (self.told_needs(), &mut self.leader);
         let now = leader.now(self.now_ms);
         let known = (&leader.catalog, || needed);
-        let step = leader
-            .replication
-            .piece(&upload, (offset, length), known, now);
-        if let Ok(Step::Write {
-            number,
-            remove,
-            is_last,
-            ..
-        }) = step
-        {
+        let step = leader.replication.piece(&upload, (offset, length), known, now);
+        if let Ok(Step::Write { number, remove, is_last, .. }) = step {
             leader.writes.push((number, upload, is_last));
             self.remove(remove, FRESH_MS)?;
         }
@@ -205,10 +187,7 @@ impl World {
         let early = early.filter(|_| self.fault == Some(Fault::SkipsFlush));
         let (keeper, now) = (address(master), leader.now(self.now_ms));
         let (replication, catalog) = (&mut leader.replication, &leader.catalog);
-        replication.report(
-            report(master, disk.flushed.iter().chain(early).copied()),
-            now,
-        );
+        replication.report(report(master, disk.flushed.iter().chain(early).copied()), now);
         let copy = replication.missing_files(keeper, catalog);
         let surplus = replication.surplus(keeper, catalog, now);
         let delete = if !is_deposed || self.fault == Some(Fault::DeletesAfterDeposal) {
@@ -293,10 +272,7 @@ impl World {
         let finished = self.leader.replication.finished(now).into_iter();
         for upload in finished.filter_map(|(_, outcome)| outcome.ok()) {
             if !self.sent.contains(&(upload.digest, upload.role.clone())) {
-                return Err(format!(
-                    "{} has an upload that it has not sent",
-                    upload.role
-                ));
+                return Err(format!("{} has an upload that it has not sent", upload.role));
             }
             put(&mut self.leader.catalog, upload, self.now_ms);
             self.confirmations += 1;
@@ -383,10 +359,7 @@ struct Stage(Replication, Catalog, Now);
 
 impl Stage {
     fn new(masters: Masters, running: usize, steady_ms: u64) -> Stage {
-        let now = Now {
-            steady_ms,
-            unix_ms: UNUSED_MS,
-        };
+        let now = Now { steady_ms, unix_ms: UNUSED_MS };
         let mut replication = Replication::new(masters, ROOM);
         (0..running).for_each(|master| replication.report(report(master, []), now));
         Stage(replication, Catalog::default(), now)

@@ -54,11 +54,8 @@ fn agent_messages_need_the_agents_address() {
     world(|world| async move {
         let mut agent = AgentStand::start(&world.node, "agent", Mute::No).await;
         let stranger = AgentStand::start(&world.node, "stranger", Mute::No).await;
-        let register = Register {
-            info: agent_info(),
-            agent: agent.pid.clone(),
-            version: String::new(),
-        };
+        let register =
+            Register { info: agent_info(), agent: agent.pid.clone(), version: String::new() };
         stranger.say(&world.master, register.clone());
         world.node.tell(&world.master, register);
         agent.expect_nothing(SECOND).await;
@@ -70,10 +67,7 @@ fn agent_messages_need_the_agents_address() {
 fn invalid_agent_is_rejected() {
     world(|world| async move {
         let mut agent = AgentStand::start(&world.node, "agent", Mute::No).await;
-        let info = AgentInfo {
-            hostname: "h".repeat(10_000),
-            ..agent_info()
-        };
+        let info = AgentInfo { hostname: "h".repeat(10_000), ..agent_info() };
         world.register(&agent, info);
         agent.expect::<Refused>().await;
         assert_eq!(world.get_agents().await, []);
@@ -91,9 +85,7 @@ fn no_agent_is_given_up_while_a_large_cluster_returns() {
         let id = other.expect::<Registered>().await.agent_id;
         let lost = async || {
             let agents = world.get_agents().await;
-            let lost = agents
-                .iter()
-                .filter(|it| it.state == AgentState::Unreachable);
+            let lost = agents.iter().filter(|it| it.state == AgentState::Unreachable);
             lost.count()
         };
         for _ in 0..8 {
@@ -165,10 +157,7 @@ fn disconnected_agent_loses_offers_and_keeps_tasks() {
         running.agent.end().await;
         let rescinded = running.scheduler.expect::<Rescind>().await;
         assert_eq!(rescinded.offer_id, offer[0].id);
-        running
-            .scheduler
-            .expect_nothing(Duration::from_secs(30))
-            .await;
+        running.scheduler.expect_nothing(Duration::from_secs(30)).await;
         assert_eq!(world.get_agents().await[0].state, AgentState::Disconnected);
         assert_eq!(world.tasks().await["t"], TaskState::Running);
     });
@@ -194,8 +183,7 @@ fn tasks_of_unreachable_agent_are_unreachable() {
 fn tasks_of_unreachable_agent_are_lost_without_partition_awareness() {
     world(|world| async move {
         let mut info = framework_info("old");
-        info.capabilities
-            .remove(&FrameworkCapability::PartitionAware);
+        info.capabilities.remove(&FrameworkCapability::PartitionAware);
         let mut running = Running::of(&world, info).await;
         running.agent.end().await;
         let status = running.scheduler.skip_to::<Update>().await.status;

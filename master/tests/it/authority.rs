@@ -28,10 +28,7 @@ fn only_cluster_members_may_send_messages() {
         let here = node(secret()).await;
         let master = master::start(&here, options());
         let agent = node(secret()).await;
-        let delegated = agent
-            .daemon()
-            .delegate("some container")
-            .expect("it has a secret");
+        let delegated = agent.daemon().delegate("some container").expect("it has a secret");
         let executor = Security::delegated(delegated).expect("the secret is delegated");
         for (who, denied) in [
             (secret(), None),

@@ -29,10 +29,7 @@ impl Candidate {
         let node = Node::bind("127.0.0.1:0").await.unwrap();
         let zookeeper = ensemble.client();
         let contest = ZooKeeperContest::new(zookeeper.clone(), PATH);
-        let options = Options {
-            seed: Some(seed),
-            ..options()
-        };
+        let options = Options { seed: Some(seed), ..options() };
         ::master::stand(&node, options, contest, state.clone());
         Candidate { node, zookeeper }
     }
@@ -49,10 +46,7 @@ impl Candidate {
 
     fn place(&self) -> HostPort {
         let address = self.node.address();
-        HostPort {
-            host: address.ip().to_string(),
-            port: address.port(),
-        }
+        HostPort { host: address.ip().to_string(), port: address.port() }
     }
 }
 
@@ -104,12 +98,7 @@ async fn run<F: Future<Output = ()>>(test: impl FnOnce(Three) -> F) {
         masters.push(Candidate::start(&ensemble, &state, seed * 1_000).await);
     }
     let nodes: Vec<Node> = masters.iter().map(|master| master.node.clone()).collect();
-    test(Three {
-        ensemble,
-        state,
-        masters,
-    })
-    .await;
+    test(Three { ensemble, state, masters }).await;
     for node in nodes {
         node.shutdown().await;
     }
@@ -123,10 +112,7 @@ impl Three {
     /// Returns the other masters.
     fn others(&self, than: &Candidate) -> Vec<&Candidate> {
         let address = than.node.address();
-        self.masters
-            .iter()
-            .filter(|master| master.node.address() != address)
-            .collect()
+        self.masters.iter().filter(|master| master.node.address() != address).collect()
     }
 
     fn places(&self) -> Vec<HostPort> {
@@ -144,10 +130,8 @@ fn all_masters_know_the_leader() {
             assert_eq!(told.address, leader);
         }
         let znodes = three.ensemble.children(PATH);
-        let announced: Vec<_> = znodes
-            .keys()
-            .filter(|name| name.starts_with("json.info_"))
-            .collect();
+        let announced: Vec<_> =
+            znodes.keys().filter(|name| name.starts_with("json.info_")).collect();
         assert_eq!(announced.len(), 3, "{announced:?}");
         assert_eq!(announced[0], "json.info_0000000000");
     });
@@ -194,11 +178,8 @@ fn agents_register_with_next_leader() {
         let mut detector = Detector::of_list(three.places(), &node);
         let first = detector.found().await;
         let mut agent = AgentStand::start(&node, "agent", Mute::No).await;
-        let register = Register {
-            info: agent_info(),
-            agent: agent.pid.clone(),
-            version: "1".to_owned(),
-        };
+        let register =
+            Register { info: agent_info(), agent: agent.pid.clone(), version: "1".to_owned() };
         agent.say(&first.pid, register);
         let id: AgentId = agent.expect::<Registered>().await.agent_id;
         let leader = leader_of(&three.all()).await;
@@ -212,10 +193,7 @@ fn agents_register_with_next_leader() {
         };
         assert_ne!(second.pid, first.pid);
         let reregister = api::master::Reregister {
-            info: types::AgentInfo {
-                id: Some(id.clone()),
-                ..agent_info()
-            },
+            info: types::AgentInfo { id: Some(id.clone()), ..agent_info() },
             agent: agent.pid.clone(),
             version: "1".to_owned(),
             frameworks: vec![],
@@ -292,10 +270,7 @@ fn master_list_is_parsed_and_printed() {
         let leader = leader_of(&three.all()).await;
         let found = detector.found().await;
         assert_eq!(found.pid.upid().address(), leader.node.address());
-        assert_eq!(
-            found.info.unwrap().address,
-            leader.node.address().to_string()
-        );
+        assert_eq!(found.info.unwrap().address, leader.node.address().to_string());
         node.shutdown().await;
     });
 }

@@ -10,11 +10,7 @@ use types::{FrameworkId, FrameworkInfo, Reason, TaskState};
 use crate::world::*;
 
 pub(crate) fn info_with(id: Option<&FrameworkId>, timeout: Duration) -> FrameworkInfo {
-    FrameworkInfo {
-        id: id.cloned(),
-        failover_timeout: timeout,
-        ..framework_info("framework")
-    }
+    FrameworkInfo { id: id.cloned(), failover_timeout: timeout, ..framework_info("framework") }
 }
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -23,13 +19,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 fn tasks_continue_within_failover_timeout() {
     world(|world| async move {
         let running = Running::of(&world, info_with(None, MINUTE)).await;
-        let Running {
-            mut agent,
-            agent_id,
-            scheduler,
-            framework_id,
-            ..
-        } = running;
+        let Running { mut agent, agent_id, scheduler, framework_id, .. } = running;
         scheduler.end().await;
         agent.expect_nothing(MINUTE / 2).await;
         let frameworks = world.get_frameworks().await;
@@ -44,10 +34,7 @@ fn tasks_continue_within_failover_timeout() {
         let status = scheduler.expect::<Update>().await.status;
         assert_eq!(status.state, TaskState::Killing);
         scheduler.expect_nothing(MINUTE * 2).await;
-        assert_eq!(
-            world.get_frameworks().await[0].state,
-            FrameworkState::Active
-        );
+        assert_eq!(world.get_frameworks().await[0].state, FrameworkState::Active);
     });
 }
 
@@ -55,12 +42,7 @@ fn tasks_continue_within_failover_timeout() {
 fn tasks_end_after_failover_timeout() {
     world(|world| async move {
         let running = Running::of(&world, info_with(None, MINUTE)).await;
-        let Running {
-            mut agent,
-            scheduler,
-            framework_id,
-            ..
-        } = running;
+        let Running { mut agent, scheduler, framework_id, .. } = running;
         scheduler.end().await;
         let begin = tokio::time::Instant::now();
         let shutdown = agent.expect::<ShutdownFramework>().await;
@@ -98,58 +80,35 @@ fn tasks_end_immediately_without_failover_timeout() {
 #[test]
 fn new_scheduler_takes_over_framework() {
     world(|world| async move {
-        let Running {
-            mut agent,
-            agent_id,
-            scheduler: mut old,
-            framework_id,
-            ..
-        } = Running::of(&world, info_with(None, MINUTE)).await;
+        let Running { mut agent, agent_id, scheduler: mut old, framework_id, .. } =
+            Running::of(&world, info_with(None, MINUTE)).await;
         let offers = old.expect::<Offers>().await.offers;
         let info = info_with(Some(&framework_id), MINUTE);
         let (mut new, id) = world.scheduler_of("new", info).await;
         assert_eq!(id, framework_id);
-        assert_eq!(
-            old.expect::<Rejected>().await.reason,
-            "Framework failed over"
-        );
+        assert_eq!(old.expect::<Rejected>().await.reason, "Framework failed over");
         let again = new.expect::<Offers>().await.offers;
         assert_ne!(again[0].id, offers[0].id);
         assert_eq!(again[0].resources, offers[0].resources);
         // Messages of the replaced scheduler are ignored, and so is its end.
         let framework_id_of_old = framework_id.clone();
-        old.say(
-            &world.master,
-            Teardown {
-                framework_id: framework_id_of_old,
-            },
-        );
+        old.say(&world.master, Teardown { framework_id: framework_id_of_old });
         old.said().await;
         old.end().await;
         world.update(&agent, &agent_id, (&framework_id, "t"), TaskState::Running);
         new.expect::<Update>().await;
         agent.expect_nothing(MINUTE * 2).await;
-        assert_eq!(
-            world.get_frameworks().await[0].state,
-            FrameworkState::Active
-        );
+        assert_eq!(world.get_frameworks().await[0].state, FrameworkState::Active);
     });
 }
 
 #[test]
 fn teardown_ends_framework_and_its_tasks() {
     world(|world| async move {
-        let Running {
-            mut agent,
-            agent_id,
-            mut scheduler,
-            framework_id,
-            ..
-        } = Running::new(&world).await;
+        let Running { mut agent, agent_id, mut scheduler, framework_id, .. } =
+            Running::new(&world).await;
         scheduler.expect::<Offers>().await;
-        let teardown = Teardown {
-            framework_id: framework_id.clone(),
-        };
+        let teardown = Teardown { framework_id: framework_id.clone() };
         scheduler.say(&world.master, teardown);
         agent.expect::<ShutdownFramework>().await;
         scheduler.expect_nothing(SECOND).await;
@@ -167,10 +126,7 @@ fn teardown_ends_framework_and_its_tasks() {
 
 #[test]
 fn framework_history_is_limited() {
-    let options = master::Options {
-        max_completed_frameworks: 3,
-        ..options()
-    };
+    let options = master::Options { max_completed_frameworks: 3, ..options() };
     world_with(options, |world| async move {
         for i in 0..5 {
             let name = format!("framework-{i}");

@@ -72,10 +72,7 @@ fn framework_id_of_another_principal_is_rejected() {
 
 #[test]
 fn invalid_framework_is_rejected() {
-    let options = Options {
-        roles: Some(BTreeSet::from([role("a")])),
-        ..options()
-    };
+    let options = Options { roles: Some(BTreeSet::from([role("a")])), ..options() };
     world_with(options, |world| async move {
         let mut scheduler = SchedulerStand::start(&world.node, "framework", Mute::No).await;
         let mut two = framework_info("framework").role(role("a"));
@@ -96,10 +93,8 @@ fn invalid_framework_is_rejected() {
 fn scheduler_has_one_framework() {
     world(|world| async move {
         let (mut scheduler, _) = world.scheduler("framework").await;
-        let info = FrameworkInfo {
-            id: Some("second".parse().unwrap()),
-            ..framework_info("second")
-        };
+        let info =
+            FrameworkInfo { id: Some("second".parse().unwrap()), ..framework_info("second") };
         world.subscribe(&scheduler, info);
         scheduler.expect::<Rejected>().await;
         assert_eq!(world.get_frameworks().await.len(), 1);
@@ -114,10 +109,7 @@ fn offers_for_removed_roles_are_rescinded() {
         let (mut scheduler, id) = world.scheduler_of("framework", info).await;
         let offers = scheduler.expect::<Offers>().await.offers;
         assert_eq!(offers[0].role, role("a"));
-        let info = FrameworkInfo {
-            id: Some(id),
-            ..framework_info("framework").role(role("b"))
-        };
+        let info = FrameworkInfo { id: Some(id), ..framework_info("framework").role(role("b")) };
         world.subscribe(&scheduler, info);
         assert_eq!(scheduler.expect::<Rescind>().await.offer_id, offers[0].id);
         scheduler.expect::<Subscribed>().await;

@@ -22,30 +22,19 @@ async fn changes(world: &World) -> Vec<HistoryEntry> {
 }
 
 fn reported(action: &'static str) -> ReportChanges {
-    let by = Identity {
-        name: Some("alice".to_owned()),
-        ..Identity::default()
-    };
+    let by = Identity { name: Some("alice".to_owned()), ..Identity::default() };
     let action = Action::change(action, "/web");
-    ReportChanges {
-        changes: vec![Entry::new(by, "services", action, Ok(()))],
-    }
+    ReportChanges { changes: vec![Entry::new(by, "services", action, Ok(()))] }
 }
 
 #[test]
 fn next_master_knows_the_changes_of_all_programs() {
     world(|mut world| async move {
         let state = State::new(MemoryStorage::default());
-        let life = |seed| Options {
-            seed: Some(seed),
-            ..options()
-        };
+        let life = |seed| Options { seed: Some(seed), ..options() };
         world.master_from(&state, life(10)).await;
         let running = Running::new(&world).await;
-        let kill = KillTask {
-            task_id: "t".parse().unwrap(),
-            framework_id: None,
-        };
+        let kill = KillTask { task_id: "t".parse().unwrap(), framework_id: None };
         world.node.ask(&world.master, kill).await.unwrap().unwrap();
         // Neither an agent nor a scheduler.
         let foreign = world.node.ask(&world.master, reported("forged"));

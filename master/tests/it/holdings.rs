@@ -16,15 +16,11 @@ pub(crate) fn reserved(text: &str) -> Resources {
 }
 
 fn reserve(resources: &str) -> Operation {
-    Operation::Reserve {
-        resources: reserved(resources),
-    }
+    Operation::Reserve { resources: reserved(resources) }
 }
 
 fn release(resources: &str) -> Operation {
-    Operation::Unreserve {
-        resources: reserved(resources),
-    }
+    Operation::Unreserve { resources: reserved(resources) }
 }
 
 fn of_role(name: &str) -> FrameworkInfo {
@@ -91,17 +87,11 @@ fn framework_reserves_and_launches_with_one_call() {
         let (mut scheduler, id) = world.scheduler_of("framework", of_role("framework")).await;
         let offer = scheduler.expect::<Offers>().await.offers.remove(0);
         let resources = reserved("cpus:2;mem:512");
-        let task = TaskInfo {
-            resources: resources.clone(),
-            ..task("t", &offer)
-        };
+        let task = TaskInfo { resources: resources.clone(), ..task("t", &offer) };
         let launch = Operation::Launch { tasks: vec![task] };
         let operations = vec![reserve("cpus:2;mem:512"), launch, reserve("cpus:1")];
         world.operate(&scheduler, &id, &offer, operations);
-        let (first, second) = (
-            agent.expect::<Convert>().await,
-            agent.expect::<RunTask>().await,
-        );
+        let (first, second) = (agent.expect::<Convert>().await, agent.expect::<RunTask>().await);
         assert_eq!(first.framework_id, Some(id.clone()));
         assert_eq!(second.task.resources, resources);
         let third = agent.expect::<Convert>().await;
@@ -163,10 +153,7 @@ fn framework_learns_why_operations_have_no_effect() {
             operation_id: OperationId::new(id).unwrap(),
             agent_id: Some(agent_id.clone()),
         });
-        let reconcile = ReconcileOperations {
-            framework_id: id,
-            operations: asked.to_vec(),
-        };
+        let reconcile = ReconcileOperations { framework_id: id, operations: asked.to_vec() };
         scheduler.say(&world.master, reconcile);
         assert_eq!(told(&mut scheduler).await.1, OperationState::Error);
         assert_eq!(told(&mut scheduler).await.1, OperationState::Unknown);
@@ -198,11 +185,9 @@ fn holdings_and_frameworks_are_listed_in_pages() {
 
         let (_first, first) = world.scheduler("first").await;
         let (_second, second) = world.scheduler("second").await;
-        for (after, expected) in [
-            (None, vec!["first"]),
-            (Some(first), vec!["second"]),
-            (Some(second), vec![]),
-        ] {
+        for (after, expected) in
+            [(None, vec!["first"]), (Some(first), vec!["second"]), (Some(second), vec![])]
+        {
             let page = GetFrameworkPage { after, limit };
             let page = world.node.ask(&world.master, page).await.unwrap();
             let names: Vec<&str> = page.iter().map(|it| &*it.info.name).collect();
@@ -239,10 +224,7 @@ fn returning_agent_settles_operations() {
         let offer = scheduler.expect::<Offers>().await.offers.remove(0);
         let operations = vec![reserve("cpus:1"), reserve("cpus:2")];
         world.operate(&scheduler, &id, &offer, operations);
-        let (first, second) = (
-            agent.expect::<Convert>().await,
-            agent.expect::<Convert>().await,
-        );
+        let (first, second) = (agent.expect::<Convert>().await, agent.expect::<Convert>().await);
         let mut total = agent_info().resources;
         let applied = answer(&agent_id, &first, &mut total);
         let reregister = Reregister {

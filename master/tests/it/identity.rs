@@ -14,10 +14,7 @@ const COPY: u64 = 2;
 /// Returns an agent that reports this id and the number of its process.
 fn reporting(id: &AgentId, instance: Option<u64>) -> Mute {
     Mute::Reporting(Box::new(AgentReport {
-        info: AgentInfo {
-            id: Some(id.clone()),
-            ..agent_info()
-        },
+        info: AgentInfo { id: Some(id.clone()), ..agent_info() },
         registered: true,
         awaited: 0,
         used: Resources::new(),
@@ -28,11 +25,7 @@ fn reporting(id: &AgentId, instance: Option<u64>) -> Mute {
 }
 
 fn claim(instance: u64, same_machine: Option<bool>) -> Option<IdentityClaim> {
-    Some(IdentityClaim {
-        instance,
-        registered_at: None,
-        same_machine,
-    })
+    Some(IdentityClaim { instance, registered_at: None, same_machine })
 }
 
 /// Starts an original with a task, whose process reports `instance`.
@@ -71,10 +64,7 @@ fn copy_gets_a_new_id_while_the_original_runs() {
             assert_ne!(id, original.agent_id);
             assert_eq!(world.get_agents().await.len(), 2);
             assert_eq!(world.tasks().await["t"], TaskState::Running);
-            original
-                .agent
-                .expect_nothing(Duration::from_secs(600))
-                .await;
+            original.agent.expect_nothing(Duration::from_secs(600)).await;
         });
     }
 }

@@ -122,10 +122,8 @@ impl Machine {
 
 impl Tenant {
     fn ask(&self, world: &World) {
-        let requests = SetRequests {
-            framework_id: self.id.clone(),
-            requests: self.requests.clone(),
-        };
+        let requests =
+            SetRequests { framework_id: self.id.clone(), requests: self.requests.clone() };
         self.stand.say(&world.master, requests);
     }
 
@@ -209,26 +207,13 @@ impl Cluster {
             let name = format!("machine-{number}");
             let cpus = random.random_range(2..9);
             let resources = Resources::new().cpus(f64::from(cpus));
-            let (stand, id) = world
-                .agent_of(&name, AgentInfo::new(&name, 5051, resources))
-                .await;
-            machines.push(Machine {
-                stand,
-                id,
-                cpus,
-                tasks: BTreeMap::new(),
-                stopped: Vec::new(),
-            });
+            let (stand, id) = world.agent_of(&name, AgentInfo::new(&name, 5051, resources)).await;
+            machines.push(Machine { stand, id, cpus, tasks: BTreeMap::new(), stopped: Vec::new() });
         }
         let steady = request("steady", Priority::Normal, 1, random.random_range(0..6));
         let low = |name: &str, cpus, count| request(name, Priority::Low, cpus, count);
         let (few, many) = (random.random_range(0..4), 100);
-        let mut cluster = Self {
-            world,
-            machines,
-            tenants,
-            launched: 0,
-        };
+        let mut cluster = Self { world, machines, tenants, launched: 0 };
         cluster.ask("steady", vec![steady]).await;
         let low = vec![low("large", 3, few), low("small", 1, many)];
         cluster.ask("batch", low).await;
@@ -261,9 +246,7 @@ impl Cluster {
     fn most(&self, cpus: u32) -> u32 {
         let lasting = |machine: &Machine| machine.used(|task| task.priority != Priority::Low);
         let rooms = self.machines.iter();
-        rooms
-            .map(|machine| (machine.cpus - lasting(machine)) / cpus)
-            .sum()
+        rooms.map(|machine| (machine.cpus - lasting(machine)) / cpus).sum()
     }
 }
 
@@ -297,12 +280,7 @@ fn urgent_request_that_fits_starts_and_stops_no_task_in_vain() {
         }
         let wanted = TaskRequest {
             gang: random.random(),
-            ..request(
-                "migration",
-                Priority::High,
-                cpus,
-                random.random_range(1..=most),
-            )
+            ..request("migration", Priority::High, cpus, random.random_range(1..=most))
         };
         let mut requests = impossible();
         requests.push(wanted.clone());
@@ -317,11 +295,7 @@ fn urgent_request_that_fits_starts_and_stops_no_task_in_vain() {
             let used = machine.used(|task| task.priority == Priority::High);
             let stopped: u32 = machine.stopped.iter().sum();
             let is_needed = |task: &u32| stopped - task < used;
-            assert!(
-                machine.stopped.iter().all(is_needed),
-                "{:?} for {used}",
-                machine.stopped
-            );
+            assert!(machine.stopped.iter().all(is_needed), "{:?} for {used}", machine.stopped);
         }
     });
 }

@@ -18,11 +18,7 @@ fn two_nodes<F: Future<Output = ()>>(test: impl FnOnce(World) -> F) {
         let here = Node::bind("127.0.0.1:0").await?;
         let there = Node::bind("127.0.0.1:0").await?;
         let master = master::start(&here, options());
-        test(World {
-            node: there,
-            master,
-        })
-        .await;
+        test(World { node: there, master }).await;
         here.shutdown().await;
         Ok(())
     });
@@ -38,10 +34,7 @@ fn task_runs_on_another_node() {
         let status = running.scheduler.skip_to::<Update>().await.status;
         assert_eq!(status.state, TaskState::Finished);
         world.acknowledge(&running.scheduler, &running.framework_id, &status);
-        running
-            .agent
-            .expect::<api::agent::AcknowledgeUpdate>()
-            .await;
+        running.agent.expect::<api::agent::AcknowledgeUpdate>().await;
         world.node.shutdown().await;
     });
 }
@@ -51,10 +44,7 @@ fn ended_node_closes_its_connections() {
     two_nodes(|world| async move {
         let (agent, agent_id) = world.agent("agent").await;
         let observer = Node::bind("127.0.0.1:0").await.expect("a free port");
-        let seen_from = World {
-            node: observer.clone(),
-            master: world.master.clone(),
-        };
+        let seen_from = World { node: observer.clone(), master: world.master.clone() };
         let (mut scheduler, _) = seen_from.scheduler("framework").await;
         let offers = scheduler.expect::<api::scheduler::Offers>().await.offers;
         assert_eq!(offers[0].agent_id, agent_id);
@@ -82,10 +72,7 @@ fn killed_agent_is_detected_though_its_port_stays_open() {
         let agent = std::thread::spawn(move || {
             libproc::run_alone(async {
                 let node = Node::builder().advertise(address).bind("127.0.0.1:0");
-                let there = World {
-                    node: node.await?,
-                    master,
-                };
+                let there = World { node: node.await?, master };
                 let (mut agent, agent_id) = there.agent("agent").await;
                 agent.expect::<RunTask>().await;
                 there.update(&agent, &agent_id, (&of, "t"), TaskState::Running);

@@ -71,14 +71,8 @@ fn revive_removes_filters_and_suppress_stops_offers() {
     world(|world| async move {
         let (_agent, _) = world.agent("agent").await;
         let (mut scheduler, framework_id) = world.scheduler("framework").await;
-        let revive = Revive {
-            framework_id: framework_id.clone(),
-            roles: vec![],
-        };
-        let suppress = Suppress {
-            framework_id: framework_id.clone(),
-            roles: vec![],
-        };
+        let revive = Revive { framework_id: framework_id.clone(), roles: vec![] };
+        let suppress = Suppress { framework_id: framework_id.clone(), roles: vec![] };
         let offers = scheduler.expect::<Offers>().await.offers;
         scheduler.say(&world.master, decline(&framework_id, &offers[0], 3600));
         scheduler.expect_nothing(SECOND).await;
@@ -94,10 +88,7 @@ fn revive_removes_filters_and_suppress_stops_offers() {
 
 #[test]
 fn unanswered_offers_are_rescinded_after_timeout() {
-    let options = Options {
-        offer_timeout: Some(Duration::from_secs(10)),
-        ..options()
-    };
+    let options = Options { offer_timeout: Some(Duration::from_secs(10)), ..options() };
     world_with(options, |world| async move {
         let (_agent, _) = world.agent("agent").await;
         let (mut scheduler, _) = world.scheduler("framework").await;
@@ -126,10 +117,7 @@ fn unanswered_offers_are_taken_back_for_others() {
         let agents = world.get_agents().await;
         assert_eq!(agents[0].agent_id, agent_id);
         assert_eq!(agents[0].condition.held_by, ["other"]);
-        let suppress = Suppress {
-            framework_id: greedy_id,
-            roles: Vec::new(),
-        };
+        let suppress = Suppress { framework_id: greedy_id, roles: Vec::new() };
         greedy.say(&world.master, suppress);
         greedy.said().await;
         let agents = world.get_agents().await;
@@ -147,9 +135,7 @@ fn tasks_on_invalid_offers_are_dropped_and_resources_offered_again() {
         let accept = Accept {
             framework_id: framework_id.clone(),
             offer_ids: vec![offers[0].id.clone(), stale],
-            operations: vec![Operation::Launch {
-                tasks: vec![task("t", &offers[0])],
-            }],
+            operations: vec![Operation::Launch { tasks: vec![task("t", &offers[0])] }],
             operation_ids: vec![],
             filters: Filters::default(),
         };
@@ -175,10 +161,7 @@ fn offers_of_other_frameworks_are_invalid() {
         world.accept(&two, &one_id, &[&offers[0]], vec![task("b", &offers[0])]);
         two.say(&world.master, decline(&one_id, &offers[0], 0));
         two.say(&world.master, decline(&two_id, &offers[0], 0));
-        assert_eq!(
-            two.expect::<Update>().await.status.state,
-            TaskState::Dropped
-        );
+        assert_eq!(two.expect::<Update>().await.status.state, TaskState::Dropped);
         two.expect_nothing(SECOND).await;
         agent.expect_nothing(SECOND).await;
         // The offer is still valid.

@@ -15,20 +15,13 @@ fn operator_kills_task_by_id() {
     world(|world| async move {
         let mut running = Running::new(&world).await;
         let kill = |task: &str| {
-            let kill = master::KillTask {
-                task_id: task.parse().unwrap(),
-                framework_id: None,
-            };
+            let kill = master::KillTask { task_id: task.parse().unwrap(), framework_id: None };
             world.node.ask(&world.master, kill)
         };
         assert_eq!(kill("t").await, Ok(Ok(())));
         running.agent.expect::<KillTask>().await;
         let nothing = kill("other").await.unwrap();
-        assert!(
-            nothing
-                .unwrap_err()
-                .contains("no running task has the id other")
-        );
+        assert!(nothing.unwrap_err().contains("no running task has the id other"));
     });
 }
 
@@ -60,9 +53,7 @@ fn task_list_starts_with_newest_and_includes_history_on_request() {
         world.update(&running.agent, &running.agent_id, of, TaskState::Finished);
         running.agent.said().await;
         let names = |all: Vec<master::TaskSummary>| -> Vec<String> {
-            all.iter()
-                .map(|task| task.task.task_id.to_string())
-                .collect()
+            all.iter().map(|task| task.task.task_id.to_string()).collect()
         };
         assert_eq!(names(world.get_tasks(false).await), ["third", "second"]);
         assert_eq!(names(world.get_tasks(true).await), ["third", "second", "t"]);
@@ -81,17 +72,11 @@ fn tasks_are_listed_in_pages_and_by_id() {
         running.scheduler.said().await;
         let get = async |select: master::TaskSelection| {
             let framework_id = None;
-            let get = master::GetTasks {
-                framework_id,
-                ended: true,
-                select,
-            };
+            let get = master::GetTasks { framework_id, ended: true, select };
             world.node.ask(&world.master, get).await.unwrap()
         };
-        let mut select = master::TaskSelection {
-            limit: Some(1),
-            ..master::TaskSelection::default()
-        };
+        let mut select =
+            master::TaskSelection { limit: Some(1), ..master::TaskSelection::default() };
         let mut names = Vec::new();
         while let Some(one) = get(select.clone()).await.pop() {
             select.before = Some(master::TaskCursor::of(&one));

@@ -28,10 +28,7 @@ async fn scheduler(
 
 fn ask(world: &World, scheduler: &Scheduler, id: &FrameworkId, requests: Vec<TaskRequest>) {
     let framework_id = id.clone();
-    let requests = SetRequests {
-        framework_id,
-        requests,
-    };
+    let requests = SetRequests { framework_id, requests };
     scheduler.say(&world.master, requests);
 }
 
@@ -67,14 +64,9 @@ fn urgent_task_gets_the_room_of_a_preemptible_one() {
         let (mut urgent, urgent_id) = scheduler(&world, "urgent", Vec::new()).await;
         let (mut agent, agent_id, mut batch, batch_id) = run_four(&world, Priority::Low).await;
         let migration = request("job 9", Priority::High, 2);
-        let plan = PlanTasks {
-            request: migration.clone(),
-        };
+        let plan = PlanTasks { request: migration.clone() };
         let plan = world.node.ask(&world.master, plan).await.unwrap().unwrap();
-        assert_eq!(
-            (plan.now.len(), plan.later[0].stopped.len(), plan.waiting),
-            (0, 2, 0)
-        );
+        assert_eq!((plan.now.len(), plan.later[0].stopped.len(), plan.waiting), (0, 2, 0));
         ask(&world, &urgent, &urgent_id, vec![migration]);
         for left in [1, 0] {
             let task_id = agent.expect::<KillTask>().await.task_id;
@@ -82,10 +74,7 @@ fn urgent_task_gets_the_room_of_a_preemptible_one() {
             world.update(&agent, &agent_id, of, TaskState::Killed);
             let status = batch.expect::<Update>().await.status;
             assert_eq!(status.reason, Some(Reason::ContainerPreempted));
-            assert_eq!(
-                status.message.unwrap(),
-                "Stopped to make room for job 9 of urgent"
-            );
+            assert_eq!(status.message.unwrap(), "Stopped to make room for job 9 of urgent");
             let offer = urgent.expect::<Offers>().await.offers.remove(0);
             assert_eq!(offer.request.unwrap().count, 1, "{left} more");
         }
@@ -113,12 +102,7 @@ fn other_tasks_are_never_stopped() {
     world(|world| async move {
         let (urgent, urgent_id) = scheduler(&world, "urgent", Vec::new()).await;
         let (mut agent, ..) = run_four(&world, Priority::Normal).await;
-        ask(
-            &world,
-            &urgent,
-            &urgent_id,
-            vec![request("job 9", Priority::High, 2)],
-        );
+        ask(&world, &urgent, &urgent_id, vec![request("job 9", Priority::High, 2)]);
         agent.expect_nothing(SECOND * 30).await;
     });
 }
@@ -129,12 +113,7 @@ fn preemptible_tasks_continue_while_nothing_urgent_waits() {
         let (other, other_id) = scheduler(&world, "other", Vec::new()).await;
         let (mut agent, ..) = run_four(&world, Priority::Low).await;
         for priority in [Priority::Low, Priority::Normal] {
-            ask(
-                &world,
-                &other,
-                &other_id,
-                vec![request("job 9", priority, 2)],
-            );
+            ask(&world, &other, &other_id, vec![request("job 9", priority, 2)]);
             agent.expect_nothing(SECOND * 30).await;
         }
     });

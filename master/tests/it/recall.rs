@@ -13,10 +13,7 @@ use crate::registry::life;
 use crate::world::*;
 
 fn again(id: &FrameworkId) -> FrameworkInfo {
-    FrameworkInfo {
-        id: Some(id.clone()),
-        ..framework_info("again")
-    }
+    FrameworkInfo { id: Some(id.clone()), ..framework_info("again") }
 }
 
 #[test]
@@ -31,17 +28,9 @@ fn early_reconciliation_is_answered_when_agent_returns() {
 
         world.master_from(&state, life(11)).await;
         let (mut scheduler, _) = world.scheduler_of("again", again(&framework_id)).await;
-        let tasks = vec![ReconcileTask {
-            task_id: "t".parse().unwrap(),
-            agent_id: Some(agent_id.clone()),
-        }];
-        scheduler.say(
-            &world.master,
-            Reconcile {
-                framework_id,
-                tasks,
-            },
-        );
+        let tasks =
+            vec![ReconcileTask { task_id: "t".parse().unwrap(), agent_id: Some(agent_id.clone()) }];
+        scheduler.say(&world.master, Reconcile { framework_id, tasks });
         scheduler.expect_nothing(SECOND * 30).await;
         // The machine was rebooted: it runs no tasks.
         let agent = AgentStand::start(&world.node, "agent", Mute::No).await;
@@ -92,9 +81,7 @@ fn resubscribed_framework_gets_missed_updates() {
         running.scheduler.end().await;
         world.update(&running.agent, &running.agent_id, of, TaskState::Finished);
         running.agent.said().await;
-        world
-            .scheduler_of("again", again(&running.framework_id))
-            .await;
+        world.scheduler_of("again", again(&running.framework_id)).await;
         let told = running.agent.expect::<TellAgain>().await;
         assert_eq!(told.framework_id, running.framework_id);
     });

@@ -13,8 +13,7 @@ use crate::world::*;
 
 fn of_old() -> FrameworkInfo {
     let mut info = framework_info("old");
-    info.capabilities
-        .remove(&FrameworkCapability::PartitionAware);
+    info.capabilities.remove(&FrameworkCapability::PartitionAware);
     info
 }
 
@@ -114,14 +113,8 @@ async fn answer_after_loss(world: &World, data: &[u8], is_replaced: bool) -> Tas
         world.agent("agent").await; // at the same address
     }
     scheduler.skip_to::<Failure>().await;
-    let tasks = vec![ReconcileTask {
-        task_id: "t".parse().unwrap(),
-        agent_id: Some(agent_id),
-    }];
-    let reconcile = Reconcile {
-        framework_id,
-        tasks,
-    };
+    let tasks = vec![ReconcileTask { task_id: "t".parse().unwrap(), agent_id: Some(agent_id) }];
+    let reconcile = Reconcile { framework_id, tasks };
     scheduler.say(&world.master, reconcile);
     scheduler.skip_to::<Update>().await.status
 }
@@ -160,10 +153,7 @@ fn missing_tasks_are_gone_or_unknown() {
             // An agent with an id of this master that it never assigned does not exist.
             let master = world.get_master().await.info.id;
             let nowhere: AgentId = format!("{master}-S99").parse().unwrap();
-            running.ask(
-                &world,
-                &[("x", Some(&here)), ("y", Some(&nowhere)), ("z", None)],
-            );
+            running.ask(&world, &[("x", Some(&here)), ("y", Some(&nowhere)), ("z", None)]);
             assert_eq!(running.answer().await, ("x".into(), gone));
             assert_eq!(running.answer().await, ("y".into(), unknown));
             assert_eq!(running.answer().await, ("z".into(), unknown));
@@ -173,29 +163,18 @@ fn missing_tasks_are_gone_or_unknown() {
 
 #[test]
 fn tasks_of_unreachable_agents_are_unreachable() {
-    for (info, state) in [
-        (framework_info("new"), TaskState::Unreachable),
-        (of_old(), TaskState::Lost),
-    ] {
+    for (info, state) in
+        [(framework_info("new"), TaskState::Unreachable), (of_old(), TaskState::Lost)]
+    {
         world(|world| async move {
-            let Running {
-                agent,
-                agent_id,
-                mut scheduler,
-                framework_id,
-                task,
-            } = Running::of(&world, info).await;
+            let Running { agent, agent_id, mut scheduler, framework_id, task } =
+                Running::of(&world, info).await;
             agent.end().await;
             scheduler.skip_to::<Failure>().await;
             let (other, _) = world.agent("other").await;
             scheduler.expect::<Offers>().await;
-            let mut running = Running {
-                agent: other,
-                agent_id: agent_id.clone(),
-                scheduler,
-                framework_id,
-                task,
-            };
+            let mut running =
+                Running { agent: other, agent_id: agent_id.clone(), scheduler, framework_id, task };
             running.ask(&world, &[("t", None), ("x", Some(&agent_id))]);
             for _ in 0..2 {
                 let status = running.scheduler.expect::<Update>().await.status;
@@ -222,10 +201,7 @@ fn tasks_of_a_replaced_agent_have_ended() {
         running.agent.end().await;
         let (agent, _) = world.agent("agent").await; // at the same address
         running.agent = agent;
-        let again = FrameworkInfo {
-            id: Some(running.framework_id.clone()),
-            ..info()
-        };
+        let again = FrameworkInfo { id: Some(running.framework_id.clone()), ..info() };
         world.subscribe(&running.scheduler, again);
         running.scheduler.skip_to::<Offers>().await;
         let former = running.agent_id.clone();
@@ -249,10 +225,7 @@ fn new_master_waits_before_it_reports_unknown_tasks() {
         running.scheduler.expect::<Offers>().await;
         let elsewhere: AgentId = "elsewhere".parse().unwrap();
         running.ask(&world, &[("x", Some(&elsewhere)), ("y", None)]);
-        running
-            .scheduler
-            .expect_nothing(Duration::from_secs(590))
-            .await;
+        running.scheduler.expect_nothing(Duration::from_secs(590)).await;
         assert_eq!(running.answer().await, ("y".into(), TaskState::Unknown));
         assert_eq!(running.answer().await, ("x".into(), TaskState::Unknown));
         running.ask(&world, &[("y", None)]);
@@ -264,10 +237,7 @@ fn new_master_waits_before_it_reports_unknown_tasks() {
 fn new_master_reports_unknown_tasks_when_all_agents_have_returned() {
     world(|mut world| async move {
         let state = State::new(MemoryStorage::default());
-        let life = |seed| ::master::Options {
-            seed: Some(seed),
-            ..options()
-        };
+        let life = |seed| ::master::Options { seed: Some(seed), ..options() };
         // No agent was ever registered.
         world.master_from(&state, life(10)).await;
         let info = |id: &str| FrameworkInfo {

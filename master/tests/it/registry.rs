@@ -20,10 +20,7 @@ const TEN_MINUTES: Duration = Duration::from_secs(600);
 
 /// Options of a master. The seed gives each master ids of its own.
 pub(crate) fn life(seed: u64) -> Options {
-    Options {
-        seed: Some(seed),
-        ..options()
-    }
+    Options { seed: Some(seed), ..options() }
 }
 
 #[test]
@@ -35,10 +32,7 @@ fn missing_agent_becomes_unreachable_and_frameworks_are_notified() {
         let (agent_id, scheduler, framework_id) = running.end_agent().await;
         scheduler.end().await;
         world.master_from(&state, life(11)).await;
-        let kill = api::master::KillTask {
-            task_id: "t".parse().unwrap(),
-            framework_id: None,
-        };
+        let kill = api::master::KillTask { task_id: "t".parse().unwrap(), framework_id: None };
         let killed = world.node.ask(&world.master, kill).await.unwrap();
         assert_eq!(
             killed.unwrap_err(),
@@ -55,9 +49,7 @@ fn missing_agent_becomes_unreachable_and_frameworks_are_notified() {
         };
         // The agent may still register again.
         scheduler.say(&world.master, ask());
-        scheduler
-            .expect_nothing(TEN_MINUTES - Duration::from_secs(5))
-            .await;
+        scheduler.expect_nothing(TEN_MINUTES - Duration::from_secs(5)).await;
         let failure = scheduler.expect::<Failure>().await;
         assert_eq!(failure.agent_id, agent_id);
         assert_eq!(failure.executor_id, None);
@@ -112,11 +104,7 @@ fn agent_lost_with_the_master_becomes_unreachable_after_the_ping_timeouts() {
         tokio::time::sleep(Duration::from_secs(70)).await;
         let state_of_lost = async |world: &World| {
             let agents = world.get_agents().await;
-            agents
-                .iter()
-                .find(|agent| agent.agent_id == lost_id)
-                .unwrap()
-                .state
+            agents.iter().find(|agent| agent.agent_id == lost_id).unwrap().state
         };
         assert_eq!(state_of_lost(&world).await, AgentState::Disconnected);
         assert_eq!(scheduler.skip_to::<Failure>().await.agent_id, lost_id);
@@ -240,9 +228,7 @@ fn replaced_master_ends_without_a_write() {
     world(|mut world| async move {
         let state = State::new(MemoryStorage::default());
         let elsewhere = Node::bind("127.0.0.1:0").await.unwrap();
-        let old = ::master::start_from(&elsewhere, life(10), &state)
-            .await
-            .unwrap();
+        let old = ::master::start_from(&elsewhere, life(10), &state).await.unwrap();
         world.master_from(&state, life(11)).await;
         let exit = elsewhere.exit_of(old.upid());
         let mut agent = AgentStand::start(&elsewhere, "agent", Mute::No).await;
@@ -293,10 +279,7 @@ fn registration_is_stored_before_the_response() {
     world(|mut world| async move {
         let open = Arc::new((AtomicBool::new(true), Notify::new()));
         let storage = MemoryStorage::default();
-        let state = State::new(Slow {
-            storage: storage.clone(),
-            open: open.clone(),
-        });
+        let state = State::new(Slow { storage: storage.clone(), open: open.clone() });
         world.master_from(&state, life(10)).await;
         open.0.store(false, Ordering::SeqCst);
         let mut agents = Vec::new();
@@ -323,10 +306,7 @@ fn registration_is_stored_before_the_response() {
 fn hanging_registry_write_ends_the_master() {
     world(|mut world| async move {
         let open = Arc::new((AtomicBool::new(true), Notify::new()));
-        let state = State::new(Slow {
-            storage: MemoryStorage::default(),
-            open: open.clone(),
-        });
+        let state = State::new(Slow { storage: MemoryStorage::default(), open: open.clone() });
         world.master_from(&state, life(10)).await;
         let exit = world.node.exit_of(world.master.upid());
         open.0.store(false, Ordering::SeqCst);

@@ -14,10 +14,7 @@ fn request(name: &str, cpus: f64, count: u32) -> TaskRequest {
 }
 
 fn set(framework_id: &FrameworkId, requests: Vec<TaskRequest>) -> SetRequests {
-    SetRequests {
-        framework_id: framework_id.clone(),
-        requests,
-    }
+    SetRequests { framework_id: framework_id.clone(), requests }
 }
 
 /// Returns what the master explains about a name. Empty: everything that waits.
@@ -26,11 +23,7 @@ async fn explain(world: &World, name: &str) -> Result<Vec<Explanation>, String> 
         name: (!name.is_empty()).then(|| name.to_owned()),
         ..ExplainQuery::default()
     };
-    world
-        .node
-        .ask(&world.master, Explain { query })
-        .await
-        .unwrap()
+    world.node.ask(&world.master, Explain { query }).await.unwrap()
 }
 
 async fn summary(world: &World, name: &str) -> String {
@@ -114,10 +107,7 @@ fn invalid_requests_are_ignored() {
         let (_agent, _) = world.agent("agent").await;
         let (mut scheduler, id) = world.scheduler("jobs").await;
         scheduler.expect::<Offers>().await;
-        let foreign = TaskRequest {
-            role: "other".parse().unwrap(),
-            ..request("job 1", 1.0, 1)
-        };
+        let foreign = TaskRequest { role: "other".parse().unwrap(), ..request("job 1", 1.0, 1) };
         let empty = TaskRequest::new("job 1", Resources::new(), 1);
         let many = vec![request("job 1", 1.0, 1); 101];
         for requests in [vec![foreign], vec![empty], many] {

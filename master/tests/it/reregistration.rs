@@ -54,10 +54,7 @@ fn new_master_merges_more_reports_than_fit_into_one_portion() {
                 resources: Resources::new().cpus(0.01),
                 ..usual.tasks[0].clone()
             };
-            let report = Report {
-                tasks: (0..TASKS).map(task).collect(),
-                ..usual.clone()
-            };
+            let report = Report { tasks: (0..TASKS).map(task).collect(), ..usual.clone() };
             world.reregister(agent, id, report);
         }
         for (agent, id) in &mut agents {
@@ -176,10 +173,7 @@ fn new_master_learns_tasks_from_agents() {
         let offers = other.expect::<Offers>().await.offers;
         let free = Resources::new().cpus(2.5).mem_mib(896);
         assert_eq!(offers[0].resources, free);
-        let again = FrameworkInfo {
-            id: Some(running.framework_id.clone()),
-            ..info()
-        };
+        let again = FrameworkInfo { id: Some(running.framework_id.clone()), ..info() };
         world.subscribe(&running.scheduler, again);
         let subscribed = running.scheduler.expect::<Subscribed>().await;
         assert_eq!(subscribed.framework_id, running.framework_id);
@@ -195,10 +189,7 @@ fn new_master_learns_tasks_from_agents() {
 fn recovered_framework_ends_after_failover_timeout() {
     world(|mut world| async move {
         let timeout = Duration::from_secs(60);
-        let info = FrameworkInfo {
-            failover_timeout: timeout,
-            ..info()
-        };
+        let info = FrameworkInfo { failover_timeout: timeout, ..info() };
         let mut running = Running::of(&world, info.clone()).await;
         let report = running.report(info, TaskState::Running);
         world.another_master().await;
@@ -216,9 +207,7 @@ fn reregistered_agent_shuts_down_completed_frameworks() {
         let running = Running::new(&world).await;
         let report = running.report(info(), TaskState::Running);
         let (agent_id, scheduler, framework_id) = running.end_agent().await;
-        let teardown = Teardown {
-            framework_id: framework_id.clone(),
-        };
+        let teardown = Teardown { framework_id: framework_id.clone() };
         scheduler.say(&world.master, teardown);
         let mut agent = AgentStand::start(&world.node, "agent", Mute::No).await;
         scheduler.said().await;
@@ -233,10 +222,7 @@ fn reregistered_agent_shuts_down_completed_frameworks() {
 #[test]
 fn task_reported_as_ended_is_killed_when_it_reappears() {
     world(|world| async move {
-        let fleeting = FrameworkInfo {
-            checkpoint: false,
-            ..info()
-        };
+        let fleeting = FrameworkInfo { checkpoint: false, ..info() };
         let running = Running::of(&world, fleeting.clone()).await;
         let report = running.report(fleeting, TaskState::Running);
         let (agent_id, mut scheduler, _) = running.end_agent().await;
@@ -260,13 +246,7 @@ fn overcommitted_agent_gets_no_offers() {
             more.resources = Resources::new().cpus(1.0).ports(31000..=31001);
             report.tasks.push(more);
         }
-        let Running {
-            mut agent,
-            agent_id,
-            mut scheduler,
-            framework_id,
-            ..
-        } = running;
+        let Running { mut agent, agent_id, mut scheduler, framework_id, .. } = running;
         world.reregister(&agent, &agent_id, report);
         agent.expect::<Reregistered>().await;
         scheduler.expect::<Rescind>().await;

@@ -25,11 +25,7 @@ async fn needs(state: &State) -> Vec<String> {
 }
 
 fn with_keys(seed: u64, file: &Path) -> Options {
-    Options {
-        seed: Some(seed),
-        secrets: SecretStorage::KeyFile(file.to_owned()),
-        ..options()
-    }
+    Options { seed: Some(seed), secrets: SecretStorage::KeyFile(file.to_owned()), ..options() }
 }
 
 async fn set(world: &World, name: &str) -> Result<(), String> {
@@ -71,11 +67,7 @@ fn secrets_survive_failover_and_reach_allowed_tasks() {
         assert!(needs(&state).await.is_empty());
         assert_eq!(set(&world, "db").await, Ok(()));
         assert_eq!(set(&world, "shop/key").await, Ok(()));
-        assert_eq!(
-            needs(&state).await,
-            ["secrets"],
-            "earlier versions refuse it"
-        );
+        assert_eq!(needs(&state).await, ["secrets"], "earlier versions refuse it");
         for entry in state.entries_at_once().await.unwrap() {
             let value = VALUE.as_bytes();
             assert!(!entry.value.windows(value.len()).any(|part| part == value));
@@ -87,10 +79,9 @@ fn secrets_survive_failover_and_reach_allowed_tasks() {
         let running = Running::new(&world).await;
         let values = fetch(&world, &running, "db").await.unwrap();
         assert_eq!(values["db"], SecretValue::new(VALUE));
-        for (name, advice) in [
-            ("shop/key", "run the task in the role shop"),
-            ("other", "tepui secrets set other"),
-        ] {
+        for (name, advice) in
+            [("shop/key", "run the task in the role shop"), ("other", "tepui secrets set other")]
+        {
             let Err(NoSecrets::Refused(why)) = fetch(&world, &running, name).await else {
                 panic!("{name} is not refused");
             };
@@ -106,18 +97,13 @@ fn secrets_survive_failover_and_reach_allowed_tasks() {
         assert!(fetch(&world, &running, "db").await.is_ok());
 
         for name in ["db", "shop/key"] {
-            let remove = RemoveSecret {
-                name: name.to_owned(),
-            };
+            let remove = RemoveSecret { name: name.to_owned() };
             let removed = world.node.ask(&world.master, remove).await;
             assert_eq!(removed, Ok(Ok(())));
         }
         let left = world.node.ask(&world.master, GetSecrets {}).await;
         assert_eq!(left, Ok(Ok(Vec::new())));
-        assert!(
-            needs(&state).await.is_empty(),
-            "earlier versions can read it"
-        );
+        assert!(needs(&state).await.is_empty(), "earlier versions can read it");
     });
 }
 
@@ -127,10 +113,7 @@ fn secrets_are_refused_without_a_key_or_credentials() {
         let refused = set(&world, "db").await.unwrap_err();
         assert!(refused.contains("tepui secrets keygen"), "{refused}");
         let state = State::new(MemoryStorage::default());
-        let exposed = Options {
-            secrets: SecretStorage::Exposed,
-            ..options()
-        };
+        let exposed = Options { secrets: SecretStorage::Exposed, ..options() };
         world.master_from(&state, exposed).await;
         let refused = set(&world, "db").await.unwrap_err();
         assert!(refused.contains("--secret-file"), "{refused}");

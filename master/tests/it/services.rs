@@ -15,10 +15,8 @@ use types::{AgentId, DiscoveryInfo, FrameworkId, Labels, TaskState, Visibility};
 use crate::http::mark_gone;
 use crate::world::*;
 
-const FORWARDER: SocketAddr = SocketAddr::new(
-    std::net::IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1)),
-    5052,
-);
+const FORWARDER: SocketAddr =
+    SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1)), 5052);
 
 fn services(framework_id: &FrameworkId, id: &str, published: u16) -> SetServices {
     let port = ServicePort {
@@ -29,11 +27,7 @@ fn services(framework_id: &FrameworkId, id: &str, published: u16) -> SetServices
     };
     SetServices {
         framework_id: framework_id.clone(),
-        services: vec![ServiceInfo {
-            id: id.to_owned(),
-            names: Vec::new(),
-            ports: vec![port],
-        }],
+        services: vec![ServiceInfo { id: id.to_owned(), names: Vec::new(), ports: vec![port] }],
         complete: true,
     }
 }
@@ -63,10 +57,7 @@ fn serving(id: &str) -> DiscoveryInfo {
 
 async fn summary(world: &World, framework_id: &FrameworkId) -> Vec<ServiceSummary> {
     let framework_id = framework_id.clone();
-    let message = GetServices {
-        framework_id,
-        machines_max: None,
-    };
+    let message = GetServices { framework_id, machines_max: None };
     world.node.ask(&world.master, message).await.unwrap()
 }
 
@@ -76,10 +67,8 @@ fn agents_learn_tasks_of_services_also_from_the_next_master() {
         let state = State::new(MemoryStorage::default());
         world.master_from(&state, options()).await;
         let (mut agent, agent_id) = world.agent("agent").await;
-        let info = types::FrameworkInfo {
-            failover_timeout: SECOND * 3600,
-            ..framework_info("framework")
-        };
+        let info =
+            types::FrameworkInfo { failover_timeout: SECOND * 3600, ..framework_info("framework") };
         let (mut scheduler, id) = world.scheduler_of("framework", info.clone()).await;
         agent.say(&world.master, report(&agent_id, Vec::new()));
         agent.said().await;
@@ -99,13 +88,7 @@ fn agents_learn_tasks_of_services_also_from_the_next_master() {
         assert_eq!(added[0].service, changes.services[0].number);
 
         // The next master knows the service. Its scheduler is away.
-        let running = Running {
-            agent,
-            agent_id,
-            scheduler,
-            framework_id: id,
-            task: launched,
-        };
+        let running = Running { agent, agent_id, scheduler, framework_id: id, task: launched };
         let known = running.report(info, TaskState::Running);
         let (agent_id, scheduler, id) = running.end_agent().await;
         scheduler.end().await;
@@ -113,10 +96,7 @@ fn agents_learn_tasks_of_services_also_from_the_next_master() {
         let mut agent = world.returning_agent(&agent_id, known).await;
         agent.expect::<api::agent::Reregistered>().await;
         let (number, protocol) = (8000, Protocol::Tcp);
-        let open = PortReport {
-            port: PortOfMachines { number, protocol },
-            state: PortState::Open,
-        };
+        let open = PortReport { port: PortOfMachines { number, protocol }, state: PortState::Open };
         agent.say(&world.master, report(&agent_id, vec![open]));
         let again = agent.skip_to::<ChangeRoutes>().await;
         let again = match again.added.is_empty() {
@@ -164,12 +144,7 @@ impl Unreachable {
         agent.end().await;
         while scheduler.skip_to::<Update>().await.status.state != TaskState::Unreachable {}
         tokio::time::sleep(SECOND * 10).await;
-        Unreachable {
-            scheduler,
-            framework_id: id,
-            lost: agent_id,
-            other,
-        }
+        Unreachable { scheduler, framework_id: id, lost: agent_id, other }
     }
 }
 
@@ -222,17 +197,11 @@ fn machines_beyond_the_limit_are_only_counted() {
             ("four", PortState::Open),
         ] {
             let (agent, agent_id) = world.agent(name).await;
-            agent.say(
-                &world.master,
-                report(&agent_id, vec![PortReport { port, state }]),
-            );
+            agent.say(&world.master, report(&agent_id, vec![PortReport { port, state }]));
             agent.said().await;
             agents.push(agent);
         }
-        let message = GetServices {
-            framework_id,
-            machines_max: Some(1),
-        };
+        let message = GetServices { framework_id, machines_max: Some(1) };
         let summary = world.node.ask(&world.master, message).await.unwrap();
         let port = &summary[0].ports[0];
         let mut states: Vec<_> = port.machines.iter().map(|it| it.state.clone()).collect();
@@ -295,13 +264,7 @@ async fn running_service(world: &World) -> (Running, Routes) {
     let task = agent.expect::<RunTask>().await.task;
     let routes = Routes::new(services, agent.expect::<ChangeRoutes>().await.added);
     assert_eq!((routes.services().len(), routes.backends().len()), (1, 1));
-    let running = Running {
-        agent,
-        agent_id,
-        scheduler,
-        framework_id,
-        task,
-    };
+    let running = Running { agent, agent_id, scheduler, framework_id, task };
     (running, routes)
 }
 
@@ -314,10 +277,8 @@ fn master_without_its_registry_keeps_ports_open_while_their_tasks_run() {
         running.scheduler.end().await;
         let empty = State::new(MemoryStorage::default());
         world.master_from(&empty, options()).await;
-        let (mut agent, id) = (
-            AgentStand::start(&world.node, "agent", Mute::No).await,
-            running.agent_id,
-        );
+        let (mut agent, id) =
+            (AgentStand::start(&world.node, "agent", Mute::No).await, running.agent_id);
         world.reregister(&agent, &id, known);
         agent.expect::<api::agent::Reregistered>().await;
         for _ in 0..2 {
@@ -325,12 +286,7 @@ fn master_without_its_registry_keeps_ports_open_while_their_tasks_run() {
             assert_eq!(next_routes(&mut agent, &routes).await, routes);
             tokio::time::sleep(options().agent_reregister_timeout + SECOND).await;
         }
-        world.update(
-            &agent,
-            &id,
-            (&running.framework_id, "t"),
-            TaskState::Finished,
-        );
+        world.update(&agent, &id, (&running.framework_id, "t"), TaskState::Finished);
         assert_eq!(next_routes(&mut agent, &routes).await, Routes::default());
     });
 }
@@ -357,11 +313,7 @@ fn returning_agent_gets_current_services_at_once_and_all_tasks_when_the_others_a
         agent.skip_to::<api::agent::Reregistered>().await;
         agent.say(&world.master, report_of(&id, &stale));
         assert_eq!(next_routes(&mut agent, &stale).await, with_ended);
-        let nothing = Report {
-            frameworks: Vec::new(),
-            executors: Vec::new(),
-            tasks: Vec::new(),
-        };
+        let nothing = Report { frameworks: Vec::new(), executors: Vec::new(), tasks: Vec::new() };
         world.reregister(&late, &late_id, nothing);
         assert_eq!(next_routes(&mut agent, &with_ended).await, routes);
     });
@@ -375,29 +327,14 @@ fn port_that_a_scheduler_needs_later_is_withheld_only_where_it_is_not_open() {
         let (number, protocol, state) = (8000, Protocol::Tcp, PortState::Open);
         let port = PortOfMachines { number, protocol };
         let ports = vec![PortReport { port, state }];
-        other.say(
-            &world.master,
-            ReportRoutes {
-                ports,
-                ..report_of(&other_id, &routes)
-            },
-        );
-        running
-            .agent
-            .say(&world.master, report_of(&running.agent_id, &routes));
+        other.say(&world.master, ReportRoutes { ports, ..report_of(&other_id, &routes) });
+        running.agent.say(&world.master, report_of(&running.agent_id, &routes));
         let info = types::FrameworkInfo {
             webui_url: Some("http://127.0.0.1:8000/".to_owned()),
             ..framework_info("late")
         };
         let _late = world.scheduler_of("late", info).await;
-        while !running
-            .agent
-            .skip_to::<SetRoutes>()
-            .await
-            .terms
-            .withheld
-            .contains(&8000)
-        {}
+        while !running.agent.skip_to::<SetRoutes>().await.terms.withheld.contains(&8000) {}
         let summary = summary(&world, &running.framework_id).await;
         for machine in &summary[0].ports[0].machines {
             let is_open = machine.state == Some(PortState::Open);

@@ -76,12 +76,8 @@ fn repeated_update_is_forwarded_and_counted_once() {
 fn latest_state_frees_resources_before_pending_updates() {
     world(|world| async move {
         let running = Running::new(&world).await;
-        let status = types::TaskStatus::new(
-            "t".parse().unwrap(),
-            TaskState::Running,
-            Source::Executor,
-            1,
-        );
+        let status =
+            types::TaskStatus::new("t".parse().unwrap(), TaskState::Running, Source::Executor, 1);
         let update = master::UpdateStatus {
             agent_id: running.agent_id.clone(),
             framework_id: running.framework_id.clone(),
@@ -101,10 +97,8 @@ fn invalid_task_leaves_others_running() {
         let (mut agent, _) = world.agent("agent").await;
         let (mut scheduler, id) = world.scheduler("framework").await;
         let offers = scheduler.expect::<Offers>().await.offers;
-        let wrong = TaskInfo {
-            resources: Resources::new().cpus(100.0),
-            ..task("wrong", &offers[0])
-        };
+        let wrong =
+            TaskInfo { resources: Resources::new().cpus(100.0), ..task("wrong", &offers[0]) };
         let tasks = vec![task("a", &offers[0]), wrong, task("b", &offers[0])];
         world.accept(&scheduler, &id, &[&offers[0]], tasks);
         let status = scheduler.expect::<Update>().await.status;
@@ -140,13 +134,8 @@ fn task_id_can_be_used_again_after_the_end() {
 fn kill_is_sent_to_the_agent() {
     world(|world| async move {
         let mut running = Running::new(&world).await;
-        let kill_policy = Some(KillPolicy {
-            grace_period: Duration::from_secs(9),
-        });
-        let kill = Kill {
-            kill_policy,
-            ..kill(&running, "t")
-        };
+        let kill_policy = Some(KillPolicy { grace_period: Duration::from_secs(9) });
+        let kill = Kill { kill_policy, ..kill(&running, "t") };
         running.scheduler.say(&world.master, kill);
         let killed = running.agent.expect::<KillTask>().await;
         assert_eq!(killed.task_id.as_str(), "t");
@@ -161,24 +150,15 @@ fn kill_with_the_id_of_another_agent_is_ignored() {
         let (mut other, other_id) = world.agent("other").await;
         for agent_id in [other_id, "elsewhere".parse().unwrap()] {
             let agent_id = Some(agent_id);
-            let kill = Kill {
-                agent_id,
-                ..kill(&running, "t")
-            };
+            let kill = Kill { agent_id, ..kill(&running, "t") };
             running.scheduler.say(&world.master, kill);
         }
         running.agent.expect_nothing(SECOND).await;
         other.expect_nothing(SECOND).await;
         let agent_id = Some(running.agent_id.clone());
-        let kill = Kill {
-            agent_id,
-            ..kill(&running, "t")
-        };
+        let kill = Kill { agent_id, ..kill(&running, "t") };
         running.scheduler.say(&world.master, kill);
-        assert_eq!(
-            running.agent.expect::<KillTask>().await.task_id.as_str(),
-            "t"
-        );
+        assert_eq!(running.agent.expect::<KillTask>().await.task_id.as_str(), "t");
     });
 }
 
@@ -187,9 +167,7 @@ fn kill_of_unknown_task_returns_unknown() {
     world(|world| async move {
         let mut running = Running::new(&world).await;
         running.scheduler.skip_to::<Offers>().await;
-        running
-            .scheduler
-            .say(&world.master, kill(&running, "other"));
+        running.scheduler.say(&world.master, kill(&running, "other"));
         let status = running.scheduler.expect::<Update>().await.status;
         assert_eq!(status.state, TaskState::Unknown);
         assert_eq!(status.reason, Some(Reason::Reconciliation));
@@ -241,11 +219,7 @@ fn with_executor(task: TaskInfo) -> TaskInfo {
     let id = ExecutorId::new("e").unwrap();
     let mut executor = ExecutorInfo::custom(id, CommandInfo::shell("run"));
     executor.resources = Resources::new().cpus(1.0);
-    TaskInfo {
-        command: None,
-        executor: Some(executor),
-        ..task
-    }
+    TaskInfo { command: None, executor: Some(executor), ..task }
 }
 
 #[test]
@@ -295,10 +269,7 @@ fn messages_pass_between_scheduler_and_executor() {
             data: b"hello".to_vec(),
         };
         running.scheduler.say(&world.master, to);
-        assert_eq!(
-            running.agent.expect::<agent::ToExecutor>().await.data,
-            b"hello"
-        );
+        assert_eq!(running.agent.expect::<agent::ToExecutor>().await.data, b"hello");
         let from = master::ToFramework {
             framework_id: running.framework_id.clone(),
             agent_id: running.agent_id.clone(),
@@ -306,10 +277,7 @@ fn messages_pass_between_scheduler_and_executor() {
             data: b"world".to_vec(),
         };
         running.agent.say(&world.master, from);
-        assert_eq!(
-            running.scheduler.expect::<FromExecutor>().await.data,
-            b"world"
-        );
+        assert_eq!(running.scheduler.expect::<FromExecutor>().await.data, b"world");
         let shutdown = master::ShutdownExecutor {
             framework_id: running.framework_id.clone(),
             agent_id: running.agent_id.clone(),

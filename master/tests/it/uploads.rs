@@ -27,12 +27,7 @@ async fn send(world: &World, role: &str, bytes: &[u8]) -> Result<Progress, Uploa
         piece: Piece(bytes.to_vec()),
     };
     loop {
-        match world
-            .node
-            .ask(&world.master, message.clone())
-            .await
-            .unwrap()
-        {
+        match world.node.ask(&world.master, message.clone()).await.unwrap() {
             Err(UploadRefusal::Busy) => tokio::time::sleep(Duration::from_millis(10)).await,
             answer => return answer,
         }
@@ -53,10 +48,7 @@ async fn remove(world: &World) -> Result<(), UploadRefusal> {
 
 fn task_with(uri: String, offer: &Offer) -> TaskInfo {
     let mut task = task("t", offer);
-    task.command.as_mut().unwrap().uris.push(Uri {
-        value: uri,
-        ..Uri::default()
-    });
+    task.command.as_mut().unwrap().uris.push(Uri { value: uri, ..Uri::default() });
     task
 }
 
@@ -83,10 +75,7 @@ fn task_is_refused_without_its_upload_or_on_an_earlier_agent() {
     ] {
         world(|world| async move {
             send(&world, role, BYTES).await.unwrap();
-            let info = AgentInfo {
-                uploads,
-                ..agent_info()
-            };
+            let info = AgentInfo { uploads, ..agent_info() };
             let _agent = world.agent_of("agent", info).await;
             let (mut scheduler, id) = world.scheduler("framework").await;
             let offer = &scheduler.expect::<Offers>().await.offers[0];
@@ -120,10 +109,7 @@ fn agent_of_a_task_can_read_its_upload_which_cannot_be_removed() {
         assert_eq!(download.piece().await, Ok(None));
         location.sources[0].1 = Default::default();
         let without_ticket = Download::new(&world.node, location).piece().await;
-        assert!(matches!(
-            without_ticket,
-            Err(DownloadError::Unavailable(..))
-        ));
+        assert!(matches!(without_ticket, Err(DownloadError::Unavailable(..))));
         let (other, other_id) = world.agent("other").await;
         fetch.agent_id = other_id;
         assert!(other.ask(&world.master, fetch).await.is_err());
@@ -150,25 +136,16 @@ fn needs_survive_a_restart_and_do_not_exclude_earlier_masters() {
         let mut info = framework_info("framework");
         info.failover_timeout = Duration::from_secs(3_600);
         let (scheduler, framework_id) = world.scheduler_of("framework", info).await;
-        let set = SetUploads {
-            framework_id,
-            digests: vec![digest()],
-        };
+        let set = SetUploads { framework_id, digests: vec![digest()] };
         assert_eq!(scheduler.ask(&world.master, set).await, Ok(()));
         let epoch = state.fetch::<Epoch>("registry").await.unwrap();
         assert!(epoch.into_value().unwrap().needs.is_empty());
         let stored = ::master::uploads_in(&state.entries_at_once().await.unwrap());
         assert!(matches!(&stored.unwrap()[..], [(_, true)]));
 
-        let next = Options {
-            seed: Some(2),
-            ..options()
-        };
+        let next = Options { seed: Some(2), ..options() };
         world.master_from(&state, next).await;
-        assert!(matches!(
-            remove(&world).await,
-            Err(UploadRefusal::Needed(_))
-        ));
+        assert!(matches!(remove(&world).await, Err(UploadRefusal::Needed(_))));
         // The file was in memory. Sending it again repairs the upload.
         assert!(!has(&world, "*").await);
         assert_eq!(send(&world, "*", BYTES).await, Ok(Progress::Stored));

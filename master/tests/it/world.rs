@@ -116,8 +116,7 @@ impl<A: Process> Stand<A> {
     /// Waits until the master's mailbox has all sent messages.
     pub(crate) async fn said(&self) {
         let (done, said) = tokio::sync::oneshot::channel();
-        self.local
-            .run(move |_, _| done.send(()).expect("the process answers"));
+        self.local.run(move |_, _| done.send(()).expect("the process answers"));
         said.await.expect("the simulated process runs");
     }
 
@@ -296,11 +295,7 @@ pub(crate) fn world<F: Future<Output = ()>>(test: impl FnOnce(World) -> F) {
 
 pub(crate) fn world_with<F: Future<Output = ()>>(options: Options, test: impl FnOnce(World) -> F) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime
-        .enable_all()
-        .start_paused(true)
-        .build()
-        .expect("a runtime starts");
+    let runtime = runtime.enable_all().start_paused(true).build().expect("a runtime starts");
     tokio::task::LocalSet::new().block_on(&runtime, async {
         let node = Node::bind("127.0.0.1:0").await.expect("a free port");
         let master = ::master::start(&node, options);
@@ -314,18 +309,12 @@ pub(crate) fn world_with<F: Future<Output = ()>>(options: Options, test: impl Fn
 }
 
 pub(crate) fn options() -> Options {
-    Options {
-        seed: Some(1),
-        ..Options::default()
-    }
+    Options { seed: Some(1), ..Options::default() }
 }
 
 /// Returns a framework whose tasks continue while their agent is disconnected.
 pub(crate) fn framework_info(name: &str) -> FrameworkInfo {
-    FrameworkInfo {
-        checkpoint: true,
-        ..FrameworkInfo::new(name)
-    }
+    FrameworkInfo { checkpoint: true, ..FrameworkInfo::new(name) }
 }
 
 pub(crate) fn agent_info() -> AgentInfo {
@@ -347,10 +336,7 @@ impl World {
         let exit = self.node.exit_of(self.master.upid());
         self.node.terminate(self.master.upid());
         exit.await;
-        let options = Options {
-            seed: Some(2),
-            ..Options::default()
-        };
+        let options = Options { seed: Some(2), ..Options::default() };
         self.master = ::master::start(&self.node, options);
     }
 
@@ -375,11 +361,8 @@ impl World {
     }
 
     pub(crate) fn register(&self, agent: &Agent, info: AgentInfo) {
-        let register = master::Register {
-            info,
-            agent: agent.pid.clone(),
-            version: api::VERSION.into(),
-        };
+        let register =
+            master::Register { info, agent: agent.pid.clone(), version: api::VERSION.into() };
         agent.say(&self.master, register);
     }
 
@@ -402,10 +385,7 @@ impl World {
         claim: Option<master::IdentityClaim>,
     ) {
         let reregister = master::Reregister {
-            info: AgentInfo {
-                id: Some(id.clone()),
-                ..agent_info()
-            },
+            info: AgentInfo { id: Some(id.clone()), ..agent_info() },
             agent: agent.pid.clone(),
             version: api::VERSION.into(),
             frameworks: report.frameworks,
@@ -433,11 +413,8 @@ impl World {
     }
 
     pub(crate) fn subscribe(&self, scheduler: &Scheduler, info: FrameworkInfo) {
-        let subscribe = master::Subscribe {
-            info,
-            suppressed: Vec::new(),
-            scheduler: scheduler.pid.clone(),
-        };
+        let subscribe =
+            master::Subscribe { info, suppressed: Vec::new(), scheduler: scheduler.pid.clone() };
         scheduler.say(&self.master, subscribe);
     }
 
@@ -504,33 +481,21 @@ impl World {
     /// Returns all tasks.
     pub(crate) async fn get_tasks(&self, ended: bool) -> Vec<master::TaskSummary> {
         let framework_id = None;
-        let get = master::GetTasks {
-            framework_id,
-            ended,
-            select: master::TaskSelection::default(),
-        };
+        let get =
+            master::GetTasks { framework_id, ended, select: master::TaskSelection::default() };
         self.node.ask(&self.master, get).await.unwrap()
     }
 
     pub(crate) async fn get_agents(&self) -> Vec<master::AgentSummary> {
-        self.node
-            .ask(&self.master, master::GetAgents {})
-            .await
-            .unwrap()
+        self.node.ask(&self.master, master::GetAgents {}).await.unwrap()
     }
 
     pub(crate) async fn get_frameworks(&self) -> Vec<master::FrameworkSummary> {
-        self.node
-            .ask(&self.master, master::GetFrameworks {})
-            .await
-            .unwrap()
+        self.node.ask(&self.master, master::GetFrameworks {}).await.unwrap()
     }
 
     pub(crate) async fn get_master(&self) -> master::MasterSummary {
-        self.node
-            .ask(&self.master, master::GetMaster {})
-            .await
-            .unwrap()
+        self.node.ask(&self.master, master::GetMaster {}).await.unwrap()
     }
 }
 
@@ -576,13 +541,7 @@ impl Running {
         let status = scheduler.pick::<scheduler::Update>().await.status;
         world.acknowledge(&scheduler, &framework_id, &status);
         agent.expect::<agent::AcknowledgeUpdate>().await;
-        Running {
-            agent,
-            agent_id,
-            scheduler,
-            framework_id,
-            task,
-        }
+        Running { agent, agent_id, scheduler, framework_id, task }
     }
 
     /// Returns the agent's report with this task.
@@ -592,10 +551,7 @@ impl Running {
         let mut task = types::Task::staging(&self.task, framework_id, role, None);
         task.state = state;
         Report {
-            frameworks: vec![FrameworkInfo {
-                id: Some(self.framework_id.clone()),
-                ..info
-            }],
+            frameworks: vec![FrameworkInfo { id: Some(self.framework_id.clone()), ..info }],
             executors: Vec::new(),
             tasks: vec![task],
         }

@@ -116,22 +116,14 @@ pub const NO_VOLUMES: (&str, &str) = ("@volumes", "no");
 pub const NO_UPLOADS: (&str, &str) = ("@uploads", "no");
 
 /// Attributes in offers that say what an agent cannot do.
-const MISSING: [(&str, &str); 6] = [
-    NO_IMAGES,
-    NO_BRIDGE,
-    NO_SECRETS,
-    NO_FORWARDER,
-    NO_VOLUMES,
-    NO_UPLOADS,
-];
+const MISSING: [(&str, &str); 6] =
+    [NO_IMAGES, NO_BRIDGE, NO_SECRETS, NO_FORWARDER, NO_VOLUMES, NO_UPLOADS];
 
 impl FaultDomain {
     /// Splits the attributes in an offer into the fault domain of the agent and its own attributes.
     pub fn from_offer(attributes: &Attributes) -> (Option<FaultDomain>, Attributes) {
         let [region, zone] = DOMAIN.map(|name| attributes.get(name).map(ToString::to_string));
-        let domain = region
-            .zip(zone)
-            .map(|(region, zone)| FaultDomain { region, zone });
+        let domain = region.zip(zone).map(|(region, zone)| FaultDomain { region, zone });
         let says_missing = |name: &str| MISSING.iter().any(|(missing, _)| *missing == name);
         if domain.is_none() && !attributes.iter().any(|it| says_missing(&it.name)) {
             return (None, attributes.clone());
@@ -242,10 +234,7 @@ mod tests {
         let own: Attributes = "rack:r1".parse().unwrap();
         assert_eq!(FaultDomain::in_offer(None, &own), own);
         assert_eq!(FaultDomain::from_offer(&own), (None, own.clone()));
-        let domain = FaultDomain {
-            region: "north".to_owned(),
-            zone: "cellar".to_owned(),
-        };
+        let domain = FaultDomain { region: "north".to_owned(), zone: "cellar".to_owned() };
         let told = FaultDomain::in_offer(Some(&domain), &own);
         assert_eq!(told.to_string(), "@region:north;@zone:cellar;rack:r1");
         assert_eq!(FaultDomain::from_offer(&told), (Some(domain), own.clone()));
@@ -257,17 +246,10 @@ mod tests {
         let told = agent.attributes_in_offer();
         assert_eq!(told.to_string(), "@images:no;rack:r1");
         assert_eq!(FaultDomain::from_offer(&told), (None, own.clone()));
-        let without_bridge = AgentInfo {
-            images: true,
-            publishes_ports: false,
-            ..agent.clone()
-        };
+        let without_bridge = AgentInfo { images: true, publishes_ports: false, ..agent.clone() };
         let told = without_bridge.attributes_in_offer();
         assert_eq!(told.to_string(), "@bridge:no;rack:r1");
-        let earlier = AgentInfo {
-            secrets: false,
-            ..agent
-        };
+        let earlier = AgentInfo { secrets: false, ..agent };
         let told = earlier.attributes_in_offer();
         assert_eq!(told.to_string(), "@images:no;@secrets:no;rack:r1");
         assert_eq!(FaultDomain::from_offer(&told), (None, own));

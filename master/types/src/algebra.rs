@@ -14,9 +14,7 @@ impl Resources {
         let (ours, mut i) = (&self.0, 0);
         for theirs in &other.0 {
             if theirs.is_divisible() {
-                i = skip_until(ours, i, |resource| {
-                    resource.compare_description(theirs).is_ge()
-                });
+                i = skip_until(ours, i, |resource| resource.compare_description(theirs).is_ge());
                 let Some(resource) = ours.get(i) else {
                     return false;
                 };
@@ -44,10 +42,7 @@ impl Resources {
 /// Returns the first index from `from` on for which `reached` is true. A linear search, because
 /// lists are short and both are traversed once.
 fn skip_until(list: &[Resource], from: usize, reached: impl Fn(&Resource) -> bool) -> usize {
-    list[from..]
-        .iter()
-        .position(reached)
-        .map_or(list.len(), |offset| from + offset)
+    list[from..].iter().position(reached).map_or(list.len(), |offset| from + offset)
 }
 
 impl AddAssign<&Resources> for Resources {
@@ -60,10 +55,8 @@ impl AddAssign<&Resources> for Resources {
         for theirs in &other.0 {
             if theirs.is_divisible() {
                 i = skip_until(&self.0, i, |ours| ours.compare_description(theirs).is_ge());
-                let same = self
-                    .0
-                    .get_mut(i)
-                    .filter(|ours| ours.compare_description(theirs).is_eq());
+                let same =
+                    self.0.get_mut(i).filter(|ours| ours.compare_description(theirs).is_eq());
                 if let Some(ours) = same {
                     ours.value.add(&theirs.value);
                     continue;
@@ -99,10 +92,8 @@ impl SubAssign<&Resources> for Resources {
         for theirs in &other.0 {
             if theirs.is_divisible() {
                 i = skip_until(&self.0, i, |ours| ours.compare_description(theirs).is_ge());
-                let same = self
-                    .0
-                    .get_mut(i)
-                    .filter(|ours| ours.compare_description(theirs).is_eq());
+                let same =
+                    self.0.get_mut(i).filter(|ours| ours.compare_description(theirs).is_eq());
                 if let Some(ours) = same {
                     ours.value.subtract(&theirs.value);
                 }

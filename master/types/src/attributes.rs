@@ -49,18 +49,12 @@ impl Attributes {
 
     /// Returns the value of the first attribute with this name.
     pub fn get(&self, name: &str) -> Option<&AttributeValue> {
-        self.0
-            .iter()
-            .find(|attribute| attribute.name == name)
-            .map(|attribute| &attribute.value)
+        self.0.iter().find(|attribute| attribute.name == name).map(|attribute| &attribute.value)
     }
 
     /// Returns the values of all attributes with this name, in order.
     pub fn get_all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a AttributeValue> {
-        let named = self
-            .0
-            .iter()
-            .filter(move |attribute| attribute.name == name);
+        let named = self.0.iter().filter(move |attribute| attribute.name == name);
         named.map(|attribute| &attribute.value)
     }
 
@@ -85,9 +79,7 @@ impl TryFrom<Vec<Attribute>> for Attributes {
 
     fn try_from(attributes: Vec<Attribute>) -> Result<Self, ParseError> {
         if attributes.len() > MAX_ATTRIBUTES {
-            return Err(ParseError::TooMany {
-                max: MAX_ATTRIBUTES,
-            });
+            return Err(ParseError::TooMany { max: MAX_ATTRIBUTES });
         }
         for attribute in &attributes {
             ParseError::limit(&attribute.name, MAX_ITEM_BYTES)?;
@@ -132,21 +124,14 @@ impl FromStr for Attributes {
     fn from_str(text: &str) -> Result<Self, ParseError> {
         ParseError::limit(text, MAX_TEXT_BYTES)?;
         let mut attributes = Vec::new();
-        for part in text
-            .split(';')
-            .map(str::trim)
-            .filter(|part| !part.is_empty())
-        {
+        for part in text.split(';').map(str::trim).filter(|part| !part.is_empty()) {
             let wrong = || ParseError::expected("name:value", part);
             let (name, value) = part.split_once(':').ok_or_else(wrong)?;
             let (name, value) = (name.trim(), value.trim());
             if name.is_empty() || value.is_empty() || attributes.len() == MAX_ATTRIBUTES {
                 return Err(wrong());
             }
-            attributes.push(Attribute {
-                name: name.to_owned(),
-                value: self::value(value)?,
-            });
+            attributes.push(Attribute { name: name.to_owned(), value: self::value(value)? });
         }
         Self::try_from(attributes)
     }
@@ -159,10 +144,7 @@ fn value(text: &str) -> Result<AttributeValue, ParseError> {
     if text.starts_with('[') {
         return text.parse().map(AttributeValue::Ranges);
     }
-    let number = text
-        .starts_with(|c: char| c.is_ascii_digit())
-        .then(|| text.parse())
-        .transpose();
+    let number = text.starts_with(|c: char| c.is_ascii_digit()).then(|| text.parse()).transpose();
     match number {
         Ok(Some(scalar)) => Ok(AttributeValue::Scalar(scalar)),
         Ok(None) | Err(_) => Ok(AttributeValue::Text(text.to_owned())),
@@ -178,28 +160,16 @@ mod tests {
         let text = "rack:abc;level:10;ports:[1-2];cpu_type:x86;version:1.2.3";
         let attributes: Attributes = text.parse().unwrap();
         assert_eq!(attributes.to_string(), text);
-        assert_eq!(
-            attributes.get("rack"),
-            Some(&AttributeValue::Text("abc".into()))
-        );
-        assert_eq!(
-            attributes.get("level"),
-            Some(&AttributeValue::Scalar(Scalar::from_units(10)))
-        );
-        assert_eq!(
-            attributes.get("version"),
-            Some(&AttributeValue::Text("1.2.3".into()))
-        );
+        assert_eq!(attributes.get("rack"), Some(&AttributeValue::Text("abc".into())));
+        assert_eq!(attributes.get("level"), Some(&AttributeValue::Scalar(Scalar::from_units(10))));
+        assert_eq!(attributes.get("version"), Some(&AttributeValue::Text("1.2.3".into())));
         assert_eq!(attributes.get("row"), None);
     }
 
     #[test]
     fn attribute_given_twice_has_both_values() {
         let attributes: Attributes = "disk:ssd;rack:a;disk:big".parse().unwrap();
-        let disks: Vec<_> = attributes
-            .get_all("disk")
-            .map(ToString::to_string)
-            .collect();
+        let disks: Vec<_> = attributes.get_all("disk").map(ToString::to_string).collect();
         assert_eq!(disks, ["ssd", "big"]);
         assert_eq!(attributes.get_all("row").count(), 0);
     }

@@ -4,13 +4,8 @@ use crate::ParseError;
 use crate::duration::split;
 
 /// Units and their sizes in bytes, in descending order.
-const UNITS: [(&str, u64); 5] = [
-    ("TB", 1 << 40),
-    ("GB", 1 << 30),
-    ("MB", 1 << 20),
-    ("KB", 1 << 10),
-    ("B", 1),
-];
+const UNITS: [(&str, u64); 5] =
+    [("TB", 1 << 40), ("GB", 1 << 30), ("MB", 1 << 20), ("KB", 1 << 10), ("B", 1)];
 
 /// Maximum length of a text to be parsed, in bytes.
 const MAX_TEXT_BYTES: usize = 64;
@@ -27,9 +22,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, ParseError> {
     let (number, unit) = split(text);
     let upper = unit.to_ascii_uppercase();
     let mut ends = ["IB", "I", "B"].iter();
-    let letter = ends
-        .find_map(|end| upper.strip_suffix(end))
-        .unwrap_or(&upper);
+    let letter = ends.find_map(|end| upper.strip_suffix(end)).unwrap_or(&upper);
     let unit_bytes = UNITS
         .iter()
         .filter(|_| !unit.is_empty())
@@ -38,13 +31,9 @@ pub fn parse_bytes(text: &str) -> Result<u64, ParseError> {
     let unit_bytes =
         unit_bytes.ok_or_else(|| ParseError::expected("a number and B, KB, MB, GB or TB", text))?;
     if let Ok(whole) = number.parse::<u64>() {
-        return whole
-            .checked_mul(unit_bytes)
-            .ok_or_else(|| ParseError::OutOfRange(text.into()));
+        return whole.checked_mul(unit_bytes).ok_or_else(|| ParseError::OutOfRange(text.into()));
     }
-    let number: f64 = number
-        .parse()
-        .map_err(|_| ParseError::expected("a number", text))?;
+    let number: f64 = number.parse().map_err(|_| ParseError::expected("a number", text))?;
     let bytes = (number * unit_bytes as f64).round();
     if !(0.0..u64::MAX as f64).contains(&bytes) {
         return Err(ParseError::OutOfRange(text.into()));
@@ -58,9 +47,7 @@ pub fn format_bytes(bytes: u64) -> String {
     if bytes == 0 {
         return "0B".to_owned();
     }
-    let whole = UNITS
-        .iter()
-        .find(|(_, unit_bytes)| bytes.is_multiple_of(*unit_bytes));
+    let whole = UNITS.iter().find(|(_, unit_bytes)| bytes.is_multiple_of(*unit_bytes));
     let (name, unit_bytes) = whole.copied().unwrap_or(("B", 1));
     format!("{}{name}", bytes / unit_bytes)
 }

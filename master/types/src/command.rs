@@ -56,23 +56,14 @@ pub struct Uri {
 impl CommandInfo {
     /// Creates a command that runs a script with `sh -c`.
     pub fn shell(script: impl Into<String>) -> Self {
-        Self {
-            shell: true,
-            value: script.into(),
-            ..Self::default()
-        }
+        Self { shell: true, value: script.into(), ..Self::default() }
     }
 
     /// Creates a command that runs a program without a shell. The first word is the program.
     pub fn argv<W: Into<String>>(words: impl IntoIterator<Item = W>) -> Self {
         let arguments: Vec<String> = words.into_iter().map(Into::into).collect();
         let value = arguments.first().cloned().unwrap_or_default();
-        Self {
-            shell: false,
-            value,
-            arguments,
-            ..Self::default()
-        }
+        Self { shell: false, value, arguments, ..Self::default() }
     }
 
     /// Sets an environment variable.
@@ -95,11 +86,7 @@ impl CommandInfo {
     }
 
     fn fetched(mut self, value: String, executable: bool) -> Self {
-        self.uris.push(Uri {
-            value,
-            executable,
-            ..Uri::default()
-        });
+        self.uris.push(Uri { value, executable, ..Uri::default() });
         self
     }
 
@@ -116,19 +103,11 @@ impl CommandInfo {
     pub fn validate(&self) -> Result<(), InvalidInfo> {
         let words: usize = self.arguments.iter().map(String::len).sum();
         InvalidInfo::limit("the command", self.value.len() + words, MAX_COMMAND_BYTES)?;
-        let environment = self
-            .environment
-            .0
-            .iter()
-            .map(|(name, value)| name.len() + value.len());
+        let environment = self.environment.0.iter().map(|(name, value)| name.len() + value.len());
         InvalidInfo::limit("the environment", environment.sum(), MAX_ENVIRONMENT_BYTES)?;
         if self.uris.len() > MAX_URIS {
             let (what, length) = ("files to fetch", self.uris.len());
-            return Err(InvalidInfo::TooMany {
-                what,
-                length,
-                max: MAX_URIS,
-            });
+            return Err(InvalidInfo::TooMany { what, length, max: MAX_URIS });
         }
         let uris = self.uris.iter().map(|uri| uri.value.len());
         InvalidInfo::limit("the list of files to fetch", uris.sum(), MAX_COMMAND_BYTES)
@@ -153,21 +132,10 @@ mod tests {
     #[test]
     fn command_size_is_limited() {
         assert_eq!(CommandInfo::shell("true").validate(), Ok(()));
-        assert!(
-            CommandInfo::shell("x".repeat(MAX_COMMAND_BYTES + 1))
-                .validate()
-                .is_err()
-        );
+        assert!(CommandInfo::shell("x".repeat(MAX_COMMAND_BYTES + 1)).validate().is_err());
         let big = CommandInfo::shell("true").env("A", "x".repeat(MAX_ENVIRONMENT_BYTES));
         assert!(big.validate().is_err());
         let uris = vec![Uri::default(); MAX_URIS + 1];
-        assert!(
-            CommandInfo {
-                uris,
-                ..CommandInfo::shell("true")
-            }
-            .validate()
-            .is_err()
-        );
+        assert!(CommandInfo { uris, ..CommandInfo::shell("true") }.validate().is_err());
     }
 }

@@ -34,9 +34,7 @@ pub const CONSTRAINTS_MAX: usize = 1_000;
 pub fn read_constraints<'de, D: Deserializer<'de>>(reader: D) -> Result<Vec<Constraint>, D::Error> {
     let texts = Vec::<String>::deserialize(reader)?.into_iter();
     let constraints = texts.take(CONSTRAINTS_MAX + 1).map(Constraint::try_from);
-    constraints
-        .collect::<Result<_, _>>()
-        .map_err(D::Error::custom)
+    constraints.collect::<Result<_, _>>().map_err(D::Error::custom)
 }
 
 /// Reads a list of constraints from a message. Those that only a later version knows are left out.
@@ -167,10 +165,7 @@ impl Constraint {
         if field.len() > TEXT_MAX || value.is_some_and(|value| value.len() > TEXT_MAX) {
             return Err(BadConstraint::TooLong);
         }
-        let wrong = |wants| BadConstraint::Value {
-            operator: operator.to_owned(),
-            wants,
-        };
+        let wrong = |wants| BadConstraint::Value { operator: operator.to_owned(), wants };
         let number = |value: &str| {
             let number = value.trim().parse::<NonZero<u32>>();
             number.map_err(|_| wrong("a number above zero"))
@@ -473,8 +468,7 @@ impl Siblings {
                 *values -= 1;
             }
             *self.values.entry(count).or_insert(0) += 1;
-            self.values
-                .retain(|count, values| *count > 0 && *values > 0);
+            self.values.retain(|count, values| *count > 0 && *values > 0);
         }
         if count > 0 {
             self.by_value.insert(value, count);

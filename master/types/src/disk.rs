@@ -136,14 +136,11 @@ impl DiskInfo {
 
     /// Returns whether two disks with the same description can be merged into a larger one.
     pub(crate) fn is_divisible(&self) -> bool {
-        let whole = self
-            .source
-            .as_ref()
-            .is_some_and(|source| match source.kind {
-                DiskSourceKind::Path => false,
-                DiskSourceKind::Mount | DiskSourceKind::Block => true,
-                DiskSourceKind::Raw => source.id.is_some(),
-            });
+        let whole = self.source.as_ref().is_some_and(|source| match source.kind {
+            DiskSourceKind::Path => false,
+            DiskSourceKind::Mount | DiskSourceKind::Block => true,
+            DiskSourceKind::Raw => source.id.is_some(),
+        });
         self.persistence.is_none() && !whole
     }
 
@@ -153,16 +150,9 @@ impl DiskInfo {
         let persistence = persistence.flat_map(|p| [Some(&p.id), p.principal.as_ref()]);
         let volume = self.volume.iter();
         let volume = volume.flat_map(|v| [Some(&v.container_path), v.host_path.as_ref()]);
-        let source = self
-            .source
-            .iter()
-            .flat_map(|s| [&s.root, &s.id, &s.profile, &s.vendor]);
+        let source = self.source.iter().flat_map(|s| [&s.root, &s.id, &s.profile, &s.vendor]);
         let source = source.map(Option::as_ref);
-        persistence
-            .chain(volume)
-            .chain(source)
-            .flatten()
-            .map(String::as_str)
+        persistence.chain(volume).chain(source).flatten().map(String::as_str)
     }
 }
 

@@ -32,9 +32,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, ParseError> {
     let (mut sum_ns, mut rest) = (0_u64, text.trim());
     loop {
         let (number, behind) = split(rest);
-        let end = behind
-            .find(|c: char| !c.is_ascii_alphabetic())
-            .unwrap_or(behind.len());
+        let end = behind.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(behind.len());
         let (unit, next) = behind.split_at(end);
         sum_ns = part(number, unit, text)?
             .checked_add(sum_ns)
@@ -58,9 +56,7 @@ fn part(number: &str, unit: &str, text: &str) -> Result<u64, ParseError> {
         let ns = whole.checked_mul(unit_ns);
         return ns.ok_or_else(|| ParseError::OutOfRange(text.into()));
     }
-    let number: f64 = number
-        .parse()
-        .map_err(|_| ParseError::expected("a number", text))?;
+    let number: f64 = number.parse().map_err(|_| ParseError::expected("a number", text))?;
     let ns = (number * unit_ns as f64).round();
     if !(0.0..u64::MAX as f64).contains(&ns) {
         return Err(ParseError::OutOfRange(text.into()));
@@ -75,9 +71,7 @@ pub fn format_duration(duration: Duration) -> String {
     if ns == 0 {
         return "0ns".to_owned();
     }
-    let whole = UNITS
-        .iter()
-        .find(|(_, _, unit_ns)| ns.is_multiple_of(*unit_ns));
+    let whole = UNITS.iter().find(|(_, _, unit_ns)| ns.is_multiple_of(*unit_ns));
     let (name, unit_ns) = whole.map_or(("ns", 1), |(name, _, ns)| (*name, *ns));
     format!("{}{name}", ns / unit_ns)
 }
@@ -85,9 +79,7 @@ pub fn format_duration(duration: Duration) -> String {
 /// Splits a text into a number and the unit that follows it.
 pub(crate) fn split(text: &str) -> (&str, &str) {
     let text = text.trim();
-    let end = text
-        .find(|c: char| c.is_ascii_alphabetic())
-        .unwrap_or(text.len());
+    let end = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
     (text[..end].trim_end(), &text[end..])
 }
 
@@ -125,10 +117,7 @@ mod tests {
     #[test]
     fn duration_accepts_short_units_and_several_parts() {
         let secs = |text: &str| parse_duration(text).unwrap().as_secs();
-        assert_eq!(
-            [secs("1s"), secs("5m"), secs("2h"), secs("1d")],
-            [1, 300, 7_200, 86_400]
-        );
+        assert_eq!([secs("1s"), secs("5m"), secs("2h"), secs("1d")], [1, 300, 7_200, 86_400]);
         assert_eq!([secs("1h30m"), secs("1 hour 5 mins 2secs")], [5_400, 3_902]);
         assert!(parse_duration("500weeks 40000weeks").is_err());
     }

@@ -103,19 +103,13 @@ pub enum ParseError {
 impl ParseError {
     /// Creates an error that quotes up to 40 characters of the invalid text.
     pub(crate) fn expected(expected: &'static str, found: &str) -> Self {
-        Self::Expected {
-            expected,
-            found: found.chars().take(40).collect(),
-        }
+        Self::Expected { expected, found: found.chars().take(40).collect() }
     }
 
     /// Returns an error if `text` has more than `max` bytes.
     pub(crate) fn limit(text: &str, max: usize) -> Result<(), Self> {
         if text.len() > max {
-            return Err(Self::TooLong {
-                length: text.len(),
-                max,
-            });
+            return Err(Self::TooLong { length: text.len(), max });
         }
         Ok(())
     }

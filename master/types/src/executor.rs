@@ -119,11 +119,7 @@ impl ExecutorInfo {
     /// Fails when the executor belongs to another framework, is custom but has no command, has
     /// invalid resources, or exceeds a size limit or the maximum grace period.
     pub fn validate(&self, framework_id: &FrameworkId) -> Result<(), InvalidInfo> {
-        if let Some(named) = self
-            .framework_id
-            .as_ref()
-            .filter(|named| *named != framework_id)
-        {
+        if let Some(named) = self.framework_id.as_ref().filter(|named| *named != framework_id) {
             return Err(InvalidInfo::ExecutorFramework {
                 named: named.to_string(),
                 expected: framework_id.to_string(),
@@ -136,16 +132,8 @@ impl ExecutorInfo {
             (None, ExecutorKind::Command | ExecutorKind::Default) => {}
         }
         InvalidInfo::limit("the name of the executor", self.name.len(), MAX_NAME_BYTES)?;
-        InvalidInfo::limit(
-            "the source of the executor",
-            self.source.len(),
-            MAX_NAME_BYTES,
-        )?;
-        InvalidInfo::limit(
-            "the data of the executor",
-            self.data.len(),
-            MAX_TASK_DATA_BYTES,
-        )?;
+        InvalidInfo::limit("the source of the executor", self.source.len(), MAX_NAME_BYTES)?;
+        InvalidInfo::limit("the data of the executor", self.data.len(), MAX_TASK_DATA_BYTES)?;
         if self.shutdown_grace > Some(MAX_TASK_DURATION) {
             return Err(InvalidInfo::TooLate {
                 what: "the shutdown grace period",
@@ -162,35 +150,17 @@ mod tests {
 
     #[test]
     fn executor_requires_command_and_matching_framework() {
-        let (ours, theirs) = (
-            FrameworkId::new("f").unwrap(),
-            FrameworkId::new("g").unwrap(),
-        );
+        let (ours, theirs) = (FrameworkId::new("f").unwrap(), FrameworkId::new("g").unwrap());
         let id = ExecutorId::new("e").unwrap();
         let executor = ExecutorInfo::custom(id, CommandInfo::shell("true"));
         assert_eq!(executor.validate(&ours), Ok(()));
-        let foreign = ExecutorInfo {
-            framework_id: Some(theirs),
-            ..executor.clone()
-        };
-        assert!(matches!(
-            foreign.validate(&ours),
-            Err(InvalidInfo::ExecutorFramework { .. })
-        ));
-        let idle = ExecutorInfo {
-            command: None,
-            ..executor.clone()
-        };
+        let foreign = ExecutorInfo { framework_id: Some(theirs), ..executor.clone() };
+        assert!(matches!(foreign.validate(&ours), Err(InvalidInfo::ExecutorFramework { .. })));
+        let idle = ExecutorInfo { command: None, ..executor.clone() };
         assert_eq!(idle.validate(&ours), Err(InvalidInfo::ExecutorCommand));
         let shutdown_grace = Some(Duration::MAX);
-        let slow = ExecutorInfo {
-            shutdown_grace,
-            ..executor.clone()
-        };
-        assert!(matches!(
-            slow.validate(&ours),
-            Err(InvalidInfo::TooLate { .. })
-        ));
+        let slow = ExecutorInfo { shutdown_grace, ..executor.clone() };
+        assert!(matches!(slow.validate(&ours), Err(InvalidInfo::TooLate { .. })));
         let data = vec![0; MAX_TASK_DATA_BYTES + 1];
         assert!(ExecutorInfo { data, ..executor }.validate(&ours).is_err());
     }

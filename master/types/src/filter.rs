@@ -7,13 +7,7 @@ use crate::{Reservation, Resource, ResourceError, Resources, Role};
 impl Resources {
     /// Returns the resources for which `keep` returns true.
     pub fn filter(&self, keep: impl Fn(&Resource) -> bool) -> Resources {
-        Resources(
-            self.0
-                .iter()
-                .filter(|resource| keep(resource))
-                .cloned()
-                .collect(),
-        )
+        Resources(self.0.iter().filter(|resource| keep(resource)).cloned().collect())
     }
 
     /// Returns the unreserved resources.
@@ -26,11 +20,7 @@ impl Resources {
         let mut by_role: BTreeMap<Role, Resources> = BTreeMap::new();
         for resource in &self.0 {
             if let Some(role) = resource.reservation_role() {
-                by_role
-                    .entry(role.clone())
-                    .or_default()
-                    .0
-                    .push(resource.clone());
+                by_role.entry(role.clone()).or_default().0.push(resource.clone());
             }
         }
         by_role
@@ -45,11 +35,7 @@ impl Resources {
     /// Returns the resources reserved to this role or to one below it.
     #[deprecated(note = "use `filter`")]
     pub fn reserved_within(&self, role: &Role) -> Resources {
-        self.filter(|resource| {
-            resource
-                .reservation_role()
-                .is_some_and(|r| r.is_within(role))
-        })
+        self.filter(|resource| resource.reservation_role().is_some_and(|r| r.is_within(role)))
     }
 
     /// Returns the resources that may be allocated to this role: unreserved ones, and those
@@ -123,10 +109,7 @@ impl Resources {
     pub fn without_reservations(&self) -> Resources {
         let strip = |resource: &Resource| {
             let reservations = Vec::new();
-            Resource {
-                reservations,
-                ..resource.clone()
-            }
+            Resource { reservations, ..resource.clone() }
         };
         Resources::from_valid(self.0.iter().map(strip).collect())
     }
@@ -148,22 +131,13 @@ mod tests {
     #[test]
     fn role_is_allocated_reservations_of_ancestors() {
         let all = resources("cpus:1;cpus(a):2;cpus(a/b):4;cpus(c):8");
-        assert_eq!(
-            all.allocatable_to(&role("a")),
-            resources("cpus:1;cpus(a):2")
-        );
-        assert_eq!(
-            all.allocatable_to(&role("a/b")),
-            resources("cpus:1;cpus(a):2;cpus(a/b):4")
-        );
+        assert_eq!(all.allocatable_to(&role("a")), resources("cpus:1;cpus(a):2"));
+        assert_eq!(all.allocatable_to(&role("a/b")), resources("cpus:1;cpus(a):2;cpus(a/b):4"));
         assert_eq!(all.allocatable_to(&role("d")), resources("cpus:1"));
         assert_eq!(all.allocatable_to(&Role::any()), resources("cpus:1"));
         assert_eq!(all.unreserved(), resources("cpus:1"));
         assert_eq!(all.reserved_to(&role("a")), resources("cpus(a):2"));
-        assert_eq!(
-            all.reserved_within(&role("a")),
-            resources("cpus(a):2;cpus(a/b):4")
-        );
+        assert_eq!(all.reserved_within(&role("a")), resources("cpus(a):2;cpus(a/b):4"));
         assert_eq!(all.reservations().len(), 3);
         assert_eq!(all.reservations()[&role("c")], resources("cpus(c):8"));
     }
@@ -178,9 +152,6 @@ mod tests {
         assert!(reserved.push_reservation(&reservation).is_err());
         let refined = Reservation::dynamic(role("a/b"), None);
         assert!(reserved.push_reservation(&refined).is_ok());
-        assert_eq!(
-            resources("cpus(a):1;cpus:1").without_reservations(),
-            resources("cpus:2")
-        );
+        assert_eq!(resources("cpus(a):1;cpus:1").without_reservations(), resources("cpus:2"));
     }
 }

@@ -29,10 +29,7 @@ impl Resources {
         if count == 0 {
             return Some(Resources::new());
         }
-        let named = self
-            .0
-            .iter_mut()
-            .filter(|resource| resource.name == ResourceName::PORTS);
+        let named = self.0.iter_mut().filter(|resource| resource.name == ResourceName::PORTS);
         for resource in named {
             let Value::Ranges(ports) = &mut resource.value else {
                 continue;
@@ -40,10 +37,7 @@ impl Resources {
             let Some(taken) = ports.take(count) else {
                 continue;
             };
-            let taken = Resource {
-                value: Value::Ranges(taken),
-                ..resource.clone()
-            };
+            let taken = Resource { value: Value::Ranges(taken), ..resource.clone() };
             self.0.retain(|resource| !resource.value.is_empty());
             return Some(Resources(vec![taken].into()));
         }
@@ -93,13 +87,8 @@ impl Resources {
     }
 
     fn amount_of(&self, theirs: &Resource) -> Scalar {
-        let found = self
-            .0
-            .binary_search_by(|ours| ours.compare_description(theirs));
-        found
-            .ok()
-            .and_then(|i| self.0[i].value.as_scalar())
-            .unwrap_or_default()
+        let found = self.0.binary_search_by(|ours| ours.compare_description(theirs));
+        found.ok().and_then(|i| self.0[i].value.as_scalar()).unwrap_or_default()
     }
 }
 
@@ -112,11 +101,7 @@ fn take(candidate: &Resource, left: &mut Value) -> Option<Resource> {
         (Value::Scalar(_) | Value::Ranges(_) | Value::Set(_), _) => return None,
     };
     left.subtract(&value);
-    Some(Resource {
-        value,
-        ..candidate.clone()
-    })
-    .filter(|taken| !taken.value.is_empty())
+    Some(Resource { value, ..candidate.clone() }).filter(|taken| !taken.value.is_empty())
 }
 
 #[cfg(test)]
@@ -158,30 +143,18 @@ mod tests {
         let need = resources("cpus:3;ports:[4-7]");
         assert_eq!(pool.find(&need, &Role::new("b").unwrap()), None);
         let words = resources("disks:{a};disks(a):{d}");
-        assert_eq!(
-            words.find(&resources("disks:{a,d}"), &Role::new("a").unwrap()),
-            Some(words)
-        );
+        assert_eq!(words.find(&resources("disks:{a,d}"), &Role::new("a").unwrap()), Some(words));
         let need = resources("cpus:5;mem:10;ports:[4-7]");
         let found = pool.find(&need, &Role::new("a").unwrap()).unwrap();
-        assert_eq!(
-            found,
-            resources("cpus(a):2;cpus:3;mem:10;ports(a):[4-5];ports:[6-7]")
-        );
-        assert_eq!(
-            pool.find(&resources("cpus:7"), &Role::new("a").unwrap()),
-            None
-        );
+        assert_eq!(found, resources("cpus(a):2;cpus:3;mem:10;ports(a):[4-5];ports:[6-7]"));
+        assert_eq!(pool.find(&resources("cpus:7"), &Role::new("a").unwrap()), None);
     }
 
     #[test]
     fn labelled_reservations_are_selected_by_exact_match() {
         let role = Role::new("a").unwrap();
         let mut reservation = Reservation::dynamic(role.clone(), None);
-        let label = Label {
-            key: "for".to_owned(),
-            value: Some("db.1".to_owned()),
-        };
+        let label = Label { key: "for".to_owned(), value: Some("db.1".to_owned()) };
         reservation.labels = vec![label].try_into().unwrap();
         let labelled = resources("cpus:2").push_reservation(&reservation).unwrap();
         let pool = &labelled + &resources("cpus:1");

@@ -139,11 +139,7 @@ impl FrameworkInfo {
         }
         if self.roles.len() > MAX_ROLES {
             let (what, length) = ("roles", self.roles.len());
-            return Err(InvalidInfo::TooMany {
-                what,
-                length,
-                max: MAX_ROLES,
-            });
+            return Err(InvalidInfo::TooMany { what, length, max: MAX_ROLES });
         }
         if self.roles.len() != 1 && !self.has(FrameworkCapability::MultiRole) {
             return Err(InvalidInfo::Roles(self.roles.len()));
@@ -154,10 +150,7 @@ impl FrameworkInfo {
         }
         if self.failover_timeout > MAX_FAILOVER_TIMEOUT {
             let max_seconds = MAX_FAILOVER_TIMEOUT.as_secs();
-            return Err(InvalidInfo::TooLate {
-                what: "the failover timeout",
-                max_seconds,
-            });
+            return Err(InvalidInfo::TooLate { what: "the failover timeout", max_seconds });
         }
         Ok(())
     }
@@ -188,10 +181,7 @@ mod tests {
         assert_eq!(info.validate(), Err(InvalidInfo::Roles(2)));
         let mut twice = FrameworkInfo::new("f").role(role("a"));
         twice.roles.push(role("a"));
-        assert_eq!(
-            twice.validate(),
-            Err(InvalidInfo::DuplicateRole("a".into()))
-        );
+        assert_eq!(twice.validate(), Err(InvalidInfo::DuplicateRole("a".into())));
     }
 
     #[test]
@@ -199,10 +189,7 @@ mod tests {
         let info = FrameworkInfo::new("x".repeat(2_000));
         assert!(matches!(info.validate(), Err(InvalidInfo::TooLong { .. })));
         let failover_timeout = Duration::MAX;
-        let info = FrameworkInfo {
-            failover_timeout,
-            ..FrameworkInfo::new("f")
-        };
+        let info = FrameworkInfo { failover_timeout, ..FrameworkInfo::new("f") };
         assert!(matches!(info.validate(), Err(InvalidInfo::TooLate { .. })));
     }
 }

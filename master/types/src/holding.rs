@@ -42,10 +42,7 @@ pub enum VolumeFiles {
 type Key = (Vec<Reservation>, Option<Box<DiskInfo>>);
 
 fn key(resource: &Resource) -> Key {
-    let volume = resource
-        .disk
-        .clone()
-        .filter(|disk| disk.persistence.is_some());
+    let volume = resource.disk.clone().filter(|disk| disk.persistence.is_some());
     (resource.reservations.clone(), volume)
 }
 
@@ -75,10 +72,7 @@ impl Holding {
             resources.add_valid(resource.clone());
         }
         let holding = |(key, resources)| match known.get(&key) {
-            Some(known) => Holding {
-                resources,
-                ..Holding::clone(known)
-            },
+            Some(known) => Holding { resources, ..Holding::clone(known) },
             None => Holding {
                 resources,
                 framework_id: framework_id.cloned(),
@@ -153,10 +147,7 @@ impl Resource {
     /// Returns an amount of the disk space from which a volume was created: on the same disk, with the same reservations.
     #[must_use]
     pub fn space(&self, amount: Scalar) -> Resource {
-        Resource {
-            value: Value::Scalar(amount),
-            ..self.without_volume()
-        }
+        Resource { value: Value::Scalar(amount), ..self.without_volume() }
     }
 
     /// Returns whether an operation has reserved the resource, or made a volume of it.
@@ -168,9 +159,7 @@ impl Resource {
     /// Returns the resource as the agent was configured: without dynamic reservations and volume.
     fn as_configured(&self) -> Resource {
         let mut plain = self.without_volume();
-        plain
-            .reservations
-            .retain(|it| it.kind == ReservationKind::Static);
+        plain.reservations.retain(|it| it.kind == ReservationKind::Static);
         plain
     }
 
@@ -232,10 +221,7 @@ mod tests {
         let then = Holding::update(&first, &total, None, Some(9));
         let history = |it: &Holding| (it.framework_id.is_some(), it.since_ms, it.used_ms);
         let histories: Vec<_> = then.iter().map(history).collect();
-        assert_eq!(
-            histories,
-            [(true, Some(7), Some(8)), (false, Some(9), None)]
-        );
+        assert_eq!(histories, [(true, Some(7), Some(8)), (false, Some(9), None)]);
     }
 
     #[test]

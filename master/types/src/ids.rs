@@ -156,24 +156,14 @@ pub(crate) fn check(text: &str) -> Result<(), InvalidId> {
         _ => {}
     }
     if text.len() > MAX_ID_BYTES {
-        return Err(InvalidId::TooLong {
-            length: text.len(),
-            max: MAX_ID_BYTES,
-        });
+        return Err(InvalidId::TooLong { length: text.len(), max: MAX_ID_BYTES });
     }
     // Fast path for ids of printable ASCII characters, which the compiler can vectorize.
     let plain = |byte: &u8| (b' '..=b'~').contains(byte) & (*byte != b'/') & (*byte != b'\\');
-    if text
-        .as_bytes()
-        .iter()
-        .fold(true, |all, byte| all & plain(byte))
-    {
+    if text.as_bytes().iter().fold(true, |all, byte| all & plain(byte)) {
         return Ok(());
     }
-    match text
-        .chars()
-        .find(|c| c.is_control() || matches!(c, '/' | '\\'))
-    {
+    match text.chars().find(|c| c.is_control() || matches!(c, '/' | '\\')) {
         Some(character) => Err(InvalidId::Character(character)),
         None => Ok(()),
     }
@@ -235,10 +225,7 @@ mod tests {
         assert!(AgentId::new("a".repeat(255)).is_ok());
         assert_eq!(
             AgentId::new("a".repeat(256)),
-            Err(InvalidId::TooLong {
-                length: 256,
-                max: 255
-            })
+            Err(InvalidId::TooLong { length: 256, max: 255 })
         );
     }
 

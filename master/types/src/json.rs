@@ -166,19 +166,13 @@ impl TryFrom<JsonResource> for Resource {
             ("RANGES", None, Some(ranges), None) => Value::Ranges(Ranges::try_from(ranges.range)?),
             ("SET", None, None, Some(set)) => Value::Set(Set::try_from(set.item)?),
             (kind, ..) => {
-                return Err(ParseError::expected(
-                    "SCALAR, RANGES or SET and its value",
-                    kind,
-                ));
+                return Err(ParseError::expected("SCALAR, RANGES or SET and its value", kind));
             }
         };
         let reservations = if json.reservations.is_empty() {
             old_reservation(json.role, json.reservation)?
         } else {
-            json.reservations
-                .into_iter()
-                .map(Reservation::try_from)
-                .collect::<Result<_, _>>()?
+            json.reservations.into_iter().map(Reservation::try_from).collect::<Result<_, _>>()?
         };
         Ok(Resource {
             name: ResourceName::new(&json.name)?,
@@ -223,12 +217,7 @@ impl TryFrom<JsonReservation> for Reservation {
             }
         };
         let labels = Labels::try_from(json.labels.unwrap_or_default().labels)?;
-        Ok(Reservation {
-            kind,
-            role: json.role,
-            principal: json.principal,
-            labels,
-        })
+        Ok(Reservation { kind, role: json.role, principal: json.principal, labels })
     }
 }
 
@@ -238,11 +227,7 @@ impl TryFrom<JsonDisk> for DiskInfo {
     fn try_from(json: JsonDisk) -> Result<DiskInfo, ParseError> {
         let volume = json.volume.map(Volume::try_from).transpose()?;
         let source = json.source.map(DiskSource::try_from).transpose()?;
-        Ok(DiskInfo {
-            persistence: json.persistence,
-            volume,
-            source,
-        })
+        Ok(DiskInfo { persistence: json.persistence, volume, source })
     }
 }
 
@@ -255,11 +240,7 @@ impl TryFrom<JsonVolume> for Volume {
             "RO" => VolumeMode::ReadOnly,
             other => return Err(ParseError::expected("RW or RO", other)),
         };
-        Ok(Volume {
-            mode,
-            container_path: json.container_path,
-            host_path: json.host_path,
-        })
+        Ok(Volume { mode, container_path: json.container_path, host_path: json.host_path })
     }
 }
 
@@ -289,20 +270,10 @@ impl From<&Resource> for JsonResource {
     fn from(resource: &Resource) -> Self {
         let (mut scalar, mut ranges, mut set) = (None, None, None);
         match &resource.value {
-            Value::Scalar(amount) => {
-                scalar = Some(JsonScalar {
-                    value: amount.as_f64(),
-                })
-            }
-            Value::Ranges(list) => {
-                ranges = Some(JsonRanges {
-                    range: list.as_slice().to_vec(),
-                })
-            }
+            Value::Scalar(amount) => scalar = Some(JsonScalar { value: amount.as_f64() }),
+            Value::Ranges(list) => ranges = Some(JsonRanges { range: list.as_slice().to_vec() }),
             Value::Set(words) => {
-                set = Some(JsonSet {
-                    item: words.iter().map(str::to_owned).collect(),
-                });
+                set = Some(JsonSet { item: words.iter().map(str::to_owned).collect() });
             }
         }
         Self {
@@ -313,26 +284,18 @@ impl From<&Resource> for JsonResource {
             set,
             role: None,
             reservation: None,
-            reservations: resource
-                .reservations
-                .iter()
-                .map(JsonReservation::from)
-                .collect(),
+            reservations: resource.reservations.iter().map(JsonReservation::from).collect(),
             disk: resource.disk.as_deref().map(JsonDisk::from),
             revocable: resource.revocable.then_some(JsonMark {}),
             shared: resource.shared.then_some(JsonMark {}),
-            provider_id: resource.provider.as_ref().map(|id| JsonId {
-                value: id.to_string(),
-            }),
+            provider_id: resource.provider.as_ref().map(|id| JsonId { value: id.to_string() }),
         }
     }
 }
 
 impl From<&Labels> for JsonLabels {
     fn from(labels: &Labels) -> Self {
-        Self {
-            labels: labels.iter().cloned().collect(),
-        }
+        Self { labels: labels.iter().cloned().collect() }
     }
 }
 
@@ -346,9 +309,7 @@ impl From<&Reservation> for JsonReservation {
             kind: Some(kind.to_owned()),
             role: reservation.role.clone(),
             principal: reservation.principal.clone(),
-            labels: Some(&reservation.labels)
-                .filter(|l| !l.is_empty())
-                .map(JsonLabels::from),
+            labels: Some(&reservation.labels).filter(|l| !l.is_empty()).map(JsonLabels::from),
         }
     }
 }
@@ -379,11 +340,7 @@ impl From<&Volume> for JsonVolume {
 
 impl From<&DiskSource> for JsonSource {
     fn from(source: &DiskSource) -> Self {
-        let place = || {
-            Some(JsonRoot {
-                root: source.root.clone(),
-            })
-        };
+        let place = || Some(JsonRoot { root: source.root.clone() });
         let (kind, path, mount) = match source.kind {
             DiskSourceKind::Path => ("PATH", place(), None),
             DiskSourceKind::Mount => ("MOUNT", None, place()),
@@ -397,9 +354,7 @@ impl From<&DiskSource> for JsonSource {
             id: source.id.clone(),
             profile: source.profile.clone(),
             vendor: source.vendor.clone(),
-            metadata: Some(&source.metadata)
-                .filter(|l| !l.is_empty())
-                .map(JsonLabels::from),
+            metadata: Some(&source.metadata).filter(|l| !l.is_empty()).map(JsonLabels::from),
         }
     }
 }

@@ -36,10 +36,8 @@ impl Labels {
     /// Adds a label with a value.
     #[must_use]
     pub fn with(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
-        Arc::make_mut(self.0.get_or_insert_default()).push(Label {
-            key: key.into(),
-            value: Some(value.into()),
-        });
+        Arc::make_mut(self.0.get_or_insert_default())
+            .push(Label { key: key.into(), value: Some(value.into()) });
         self
     }
 
@@ -78,10 +76,7 @@ impl TryFrom<Vec<Label>> for Labels {
         let bytes = |label: &Label| label.key.len() + label.value.as_ref().map_or(0, String::len);
         let length = labels.iter().map(bytes).sum();
         if length > MAX_LABELS_BYTES {
-            return Err(ParseError::TooLong {
-                length,
-                max: MAX_LABELS_BYTES,
-            });
+            return Err(ParseError::TooLong { length, max: MAX_LABELS_BYTES });
         }
         Ok(Self((!labels.is_empty()).then(|| Arc::new(labels))))
     }
@@ -119,16 +114,10 @@ mod tests {
 
     #[test]
     fn labels_are_limited() {
-        let label = Label {
-            key: "k".into(),
-            value: None,
-        };
+        let label = Label { key: "k".into(), value: None };
         assert!(Labels::try_from(vec![label.clone(); MAX_LABELS]).is_ok());
         assert!(Labels::try_from(vec![label; MAX_LABELS + 1]).is_err());
-        let long = Label {
-            key: "k".repeat(MAX_LABELS_BYTES + 1),
-            value: None,
-        };
+        let long = Label { key: "k".repeat(MAX_LABELS_BYTES + 1), value: None };
         assert!(Labels::try_from(vec![long]).is_err());
     }
 }

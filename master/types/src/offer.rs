@@ -53,15 +53,11 @@ pub struct Filters {
 
 impl Filters {
     /// Declined resources may be offered again immediately.
-    pub const NONE: Filters = Filters {
-        refuse: Duration::ZERO,
-    };
+    pub const NONE: Filters = Filters { refuse: Duration::ZERO };
 
     /// Sets the time for which declined resources are not offered again, at most a year.
     pub fn refuse(time: Duration) -> Self {
-        Self {
-            refuse: time.min(MAX_REFUSE),
-        }
+        Self { refuse: time.min(MAX_REFUSE) }
     }
 
     /// Converts a number of seconds as sent by frameworks. Negative and invalid numbers result in
@@ -70,11 +66,7 @@ impl Filters {
         if seconds.is_nan() || seconds < 0.0 {
             return Self::default();
         }
-        Self {
-            refuse: Duration::try_from_secs_f64(seconds)
-                .unwrap_or(MAX_REFUSE)
-                .min(MAX_REFUSE),
-        }
+        Self { refuse: Duration::try_from_secs_f64(seconds).unwrap_or(MAX_REFUSE).min(MAX_REFUSE) }
     }
 
     /// Returns the time in milliseconds, at most a year.
@@ -85,9 +77,7 @@ impl Filters {
 
 impl Default for Filters {
     fn default() -> Self {
-        Self {
-            refuse: DEFAULT_REFUSE,
-        }
+        Self { refuse: DEFAULT_REFUSE }
     }
 }
 
@@ -105,12 +95,6 @@ mod tests {
         assert_eq!(Filters::from_seconds(1e300).refuse, MAX_REFUSE);
         assert_eq!(Filters::from_seconds(f64::INFINITY).refuse, MAX_REFUSE);
         assert_eq!(Filters::refuse(Duration::MAX).refuse, MAX_REFUSE);
-        assert_eq!(
-            Filters {
-                refuse: Duration::MAX
-            }
-            .refuse_ms(),
-            31_536_000_000
-        );
+        assert_eq!(Filters { refuse: Duration::MAX }.refuse_ms(), 31_536_000_000);
     }
 }

@@ -6,10 +6,7 @@ use crate::{ExecutorInfo, Resource, ResourceError, Resources, Scalar, TaskInfo, 
 
 /// An operation on an offer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(
-    clippy::large_enum_variant,
-    reason = "there are a few of them at a time, in one list"
-)]
+#[allow(clippy::large_enum_variant, reason = "there are a few of them at a time, in one list")]
 pub enum Operation {
     /// Launches tasks.
     Launch {
@@ -150,19 +147,14 @@ impl Operation {
         }
         for reservation in &after[common..] {
             resources = resources.push_reservation(reservation)?;
-            operations.push(Operation::Reserve {
-                resources: resources.clone(),
-            });
+            operations.push(Operation::Reserve { resources: resources.clone() });
         }
         Ok(operations)
     }
 
     /// Returns whether the operation launches tasks.
     pub const fn launches(&self) -> bool {
-        matches!(
-            self,
-            Operation::Launch { .. } | Operation::LaunchGroup { .. }
-        )
+        matches!(self, Operation::Launch { .. } | Operation::LaunchGroup { .. })
     }
 
     /// Returns how the operation changes resources. `None` for launches, which leave them
@@ -177,34 +169,22 @@ impl Operation {
             Operation::Reserve { resources } => {
                 self.require(resources, Resource::is_dynamically_reserved)?;
                 let consumed = resources.pop_reservation();
-                Ok(Some(Conversion {
-                    consumed,
-                    converted: resources.clone(),
-                }))
+                Ok(Some(Conversion { consumed, converted: resources.clone() }))
             }
             Operation::Unreserve { resources } => {
                 let plain = |r: &Resource| r.is_dynamically_reserved() && !r.is_persistent_volume();
                 self.require(resources, plain)?;
                 let converted = resources.pop_reservation();
-                Ok(Some(Conversion {
-                    consumed: resources.clone(),
-                    converted,
-                }))
+                Ok(Some(Conversion { consumed: resources.clone(), converted }))
             }
             Operation::Create { volumes } => {
                 self.require(volumes, is_whole_volume)?;
                 volumes.validate()?;
-                Ok(Some(Conversion {
-                    consumed: emptied(volumes),
-                    converted: volumes.clone(),
-                }))
+                Ok(Some(Conversion { consumed: emptied(volumes), converted: volumes.clone() }))
             }
             Operation::Destroy { volumes } => {
                 self.require(volumes, is_whole_volume)?;
-                Ok(Some(Conversion {
-                    consumed: volumes.clone(),
-                    converted: emptied(volumes),
-                }))
+                Ok(Some(Conversion { consumed: volumes.clone(), converted: emptied(volumes) }))
             }
             Operation::Resize { volume, size } => self.resize(volume, *size).map(Some),
         }
@@ -219,10 +199,7 @@ impl Operation {
         };
         let consumed = Resources::from_valid(vec![volume.clone()]);
         self.require(&consumed, is_resizable)?;
-        let resized = Resource {
-            value: Value::Scalar(size),
-            ..volume.clone()
-        };
+        let resized = Resource { value: Value::Scalar(size), ..volume.clone() };
         let space = |amount| Resources::from_valid(vec![volume.space(amount)]);
         Ok(Conversion {
             consumed: consumed + space(size - before),
@@ -293,28 +270,13 @@ mod tests {
     }
 
     fn volume(id: &str, mib: u64) -> Resource {
-        let volume = Volume {
-            mode: VolumeMode::ReadWrite,
-            container_path: "data".into(),
-            host_path: None,
-        };
-        let persistence = Some(Persistence {
-            id: id.into(),
-            principal: None,
-        });
-        let disk = DiskInfo {
-            persistence,
-            volume: Some(volume),
-            source: None,
-        };
+        let volume =
+            Volume { mode: VolumeMode::ReadWrite, container_path: "data".into(), host_path: None };
+        let persistence = Some(Persistence { id: id.into(), principal: None });
+        let disk = DiskInfo { persistence, volume: Some(volume), source: None };
         Resource {
             disk: Some(Box::new(disk)),
-            reservations: reserved("disk:1")
-                .iter()
-                .next()
-                .unwrap()
-                .reservations
-                .clone(),
+            reservations: reserved("disk:1").iter().next().unwrap().reservations.clone(),
             ..Resource::scalar(ResourceName::DISK, Scalar::from_units(mib))
         }
     }
@@ -322,14 +284,10 @@ mod tests {
     #[test]
     fn unreserving_reverts_reserving() {
         let total = resources("cpus:4;mem:100");
-        let reserve = Operation::Reserve {
-            resources: reserved("cpus:1"),
-        };
+        let reserve = Operation::Reserve { resources: reserved("cpus:1") };
         let after = total.apply(&reserve).unwrap();
         assert_eq!(after, resources("cpus:3;mem:100") + reserved("cpus:1"));
-        let unreserve = Operation::Unreserve {
-            resources: reserved("cpus:1"),
-        };
+        let unreserve = Operation::Unreserve { resources: reserved("cpus:1") };
         assert_eq!(after.apply(&unreserve).unwrap(), total);
     }
 
@@ -360,11 +318,7 @@ mod tests {
     fn destroying_reverts_creating() {
         let total = reserved("cpus:1;disk:100");
         let volumes = Resources::new().with(volume("a", 30)).with(volume("b", 30));
-        let after = total
-            .apply(&Operation::Create {
-                volumes: volumes.clone(),
-            })
-            .unwrap();
+        let after = total.apply(&Operation::Create { volumes: volumes.clone() }).unwrap();
         assert_eq!(after, reserved("cpus:1;disk:40") + &volumes);
         assert_eq!(after.apply(&Operation::Destroy { volumes }).unwrap(), total);
     }
@@ -378,10 +332,7 @@ mod tests {
         assert_eq!(larger, reserved("disk:50").with(volume("a", 50)));
         let shrink = Operation::shrink(volume("a", 50), Scalar::from_units(20)).unwrap();
         assert_eq!(larger.apply(&shrink).unwrap(), total);
-        assert_eq!(
-            (grow.name(), shrink.name()),
-            ("GROW_VOLUME", "SHRINK_VOLUME")
-        );
+        assert_eq!((grow.name(), shrink.name()), ("GROW_VOLUME", "SHRINK_VOLUME"));
         let too_much = Operation::grow(volume("a", 30), &space("disk:71")).unwrap();
         assert!(total.apply(&too_much).is_err());
         let unreserved = resources("disk:20").iter().next().unwrap().clone();
@@ -398,60 +349,31 @@ mod tests {
         let total = Resources::new().with(mounted.clone());
         let shrink = Operation::shrink(mounted, Scalar::from_units(1)).unwrap();
         assert!(total.apply(&shrink).is_err(), "the disk cannot be divided");
-        let destroy = Operation::Destroy {
-            volumes: total.clone(),
-        };
+        let destroy = Operation::Destroy { volumes: total.clone() };
         let empty = total.apply(&destroy).unwrap();
         assert!(empty.persistent_volumes().is_empty());
         assert_eq!(empty.total_disk_mib(), Scalar::from_units(30));
-        assert_eq!(
-            empty
-                .apply(&Operation::Create {
-                    volumes: total.clone()
-                })
-                .unwrap(),
-            total
-        );
+        assert_eq!(empty.apply(&Operation::Create { volumes: total.clone() }).unwrap(), total);
     }
 
     #[test]
     fn operation_requires_available_resources() {
         let total = resources("cpus:4");
-        let reserve = Operation::Reserve {
-            resources: reserved("cpus:5"),
-        };
-        assert!(matches!(
-            total.apply(&reserve),
-            Err(ResourceError::NotContained { .. })
-        ));
-        assert_eq!(
-            total.apply(&Operation::Launch { tasks: vec![] }).unwrap(),
-            total
-        );
+        let reserve = Operation::Reserve { resources: reserved("cpus:5") };
+        assert!(matches!(total.apply(&reserve), Err(ResourceError::NotContained { .. })));
+        assert_eq!(total.apply(&Operation::Launch { tasks: vec![] }).unwrap(), total);
     }
 
     #[test]
     fn operation_rejects_other_kinds_of_resources() {
         let volumes = Resources::new().with(volume("a", 30));
         for wrong in [
-            Operation::Reserve {
-                resources: resources("cpus:1"),
-            },
-            Operation::Unreserve {
-                resources: resources("cpus(db):1"),
-            },
-            Operation::Unreserve {
-                resources: volumes.clone(),
-            },
-            Operation::Create {
-                volumes: reserved("disk:5"),
-            },
-            Operation::Destroy {
-                volumes: reserved("disk:5"),
-            },
-            Operation::Create {
-                volumes: volumes.with(volume("a", 30)),
-            },
+            Operation::Reserve { resources: resources("cpus:1") },
+            Operation::Unreserve { resources: resources("cpus(db):1") },
+            Operation::Unreserve { resources: volumes.clone() },
+            Operation::Create { volumes: reserved("disk:5") },
+            Operation::Destroy { volumes: reserved("disk:5") },
+            Operation::Create { volumes: volumes.with(volume("a", 30)) },
         ] {
             assert!(wrong.conversion().is_err(), "{wrong:?}");
         }

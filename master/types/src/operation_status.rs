@@ -26,10 +26,7 @@ impl OperationId {
         match text.len() {
             0 => Err(InvalidId::Empty),
             1..=MAX_BYTES => Ok(Self(text)),
-            length => Err(InvalidId::TooLong {
-                length,
-                max: MAX_BYTES,
-            }),
+            length => Err(InvalidId::TooLong { length, max: MAX_BYTES }),
         }
     }
 

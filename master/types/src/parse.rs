@@ -38,11 +38,7 @@ pub(crate) fn list(text: &str, role: &Role) -> Result<Vec<Resource>, ParseError>
     if text.trim() == "{}" {
         return Ok(resources);
     }
-    for part in text
-        .split(';')
-        .map(str::trim)
-        .filter(|part| !part.is_empty())
-    {
+    for part in text.split(';').map(str::trim).filter(|part| !part.is_empty()) {
         if resources.len() == MAX_RESOURCES {
             return Err(ParseError::TooMany { max: MAX_RESOURCES });
         }

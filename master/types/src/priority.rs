@@ -53,9 +53,7 @@ impl std::str::FromStr for Priority {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let all = [Priority::Low, Priority::Normal, Priority::High];
-        let named = all
-            .into_iter()
-            .find(|it| it.as_str().eq_ignore_ascii_case(text));
+        let named = all.into_iter().find(|it| it.as_str().eq_ignore_ascii_case(text));
         named.ok_or_else(|| crate::ParseError::expected("low, normal or high", text))
     }
 }

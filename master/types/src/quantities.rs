@@ -11,10 +11,7 @@ use crate::{ParseError, ResourceName, Resources, Role, Scalar, parse};
 
 /// Amounts by name. Missing names have the amount zero.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(
-    from = "BTreeMap<ResourceName, Scalar>",
-    into = "BTreeMap<ResourceName, Scalar>"
-)]
+#[serde(from = "BTreeMap<ResourceName, Scalar>", into = "BTreeMap<ResourceName, Scalar>")]
 pub struct ResourceQuantities(Vec<(ResourceName, Scalar)>);
 
 impl ResourceQuantities {
@@ -32,10 +29,7 @@ impl ResourceQuantities {
 
     /// Returns the amount for a name.
     pub fn get(&self, name: &ResourceName) -> Scalar {
-        self.0
-            .iter()
-            .find(|(ours, _)| ours == name)
-            .map_or(Scalar::ZERO, |(_, amount)| *amount)
+        self.0.iter().find(|(ours, _)| ours == name).map_or(Scalar::ZERO, |(_, amount)| *amount)
     }
 
     /// Returns whether all amounts are zero.
@@ -50,10 +44,7 @@ impl ResourceQuantities {
 
     /// Returns whether each amount is at least as high as in `other`.
     pub fn contains(&self, other: &ResourceQuantities) -> bool {
-        other
-            .0
-            .iter()
-            .all(|(name, amount)| self.get(name) >= *amount)
+        other.0.iter().all(|(name, amount)| self.get(name) >= *amount)
     }
 
     /// Returns the amounts multiplied by `count`.
@@ -116,11 +107,7 @@ impl From<&Resources> for ResourceQuantities {
 
 impl From<BTreeMap<ResourceName, Scalar>> for ResourceQuantities {
     fn from(map: BTreeMap<ResourceName, Scalar>) -> Self {
-        Self(
-            map.into_iter()
-                .filter(|(_, amount)| !amount.is_zero())
-                .collect(),
-        )
+        Self(map.into_iter().filter(|(_, amount)| !amount.is_zero()).collect())
     }
 }
 
@@ -144,19 +131,13 @@ impl SubAssign<&Resources> for ResourceQuantities {
 
 impl AddAssign<&ResourceQuantities> for ResourceQuantities {
     fn add_assign(&mut self, other: &ResourceQuantities) {
-        other
-            .0
-            .iter()
-            .for_each(|(name, amount)| self.add(name, *amount));
+        other.0.iter().for_each(|(name, amount)| self.add(name, *amount));
     }
 }
 
 impl SubAssign<&ResourceQuantities> for ResourceQuantities {
     fn sub_assign(&mut self, other: &ResourceQuantities) {
-        other
-            .0
-            .iter()
-            .for_each(|(name, amount)| self.subtract(name, *amount));
+        other.0.iter().for_each(|(name, amount)| self.subtract(name, *amount));
     }
 }
 
@@ -179,10 +160,7 @@ impl FromStr for ResourceQuantities {
     /// Parses a text such as `cpus:4;mem:1024`.
     fn from_str(text: &str) -> Result<Self, ParseError> {
         let resources: Resources = text.parse()?;
-        match resources
-            .iter()
-            .find(|r| r.value.as_scalar().is_none() || !r.is_unreserved())
-        {
+        match resources.iter().find(|r| r.value.as_scalar().is_none() || !r.is_unreserved()) {
             Some(resource) => Err(ParseError::expected("name:amount", &resource.to_string())),
             None => Ok(Self::from(&resources)),
         }
@@ -224,9 +202,7 @@ impl ResourceLimits {
 
     /// Returns whether no amount exceeds its limit.
     pub fn allow(&self, quantities: &ResourceQuantities) -> bool {
-        self.0
-            .iter()
-            .all(|(name, limit)| quantities.get(name) <= *limit)
+        self.0.iter().all(|(name, limit)| quantities.get(name) <= *limit)
     }
 }
 
@@ -259,10 +235,7 @@ mod tests {
     #[test]
     fn quantities_ignore_reservations() {
         let resources: Resources = "cpus:1;cpus(a):2;mem:5;ports:[1-9]".parse().unwrap();
-        assert_eq!(
-            ResourceQuantities::from(&resources),
-            quantities("cpus:3;mem:5")
-        );
+        assert_eq!(ResourceQuantities::from(&resources), quantities("cpus:3;mem:5"));
     }
 
     #[test]

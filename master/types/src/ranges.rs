@@ -46,9 +46,7 @@ impl Ranges {
 
     /// Returns the number of elements, at most `u64::MAX`.
     pub fn len(&self) -> u64 {
-        self.0.iter().fold(0, |sum: u64, r| {
-            sum.saturating_add(r.end - r.begin).saturating_add(1)
-        })
+        self.0.iter().fold(0, |sum: u64, r| sum.saturating_add(r.end - r.begin).saturating_add(1))
     }
 
     /// Returns the numbers in ascending order.
@@ -106,10 +104,7 @@ impl Ranges {
             }
             let end = range.end.min(range.begin.saturating_add(left - 1));
             left -= end - range.begin + 1;
-            taken.push(Range {
-                begin: range.begin,
-                end,
-            });
+            taken.push(Range { begin: range.begin, end });
         }
         let taken = Ranges(taken);
         *self -= &taken;
@@ -189,10 +184,7 @@ impl SubAssign<&Ranges> for Ranges {
             }
             while let Some(b) = other.0.get(j).filter(|b| b.begin <= range.end) {
                 if begin < b.begin {
-                    rest.push(Range {
-                        begin,
-                        end: b.begin - 1,
-                    });
+                    rest.push(Range { begin, end: b.begin - 1 });
                 }
                 if b.end >= range.end {
                     continue 'ours; // this range may overlap the next one of ours
@@ -200,10 +192,7 @@ impl SubAssign<&Ranges> for Ranges {
                 begin = b.end + 1;
                 j += 1;
             }
-            rest.push(Range {
-                begin,
-                end: range.end,
-            });
+            rest.push(Range { begin, end: range.end });
         }
         self.0 = rest;
     }
@@ -241,12 +230,7 @@ impl From<Ranges> for Vec<Range> {
 
 impl FromIterator<u64> for Ranges {
     fn from_iter<I: IntoIterator<Item = u64>>(numbers: I) -> Self {
-        Self::coalesce(
-            numbers
-                .into_iter()
-                .map(|n| Range { begin: n, end: n })
-                .collect(),
-        )
+        Self::coalesce(numbers.into_iter().map(|n| Range { begin: n, end: n }).collect())
     }
 }
 
@@ -267,13 +251,8 @@ impl FromStr for Ranges {
     /// Parses a text such as `[1-10, 20-30]`. The ranges may overlap and be in any order.
     fn from_str(text: &str) -> Result<Self, ParseError> {
         ParseError::limit(text, MAX_TEXT_BYTES)?;
-        let inner = text
-            .trim()
-            .strip_prefix('[')
-            .and_then(|t| t.strip_suffix(']'));
-        let inner = inner
-            .ok_or_else(|| ParseError::expected("[begin-end, …]", text))?
-            .trim();
+        let inner = text.trim().strip_prefix('[').and_then(|t| t.strip_suffix(']'));
+        let inner = inner.ok_or_else(|| ParseError::expected("[begin-end, …]", text))?.trim();
         if inner.is_empty() {
             return Ok(Self::new());
         }
@@ -285,10 +264,7 @@ impl FromStr for Ranges {
             let (begin, end) = part
                 .split_once('-')
                 .ok_or_else(|| ParseError::expected("a range begin-end", part))?;
-            ranges.push(Range {
-                begin: number(begin)?,
-                end: number(end)?,
-            });
+            ranges.push(Range { begin: number(begin)?, end: number(end)? });
         }
         Self::try_from(ranges)
     }
@@ -299,8 +275,7 @@ fn number(text: &str) -> Result<u64, ParseError> {
     if text.is_empty() || !text.bytes().all(|b| b.is_ascii_digit()) {
         return Err(ParseError::expected("a whole number", text));
     }
-    text.parse()
-        .map_err(|_| ParseError::OutOfRange(text.chars().take(40).collect()))
+    text.parse().map_err(|_| ParseError::OutOfRange(text.chars().take(40).collect()))
 }
 
 #[cfg(test)]
@@ -317,10 +292,7 @@ mod tests {
 
     #[test]
     fn adjacent_and_overlapping_ranges_are_merged() {
-        assert_eq!(
-            ranges("[20-30, 1-10, 11-12, 25-40]").to_string(),
-            "[1-12, 20-40]"
-        );
+        assert_eq!(ranges("[20-30, 1-10, 11-12, 25-40]").to_string(), "[1-12, 20-40]");
         assert_eq!(ranges("[]"), Ranges::new());
     }
 
@@ -339,17 +311,12 @@ mod tests {
 
     #[test]
     fn invalid_text_is_an_error() {
-        for bad in [
-            "", "1-2", "[1]", "[2-1]", "[1-2", "[a-b]", "[-1-2]", "[1-2,]", "[+1-2]",
-        ] {
+        for bad in ["", "1-2", "[1]", "[2-1]", "[1-2", "[a-b]", "[-1-2]", "[1-2,]", "[+1-2]"] {
             assert!(bad.parse::<Ranges>().is_err(), "{bad}");
         }
         assert!(format!("[1-{}]", "9".repeat(30)).parse::<Ranges>().is_err());
         let many = format!("[{}]", vec!["1-2"; MAX_RANGES + 1].join(","));
-        assert_eq!(
-            many.parse::<Ranges>(),
-            Err(ParseError::TooMany { max: MAX_RANGES })
-        );
+        assert_eq!(many.parse::<Ranges>(), Err(ParseError::TooMany { max: MAX_RANGES }));
     }
 
     #[test]
@@ -368,10 +335,7 @@ mod tests {
 
     fn any_ranges() -> impl Strategy<Value = Ranges> {
         prop::collection::vec((0u64..60, 0u64..6), 0..10).prop_map(|pairs| {
-            let ranges = pairs.into_iter().map(|(begin, n)| Range {
-                begin,
-                end: begin + n,
-            });
+            let ranges = pairs.into_iter().map(|(begin, n)| Range { begin, end: begin + n });
             Ranges::try_from(ranges.collect::<Vec<_>>()).unwrap()
         })
     }

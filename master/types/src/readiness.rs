@@ -24,17 +24,10 @@ mod tests {
 
     #[test]
     fn task_is_ready_when_its_checks_have_succeeded() {
-        let checked = |healthy| Readiness {
-            is_checked: true,
-            healthy,
-            awaits_readiness: false,
-        };
+        let checked = |healthy| Readiness { is_checked: true, healthy, awaits_readiness: false };
         assert!(Readiness::default().is_ready() && checked(Some(true)).is_ready());
         assert!(!checked(None).is_ready() && !checked(Some(false)).is_ready());
-        let awaiting = Readiness {
-            awaits_readiness: true,
-            ..checked(Some(true))
-        };
+        let awaiting = Readiness { awaits_readiness: true, ..checked(Some(true)) };
         assert!(!awaiting.is_ready());
     }
 }

@@ -40,12 +40,9 @@ pub(crate) fn deserialize<'de, T: Recurring, D: Deserializer<'de>>(
 /// Returns the index of a value in the cache.
 fn place(bytes: &[u8]) -> usize {
     let (words, _) = bytes.as_chunks::<8>();
-    let hash = words
-        .iter()
-        .chain(bytes.last_chunk())
-        .fold(0, |hash, word| {
-            (hash ^ u64::from_le_bytes(*word)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
-        });
+    let hash = words.iter().chain(bytes.last_chunk()).fold(0, |hash, word| {
+        (hash ^ u64::from_le_bytes(*word)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+    });
     (hash >> 32) as usize % RECENT
 }
 

@@ -142,14 +142,7 @@ impl TaskRequest {
             waits_for,
         } = self;
         (role, need, ports, spread, gang, priority)
-            == (
-                &other.role,
-                &other.need,
-                &other.ports,
-                &other.spread,
-                &other.gang,
-                &other.priority,
-            )
+            == (&other.role, &other.need, &other.ports, &other.spread, &other.gang, &other.priority)
             && (constraints, time_limit, waits_for)
                 == (&other.constraints, &other.time_limit, &other.waits_for)
     }
@@ -165,11 +158,7 @@ impl TaskRequest {
         InvalidInfo::limit("the reason of the request", reason, MAX_REASON_BYTES)?;
         validate_duration("the time limit of the request", self.time_limit)?;
         self.need.validate()?;
-        if self.need.is_empty() {
-            Err(InvalidInfo::NoResources)
-        } else {
-            Ok(())
-        }
+        if self.need.is_empty() { Err(InvalidInfo::NoResources) } else { Ok(()) }
     }
 
     /// Returns how many of the tasks fit into resources of one agent, at most `most`, and what they use.
@@ -263,23 +252,13 @@ mod tests {
             (count, used.to_string())
         };
         assert_eq!(fit("cpus:2;mem:10", 0, 9), (2, "cpus:4; mem:20".into()));
-        assert_eq!(
-            fit("cpus:1;mem:10", 0, 9),
-            (5, "cpus:4; cpus(a):1; mem:50".into())
-        );
+        assert_eq!(fit("cpus:1;mem:10", 0, 9), (5, "cpus:4; cpus(a):1; mem:50".into()));
         assert_eq!(fit("cpus:1", 0, 3), (3, "cpus:3".into()));
         assert_eq!(fit("cpus:1", 2, 9), (2, "cpus:2; ports:[1-4]".into()));
-        assert_eq!(
-            fit("cpus:1;ports:[3-3]", 1, 9),
-            (1, "cpus:1; ports:[1-1, 3-3]".into())
-        );
+        assert_eq!(fit("cpus:1;ports:[3-3]", 1, 9), (1, "cpus:1; ports:[1-1, 3-3]".into()));
         assert_eq!(fit("cpus:6", 0, 9), (0, "{}".into()));
         assert_eq!(fit("gpus:1", 0, 9).0, 0);
-        assert_eq!(
-            fit("{}", 0, 9).0,
-            0,
-            "a task without resources would fit without limit"
-        );
+        assert_eq!(fit("{}", 0, 9).0, 0, "a task without resources would fit without limit");
     }
 
     #[test]
@@ -306,11 +285,7 @@ mod tests {
     fn resources_that_cannot_be_divided_do_not_count() {
         let free = resources("disk:100;ports:[1-2];ports(a):[8-9]");
         let two = request("disk:10", 2);
-        assert_eq!(
-            two.fit(&free, 9).0,
-            1,
-            "the ports of a task have the same reservation"
-        );
+        assert_eq!(two.fit(&free, 9).0, 1, "the ports of a task have the same reservation");
     }
 
     #[test]
@@ -341,10 +316,7 @@ mod tests {
         assert!(one.is_like(&other));
         other.waits_for = Some("job 1 to end".into());
         assert!(!one.is_like(&other));
-        let limited = |time| TaskRequest {
-            time_limit: Some(time),
-            ..one.clone()
-        };
+        let limited = |time| TaskRequest { time_limit: Some(time), ..one.clone() };
         assert!(!one.is_like(&limited(Duration::from_secs(9))));
         assert!(limited(Duration::MAX).validate().is_err());
         assert!(request("{}", 1).validate().is_err());

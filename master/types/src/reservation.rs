@@ -31,22 +31,12 @@ pub struct Reservation {
 impl Reservation {
     /// Creates a static reservation.
     pub fn fixed(role: Role) -> Self {
-        Self {
-            kind: ReservationKind::Static,
-            role,
-            principal: None,
-            labels: Labels::new(),
-        }
+        Self { kind: ReservationKind::Static, role, principal: None, labels: Labels::new() }
     }
 
     /// Creates a dynamic reservation.
     pub fn dynamic(role: Role, principal: Option<String>) -> Self {
-        Self {
-            kind: ReservationKind::Dynamic,
-            role,
-            principal,
-            labels: Labels::new(),
-        }
+        Self { kind: ReservationKind::Dynamic, role, principal, labels: Labels::new() }
     }
 }
 

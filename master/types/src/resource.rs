@@ -57,14 +57,8 @@ impl Resource {
 
     /// Creates an amount of unreserved disk space on a disk of its own.
     pub fn on_disk(source: DiskSource, amount: Scalar) -> Self {
-        let disk = DiskInfo {
-            source: Some(source),
-            ..DiskInfo::default()
-        };
-        Self {
-            disk: Some(Box::new(disk)),
-            ..Self::scalar(ResourceName::DISK, amount)
-        }
+        let disk = DiskInfo { source: Some(source), ..DiskInfo::default() };
+        Self { disk: Some(Box::new(disk)), ..Self::scalar(ResourceName::DISK, amount) }
     }
 
     /// Returns whether the resource is unreserved.
@@ -74,16 +68,12 @@ impl Resource {
 
     /// Returns the role to which the resource is reserved. `None`: unreserved.
     pub fn reservation_role(&self) -> Option<&Role> {
-        self.reservations
-            .last()
-            .map(|reservation| &reservation.role)
+        self.reservations.last().map(|reservation| &reservation.role)
     }
 
     /// Returns whether the resource is dynamically reserved.
     pub fn is_dynamically_reserved(&self) -> bool {
-        self.reservations
-            .last()
-            .is_some_and(|r| r.kind == ReservationKind::Dynamic)
+        self.reservations.last().is_some_and(|r| r.kind == ReservationKind::Dynamic)
     }
 
     /// Returns whether the resource has a refined reservation.
@@ -93,16 +83,13 @@ impl Resource {
 
     /// Returns whether the resource is a persistent volume.
     pub fn is_persistent_volume(&self) -> bool {
-        self.disk
-            .as_ref()
-            .is_some_and(|disk| disk.persistence.is_some())
+        self.disk.as_ref().is_some_and(|disk| disk.persistence.is_some())
     }
 
     /// Returns whether the resource may be allocated to `role`: it is unreserved, or reserved to
     /// that role or one above it.
     pub fn is_allocatable_to(&self, role: &Role) -> bool {
-        self.reservation_role()
-            .is_none_or(|reserved| role.is_within(reserved))
+        self.reservation_role().is_none_or(|reserved| role.is_within(reserved))
     }
 
     /// Reduces the amount to `target`. Returns whether it is not higher than that now.
@@ -138,20 +125,11 @@ impl Resource {
         if self.revocable && (!self.is_unreserved() || self.is_persistent_volume()) {
             return Err(ResourceError::Revocable(name()));
         }
-        let principals = self
-            .reservations
-            .iter()
-            .filter_map(|r| r.principal.as_ref());
-        let texts = principals
-            .map(String::as_str)
-            .chain(self.provider.as_deref());
+        let principals = self.reservations.iter().filter_map(|r| r.principal.as_ref());
+        let texts = principals.map(String::as_str).chain(self.provider.as_deref());
         if let Some(text) = texts.into_iter().find(|text| text.len() > MAX_TEXT_BYTES) {
             let (length, max) = (text.len(), MAX_TEXT_BYTES);
-            return Err(ResourceError::TooLong {
-                name: name(),
-                length,
-                max,
-            });
+            return Err(ResourceError::TooLong { name: name(), length, max });
         }
         Ok(())
     }
@@ -168,33 +146,21 @@ impl Resource {
         }
         let long = disk.texts().find(|text| text.len() > MAX_TEXT_BYTES);
         if let Some(length) = long.map(str::len) {
-            return Err(ResourceError::TooLong {
-                name: name(),
-                length,
-                max: MAX_TEXT_BYTES,
-            });
+            return Err(ResourceError::TooLong { name: name(), length, max: MAX_TEXT_BYTES });
         }
         if let Some(persistence) = &disk.persistence {
             crate::ids::check(&persistence.id).map_err(ResourceError::VolumeId)?;
         }
         let leaves = |volume: &Volume| volume.container_path.split('/').any(|part| part == "..");
-        match disk
-            .volume
-            .as_ref()
-            .filter(|v| v.container_path.is_empty() || leaves(v))
-        {
+        match disk.volume.as_ref().filter(|v| v.container_path.is_empty() || leaves(v)) {
             Some(volume) => Err(ResourceError::VolumePath(volume.container_path.clone())),
             None => Ok(()),
         }
     }
 
     fn validate_value(&self) -> Result<(), ResourceError> {
-        let amounts = [
-            ResourceName::CPUS,
-            ResourceName::MEM,
-            ResourceName::DISK,
-            ResourceName::GPUS,
-        ];
+        let amounts =
+            [ResourceName::CPUS, ResourceName::MEM, ResourceName::DISK, ResourceName::GPUS];
         let well_known = match &self.name {
             name if amounts.contains(name) => Some("SCALAR"),
             name if *name == ResourceName::PORTS => Some("RANGES"),
@@ -202,10 +168,7 @@ impl Resource {
         };
         let found = self.value.type_name();
         if well_known.is_some_and(|expected| expected != found) {
-            return Err(ResourceError::Type {
-                name: self.name.to_string(),
-                found,
-            });
+            return Err(ResourceError::Type { name: self.name.to_string(), found });
         }
         let whole = self.value.as_scalar().is_none_or(Scalar::is_whole);
         if self.name == ResourceName::GPUS && !whole {
@@ -216,15 +179,9 @@ impl Resource {
 
     fn validate_reservations(&self) -> Result<(), ResourceError> {
         if self.reservations.len() > MAX_RESERVATIONS {
-            return Err(ResourceError::TooMany {
-                max: MAX_RESERVATIONS,
-            });
+            return Err(ResourceError::TooMany { max: MAX_RESERVATIONS });
         }
-        if self
-            .reservations
-            .iter()
-            .any(|reservation| reservation.role.is_any())
-        {
+        if self.reservations.iter().any(|reservation| reservation.role.is_any()) {
             return Err(ResourceError::ReservedToAny);
         }
         for pair in self.reservations.windows(2) {

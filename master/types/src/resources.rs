@@ -41,46 +41,31 @@ impl Resources {
     /// Adds unreserved CPUs. Negative and invalid numbers add nothing.
     #[must_use]
     pub fn cpus(self, cpus: f64) -> Self {
-        self.with(Resource::scalar(
-            ResourceName::CPUS,
-            Scalar::from_f64_clamped(cpus),
-        ))
+        self.with(Resource::scalar(ResourceName::CPUS, Scalar::from_f64_clamped(cpus)))
     }
 
     /// Adds unreserved memory in MiB.
     #[must_use]
     pub fn mem_mib(self, mem_mib: u64) -> Self {
-        self.with(Resource::scalar(
-            ResourceName::MEM,
-            Scalar::from_units(mem_mib),
-        ))
+        self.with(Resource::scalar(ResourceName::MEM, Scalar::from_units(mem_mib)))
     }
 
     /// Adds unreserved disk space in MiB.
     #[must_use]
     pub fn disk_mib(self, disk_mib: u64) -> Self {
-        self.with(Resource::scalar(
-            ResourceName::DISK,
-            Scalar::from_units(disk_mib),
-        ))
+        self.with(Resource::scalar(ResourceName::DISK, Scalar::from_units(disk_mib)))
     }
 
     /// Adds unreserved GPUs.
     #[must_use]
     pub fn gpus(self, gpus: u64) -> Self {
-        self.with(Resource::scalar(
-            ResourceName::GPUS,
-            Scalar::from_units(gpus),
-        ))
+        self.with(Resource::scalar(ResourceName::GPUS, Scalar::from_units(gpus)))
     }
 
     /// Adds unreserved ports, such as `31000..=32000`.
     #[must_use]
     pub fn ports(self, ports: impl Into<Ranges>) -> Self {
-        self.with(Resource::new(
-            ResourceName::PORTS,
-            Value::Ranges(ports.into()),
-        ))
+        self.with(Resource::new(ResourceName::PORTS, Value::Ranges(ports.into())))
     }
 
     /// Adds a resource.
@@ -135,13 +120,8 @@ impl Resources {
     /// Returns all ports, regardless of reservations.
     pub fn total_ports(&self) -> Ranges {
         let mut ports = Ranges::new();
-        let named = self
-            .0
-            .iter()
-            .filter(|resource| resource.name == ResourceName::PORTS);
-        named
-            .filter_map(|resource| resource.value.as_ranges())
-            .for_each(|more| ports += more);
+        let named = self.0.iter().filter(|resource| resource.name == ResourceName::PORTS);
+        named.filter_map(|resource| resource.value.as_ranges()).for_each(|more| ports += more);
         ports
     }
 
@@ -210,9 +190,7 @@ impl Resources {
         if resource.value.is_empty() {
             return;
         }
-        let found = self
-            .0
-            .binary_search_by(|ours| ours.compare_description(&resource));
+        let found = self.0.binary_search_by(|ours| ours.compare_description(&resource));
         match found {
             Ok(i) if resource.is_divisible() => self.0[i].value.add(&resource.value),
             Ok(_) => {
@@ -321,15 +299,9 @@ mod tests {
     }
 
     fn volume(id: &str, shared: bool) -> Resource {
-        let persistence = Some(Persistence {
-            id: id.to_owned(),
-            principal: None,
-        });
+        let persistence = Some(Persistence { id: id.to_owned(), principal: None });
         Resource {
-            disk: Some(Box::new(DiskInfo {
-                persistence,
-                ..DiskInfo::default()
-            })),
+            disk: Some(Box::new(DiskInfo { persistence, ..DiskInfo::default() })),
             reservations: vec![Reservation::dynamic(Role::new("db").unwrap(), None)],
             shared,
             ..Resource::scalar(ResourceName::DISK, Scalar::from_units(100))
@@ -349,23 +321,14 @@ mod tests {
     #[test]
     fn order_of_construction_does_not_matter() {
         let a = Resources::new().cpus(0.1).mem_mib(32).ports(1..=9);
-        let b = Resources::new()
-            .ports(5..=9)
-            .mem_mib(30)
-            .cpus(0.1)
-            .ports(1..=4)
-            .mem_mib(2);
+        let b = Resources::new().ports(5..=9).mem_mib(30).cpus(0.1).ports(1..=4).mem_mib(2);
         assert_eq!(a, b);
         assert_eq!(a.to_string(), "cpus:0.1; mem:32; ports:[1-9]");
     }
 
     #[test]
     fn empty_resources_are_dropped() {
-        let nothing = Resources::new()
-            .cpus(-1.0)
-            .cpus(f64::NAN)
-            .mem_mib(0)
-            .ports(Ranges::new());
+        let nothing = Resources::new().cpus(-1.0).cpus(f64::NAN).mem_mib(0).ports(Ranges::new());
         assert!(nothing.is_empty());
         assert_eq!(nothing.to_string(), "{}");
     }
@@ -382,15 +345,10 @@ mod tests {
 
     #[test]
     fn persistent_volumes_never_merge() {
-        let mut volumes = Resources::new()
-            .with(volume("a", false))
-            .with(volume("b", false));
+        let mut volumes = Resources::new().with(volume("a", false)).with(volume("b", false));
         volumes.insert(volume("a", false)).unwrap();
         assert_eq!(volumes.len(), 3);
-        assert_eq!(
-            volumes.validate(),
-            Err(ResourceError::DuplicateVolume("a".into()))
-        );
+        assert_eq!(volumes.validate(), Err(ResourceError::DuplicateVolume("a".into())));
     }
 
     #[test]
@@ -411,19 +369,10 @@ mod tests {
         let ports = Value::Ranges((1..=2).into());
         bad.push(Resource::new(ResourceName::CPUS, ports));
         bad.push(Resource::scalar(ResourceName::PORTS, Scalar::from_units(1)));
-        bad.push(Resource::scalar(
-            ResourceName::GPUS,
-            Scalar::from_thousandths(1),
-        ));
+        bad.push(Resource::scalar(ResourceName::GPUS, Scalar::from_thousandths(1)));
         let cpus = Resource::scalar(ResourceName::CPUS, Scalar::from_units(1));
-        bad.push(Resource {
-            disk: Some(Box::default()),
-            ..cpus.clone()
-        });
-        bad.push(Resource {
-            shared: true,
-            ..cpus.clone()
-        });
+        bad.push(Resource { disk: Some(Box::default()), ..cpus.clone() });
+        bad.push(Resource { shared: true, ..cpus.clone() });
         let reserved = |roles: &[&str]| Resource {
             reservations: roles
                 .iter()
@@ -434,14 +383,8 @@ mod tests {
         bad.push(reserved(&["*"]));
         bad.push(reserved(&["a", "b"]));
         bad.push(reserved(&["a", "a"]));
-        bad.push(Resource {
-            revocable: true,
-            ..reserved(&["a"])
-        });
-        bad.push(Resource {
-            provider: Some("x".repeat(5_000).into()),
-            ..cpus.clone()
-        });
+        bad.push(Resource { revocable: true, ..reserved(&["a"]) });
+        bad.push(Resource { provider: Some("x".repeat(5_000).into()), ..cpus.clone() });
         bad.push(volume("../b", false));
         let mut outside = volume("b", false);
         outside.disk.as_mut().unwrap().volume = Some(Volume {
@@ -451,15 +394,9 @@ mod tests {
         });
         bad.push(outside);
         for resource in bad {
-            assert!(
-                Resources::new().insert(resource.clone()).is_err(),
-                "{resource}"
-            );
+            assert!(Resources::new().insert(resource.clone()).is_err(), "{resource}");
             let bytes = rmp_serde::to_vec_named(&vec![resource.clone()]).unwrap();
-            assert!(
-                rmp_serde::from_slice::<Resources>(&bytes).is_err(),
-                "{resource}"
-            );
+            assert!(rmp_serde::from_slice::<Resources>(&bytes).is_err(), "{resource}");
         }
         assert!(Resources::new().insert(reserved(&["a", "a/b"])).is_ok());
     }
@@ -467,13 +404,7 @@ mod tests {
     #[test]
     fn revocable_and_other_resources_of_a_name_are_not_mixed() {
         let cpus = Resource::scalar(ResourceName::CPUS, Scalar::from_units(1));
-        let mixed = Resources::new().cpus(1.0).with(Resource {
-            revocable: true,
-            ..cpus
-        });
-        assert_eq!(
-            mixed.validate(),
-            Err(ResourceError::MixedRevocable("cpus".into()))
-        );
+        let mixed = Resources::new().cpus(1.0).with(Resource { revocable: true, ..cpus });
+        assert_eq!(mixed.validate(), Err(ResourceError::MixedRevocable("cpus".into())));
     }
 }

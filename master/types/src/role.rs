@@ -59,9 +59,7 @@ impl Role {
 
     /// Returns the parent role. `None` for the highest level.
     pub fn parent(&self) -> Option<Role> {
-        self.0
-            .rsplit_once('/')
-            .map(|(parent, _)| Role(parent.into()))
+        self.0.rsplit_once('/').map(|(parent, _)| Role(parent.into()))
     }
 
     /// Returns the ancestors of this role, starting with the parent.
@@ -71,9 +69,7 @@ impl Role {
 
     /// Returns whether `other` is an ancestor of this role. `*` is not an ancestor of any role.
     pub fn is_strictly_below(&self, other: &Role) -> bool {
-        self.0
-            .strip_prefix(&*other.0)
-            .is_some_and(|rest| rest.starts_with('/'))
+        self.0.strip_prefix(&*other.0).is_some_and(|rest| rest.starts_with('/'))
     }
 
     /// Returns whether this role is `other` or below it.
@@ -141,18 +137,13 @@ fn check(text: &str) -> Result<(), InvalidRole> {
         return Ok(());
     }
     if text.len() > MAX_ROLE_BYTES {
-        return Err(InvalidRole::TooLong {
-            length: text.len(),
-            max: MAX_ROLE_BYTES,
-        });
+        return Err(InvalidRole::TooLong { length: text.len(), max: MAX_ROLE_BYTES });
     }
     if let Some(character) = text.chars().find(|c| c.is_whitespace() || c.is_control()) {
         return Err(InvalidRole::Character(character));
     }
     if text.split('/').count() > MAX_ROLE_LEVELS {
-        return Err(InvalidRole::TooDeep {
-            max: MAX_ROLE_LEVELS,
-        });
+        return Err(InvalidRole::TooDeep { max: MAX_ROLE_LEVELS });
     }
     for component in text.split('/') {
         match component {
@@ -178,9 +169,9 @@ mod tests {
         for good in ["*", "a", "a/b", "web-1", "a.b/..c", "ü"] {
             assert!(Role::new(good).is_ok(), "{good}");
         }
-        for bad in [
-            "", "/", "/a", "a/", "a//b", ".", "a/..", "a/*", "-a", "a/-b", "a b", "a\tb", "a\u{8}",
-        ] {
+        for bad in
+            ["", "/", "/a", "a/", "a//b", ".", "a/..", "a/*", "-a", "a/-b", "a b", "a\tb", "a\u{8}"]
+        {
             assert!(Role::new(bad).is_err(), "{bad}");
         }
     }
@@ -206,10 +197,7 @@ mod tests {
 
     #[test]
     fn role_length_and_depth_are_limited() {
-        assert!(matches!(
-            Role::new("a".repeat(256)),
-            Err(InvalidRole::TooLong { .. })
-        ));
+        assert!(matches!(Role::new("a".repeat(256)), Err(InvalidRole::TooLong { .. })));
         let deep = vec!["a"; 33].join("/");
         assert_eq!(Role::new(deep), Err(InvalidRole::TooDeep { max: 32 }));
     }

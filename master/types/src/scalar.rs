@@ -179,9 +179,7 @@ impl FromStr for Scalar {
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
         ParseError::limit(text, MAX_TEXT_BYTES)?;
-        let number: f64 = text
-            .parse()
-            .map_err(|_| ParseError::expected("a number", text))?;
+        let number: f64 = text.parse().map_err(|_| ParseError::expected("a number", text))?;
         Self::from_f64(number)
     }
 }

@@ -110,21 +110,13 @@ impl FromStr for Set {
     /// Parses a text such as `{a,b}`.
     fn from_str(text: &str) -> Result<Self, ParseError> {
         ParseError::limit(text, MAX_TEXT_BYTES)?;
-        let inner = text
-            .trim()
-            .strip_prefix('{')
-            .and_then(|t| t.strip_suffix('}'));
-        let inner = inner
-            .ok_or_else(|| ParseError::expected("{word,…}", text))?
-            .trim();
+        let inner = text.trim().strip_prefix('{').and_then(|t| t.strip_suffix('}'));
+        let inner = inner.ok_or_else(|| ParseError::expected("{word,…}", text))?.trim();
         if inner.is_empty() {
             return Ok(Self::new());
         }
-        let items: Vec<String> = inner
-            .split(',')
-            .take(MAX_SET_ITEMS + 1)
-            .map(|item| item.trim().to_owned())
-            .collect();
+        let items: Vec<String> =
+            inner.split(',').take(MAX_SET_ITEMS + 1).map(|item| item.trim().to_owned()).collect();
         Self::try_from(items)
     }
 }

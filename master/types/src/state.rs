@@ -219,10 +219,7 @@ mod tests {
         assert!(!Killing.may_become(Running));
         assert!(!Running.may_become(Unknown));
         for state in ALL {
-            assert!(
-                ALL.into_iter()
-                    .all(|next| !(state.is_terminal() && state.may_become(next)))
-            );
+            assert!(ALL.into_iter().all(|next| !(state.is_terminal() && state.may_become(next))));
         }
     }
 

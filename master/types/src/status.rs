@@ -186,10 +186,7 @@ mod tests {
             status
         };
         let fits = status(TaskState::Finished, MAX_DATA_BYTES, MAX_MESSAGE_BYTES);
-        assert_eq!(
-            (fits.state, fits.data.len()),
-            (TaskState::Finished, MAX_DATA_BYTES)
-        );
+        assert_eq!((fits.state, fits.data.len()), (TaskState::Finished, MAX_DATA_BYTES));
         for (state, expected) in [
             (TaskState::Finished, TaskState::Failed),
             (TaskState::Failed, TaskState::Failed),

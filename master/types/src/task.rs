@@ -165,10 +165,7 @@ impl TaskInfo {
     /// Returns the resources of the task and its executor.
     pub fn total_resources(&self) -> Resources {
         let executor = self.executor.as_ref().map(|executor| &executor.resources);
-        executor.map_or_else(
-            || self.resources.clone(),
-            |executor| &self.resources + executor,
-        )
+        executor.map_or_else(|| self.resources.clone(), |executor| &self.resources + executor)
     }
 
     /// Checks the task, given its framework and the agent of the offer.
@@ -237,11 +234,8 @@ impl TaskInfo {
             return Err(InvalidInfo::NoResources);
         }
         InvalidInfo::limit("the name of the task", self.name.len(), MAX_NAME_BYTES)?;
-        let data = self.data.len()
-            + self
-                .executor
-                .as_ref()
-                .map_or(0, |executor| executor.data.len());
+        let data =
+            self.data.len() + self.executor.as_ref().map_or(0, |executor| executor.data.len());
         InvalidInfo::limit("the data of the task", data, MAX_TASK_DATA_BYTES)?;
         self.validate_durations()?;
         self.validate_limits()
@@ -299,10 +293,7 @@ impl Task {
             task_id: info.task_id.clone(),
             framework_id,
             agent_id: info.agent_id.clone(),
-            executor_id: info
-                .executor
-                .as_ref()
-                .map(|executor| executor.executor_id.clone()),
+            executor_id: info.executor.as_ref().map(|executor| executor.executor_id.clone()),
             name: info.name.clone(),
             role,
             resources: info.resources.clone(),
@@ -340,15 +331,8 @@ impl Task {
     /// status if the state has not changed.
     pub fn remember(&mut self, status: &TaskStatus) {
         self.first_status_ms = self.started_ms().or(Some(status.timestamp_ms));
-        let status = TaskStatus {
-            data: Vec::new(),
-            ..status.clone()
-        };
-        match self
-            .statuses
-            .last_mut()
-            .filter(|last| last.state == status.state)
-        {
+        let status = TaskStatus { data: Vec::new(), ..status.clone() };
+        match self.statuses.last_mut().filter(|last| last.state == status.state) {
             Some(last) => *last = status,
             None => {
                 if self.statuses.len() >= MAX_STATUSES {
@@ -382,34 +366,19 @@ mod tests {
     fn task_for_another_agent_is_rejected() {
         assert_eq!(check(&info()), Ok(()));
         let agent_id = AgentId::new("b").unwrap();
-        assert!(matches!(
-            check(&TaskInfo { agent_id, ..info() }),
-            Err(InvalidInfo::Agent { .. })
-        ));
+        assert!(matches!(check(&TaskInfo { agent_id, ..info() }), Err(InvalidInfo::Agent { .. })));
     }
 
     #[test]
     fn task_requires_command_or_executor_and_resources() {
-        let idle = TaskInfo {
-            command: None,
-            ..info()
-        };
+        let idle = TaskInfo { command: None, ..info() };
         assert_eq!(check(&idle), Err(InvalidInfo::CommandOrExecutor));
         let executor_id = ExecutorId::new("e").unwrap();
-        let executor = Some(ExecutorInfo::custom(
-            executor_id,
-            CommandInfo::shell("true"),
-        ));
-        let both = TaskInfo {
-            executor: executor.clone(),
-            ..info()
-        };
+        let executor = Some(ExecutorInfo::custom(executor_id, CommandInfo::shell("true")));
+        let both = TaskInfo { executor: executor.clone(), ..info() };
         assert_eq!(check(&both), Err(InvalidInfo::CommandOrExecutor));
         assert_eq!(check(&TaskInfo { executor, ..idle }), Ok(()));
-        let free = TaskInfo {
-            resources: Resources::new(),
-            ..info()
-        };
+        let free = TaskInfo { resources: Resources::new(), ..info() };
         assert_eq!(check(&free), Err(InvalidInfo::NoResources));
     }
 
@@ -420,22 +389,13 @@ mod tests {
         let ours = ExecutorInfo::group(executor_id.clone(), Resources::new().cpus(0.1).mem_mib(32));
         let theirs = ExecutorInfo::custom(executor_id, CommandInfo::shell("true"));
         assert_eq!(info().validate_in_group(&ours, &agent_id), Ok(()));
-        let idle = TaskInfo {
-            command: None,
-            ..info()
-        };
+        let idle = TaskInfo { command: None, ..info() };
         let wrong = Err(InvalidInfo::CommandOrExecutor);
         assert_eq!(idle.validate_in_group(&ours, &agent_id), wrong);
         assert_eq!(idle.validate_in_group(&theirs, &agent_id), Ok(()));
-        let own = TaskInfo {
-            executor: Some(theirs.clone()),
-            ..info()
-        };
+        let own = TaskInfo { executor: Some(theirs.clone()), ..info() };
         assert_eq!(own.validate_in_group(&theirs, &agent_id), wrong);
-        let alone = TaskInfo {
-            executor: Some(ours),
-            ..idle
-        };
+        let alone = TaskInfo { executor: Some(ours), ..idle };
         assert_eq!(check(&alone), Err(InvalidInfo::NotCustom));
     }
 
@@ -452,21 +412,10 @@ mod tests {
 
     #[test]
     fn task_durations_are_limited() {
-        let late = TaskInfo {
-            max_completion_time: Some(Duration::MAX),
-            ..info()
-        };
+        let late = TaskInfo { max_completion_time: Some(Duration::MAX), ..info() };
         assert!(matches!(check(&late), Err(InvalidInfo::TooLate { .. })));
-        let kill_policy = Some(KillPolicy {
-            grace_period: Duration::MAX,
-        });
-        assert!(
-            check(&TaskInfo {
-                kill_policy,
-                ..info()
-            })
-            .is_err()
-        );
+        let kill_policy = Some(KillPolicy { grace_period: Duration::MAX });
+        assert!(check(&TaskInfo { kill_policy, ..info() }).is_err());
     }
 
     #[test]

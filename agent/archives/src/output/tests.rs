@@ -34,11 +34,8 @@ fn links_are_followed_even_if_their_target_is_missing() {
     symlink("link", at("chain")).unwrap();
     symlink(at("day/missing"), at("dangling")).unwrap();
     symlink("loop", at("loop")).unwrap();
-    for (link, target) in [
-        ("link", "day/real"),
-        ("chain", "day/real"),
-        ("dangling", "day/missing"),
-    ] {
+    for (link, target) in [("link", "day/real"), ("chain", "day/real"), ("dangling", "day/missing")]
+    {
         write_file(&at(link), Access::Shared, link.as_bytes()).unwrap();
         assert!(at(link).is_symlink(), "{link}");
         assert_eq!(fs::read_to_string(at(target)).unwrap(), link);
@@ -75,10 +72,7 @@ fn pipes_and_devices_are_written_to_and_stay() {
 fn open_files_are_written_where_they_are() {
     let (mut reader, writer) = io::pipe().unwrap();
     let number = std::os::fd::AsRawFd::as_raw_fd(&writer);
-    for path in [
-        format!("/dev/fd/{number}"),
-        format!("/proc/self/fd/{number}"),
-    ] {
+    for path in [format!("/dev/fd/{number}"), format!("/proc/self/fd/{number}")] {
         write_file(Path::new(&path), Access::Shared, b"x").unwrap();
     }
     drop(writer);

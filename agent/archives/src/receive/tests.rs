@@ -27,19 +27,11 @@ fn files(directory: &Path) -> Vec<String> {
     let mut left = vec![directory.to_owned()];
     while let Some(path) = left.pop() {
         if path.is_dir() {
-            left.extend(
-                fs::read_dir(path)
-                    .unwrap()
-                    .map(|entry| entry.unwrap().path()),
-            );
+            left.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
             continue;
         }
         let name = path.strip_prefix(directory).unwrap();
-        files.push(format!(
-            "{}={}",
-            Shown(name),
-            fs::read_to_string(&path).unwrap()
-        ));
+        files.push(format!("{}={}", Shown(name), fs::read_to_string(&path).unwrap()));
     }
     files.sort();
     files
@@ -64,12 +56,7 @@ fn destinations_are_chosen_as_by_docker_cp() {
         ("dir/", "new/", Refused, Some("new/sub/a=1")),
         ("dir/.", "new", Refused, Some("new/sub/a=1")),
         ("dir", "new/more", Refused, None),
-        (
-            "dir",
-            "new/more",
-            CreatedForDirectories,
-            Some("new/more/sub/a=1"),
-        ),
+        ("dir", "new/more", CreatedForDirectories, Some("new/more/sub/a=1")),
         // It is a file.
         ("file", "old", Refused, Some("old=2")),
         ("dir", "old", Created, None),
@@ -94,16 +81,8 @@ fn destinations_are_chosen_as_by_docker_cp() {
         let copied = copy(&at(from), &to_path, missing);
         let after = files(place.path());
         let new: Vec<&String> = after.iter().filter(|file| !before.contains(file)).collect();
-        assert_eq!(
-            new,
-            Vec::from_iter(expected),
-            "{from} {to} {missing:?}: {copied:?}"
-        );
-        assert_eq!(
-            copied.is_ok(),
-            expected.is_some(),
-            "{from} {to}: {copied:?}"
-        );
+        assert_eq!(new, Vec::from_iter(expected), "{from} {to} {missing:?}: {copied:?}");
+        assert_eq!(copied.is_ok(), expected.is_some(), "{from} {to}: {copied:?}");
         assert!(
             expected == Some("old=2") || after.len() == before.len() + new.len(),
             "{from} {to}"
@@ -116,14 +95,7 @@ fn all_names_links_and_modes_are_copied() {
     let (source, place) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let top = source.path().join("top");
     let long = "0123456789".repeat(25);
-    let names: [&[u8]; 6] = [
-        b"caf\xe9",
-        b"new\nline",
-        b"\x1b[31m",
-        b"-rf",
-        b" ",
-        long.as_bytes(),
-    ];
+    let names: [&[u8]; 6] = [b"caf\xe9", b"new\nline", b"\x1b[31m", b"-rf", b" ", long.as_bytes()];
     for name in names {
         let directory = top.join(OsStr::from_bytes(name));
         fs::create_dir_all(&directory).unwrap();

@@ -55,20 +55,13 @@ impl Alarms {
     /// Returns the number of events so far.
     pub fn read(&mut self) -> MemoryPressure {
         let [low, medium, critical] = self.0.each_mut().map(Alarm::read);
-        MemoryPressure {
-            low,
-            medium,
-            critical,
-        }
+        MemoryPressure { low, medium, critical }
     }
 }
 
 impl Alarm {
     fn set(directory: &Path, level: &str) -> io::Result<Alarm> {
-        let (events, levels) = (
-            counter()?,
-            File::open(directory.join("memory.pressure_level"))?,
-        );
+        let (events, levels) = (counter()?, File::open(directory.join("memory.pressure_level"))?);
         let control = directory.join("cgroup.event_control");
         let request = format!("{} {} {level}", events.as_raw_fd(), levels.as_raw_fd());
         let mut control = File::options().write(true).open(control)?;
@@ -79,11 +72,7 @@ impl Alarm {
     fn read(&mut self) -> u64 {
         let mut news = [0; size_of::<u64>()];
         // Nothing can be read before the first event.
-        if self
-            .events
-            .read(&mut news)
-            .is_ok_and(|read| read == news.len())
-        {
+        if self.events.read(&mut news).is_ok_and(|read| read == news.len()) {
             self.count += u64::from_ne_bytes(news);
         }
         self.count

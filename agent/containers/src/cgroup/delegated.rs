@@ -67,10 +67,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let group = root.path().join("user.slice/app");
         fs::create_dir_all(&group).unwrap();
-        let mounts = format!(
-            "30 25 0:26 / {} rw - cgroup2 cgroup2 rw",
-            root.path().display()
-        );
+        let mounts = format!("30 25 0:26 / {} rw - cgroup2 cgroup2 rw", root.path().display());
         let own = "1:name=systemd:/\n0::/user.slice/app\n";
         assert_eq!(delegated(own, &mounts), Hierarchies::default());
         for (file, content) in [

@@ -75,9 +75,7 @@ impl Cgroup {
                 MemoryDetails {
                     limit: one("memory.max"),
                     swap,
-                    with_swap: swap
-                        .zip(one("memory.current"))
-                        .map(|(swap, memory)| swap + memory),
+                    with_swap: swap.zip(one("memory.current")).map(|(swap, memory)| swap + memory),
                     mapped: of_stat("file_mapped"),
                     unevictable: of_stat("unevictable"),
                     tcp: of_stat("sock"),
@@ -136,19 +134,14 @@ fn io_v1(bytes: &str, counts: &str) -> Vec<DeviceIo> {
     let lines = lines.chain(counts.lines().map(|line| (line, false)));
     for (line, is_bytes) in lines {
         let mut words = line.split(' ');
-        let (Some(device), Some(what), Some(Ok(value))) = (
-            words.next().and_then(device),
-            words.next(),
-            words.next().map(str::parse),
-        ) else {
+        let (Some(device), Some(what), Some(Ok(value))) =
+            (words.next().and_then(device), words.next(), words.next().map(str::parse))
+        else {
             continue; // total over all devices
         };
         let known = devices.iter().position(|known| known.device == device);
         let at = known.unwrap_or_else(|| {
-            devices.push(DeviceIo {
-                device,
-                ..DeviceIo::default()
-            });
+            devices.push(DeviceIo { device, ..DeviceIo::default() });
             devices.len() - 1
         });
         match (what, is_bytes) {

@@ -57,9 +57,7 @@ pub(super) fn attach(directory: &Path, rules: &[Rule]) -> Result<(), String> {
     };
     // The group keeps the program when its descriptor is closed.
     let attached: io::Result<i32> = attach();
-    attached
-        .map(drop)
-        .map_err(|error| text("set the device rules of", directory, &error))
+    attached.map(drop).map_err(|error| text("set the device rules of", directory, &error))
 }
 
 /// Loads a program into the kernel, which verifies it.
@@ -89,14 +87,8 @@ fn load(program: &[Instruction]) -> io::Result<OwnedFd> {
 fn call<T>(command: u32, arguments: &T) -> io::Result<i32> {
     // SAFETY: the kernel reads `size_of::<T>()` bytes of the arguments, and the buffers in them, which
     // live until the call returns. It writes to none of them.
-    let result = unsafe {
-        libc::syscall(
-            libc::SYS_bpf,
-            command,
-            arguments as *const T,
-            size_of::<T>(),
-        )
-    };
+    let result =
+        unsafe { libc::syscall(libc::SYS_bpf, command, arguments as *const T, size_of::<T>()) };
     match result {
         -1 => Err(io::Error::last_os_error()),
         result => Ok(result as i32),
@@ -151,10 +143,7 @@ mod tests {
             let line = format!("{enter} exec 3< {file}");
             let output = Command::new("sh").args(["-c", &line]).output().unwrap();
             let error = String::from_utf8_lossy(&output.stderr).into_owned();
-            assert!(
-                error.is_empty() || error.contains("not permitted"),
-                "{error}"
-            );
+            assert!(error.is_empty() || error.contains("not permitted"), "{error}");
             output.status.success()
         };
         (opens("/dev/zero"), opens("/dev/full"))
@@ -163,9 +152,6 @@ mod tests {
     #[test]
     fn missing_group_is_reported_by_path() {
         let error = attach(Path::new("/nowhere"), &[]).unwrap_err();
-        assert!(
-            error.starts_with("could not set the device rules of /nowhere"),
-            "{error}"
-        );
+        assert!(error.starts_with("could not set the device rules of /nowhere"), "{error}");
     }
 }

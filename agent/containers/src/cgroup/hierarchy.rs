@@ -90,9 +90,7 @@ impl Hierarchies {
     pub fn detect() -> io::Result<Hierarchies> {
         let mounts = read_text("/proc/self/mountinfo")?;
         let read = |root: &Path| fs::read_to_string(root.join("cgroup.controllers"));
-        Ok(Hierarchies::of(&mounts, |root| {
-            read(root).unwrap_or_default()
-        }))
+        Ok(Hierarchies::of(&mounts, |root| read(root).unwrap_or_default()))
     }
 
     /// Returns the controllers, given the content of `/proc/<pid>/mountinfo`, see proc(5), and a
@@ -106,10 +104,7 @@ impl Hierarchies {
             };
             let (version, names) = match kind {
                 "cgroup" => (Version::V1, options.to_owned()),
-                "cgroup2" => (
-                    Version::V2,
-                    controllers(&at).replace(char::is_whitespace, ","),
-                ),
+                "cgroup2" => (Version::V2, controllers(&at).replace(char::is_whitespace, ",")),
                 _ => continue,
             };
             let names: Vec<&str> = names.split(',').collect();
@@ -189,11 +184,7 @@ mod tests {
                       42 32 0:39 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw";
         let expected = [
             (Controller::Cpu, Version::V1, "/sys/fs/cgroup/cpu,cpuacct"),
-            (
-                Controller::Cpuacct,
-                Version::V1,
-                "/sys/fs/cgroup/cpu,cpuacct",
-            ),
+            (Controller::Cpuacct, Version::V1, "/sys/fs/cgroup/cpu,cpuacct"),
             (Controller::Memory, Version::V1, "/sys/fs/cgroup/my memory"),
             (Controller::Pids, Version::V2, "/sys/fs/cgroup/unified"),
             (Controller::Devices, Version::V2, "/sys/fs/cgroup/unified"),
@@ -204,12 +195,6 @@ mod tests {
 
     #[test]
     fn invalid_mount_lines_are_skipped() {
-        assert_eq!(
-            of(
-                "22 28 0:21 / /proc rw - proc proc rw\n\nnonsense\n - - -",
-                ""
-            ),
-            []
-        );
+        assert_eq!(of("22 28 0:21 / /proc rw - proc proc rw\n\nnonsense\n - - -", ""), []);
     }
 }

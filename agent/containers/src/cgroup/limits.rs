@@ -65,9 +65,7 @@ impl Limits {
                 ]
             }
             (Controller::Cpu, Version::V2) => {
-                let quota = self
-                    .quota_us()
-                    .map_or("max".to_owned(), |us| us.to_string());
+                let quota = self.quota_us().map_or("max".to_owned(), |us| us.to_string());
                 let weight = (self.cpus / 10).clamp(1, 10_000);
                 vec![
                     ("cpu.weight", weight.to_string()),
@@ -77,9 +75,7 @@ impl Limits {
             (Controller::Memory, Version::V1) => self.memory_v1(),
             (Controller::Memory, Version::V2) => self.memory_v2(),
             (Controller::Pids, _) => {
-                let most = self
-                    .pids_max
-                    .map_or("max".to_owned(), |most| most.to_string());
+                let most = self.pids_max.map_or("max".to_owned(), |most| most.to_string());
                 vec![("pids.max", most)]
             }
             (Controller::Cpuset, _) => match &self.cpuset {
@@ -92,9 +88,7 @@ impl Limits {
                 Some(devices) => {
                     let allowed = devices.iter().flat_map(Rule::lines);
                     let allowed = allowed.map(|line| ("devices.allow", line));
-                    std::iter::once(("devices.deny", "a".to_owned()))
-                        .chain(allowed)
-                        .collect()
+                    std::iter::once(("devices.deny", "a".to_owned())).chain(allowed).collect()
                 }
                 None => Vec::new(),
             },
@@ -137,9 +131,7 @@ impl Limits {
 
     fn memory_v2(&self) -> Vec<(&'static str, String)> {
         let soft = self.memory_low();
-        let most = self
-            .memory_limit()
-            .map_or("max".to_owned(), |bytes| bytes.to_string());
+        let most = self.memory_limit().map_or("max".to_owned(), |bytes| bytes.to_string());
         let mut settings = vec![
             ("memory.low", soft.to_string()),
             ("memory.max", most),
@@ -172,18 +164,12 @@ mod tests {
 
     fn written(limits: &Limits, controller: Controller, version: Version) -> Vec<String> {
         let settings = limits.settings(controller, version).into_iter();
-        settings
-            .map(|(file, value)| format!("{file}={value}"))
-            .collect()
+        settings.map(|(file, value)| format!("{file}={value}")).collect()
     }
 
     #[test]
     fn cpu_request_and_limit_become_weight_and_quota() {
-        let v1 = [
-            "cpu.shares=512",
-            "cpu.cfs_period_us=100000",
-            "cpu.cfs_quota_us=150000",
-        ];
+        let v1 = ["cpu.shares=512", "cpu.cfs_period_us=100000", "cpu.cfs_quota_us=150000"];
         assert_eq!(written(&limits(), Controller::Cpu, Version::V1), v1);
         let v2 = ["cpu.weight=50", "cpu.max=150000 100000"];
         assert_eq!(written(&limits(), Controller::Cpu, Version::V2), v2);
@@ -208,41 +194,20 @@ mod tests {
 
     #[test]
     fn extreme_cpu_values_are_clamped_to_the_minimum() {
-        let tiny = Limits {
-            cpus_max: Some(0),
-            memory_max: Some(1),
-            ..Limits::default()
-        };
-        let v1 = [
-            "cpu.shares=2",
-            "cpu.cfs_period_us=100000",
-            "cpu.cfs_quota_us=1000",
-        ];
+        let tiny = Limits { cpus_max: Some(0), memory_max: Some(1), ..Limits::default() };
+        let v1 = ["cpu.shares=2", "cpu.cfs_period_us=100000", "cpu.cfs_quota_us=1000"];
         assert_eq!(written(&tiny, Controller::Cpu, Version::V1), v1);
         assert_eq!(tiny.memory_limit(), Some(MEMORY_BYTES_MIN));
-        assert_eq!(
-            written(&tiny, Controller::Cpu, Version::V2)[0],
-            "cpu.weight=1"
-        );
-        let huge = Limits {
-            cpus: u64::MAX / 1024,
-            cpus_max: Some(u64::MAX),
-            ..Limits::default()
-        };
-        assert_eq!(
-            written(&huge, Controller::Cpu, Version::V2)[0],
-            "cpu.weight=10000"
-        );
+        assert_eq!(written(&tiny, Controller::Cpu, Version::V2)[0], "cpu.weight=1");
+        let huge = Limits { cpus: u64::MAX / 1024, cpus_max: Some(u64::MAX), ..Limits::default() };
+        assert_eq!(written(&huge, Controller::Cpu, Version::V2)[0], "cpu.weight=10000");
         assert_eq!(written(&huge, Controller::Cpu, Version::V1).len(), 3);
     }
 
     #[test]
     fn absent_limits_set_nothing() {
         let free = Limits::default();
-        assert_eq!(
-            written(&free, Controller::Pids, Version::V2),
-            ["pids.max=max"]
-        );
+        assert_eq!(written(&free, Controller::Pids, Version::V2), ["pids.max=max"]);
         let memory = written(&free, Controller::Memory, Version::V1);
         assert_eq!(memory[1], "memory.limit_in_bytes=-1");
         for controller in [Controller::Cpuset, Controller::Io, Controller::Devices] {

@@ -44,11 +44,8 @@ const REMOVAL_PAUSE: Duration = Duration::from_millis(2);
 /// File with the memory guarantee of a group in version 2.
 const MEMORY_LOW: &str = "memory.low";
 /// Files with the memory limit of a group, in both versions.
-const MEMORY_MOST: [&str; 3] = [
-    "memory.max",
-    "memory.limit_in_bytes",
-    "memory.memsw.limit_in_bytes",
-];
+const MEMORY_MOST: [&str; 3] =
+    ["memory.max", "memory.limit_in_bytes", "memory.memsw.limit_in_bytes"];
 /// Clock ticks per second: the unit of user and system time in version 1. The same on all Linux
 /// systems.
 const TICKS_PER_SECOND: u64 = 100;
@@ -97,10 +94,7 @@ impl Cgroup {
 
     /// Returns the directories, without duplicates.
     fn directories(&self) -> BTreeSet<&Path> {
-        self.seats
-            .values()
-            .map(|seat| seat.directory.as_path())
-            .collect()
+        self.seats.values().map(|seat| seat.directory.as_path()).collect()
     }
 
     /// Creates a group for other groups, together with its parents, and enables their limits.
@@ -146,9 +140,7 @@ impl Cgroup {
 
     /// Returns whether the group exists, for at least one controller.
     pub fn exists(&self) -> bool {
-        self.directories()
-            .iter()
-            .any(|directory| directory.exists())
+        self.directories().iter().any(|directory| directory.exists())
     }
 
     /// Removes the group if it contains neither processes nor other groups.
@@ -185,10 +177,7 @@ impl Cgroup {
             if (*controller, seat.version) == (Controller::Cpuset, Version::V1) {
                 inherit_cpuset(&seat.directory)?;
             }
-            self.set(
-                &seat.directory,
-                &self.limits.settings(*controller, seat.version),
-            )?;
+            self.set(&seat.directory, &self.limits.settings(*controller, seat.version))?;
             if let (Controller::Devices, Version::V2, Some(rules)) =
                 (controller, seat.version, &self.limits.devices)
             {
@@ -259,9 +248,7 @@ impl Cgroup {
         }
         write(&seat.directory.join(MEMORY_LOW), &bytes.to_string())?;
         for directory in seat.directory.ancestors().skip(1).take(above) {
-            let inner = below(directory)
-                .into_iter()
-                .filter_map(|inner| memory_low(&inner));
+            let inner = below(directory).into_iter().filter_map(|inner| memory_low(&inner));
             let sum = inner.fold(0, u64::saturating_add);
             write(&directory.join(MEMORY_LOW), &sum.to_string())?;
         }
@@ -345,9 +332,7 @@ impl Cgroup {
         Usage {
             memory: self.memory(),
             cpu: self.cpu(),
-            pids: self
-                .read(Controller::Pids, "pids.current")
-                .and_then(|text| alone(&text)),
+            pids: self.read(Controller::Pids, "pids.current").and_then(|text| alone(&text)),
             details: self.memory_details(),
             io: self.io(),
             stalls: self.stalls(),
@@ -405,12 +390,7 @@ impl Cgroup {
     fn cpu(&self) -> Option<Cpu> {
         let stat = self.read(Controller::Cpu, "cpu.stat").unwrap_or_default();
         let get = |text: &str, key| number(text, key).unwrap_or(0);
-        match self
-            .seats
-            .get(&Controller::Cpuacct)
-            .or(self.seats.get(&Controller::Cpu))?
-            .version
-        {
+        match self.seats.get(&Controller::Cpuacct).or(self.seats.get(&Controller::Cpu))?.version {
             Version::V1 => {
                 let times = self.read(Controller::Cpuacct, "cpuacct.stat")?;
                 let total = self.read(Controller::Cpuacct, "cpuacct.usage")?;

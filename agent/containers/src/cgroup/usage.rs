@@ -65,9 +65,7 @@ pub struct Usage {
 
 /// Returns the number after `key`, in lines of keys and numbers.
 pub(super) fn number(text: &str, key: &str) -> Option<u64> {
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
+    let line = text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
     line?.trim().parse().ok()
 }
 
@@ -119,9 +117,7 @@ impl fmt::Display for Bytes {
 
 impl fmt::Display for Memory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let limit = self
-            .limit
-            .map_or("no limit".to_owned(), |limit| Bytes(limit).to_string());
+        let limit = self.limit.map_or("no limit".to_owned(), |limit| Bytes(limit).to_string());
         write!(f, "{} used at most of {limit}", Bytes(self.peak))?;
         let parts = [
             ("its processes", self.anonymous),
@@ -157,11 +153,7 @@ mod tests {
 
     #[test]
     fn memory_statistics_are_broken_down() {
-        let memory = Memory {
-            peak: 64 << 20,
-            limit: Some(64 << 20),
-            ..Memory::default()
-        };
+        let memory = Memory { peak: 64 << 20, limit: Some(64 << 20), ..Memory::default() };
         assert_eq!(memory.to_string(), "64.0 MiB used at most of 64.0 MiB");
         let memory =
             memory.with_stat_v1("total_cache 3072\ntotal_rss 66060288\ntotal_shmem 1024\n");

@@ -94,13 +94,7 @@ impl Held<'_> {
         fchdir(machine).map_err(|errno| step("return to the machine", errno))?;
         let bundle = &container.sandbox;
         let here = bundle.strip_prefix("/").unwrap_or(bundle);
-        attach(
-            Some("tmpfs"),
-            here,
-            Some("tmpfs"),
-            super::QUIET,
-            Some("mode=700,size=64k"),
-        )?;
+        attach(Some("tmpfs"), here, Some("tmpfs"), super::QUIET, Some("mode=700,size=64k"))?;
         let root = here.join("rootfs");
         fs::create_dir(&root)
             .map_err(|error| format!("could not make {}: {error}", root.display()))?;
@@ -161,16 +155,13 @@ fn run(hook: &Hook, bundle: &Path) -> Result<(), String> {
         }
         match child.wait()? {
             status if status.success() => Ok(()),
-            status => Err(io::Error::other(format!(
-                "{status}; its output is in the log of the task"
-            ))),
+            status => {
+                Err(io::Error::other(format!("{status}; its output is in the log of the task")))
+            }
         }
     };
     run().map_err(|error: io::Error| {
-        format!(
-            "the hook {} of a device failed: {error}",
-            hook.path.display()
-        )
+        format!("the hook {} of a device failed: {error}", hook.path.display())
     })
 }
 
@@ -178,10 +169,7 @@ fn run(hook: &Hook, bundle: &Path) -> Result<(), String> {
 fn ends_within(pid: u32, limit: Duration) -> io::Result<bool> {
     let pid = Pid::from_raw(pid as i32).ok_or(io::ErrorKind::InvalidInput)?;
     let process = pidfd_open(pid, PidfdFlags::empty())?;
-    let limit = Timespec {
-        tv_sec: limit.as_secs() as i64,
-        tv_nsec: 0,
-    };
+    let limit = Timespec { tv_sec: limit.as_secs() as i64, tv_nsec: 0 };
     let ended = poll(&mut [PollFd::new(&process, PollFlags::IN)], Some(&limit))?;
     Ok(ended > 0)
 }
@@ -209,10 +197,7 @@ pub(super) fn in_place(container: &Container) -> Result<(), String> {
         let _ = fs::remove_file(&node.path); // copied from the machine
         make_node(&make_point(Path::new("/"), &node.path, false)?, node, None)?;
     }
-    let elsewhere = edits
-        .mounts
-        .iter()
-        .filter(|mount| mount.source != mount.target);
+    let elsewhere = edits.mounts.iter().filter(|mount| mount.source != mount.target);
     for mount in elsewhere {
         bind(&hold(&mount.source)?, &mount.target, mount.read_only)?;
     }
@@ -223,14 +208,8 @@ pub(super) fn in_place(container: &Container) -> Result<(), String> {
 fn own_dev(rules: Option<&[Rule]>) -> io::Result<()> {
     let machine = hold(Path::new(DEV)).map_err(io::Error::other)?;
     let options = Some("mode=755,size=64k");
-    attach(
-        Some("tmpfs"),
-        Path::new(DEV),
-        Some("tmpfs"),
-        MsFlags::MS_NOSUID,
-        options,
-    )
-    .map_err(io::Error::other)?;
+    attach(Some("tmpfs"), Path::new(DEV), Some("tmpfs"), MsFlags::MS_NOSUID, options)
+        .map_err(io::Error::other)?;
     let from = PathBuf::from(format!("/proc/self/fd/{}", machine.as_raw_fd()));
     let file_system = fs::metadata(&from)?.dev();
     let may_open = |number: Number| {

@@ -83,9 +83,7 @@ pub(super) fn fill_as((uid, gid): (u32, u32), volume: &Path, covered: &Path) -> 
             Err(Errno::EINTR) => continue,
             Ok(WaitStatus::Exited(_, 0)) => Ok(()),
             Ok(WaitStatus::Exited(_, number)) => Err(io::Error::from_raw_os_error(number)),
-            Ok(_) => Err(io::Error::other(
-                "the process that copies the files was killed",
-            )),
+            Ok(_) => Err(io::Error::other("the process that copies the files was killed")),
             Err(errno) => Err(errno.into()),
         };
     }

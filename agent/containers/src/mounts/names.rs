@@ -163,13 +163,7 @@ impl NameFiles {
         self.cover_hosts()?;
         // The mounted files need a file system. It covers the sandbox until they are mounted.
         let options = Some("mode=755,size=64k");
-        attach(
-            Some("tmpfs"),
-            sandbox,
-            Some("tmpfs"),
-            MsFlags::empty(),
-            options,
-        )?;
+        attach(Some("tmpfs"), sandbox, Some("tmpfs"), MsFlags::empty(), options)?;
         let mounted = self.written.into_iter().try_for_each(|(name, text)| {
             let (source, target) = (sandbox.join(name), Path::new("/etc").join(name));
             if !target.exists() {
@@ -235,10 +229,8 @@ mod tests {
         container.changes.gateway_hosts = vec!["host.docker.internal".to_owned()];
         let address = |container: &Container| added_hosts(container)[0].1.to_string();
         assert_eq!(address(&container), "127.0.0.1");
-        container.network = Some(Network {
-            sockets: Some(SocketServer::at("/s".into())),
-            ..Network::default()
-        });
+        container.network =
+            Some(Network { sockets: Some(SocketServer::at("/s".into())), ..Network::default() });
         assert_eq!(address(&container), "10.0.2.2");
         let subnet: Subnet = "10.9.0.0/24".parse().unwrap();
         container.network = Some(Network {
@@ -257,10 +249,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (path, services) = (directory.path().join("c.hosts"), String::new());
         let mut container = Container {
-            hosts: Some(HostsFile {
-                path: path.clone(),
-                services,
-            }),
+            hosts: Some(HostsFile { path: path.clone(), services }),
             hostname: Some("web".to_owned()),
             network: Some(Network::default()),
             ..Container::default()
@@ -278,15 +267,9 @@ mod tests {
         let with = |known: &str, own| hosts(known.to_owned(), own);
         assert_eq!(with("10.0.0.1 a", None), "10.0.0.1 a");
         assert_eq!(with("10.0.0.1 a", Some("a")), "10.0.0.1 a");
-        assert_eq!(
-            with("10.0.0.1 a # b", Some("b")),
-            "10.0.0.1 a # b\n127.0.1.1\tb\n"
-        );
+        assert_eq!(with("10.0.0.1 a # b", Some("b")), "10.0.0.1 a # b\n127.0.1.1\tb\n");
         let mut known = "10.0.0.1 a".to_owned();
-        add_hosts(
-            &mut known,
-            &[("db".to_owned(), "10.0.0.7".parse().unwrap())],
-        );
+        add_hosts(&mut known, &[("db".to_owned(), "10.0.0.7".parse().unwrap())]);
         assert_eq!(known, "10.0.0.1 a\n10.0.0.7\tdb\n");
     }
 }

@@ -21,10 +21,7 @@ impl Target {
             let existing = fs::canonicalize(ancestor).ok()?;
             Some(existing.join(written.strip_prefix(ancestor).ok()?))
         });
-        Target {
-            resolved: resolved.unwrap_or_else(|| written.clone()),
-            written,
-        }
+        Target { resolved: resolved.unwrap_or_else(|| written.clone()), written }
     }
 
     /// Returns whether `other` lies below this target. The written paths take precedence, because an outer mount hides the

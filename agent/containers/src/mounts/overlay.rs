@@ -16,40 +16,21 @@ pub(super) fn lay(layers: &Layers, at: &Path, rootless: bool) -> Result<(), Stri
     if rootless {
         options.push_str(",userxattr");
     }
-    attach(
-        Some("overlay"),
-        at,
-        Some("overlay"),
-        MsFlags::empty(),
-        Some(&options),
-    )
+    attach(Some("overlay"), at, Some("overlay"), MsFlags::empty(), Some(&options))
 }
 
 /// Returns the mount options for overlayfs.
 fn overlay_options(layers: &Layers) -> Result<String, String> {
     let text = |path: &PathBuf| match path.to_str() {
         Some(path) if !path.contains([':', ',', '\\']) => Ok(path.to_owned()),
-        Some(_) | None => Err(format!(
-            "the path {} is not allowed for a layer",
-            path.display()
-        )),
+        Some(_) | None => Err(format!("the path {} is not allowed for a layer", path.display())),
     };
-    let lower = layers
-        .lower
-        .iter()
-        .map(text)
-        .collect::<Result<Vec<_>, _>>()?;
+    let lower = layers.lower.iter().map(text).collect::<Result<Vec<_>, _>>()?;
     let (upper, work) = (text(&layers.upper)?, text(&layers.work)?);
-    let options = format!(
-        "lowerdir={},upperdir={upper},workdir={work}",
-        lower.join(":")
-    );
+    let options = format!("lowerdir={},upperdir={upper},workdir={work}", lower.join(":"));
     match options.len() {
         ..=OPTIONS_BYTES_MAX => Ok(options),
-        _ => Err(format!(
-            "an image with {} layers has too many for overlayfs",
-            layers.lower.len()
-        )),
+        _ => Err(format!("an image with {} layers has too many for overlayfs", layers.lower.len())),
     }
 }
 

@@ -16,12 +16,8 @@ use nix::{
 /// in `/proc`, and so to files of the machine.
 pub(crate) fn make_point(base: &Path, below: &Path, directory: bool) -> Result<PathBuf, String> {
     let is_root = base == Path::new("/");
-    let bad = |why: &str| {
-        format!(
-            "could not use {} as the target of a volume: {why}",
-            below.display()
-        )
-    };
+    let bad =
+        |why: &str| format!("could not use {} as the target of a volume: {why}", below.display());
     let mut point = base.to_owned();
     let mut parts = below.components().peekable();
     while let Some(part) = parts.next() {
@@ -86,18 +82,10 @@ mod tests {
         let base = sandbox.path();
         let made = make_point(base, Path::new("a/b"), true).unwrap();
         assert!(made == base.join("a/b") && made.is_dir());
-        assert!(
-            make_point(base, Path::new("a/file"), false)
-                .unwrap()
-                .is_file()
-        );
+        assert!(make_point(base, Path::new("a/file"), false).unwrap().is_file());
         assert!(make_point(base, Path::new("a/b"), true).is_ok());
         std::os::unix::fs::symlink("/etc", base.join("link")).unwrap();
-        assert!(
-            make_point(base, Path::new("link/x"), true)
-                .unwrap_err()
-                .contains("link")
-        );
+        assert!(make_point(base, Path::new("link/x"), true).unwrap_err().contains("link"));
         assert!(make_point(base, Path::new("../x"), true).is_err());
     }
 }

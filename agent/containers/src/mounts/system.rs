@@ -27,13 +27,8 @@ pub(crate) const DEVICES: [(&str, u64, u64); 6] = [
 ];
 
 /// Parts of `/proc` through which root could change the machine.
-const OF_THE_MACHINE: [&str; 5] = [
-    "/proc/bus",
-    "/proc/fs",
-    "/proc/irq",
-    "/proc/sys",
-    "/proc/sysrq-trigger",
-];
+const OF_THE_MACHINE: [&str; 5] =
+    ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
 /// Mounts kernel file systems and basic devices. `machine` are those of the machine, if the container
 /// cannot have its own.
@@ -46,13 +41,9 @@ pub(super) fn system_directories(
     attach(Some("proc"), &at("/proc")?, Some("proc"), QUIET, None)?;
     match machine {
         Some(machine) => bind(&machine.sys, &at("/sys")?, true)?,
-        None => attach(
-            Some("sysfs"),
-            &at("/sys")?,
-            Some("sysfs"),
-            QUIET | MsFlags::MS_RDONLY,
-            None,
-        )?,
+        None => {
+            attach(Some("sysfs"), &at("/sys")?, Some("sysfs"), QUIET | MsFlags::MS_RDONLY, None)?
+        }
     }
     for name in OF_THE_MACHINE {
         let path = Path::new(name);
@@ -61,13 +52,7 @@ pub(super) fn system_directories(
         }
     }
     let nosuid = MsFlags::MS_NOSUID;
-    attach(
-        Some("tmpfs"),
-        &at("/dev")?,
-        Some("tmpfs"),
-        nosuid,
-        Some("mode=755,size=64k"),
-    )?;
+    attach(Some("tmpfs"), &at("/dev")?, Some("tmpfs"), nosuid, Some("mode=755,size=64k"))?;
     for (i, (name, major, minor)) in DEVICES.into_iter().enumerate() {
         let path = Path::new("/dev").join(name);
         if let Some(device) = machine.and_then(|machine| machine.devices.get(i)) {
@@ -78,11 +63,7 @@ pub(super) fn system_directories(
         mknod(&path, SFlag::S_IFCHR, mode, makedev(major, minor))
             .and_then(|()| fchmodat(AT_FDCWD, &path, mode, FchmodatFlags::FollowSymlink))
             .map_err(|errno| {
-                format!(
-                    "could not make {}: {}",
-                    path.display(),
-                    io::Error::from(errno)
-                )
+                format!("could not make {}: {}", path.display(), io::Error::from(errno))
             })?;
     }
     let links = [
@@ -101,13 +82,7 @@ pub(super) fn system_directories(
         Some(UserNamespace { others: None }) => Some("newinstance,ptmxmode=0666,mode=0620"),
         _ => Some("newinstance,ptmxmode=0666,mode=0620,gid=5"),
     };
-    attach(
-        Some("devpts"),
-        &at("/dev/pts")?,
-        Some("devpts"),
-        terminals,
-        own,
-    )?;
+    attach(Some("devpts"), &at("/dev/pts")?, Some("devpts"), terminals, own)?;
     at("/dev/shm")?;
     shared_memory(container)?;
     if !Path::new("/tmp").exists() {
@@ -120,18 +95,7 @@ pub(super) fn system_directories(
 
 /// Mounts `/dev/shm`.
 pub(super) fn shared_memory(container: &Container) -> Result<(), String> {
-    let size = container
-        .shm_bytes
-        .map_or(String::new(), |bytes| format!(",size={bytes}"));
-    let (options, quiet) = (
-        format!("mode=1777{size}"),
-        MsFlags::MS_NOSUID | MsFlags::MS_NODEV,
-    );
-    attach(
-        Some("shm"),
-        Path::new("/dev/shm"),
-        Some("tmpfs"),
-        quiet,
-        Some(&options),
-    )
+    let size = container.shm_bytes.map_or(String::new(), |bytes| format!(",size={bytes}"));
+    let (options, quiet) = (format!("mode=1777{size}"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV);
+    attach(Some("shm"), Path::new("/dev/shm"), Some("tmpfs"), quiet, Some(&options))
 }

@@ -34,11 +34,7 @@ pub(super) fn source_of(container: &Container, volume: &Volume) -> Result<Source
 /// Explains why a volume has no source. It is not created: that would let every task create directories as root.
 fn missing_source(container: &Container, source: &Path) -> String {
     let path = source.display();
-    match container
-        .hidden
-        .iter()
-        .any(|hidden| source.starts_with(hidden))
-    {
+    match container.hidden.iter().any(|hidden| source.starts_with(hidden)) {
         true => format!(
             "could not mount {path}: the files of the agent are hidden from tasks, use another directory"
         ),
@@ -125,10 +121,7 @@ mod tests {
         let missing = Path::new("/proc/data");
         for (is_directory, remedy) in [(true, "`mkdir -p /proc/data`"), (false, "an empty file")] {
             let why = point_on_machine(missing, is_directory).unwrap_err();
-            assert!(
-                why.contains("at /proc/data") && why.contains(remedy),
-                "{why}"
-            );
+            assert!(why.contains("at /proc/data") && why.contains(remedy), "{why}");
         }
         let there = point_on_machine(Path::new("/tmp"), true);
         assert_eq!(there.unwrap(), Path::new("/tmp"));
@@ -153,9 +146,6 @@ mod tests {
             "{refused}"
         );
         let refused = check(true, "/srv", "/proc/version").unwrap_err();
-        assert!(
-            refused.contains("at /proc/version, which is a file"),
-            "{refused}"
-        );
+        assert!(refused.contains("at /proc/version, which is a file"), "{refused}");
     }
 }

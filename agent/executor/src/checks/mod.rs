@@ -107,14 +107,8 @@ impl Checker {
 
     fn look(&self, which: Which) -> Option<(Schedule, Probe)> {
         match which {
-            Which::Health => self
-                .health
-                .as_ref()
-                .map(|(at, probe, _)| (*at, probe.clone())),
-            Which::Check => self
-                .check
-                .as_ref()
-                .map(|(at, probe, ..)| (*at, probe.clone())),
+            Which::Health => self.health.as_ref().map(|(at, probe, _)| (*at, probe.clone())),
+            Which::Check => self.check.as_ref().map(|(at, probe, ..)| (*at, probe.clone())),
         }
     }
 }
@@ -141,29 +135,24 @@ fn later<E: Checked>(
 ) {
     calls.after(after, move |executor, calls| {
         // A new task may have the same id.
-        let checker = executor
-            .checker(&task_id)
-            .filter(|checker| checker.began == began);
+        let checker = executor.checker(&task_id).filter(|checker| checker.began == began);
         let Some((schedule, probe)) = checker.and_then(|checker| checker.look(which)) else {
             return;
         };
-        calls.defer(
-            probe.look(schedule.timeout),
-            move |executor, seen, calls| {
-                let checker = executor.checker(&task_id);
-                if checker.is_none_or(|checker| checker.began != began) {
-                    return;
-                }
-                match which {
-                    Which::Health => healthy(executor, &task_id, seen, calls),
-                    Which::Check => checked(executor, &task_id, seen.ok(), calls),
-                }
-                let checker = executor.checker(&task_id);
-                if let Some(pause) = checker.map(|checker| checker.pause(which, schedule)) {
-                    later(which, task_id, began, pause, calls);
-                }
-            },
-        );
+        calls.defer(probe.look(schedule.timeout), move |executor, seen, calls| {
+            let checker = executor.checker(&task_id);
+            if checker.is_none_or(|checker| checker.began != began) {
+                return;
+            }
+            match which {
+                Which::Health => healthy(executor, &task_id, seen, calls),
+                Which::Check => checked(executor, &task_id, seen.ok(), calls),
+            }
+            let checker = executor.checker(&task_id);
+            if let Some(pause) = checker.map(|checker| checker.pause(which, schedule)) {
+                later(which, task_id, began, pause, calls);
+            }
+        });
     });
 }
 
@@ -222,10 +211,7 @@ fn checked<E: Checked>(
 }
 
 fn check_status(kind: CheckType, seen: Option<CheckResult>) -> CheckStatusInfo {
-    let mut status = CheckStatusInfo {
-        kind: Some(kind),
-        ..CheckStatusInfo::default()
-    };
+    let mut status = CheckStatusInfo { kind: Some(kind), ..CheckStatusInfo::default() };
     match kind {
         CheckType::Command => {
             let exit_code = seen.and_then(|seen| match seen {
@@ -304,10 +290,7 @@ fn check_of(
 }
 
 fn command(command: CommandInfo, beside: &CheckEnvironment) -> Probe {
-    Probe::Command {
-        command: Box::new(command),
-        beside: Box::new(beside.clone()),
-    }
+    Probe::Command { command: Box::new(command), beside: Box::new(beside.clone()) }
 }
 
 fn connection(v6: bool, port: u32, beside: &CheckEnvironment) -> Option<Probe> {

@@ -71,11 +71,7 @@ pub(super) fn resolve(
         }
     };
     let start_period = own.start_period.max(own.interval);
-    set(
-        &mut check.grace_period_seconds,
-        usual.interval,
-        start_period,
-    );
+    set(&mut check.grace_period_seconds, usual.interval, start_period);
     set(&mut check.interval_seconds, usual.interval, own.interval);
     set(&mut check.timeout_seconds, usual.timeout, own.timeout);
     if check.consecutive_failures == usual.retries {
@@ -92,10 +88,7 @@ mod tests {
 
     fn check(line: &str, interval_seconds: f64) -> HealthCheck {
         HealthCheck {
-            command: Some(CommandInfo {
-                value: Some(line.to_owned()),
-                ..CommandInfo::default()
-            }),
+            command: Some(CommandInfo { value: Some(line.to_owned()), ..CommandInfo::default() }),
             interval_seconds,
             timeout_seconds: 30.0,
             grace_period_seconds: 30.0,

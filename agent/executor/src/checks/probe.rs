@@ -25,25 +25,14 @@ use crate::task_process::TaskProcess;
 #[derive(Debug, Clone)]
 pub(super) enum Probe {
     /// Runs a command in the container of the task.
-    Command {
-        command: Box<CommandInfo>,
-        beside: Box<CheckEnvironment>,
-    },
+    Command { command: Box<CommandInfo>, beside: Box<CheckEnvironment> },
     /// Always succeeds.
     Success,
     /// Sends an HTTP request in the network of the task. Follows redirections and accepts any
     /// certificate. `ports_with_header`: ports of the task whose connections begin with a header of the PROXY protocol.
-    Http {
-        url: String,
-        ports_with_header: Vec<u32>,
-        place: Box<ProcessPlacement>,
-    },
+    Http { url: String, ports_with_header: Vec<u32>, place: Box<ProcessPlacement> },
     /// Connects to a TCP port in the network of the task.
-    Tcp {
-        ip: IpAddr,
-        port: u16,
-        place: Box<ProcessPlacement>,
-    },
+    Tcp { ip: IpAddr, port: u16, place: Box<ProcessPlacement> },
 }
 
 /// Environment of a command that checks a task.
@@ -106,9 +95,9 @@ impl Probe {
     pub(super) async fn look(self, longest: Duration) -> Result<CheckResult, String> {
         let late = |_| format!("no result within {longest:?}");
         match self {
-            Probe::Command { command, beside } => timeout(longest, run(*command, *beside))
-                .await
-                .map_err(late)?,
+            Probe::Command { command, beside } => {
+                timeout(longest, run(*command, *beside)).await.map_err(late)?
+            }
             Probe::Success => Ok(CheckResult::Exit(0)),
             Probe::Tcp { ip, port, place } => {
                 let server = place.socket_server().cloned();
@@ -119,11 +108,7 @@ impl Probe {
                 let connected = from_within(*place, connect).await?;
                 Ok(CheckResult::Connected(connected.is_ok()))
             }
-            Probe::Http {
-                url,
-                ports_with_header,
-                place,
-            } => {
+            Probe::Http { url, ports_with_header, place } => {
                 let connector = CheckConnector {
                     server: place.socket_server().cloned(),
                     ports_with_header,
@@ -166,9 +151,7 @@ async fn from_within<T: Send + 'static>(
         let entered = entered.map_err(|error| format!("could not enter its network: {error}"));
         let _ = answer.send(entered.map(|()| look())); // the receiver is gone if the task has ended meanwhile
     };
-    let started = thread::Builder::new()
-        .name("check".to_owned())
-        .spawn(looking);
+    let started = thread::Builder::new().name("check".to_owned()).spawn(looking);
     started.map_err(|error| error.to_string())?;
     seen.await.map_err(|error| error.to_string())?
 }

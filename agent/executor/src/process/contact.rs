@@ -40,14 +40,7 @@ impl<E: Executor> ExecutorProcess<E> {
         if let Some(timer) = self.session.again.take() {
             ctx.cancel(timer);
         }
-        let AgentSession {
-            agent,
-            identity,
-            contact,
-            life,
-            tasks,
-            ..
-        } = &mut self.session;
+        let AgentSession { agent, identity, contact, life, tasks, .. } = &mut self.session;
         let again = match contact {
             Contact::Registered => return,
             _ if matches!(life, Life::Orphaned | Life::Leaving) => return,
@@ -58,11 +51,7 @@ impl<E: Executor> ExecutorProcess<E> {
                 LOOK_AGAIN_MAX // needed only if the agent has dropped the registration
             }
         };
-        let Identity {
-            framework_id,
-            executor_id,
-            container_id,
-        } = identity.clone();
+        let Identity { framework_id, executor_id, container_id } = identity.clone();
         let executor = ctx.pid();
         ctx.tell(
             agent,
@@ -94,10 +83,7 @@ impl<E: Executor> ExecutorProcess<E> {
         if self.session.patience.is_none() {
             self.session.patience = Some(ctx.after(recovery, Self::abandon));
         }
-        let lost = Contact::Lost {
-            pause: LOOK_AGAIN,
-            asked: false,
-        };
+        let lost = Contact::Lost { pause: LOOK_AGAIN, asked: false };
         let before = std::mem::replace(&mut self.session.contact, lost);
         self.register(ctx);
         if before == Contact::Registered {

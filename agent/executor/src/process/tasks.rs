@@ -21,10 +21,7 @@ struct Launched {
 
 impl Tasks {
     pub(crate) fn insert(&mut self, task: &TaskInfo) {
-        let launched = Launched {
-            kill_policy: task.kill_policy,
-            has_ended: false,
-        };
+        let launched = Launched { kill_policy: task.kill_policy, has_ended: false };
         self.0.insert(task.task_id.clone(), launched);
     }
 

@@ -20,10 +20,7 @@ fn shell(line: &str) -> TaskCommand {
 /// As `shell`, beside a named pipe called `fifo`.
 fn in_directory(line: &str, directory: &Path) -> TaskCommand {
     nix::unistd::mkfifo(&directory.join("fifo"), Mode::S_IRWXU).unwrap();
-    TaskCommand {
-        directory: Some(directory.into()),
-        ..shell(line)
-    }
+    TaskCommand { directory: Some(directory.into()), ..shell(line) }
 }
 
 /// Reads a pipe until all its writers have closed it.
@@ -34,19 +31,11 @@ async fn read_fifo(directory: impl AsRef<Path>) -> String {
 }
 
 fn exited(code: i32) -> Ended {
-    Ended {
-        exit_code: Some(code),
-        signal: None,
-        out_of_memory: None,
-    }
+    Ended { exit_code: Some(code), signal: None, out_of_memory: None }
 }
 
 fn signaled(signal: Signal) -> Ended {
-    Ended {
-        exit_code: None,
-        signal: Some(signal as i32),
-        out_of_memory: None,
-    }
+    Ended { exit_code: None, signal: Some(signal as i32), out_of_memory: None }
 }
 
 #[tokio::test]
@@ -64,9 +53,7 @@ async fn program_gets_arguments_environment_and_directory() {
     let command = TaskCommand {
         shell: false,
         value: "sh".into(),
-        arguments: ["sh", "-c", script, "first", "second"]
-            .map(Into::into)
-            .to_vec(),
+        arguments: ["sh", "-c", script, "first", "second"].map(Into::into).to_vec(),
         environment: [("PATH", "/usr/bin:/bin"), ("GREETING", "hello")]
             .map(|(name, value)| (name.into(), value.into()))
             .into(),
@@ -79,11 +66,7 @@ async fn program_gets_arguments_environment_and_directory() {
 
 #[tokio::test]
 async fn missing_program_is_an_error() {
-    let command = TaskCommand {
-        shell: false,
-        value: "/no/such".into(),
-        ..shell("")
-    };
+    let command = TaskCommand { shell: false, value: "/no/such".into(), ..shell("") };
     let error = TaskProcess::start(&command).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::NotFound);
 }
@@ -93,10 +76,7 @@ async fn task_that_handles_sigterm_exits_in_its_grace_period() {
     let mut task = TaskProcess::start(&shell("sleep 1000")).unwrap();
     let ended = task.kill(Duration::from_secs(100)).await.unwrap();
     assert_eq!(ended, signaled(Signal::SIGTERM));
-    assert_eq!(
-        ended.to_string(),
-        "Command terminated with signal Terminated"
-    );
+    assert_eq!(ended.to_string(), "Command terminated with signal Terminated");
 }
 
 #[tokio::test]

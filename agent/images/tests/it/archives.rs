@@ -47,10 +47,7 @@ fn image_is_unpacked_into_stacked_layers() {
     assert_eq!(fs::read_to_string(top.join("etc/new")).unwrap(), "new");
     let inode = |name: &str| fs::metadata(base.join(name)).unwrap().ino();
     assert_eq!(inode("bin/run"), inode("bin/same"));
-    assert_eq!(
-        fs::read_link(base.join("bin/sh")).unwrap(),
-        Path::new("/bin/run")
-    );
+    assert_eq!(fs::read_link(base.join("bin/sh")).unwrap(), Path::new("/bin/run"));
 }
 
 #[test]
@@ -81,14 +78,8 @@ fn unpacked_layers_are_reused_and_kept_while_in_use() {
     assert_eq!(store.image_of("c"), Some(again));
     assert_eq!(prune(&store, &[]).unwrap(), Some(Pruned::default()));
     store.forget("c").unwrap();
-    assert_eq!(
-        prune(&store, &["a".to_owned()]).unwrap(),
-        Some(Pruned::default())
-    );
-    let all = Pruned {
-        images: 1,
-        layers: 2,
-    };
+    assert_eq!(prune(&store, &["a".to_owned()]).unwrap(), Some(Pruned::default()));
+    let all = Pruned { images: 1, layers: 2 };
     let kept = |kind| rig.directory.path().join("store").join(kind);
     fs::create_dir(kept("staging").join("interrupted")).unwrap();
     assert_eq!(prune(&store, &[]).unwrap(), Some(all));

@@ -14,14 +14,8 @@ use crate::rig::{Files, Made, Rig, descriptor};
 fn layer_stays_in_its_directory_and_devices_are_skipped() {
     let cases: [(Files<'_>, &str); 5] = [
         (&[("../out", Regular, "x")], "'../out' leads out"),
-        (
-            &[("up", Symlink, "../.."), ("up/out", Regular, "x")],
-            "could not unpack",
-        ),
-        (
-            &[("up", Symlink, "/"), ("up/.wh.etc", Regular, "")],
-            "leads out",
-        ),
+        (&[("up", Symlink, "../.."), ("up/out", Regular, "x")], "could not unpack"),
+        (&[("up", Symlink, "/"), ("up/.wh.etc", Regular, "")], "leads out"),
         (&[("a/.wh...", Regular, "")], "hides nothing"),
         (&[("passwd", Link, "/etc/passwd")], "could not unpack"),
     ];
@@ -33,19 +27,11 @@ fn layer_stays_in_its_directory_and_devices_are_skipped() {
         assert!(!store.join("out").exists() && !store.join("staging/out").exists());
         assert_eq!(store.join("layers").read_dir().unwrap().count(), 0);
     }
-    let devices: Files<'_> = &[
-        ("dev/null", Char, ""),
-        ("lib/udev/devices/disk", Block, ""),
-        ("a", Regular, ""),
-    ];
+    let devices: Files<'_> =
+        &[("dev/null", Char, ""), ("lib/udev/devices/disk", Block, ""), ("a", Regular, "")];
     let rig = Rig::new();
     rig.bring(&Made::of(&[devices])).unwrap();
-    let mut layers = rig
-        .directory
-        .path()
-        .join("store/layers")
-        .read_dir()
-        .unwrap();
+    let mut layers = rig.directory.path().join("store/layers").read_dir().unwrap();
     let layer = layers.next().unwrap().unwrap().path();
     assert!(layer.join("a").exists() && !layer.join("lib/udev/devices/disk").exists());
 }
@@ -87,19 +73,13 @@ fn registry(answers: Vec<Vec<u8>>) -> String {
 fn refused(answers: Vec<Vec<u8>>) -> ImageError {
     let name = format!("{}/a", registry(answers));
     let rig = Rig::new();
-    let error = provision(
-        &rig.request(&name, "https://unused.example"),
-        &Meter::default(),
-    );
+    let error = provision(&rig.request(&name, "https://unused.example"), &Meter::default());
     error.unwrap_err()
 }
 
 #[test]
 fn registry_content_is_verified() {
-    let (good, other) = (
-        Made::of(&[&[("a", Regular, "x")]]),
-        Made::of(&[&[("b", Regular, "")]]),
-    );
+    let (good, other) = (Made::of(&[&[("a", Regular, "x")]]), Made::of(&[&[("b", Regular, "")]]));
     let manifest = good.manifest().to_string().into_bytes();
     let error = refused(vec![manifest.clone(), other.config.clone()]);
     assert!(matches!(error, ImageError::Different { .. }), "{error}");

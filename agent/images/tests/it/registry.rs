@@ -51,18 +51,12 @@ impl Registry {
         });
         std::thread::spawn(move || lines.for_each(drop)); // keep the pipe empty
         let address = said.expect("it says where it listens");
-        Some(Registry {
-            _process: Killed(process),
-            address,
-        })
+        Some(Registry { _process: Killed(process), address })
     }
 
     fn push(&self, made: &Made, name: &str) {
         let client = images::https::client(None).unwrap();
-        let auth = format!(
-            "Basic {}",
-            base64::prelude::BASE64_STANDARD.encode("me:secret")
-        );
+        let auth = format!("Basic {}", base64::prelude::BASE64_STANDARD.encode("me:secret"));
         let base = format!("http://{}/v2/{name}", self.address);
         for blob in made.blobs() {
             let begun = client.post(format!("{base}/blobs/uploads/"));
@@ -83,9 +77,7 @@ impl Registry {
             described["mediaType"] = json!(layer);
         }
         let put = client.put(format!("{base}/manifests/latest"));
-        let put = put
-            .header("content-type", kind)
-            .header("authorization", &auth);
+        let put = put.header("content-type", kind).header("authorization", &auth);
         assert_eq!(put.send(manifest.to_string()).unwrap().status(), 201);
     }
 }
@@ -101,25 +93,14 @@ fn registry_image_needs_valid_credentials() {
     let name = format!("{}/some/thing", registry.address);
     let request = rig.request(&name, "https://unused.example");
     let refused = provision(&request, &Meter::default());
-    assert!(
-        matches!(refused, Err(ImageError::Unauthorized(_))),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(ImageError::Unauthorized(_))), "{refused:?}");
     let auth = base64::prelude::BASE64_STANDARD.encode("me:secret");
     let known = json!({"auths": {&registry.address: {"auth": auth}}});
-    let request = images::Request {
-        credentials: Credentials::read(&known.to_string()).unwrap(),
-        ..request
-    };
+    let request =
+        images::Request { credentials: Credentials::read(&known.to_string()).unwrap(), ..request };
     let brought = provision(&request, &Meter::default()).unwrap();
     assert_eq!(brought.image.entrypoint, ["/bin/run"]);
-    let request = images::Request {
-        name: format!("{}/some/other", registry.address),
-        ..request
-    };
+    let request = images::Request { name: format!("{}/some/other", registry.address), ..request };
     let missing = provision(&request, &Meter::default());
-    assert!(
-        matches!(missing, Err(ImageError::Refused { status: 404, .. })),
-        "{missing:?}"
-    );
+    assert!(matches!(missing, Err(ImageError::Refused { status: 404, .. })), "{missing:?}");
 }

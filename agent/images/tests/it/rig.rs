@@ -40,11 +40,7 @@ pub(crate) fn layer(files: Files<'_>) -> Vec<u8> {
         if matches!(kind, EntryType::Symlink | EntryType::Link) {
             header.set_link_name_literal(content).unwrap();
         }
-        let content = if *kind == EntryType::Regular {
-            content
-        } else {
-            ""
-        };
+        let content = if *kind == EntryType::Regular { content } else { "" };
         header.set_size(content.len() as u64);
         header.set_cksum();
         builder.append(&header, content.as_bytes()).unwrap();
@@ -55,10 +51,7 @@ pub(crate) fn layer(files: Files<'_>) -> Vec<u8> {
 impl Made {
     pub(crate) fn of(layers: &[Files<'_>]) -> Made {
         let layers: Vec<Vec<u8>> = layers.iter().map(|files| layer(files)).collect();
-        let digests: Vec<String> = layers
-            .iter()
-            .map(|tar| Digest::of(tar).to_string())
-            .collect();
+        let digests: Vec<String> = layers.iter().map(|tar| Digest::of(tar).to_string()).collect();
         let config = json!({
             "architecture": images::manifest::architecture(), "os": "linux",
             "config": {

@@ -39,10 +39,10 @@ impl Hub {
                 form => format!("{}?{form}", request.target().1),
             };
             let authorization = request.header("authorization").unwrap_or_default();
-            notes.lock().unwrap().push(Asked {
-                path: path.clone(),
-                authorization: authorization.to_owned(),
-            });
+            notes
+                .lock()
+                .unwrap()
+                .push(Asked { path: path.clone(), authorization: authorization.to_owned() });
             let ok = |body: &[u8]| response(200, &[], body);
             let mut hitches = hitches.lock().unwrap();
             let hitch = hitches.iter().position(|(to, _)| path.starts_with(to));
@@ -69,10 +69,7 @@ impl Hub {
     fn bring_with(&self, credentials: Credentials) -> Result<Provisioned, ImageError> {
         let registry = format!("http://{}", self.address);
         let rig = Rig::new();
-        let request = Request {
-            credentials,
-            ..rig.request("tools/it", &registry)
-        };
+        let request = Request { credentials, ..rig.request("tools/it", &registry) };
         provision(&request, &Meter::default())
     }
 
@@ -108,13 +105,7 @@ fn token_is_accepted_under_both_header_schemes() {
         assert_eq!(hub.bring().unwrap().image.entrypoint, ["/bin/run"]);
         let asked = hub.asked.lock().unwrap();
         let query = "/token?service=registry.docker.io&scope=repository%3Atools%2Fit%3Apull";
-        assert_eq!(
-            asked[1]
-                .path
-                .replace(':', "%3A")
-                .replace("tools/", "tools%2F"),
-            query
-        );
+        assert_eq!(asked[1].path.replace(':', "%3A").replace("tools/", "tools%2F"), query);
     }
     let hub = Hub::start(made(), json!({"expires_in": 300}), vec![]);
     assert!(matches!(hub.bring(), Err(ImageError::NoToken(_))));
@@ -126,12 +117,7 @@ fn busy_registry_is_retried_after_the_given_delay() {
                 Content-Length: 0\r\n\r\n";
     let down = "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 0\r\nConnection: close\r\n\
                 Content-Length: 0\r\n\r\n";
-    let hitches = vec![
-        ("/v2/", busy),
-        ("/token", down),
-        ("/v2/", ""),
-        ("/v2/", busy),
-    ];
+    let hitches = vec![("/v2/", busy), ("/token", down), ("/v2/", ""), ("/v2/", busy)];
     let hub = Hub::start(made(), json!({"token": "t0ken"}), hitches);
     hub.bring().unwrap();
 
@@ -163,10 +149,7 @@ fn identity_token_is_exchanged_for_a_token() {
     let expired = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
     let hub = Hub::start(made(), json!({}), vec![("/token", expired)]);
     let refused = hub.bring_with(with_identity(&hub));
-    assert!(
-        matches!(refused, Err(ImageError::Unauthorized(_))),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(ImageError::Unauthorized(_))), "{refused:?}");
 }
 
 fn with_identity(hub: &Hub) -> Credentials {
@@ -208,32 +191,21 @@ fn credentials_are_read_from_a_helper_program() {
     install("token", &helper.replace("USER", "<token>"));
     install("broken", "#!/bin/sh\necho 'the vault is locked'; exit 1\n");
 
-    hub.bring_with(read(json!({"credHelpers": {&hub.address: "password"}})))
-        .unwrap();
+    hub.bring_with(read(json!({"credHelpers": {&hub.address: "password"}}))).unwrap();
     assert_eq!(hub.token_request().authorization, "Basic bWU6c2VjcmV0");
 
     let hub = Hub::start(made(), json!({"token": "t0ken"}), vec![]);
-    install(
-        "token",
-        &HELPER
-            .replace("REGISTRY", &hub.address)
-            .replace("USER", "<token>"),
-    );
-    hub.bring_with(read(json!({"credsStore": "token"})))
-        .unwrap();
+    install("token", &HELPER.replace("REGISTRY", &hub.address).replace("USER", "<token>"));
+    hub.bring_with(read(json!({"credsStore": "token"}))).unwrap();
     assert!(hub.token_request().path.contains("refresh_token=secret"));
 
     // Public images need no credentials.
     let hub = Hub::start(made(), json!({"token": "t0ken"}), vec![]);
-    hub.bring_with(read(json!({"credsStore": "broken"})))
-        .unwrap();
+    hub.bring_with(read(json!({"credsStore": "broken"}))).unwrap();
     assert_eq!(hub.token_request().authorization, "");
 
     let refusal = "HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
-    for (program, reason) in [
-        ("broken", "the vault is locked"),
-        ("missing", "not installed"),
-    ] {
+    for (program, reason) in [("broken", "the vault is locked"), ("missing", "not installed")] {
         let hub = Hub::start(made(), json!({}), vec![("/token", refusal)]);
         let refused = hub.bring_with(read(json!({"credsStore": program})));
         let error = refused.unwrap_err().to_string();

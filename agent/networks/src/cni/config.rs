@@ -29,9 +29,7 @@ pub struct NetworkConfig {
 
 /// Returns the names of all networks with a valid configuration in a directory.
 pub fn names(directory: &Path) -> Vec<String> {
-    let configs = files(directory)
-        .into_iter()
-        .filter_map(|(path, text)| parse(&text, &path).ok());
+    let configs = files(directory).into_iter().filter_map(|(path, text)| parse(&text, &path).ok());
     configs.map(|config| config.name).collect()
 }
 
@@ -73,11 +71,7 @@ fn parse(text: &str, path: &Path) -> Result<NetworkConfig, String> {
     if plugins.is_empty() || plugins.iter().any(|plugin| !plugin["type"].is_string()) {
         return Err("a plugin without the field `type`".to_owned());
     }
-    Ok(NetworkConfig {
-        name,
-        version,
-        plugins,
-    })
+    Ok(NetworkConfig { name, version, plugins })
 }
 
 fn is_file_name(name: &str) -> bool {
@@ -203,20 +197,11 @@ mod tests {
         let write = |name: &str, text: Value| {
             fs::write(directory.join(name), text.to_string()).unwrap();
         };
-        write(
-            "b.conf",
-            json!({"cniVersion": "0.3.1", "name": "one", "type": "bridge"}),
-        );
+        write("b.conf", json!({"cniVersion": "0.3.1", "name": "one", "type": "bridge"}));
         let publish = json!({"type": "portmap", "capabilities": {"portMappings": true}});
         let plugins = json!([{"type": "bridge"}, publish]);
-        write(
-            "a.conflist",
-            json!({"cniVersion": "1.0.0", "name": "list", "plugins": plugins}),
-        );
-        write(
-            "c.conf",
-            json!({"cniVersion": "9.0.0", "name": "later", "type": "bridge"}),
-        );
+        write("a.conflist", json!({"cniVersion": "1.0.0", "name": "list", "plugins": plugins}));
+        write("c.conf", json!({"cniVersion": "9.0.0", "name": "later", "type": "bridge"}));
         fs::write(directory.join("d.txt"), "{}").unwrap();
         let find = |name: &str, publishes| NetworkConfig::find(&directory, name, publishes);
         assert_eq!(names(&directory), ["list", "one"]);
@@ -241,15 +226,9 @@ mod tests {
                 json!({"cniVersion": "0.3.1", "cniVersions": ["0.4.0", "1.0.0", "0.3.0"]}),
                 Some("1.0.0"),
             ),
-            (
-                json!({"cniVersion": "1.2.0", "cniVersions": ["1.1.0", "1.2.0"]}),
-                Some("1.1.0"),
-            ),
+            (json!({"cniVersion": "1.2.0", "cniVersions": ["1.1.0", "1.2.0"]}), Some("1.1.0")),
             (json!({"cniVersions": ["0.4.0"]}), Some("0.4.0")),
-            (
-                json!({"cniVersion": "0.2.0", "cniVersions": ["2.0.0"]}),
-                None,
-            ),
+            (json!({"cniVersion": "0.2.0", "cniVersions": ["2.0.0"]}), None),
         ] {
             assert_eq!(version(&config).ok().as_deref(), expected, "{config}");
         }
@@ -278,9 +257,6 @@ mod tests {
         });
         assert_eq!(told, expected);
         let first = config.of_plugin(&config.plugins[0], request, &[port], None);
-        assert_eq!(
-            (&first["bridge"], &first["runtimeConfig"]),
-            (&json!("cni0"), &Value::Null)
-        );
+        assert_eq!((&first["bridge"], &first["runtimeConfig"]), (&json!("cni0"), &Value::Null));
     }
 }

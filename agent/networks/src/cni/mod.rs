@@ -127,9 +127,7 @@ impl PluginNetwork {
         let call = Call {
             command,
             network: self,
-            config: self
-                .config
-                .of_plugin(plugin, &self.request, ports, previous),
+            config: self.config.of_plugin(plugin, &self.request, ports, previous),
             namespace: Some(self.directory.join(NAMESPACE)).filter(|file| is_namespace(file)),
         };
         call.run()
@@ -170,11 +168,7 @@ impl PluginNetwork {
         if !dns.options.is_empty() {
             lines.push(format!("options {}", dns.options.join(" ")));
         }
-        lines.extend(
-            dns.nameservers
-                .iter()
-                .map(|server| format!("nameserver {server}")),
-        );
+        lines.extend(dns.nameservers.iter().map(|server| format!("nameserver {server}")));
         Some(lines.join("\n") + "\n")
     }
 }
@@ -198,9 +192,7 @@ pub fn disconnect(directory: &Path) -> Result<(), String> {
                 serde_json::from_slice(&text).ok();
             let result = fs::read(directory.join(RESULT)).ok();
             let result = result.and_then(|result| serde_json::from_slice(&result).ok());
-            written.map_or(Ok(()), |(network, ports)| {
-                network.remove(&ports, result.as_ref())
-            })
+            written.map_or(Ok(()), |(network, ports)| network.remove(&ports, result.as_ref()))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(format!("could not read {}: {error}", directory.display())),

@@ -32,11 +32,7 @@ impl Call<'_> {
     /// Runs the plugin, and returns its result.
     pub(super) fn run(&self) -> Result<Value, String> {
         let name = self.config["type"].as_str().unwrap_or_default();
-        let mut programs = self
-            .network
-            .programs
-            .iter()
-            .map(|directory| directory.join(name));
+        let mut programs = self.network.programs.iter().map(|directory| directory.join(name));
         let program = programs.find(|program| program.is_file()).ok_or_else(|| {
             format!(
                 "the CNI plugin {name:?} is missing: install it in one of the directories of \
@@ -59,10 +55,7 @@ impl Call<'_> {
                 },
             )
             .env("CNI_CONTAINERID", &self.network.container_id)
-            .env(
-                "CNI_NETNS",
-                self.namespace.as_deref().unwrap_or(Path::new("")),
-            )
+            .env("CNI_NETNS", self.namespace.as_deref().unwrap_or(Path::new("")))
             .env("CNI_IFNAME", INTERFACE)
             .env("CNI_PATH", paths)
             .stdin(Stdio::piped())

@@ -87,19 +87,10 @@ fn compressed_tar_is_unpacked() {
 fn archive_entries_stay_in_the_directory() {
     for (entries, said) in [
         (vec![("../out", EntryType::Regular, "x")], "leads out"),
-        (
-            vec![
-                ("up", EntryType::Symlink, ".."),
-                ("up/out", EntryType::Regular, "x"),
-            ],
-            "outside",
-        ),
+        (vec![("up", EntryType::Symlink, ".."), ("up/out", EntryType::Regular, "x")], "outside"),
         (vec![("out", EntryType::Link, "/etc/passwd")], ""),
         (vec![("pipe", EntryType::Fifo, "")], "'pipe' is of the kind"),
-        (
-            vec![("disk", EntryType::Block, "")],
-            "'disk' is of the kind",
-        ),
+        (vec![("disk", EntryType::Block, "")], "'disk' is of the kind"),
     ] {
         let (directory, result) = unpacked("a.tar", &tar_of(&entries));
         let text = result.unwrap_err().to_string();

@@ -112,18 +112,10 @@ fn select(lines: &[Range<usize>], found: &[usize], around: usize) -> Covered {
         bytes += added.map(|near| lines[near].len()).sum::<usize>();
         if at > 0 && (shown.len() > LINES_MAX || bytes > RESULT_BYTES_MAX) {
             let first = first.max(found[at - 1] + 1);
-            return Covered {
-                first,
-                found: found.len() - at,
-                shown: shown.split_off(&first),
-            };
+            return Covered { first, found: found.len() - at, shown: shown.split_off(&first) };
         }
     }
-    Covered {
-        first: 0,
-        found: found.len(),
-        shown,
-    }
+    Covered { first: 0, found: found.len(), shown }
 }
 
 /// Parameters of a request.
@@ -171,10 +163,7 @@ impl Search {
         let found: Vec<usize> = found.map(|(at, _)| at).collect();
         let mut covered = select(&lines, &found, self.around);
         if self.before.is_none() {
-            let last = lines
-                .len()
-                .saturating_sub(self.around + 1)
-                .max(covered.first);
+            let last = lines.len().saturating_sub(self.around + 1).max(covered.first);
             covered.shown.extend(last..lines.len());
         }
         let at = |position: usize| offset + position as u64;
@@ -207,9 +196,7 @@ impl File {
         while range.start + (data.len() as u64) < range.end {
             let offset = range.start + data.len() as u64;
             let rest = usize::try_from(range.end - offset).unwrap_or(usize::MAX);
-            let chunk = self
-                .sandbox
-                .read(&self.below, offset, rest.min(READ_BYTES_MAX));
+            let chunk = self.sandbox.read(&self.below, offset, rest.min(READ_BYTES_MAX));
             let chunk = chunk.map_err(|error| self.refuse(&error))?;
             if chunk.data.is_empty() {
                 break;
@@ -227,12 +214,7 @@ pub(in crate::http) fn find(
     ctx: &mut Context<Agent>,
 ) -> Answer {
     let query = Query::of(&request);
-    let asked = || {
-        Ok((
-            agent.found(&query.needed("path")?, &request)?,
-            Search::new(&query)?,
-        ))
-    };
+    let asked = || Ok((agent.found(&query.needed("path")?, &request)?, Search::new(&query)?));
     let (file, search) = match asked() {
         Ok(asked) => asked,
         Err(refusal) => return ApiError::into(refusal),
@@ -245,11 +227,7 @@ mod tests {
     use super::*;
 
     fn search(text: Option<&str>, around: usize, before: Option<u64>) -> Search {
-        Search {
-            wanted: Wanted::new(text).ok().unwrap(),
-            around,
-            before,
-        }
+        Search { wanted: Wanted::new(text).ok().unwrap(), around, before }
     }
 
     /// Returns the offsets of the returned lines, in brackets if they were found.

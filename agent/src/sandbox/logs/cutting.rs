@@ -93,8 +93,7 @@ impl Sandbox {
         set_start(&file, begins + cut);
         let blanks = end - cut;
         set_number(&file, BLANKS, blanks);
-        file.write_all_at(&blank(blanks), 0)
-            .map_err(SandboxError::io("cut", path))?;
+        file.write_all_at(&blank(blanks), 0).map_err(SandboxError::io("cut", path))?;
         self.make_room(&directory, path, copies.len(), kept as usize);
         let count = copies.len();
         for (index, (copy, name)) in copies.into_iter().enumerate() {
@@ -111,8 +110,7 @@ impl Sandbox {
         let name = temporary(path, u64::MAX);
         let file = self.make_new(directory, &name)?;
         remove(directory, &name);
-        file.set_len(3 * BLOCK)
-            .map_err(SandboxError::io("write", &name))?;
+        file.set_len(3 * BLOCK).map_err(SandboxError::io("write", &name))?;
         let usual = file.metadata().map_or(BLOCK, |found| found.blksize());
         let mut sizes = [usual, BLOCK].into_iter().filter(|size| *size <= BLOCK);
         Ok(sizes.find(|size| fallocate(&file, FallocateFlags::COLLAPSE_RANGE, 0, *size).is_ok()))

@@ -8,10 +8,7 @@ use super::*;
 const PIECE: usize = BLOCK as usize;
 /// Length of a line.
 const LINE: usize = 7 * 251;
-const LIMITS: LogLimits = LogLimits {
-    file_bytes: BLOCK,
-    files: 3,
-};
+const LIMITS: LogLimits = LogLimits { file_bytes: BLOCK, files: 3 };
 
 struct Printed {
     directory: tempfile::TempDir,
@@ -28,25 +25,14 @@ impl Printed {
     fn below(root: &Path) -> Printed {
         let directory = tempfile::tempdir_in(root).unwrap();
         let path = directory.path().join("stdout");
-        let file = File::options()
-            .create(true)
-            .append(true)
-            .open(path)
-            .unwrap();
-        Printed {
-            sandbox: Sandbox::at(directory.path()),
-            directory,
-            file,
-            all: Vec::new(),
-        }
+        let file = File::options().create(true).append(true).open(path).unwrap();
+        Printed { sandbox: Sandbox::at(directory.path()), directory, file, all: Vec::new() }
     }
 
     /// Prints text with lines of up to 1,757 bytes.
     fn print(&mut self, length: usize) {
         let from = self.all.len();
-        let more: Vec<u8> = (from..from + length)
-            .map(|at| (at / 7 % 251) as u8)
-            .collect();
+        let more: Vec<u8> = (from..from + length).map(|at| (at / 7 % 251) as u8).collect();
         self.file.write_all(&more).unwrap();
         self.all.extend(more);
     }
@@ -59,10 +45,7 @@ impl Printed {
     fn read(&self, offset: u64) -> (u64, Vec<u8>) {
         let (mut at, mut data, mut first) = (offset, Vec::new(), None);
         loop {
-            let chunk = self
-                .sandbox
-                .read_log(Path::new("stdout"), at, 10_000)
-                .unwrap();
+            let chunk = self.sandbox.read_log(Path::new("stdout"), at, 10_000).unwrap();
             first.get_or_insert(chunk.offset);
             if chunk.data.is_empty() {
                 assert_eq!(chunk.size, self.all.len() as u64);
@@ -104,11 +87,7 @@ fn log_rotation_keeps_the_latest_files() {
     }
     assert_eq!(printed.names(), ["stdout", "stdout.1", "stdout.2"]);
     let (at, rest) = printed.read(0);
-    assert!(
-        at > 0 && rest.len() > 2 * (PIECE - LINE),
-        "{at} {}",
-        rest.len()
-    );
+    assert!(at > 0 && rest.len() > 2 * (PIECE - LINE), "{at} {}", rest.len());
     assert_eq!(rest, printed.all[at as usize..]);
 }
 
@@ -171,10 +150,7 @@ fn last_output_is_kept() {
 #[test]
 fn replaced_log_file_is_not_trimmed() {
     let printed = Printed::new();
-    let (root, outside) = (
-        printed.directory.path(),
-        tempfile::NamedTempFile::new().unwrap(),
-    );
+    let (root, outside) = (printed.directory.path(), tempfile::NamedTempFile::new().unwrap());
     outside.as_file().set_len(1 << 20).unwrap();
     fs::remove_file(root.join("stdout")).unwrap();
     std::os::unix::fs::symlink(outside.path(), root.join("stdout")).unwrap();
@@ -216,11 +192,7 @@ fn output_written_while_trimming_is_kept() {
         });
         let (at, rest) = printed.read(0);
         let (at, all) = (at as usize, printed.all.len());
-        assert!(
-            at > 0 && at + rest.len() == all,
-            "{at} {} {all}",
-            rest.len()
-        );
+        assert!(at > 0 && at + rest.len() == all, "{at} {} {all}", rest.len());
         assert!(rest.len() > 2 * (PIECE - LINE) && rest == printed.all[at..]);
     }
 }

@@ -166,12 +166,7 @@ impl Handler<Due> for Asker {
     fn handle(&mut self, Due { nanoseconds }: Due, ctx: &mut Context<Self>) {
         let due = self.began + Duration::from_nanos(nanoseconds);
         let sent = Instant::now();
-        let asked = ctx.ask(
-            &self.of,
-            Question {
-                number: nanoseconds,
-            },
-        );
+        let asked = ctx.ask(&self.of, Question { number: nanoseconds });
         ctx.defer(asked, move |this, _, _| {
             this.latency.0.record_since(sent);
             this.latency.1.record_since(due);
@@ -198,9 +193,7 @@ pub(super) fn play(load: Load, manner: Manner) -> io::Result<(Each, Latency)> {
         let timers = manner.timers;
         let of = node.spawn("answerer", Answerer { timers });
         // Make sure that the timers exist before the measurement starts.
-        node.ask(&of, Question { number: 0 })
-            .await
-            .map_err(io::Error::other)?;
+        node.ask(&of, Question { number: 0 }).await.map_err(io::Error::other)?;
         let asker = node.spawn("asker", Asker::new(of, manner, finish));
         node.ask(&asker, Ready {}).await.map_err(io::Error::other)?;
         let (took, (latency, _)) = timed(finished, || node.tell(&asker, Begin {})).await?;
@@ -209,16 +202,9 @@ pub(super) fn play(load: Load, manner: Manner) -> io::Result<(Each, Latency)> {
 }
 
 fn from_process(load: Load, name: &str, asks: u64, in_flight: u64) -> io::Result<Vec<Reading>> {
-    let manner = Manner {
-        asks,
-        in_flight,
-        ..Manner::default()
-    };
+    let manner = Manner { asks, in_flight, ..Manner::default() };
     let (each, _) = play(load, manner)?;
-    let stamped = Manner {
-        stamped: true,
-        ..manner
-    };
+    let stamped = Manner { stamped: true, ..manner };
     let (_, latency) = play(load, stamped)?;
     Ok(vec![Reading::time(name, "ask", each).with_latency(latency)])
 }
@@ -233,9 +219,7 @@ fn from_task(load: Load, name: &str, asks: u64, tasks: u64) -> io::Result<Vec<Re
             let (node, of) = (node.clone(), of.clone());
             tokio::task::spawn_local(async move {
                 for number in 0..each_asks {
-                    node.ask(&of, Question { number })
-                        .await
-                        .map_err(io::Error::other)?;
+                    node.ask(&of, Question { number }).await.map_err(io::Error::other)?;
                 }
                 io::Result::Ok(())
             })
@@ -269,10 +253,7 @@ pub(super) fn many_from_tasks(load: Load) -> io::Result<Vec<Reading>> {
 pub(super) fn paced(load: Load) -> io::Result<Vec<Reading>> {
     warmed(load, async |node, load| {
         let asks = load.of(PACED);
-        let manner = Manner {
-            asks,
-            ..Manner::default()
-        };
+        let manner = Manner { asks, ..Manner::default() };
         let (finish, finished) = Finish::new();
         let of = node.spawn("answerer", Answerer { timers: 0 });
         let asker = Asker::new(of, manner, finish);

@@ -102,12 +102,7 @@ pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
         let spawn = |number| node.spawn(&format!("guest-{number}"), guest(number));
         let all: Vec<_> = (0..PROCESSES).map(spawn).collect();
         for guest in &all {
-            node.tell(
-                guest,
-                Meet {
-                    others: all.clone(),
-                },
-            );
+            node.tell(guest, Meet { others: all.clone() });
         }
         let start = || all.iter().for_each(|guest| node.tell(guest, Begin {}));
         let (took, ()) = timed(finished, start).await?;

@@ -66,14 +66,7 @@ pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
         let (countdown, finished) = Countdown::new(PROCESSES);
         let burner = |number| {
             let (state, countdown) = (number + 13, countdown.clone());
-            node.spawn(
-                &format!("burner-{number}"),
-                Burner {
-                    left,
-                    state,
-                    countdown,
-                },
-            )
+            node.spawn(&format!("burner-{number}"), Burner { left, state, countdown })
         };
         let all: Vec<_> = (0..PROCESSES).map(burner).collect();
         let start = || all.iter().for_each(|burner| node.tell(burner, Burn {}));

@@ -67,11 +67,7 @@ fn play(load: Load, copies: bool) -> io::Result<Each> {
     warmed(load, async |node, load| {
         let left = load.of(ROUNDS);
         let (finish, finished) = Finish::new();
-        let carrier = Carrier {
-            left,
-            copies,
-            finish,
-        };
+        let carrier = Carrier { left, copies, finish };
         let carrier = node.spawn("carrier", carrier);
         let numbers = vec![42; NUMBERS];
         let (took, ()) = timed(finished, || node.tell(&carrier, Carry { numbers })).await?;
@@ -82,10 +78,6 @@ fn play(load: Load, copies: bool) -> io::Result<Each> {
 pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
     Ok(vec![
         Reading::time("dispatch-defer", "round, 40 KiB moved", play(load, false)?),
-        Reading::time(
-            "dispatch-defer-copy",
-            "round, 40 KiB copied",
-            play(load, true)?,
-        ),
+        Reading::time("dispatch-defer-copy", "round, 40 KiB copied", play(load, true)?),
     ])
 }

@@ -93,16 +93,8 @@ pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
         let readings = vec![
             Reading::time("process-ask", "ask", ask_process(node, &plain, asks).await?),
             Reading::time("entity-ask", "ask", ask_entities(&here, asks).await?),
-            Reading::time(
-                "process-ask-remote",
-                "ask",
-                ask_process(&other, &far, asks).await?,
-            ),
-            Reading::time(
-                "entity-ask-remote",
-                "ask",
-                ask_entities(&there, asks).await?,
-            ),
+            Reading::time("process-ask-remote", "ask", ask_process(&other, &far, asks).await?),
+            Reading::time("entity-ask-remote", "ask", ask_entities(&there, asks).await?),
         ];
         other.shutdown().await;
         Ok(readings)

@@ -94,9 +94,5 @@ pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
         let (took, ()) = timed(all_gone, start).await?;
         Ok(each(&took, count))
     })?;
-    Ok(vec![Reading::time(
-        "many-links",
-        "process among 5000 links",
-        each,
-    )])
+    Ok(vec![Reading::time("many-links", "process among 5000 links", each)])
 }

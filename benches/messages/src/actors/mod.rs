@@ -106,11 +106,7 @@ pub const PATTERNS: &[Pattern] = &[
         about: "64 processes with 1000 messages each, which take 4.5 us",
         run: burn::run,
     },
-    Pattern {
-        name: "memory",
-        about: "100,000 idle processes",
-        run: memory::anonymous,
-    },
+    Pattern { name: "memory", about: "100,000 idle processes", run: memory::anonymous },
     Pattern {
         name: "memory-named",
         about: "100,000 processes with names, after one message each",
@@ -180,12 +176,7 @@ pub struct Args {
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     pub patterns: Vec<String>,
     /// Number of threads that run processes. Several numbers are measured in turn
-    #[arg(
-        long,
-        value_delimiter = ',',
-        default_value = "1,2",
-        value_name = "NUMBERS"
-    )]
+    #[arg(long, value_delimiter = ',', default_value = "1,2", value_name = "NUMBERS")]
     pub arbiters: Vec<usize>,
     /// Number of rounds, each with every pattern. The report contains medians
     #[arg(long, default_value_t = 5)]
@@ -201,10 +192,7 @@ pub struct Args {
     #[arg(long, conflicts_with_all = ["plot", "rounds"])]
     pub once: bool,
     #[command(flatten)]
-    #[allow(
-        missing_docs,
-        reason = "clap would use it as the description of the command"
-    )]
+    #[allow(missing_docs, reason = "clap would use it as the description of the command")]
     pub outputs: Outputs,
 }
 
@@ -236,9 +224,7 @@ pub fn run(args: &Args, itself: impl Fn() -> io::Result<Command>) -> anyhow::Res
                 progress.next(&format!("{} on {arbiters}", pattern.name));
                 let scale = args.scale;
                 let readings = alone(itself()?, pattern, Load { arbiters, scale })?;
-                readings
-                    .into_iter()
-                    .for_each(|reading| rows.add(arbiters, reading));
+                readings.into_iter().for_each(|reading| rows.add(arbiters, reading));
                 progress.done();
             }
         }
@@ -265,10 +251,7 @@ pub fn run(args: &Args, itself: impl Fn() -> io::Result<Command>) -> anyhow::Res
 fn chosen(args: &Args) -> anyhow::Result<Vec<&'static Pattern>> {
     let positive = args.scale.is_finite() && args.scale > 0.0;
     ensure!(positive, "--scale must be above 0");
-    ensure!(
-        (1..=ROUNDS_MAX).contains(&args.rounds),
-        "--rounds must be between 1 and {ROUNDS_MAX}"
-    );
+    ensure!((1..=ROUNDS_MAX).contains(&args.rounds), "--rounds must be between 1 and {ROUNDS_MAX}");
     for arbiters in &args.arbiters {
         ensure!(
             (1..=ARBITERS_MAX).contains(arbiters),
@@ -302,10 +285,7 @@ fn once(args: &Args, patterns: &[&Pattern]) -> anyhow::Result<()> {
             let readings = (pattern.run)(Load { arbiters, scale });
             let readings = readings.with_context(|| format!("could not run {}", pattern.name))?;
             if args.outputs.json.is_none() {
-                for Reading {
-                    name, value, cpu, ..
-                } in &readings
-                {
+                for Reading { name, value, cpu, .. } in &readings {
                     let cpu = cpu.map(|cpu| format!(" {cpu:.2}")).unwrap_or_default();
                     output::line(format_args!("libproc {name} {arbiters} {value:.2}{cpu}"))?;
                 }
@@ -328,16 +308,9 @@ fn alone(itself: Command, pattern: &Pattern, load: Load) -> anyhow::Result<Vec<R
         .args(["--scale", &load.scale.to_string()])
         .stdin(Stdio::null())
         .stderr(Stdio::inherit());
-    let output = command
-        .output()
-        .context("could not start this program again")?;
+    let output = command.output().context("could not start this program again")?;
     if !output.status.success() {
-        bail!(
-            "{} with {} threads failed: {}",
-            pattern.name,
-            load.arbiters,
-            output.status
-        );
+        bail!("{} with {} threads failed: {}", pattern.name, load.arbiters, output.status);
     }
     Ok(serde_json::from_slice(&output.stdout)?)
 }

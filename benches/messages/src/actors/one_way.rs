@@ -88,10 +88,7 @@ fn play(load: Load, senders: u64, usual: u64) -> io::Result<Each> {
         let left = senders * count;
         let to = node.spawn("receiver", Receiver { left, finish });
         let sender = |number| {
-            let sender = Sender {
-                to: to.clone(),
-                left: count,
-            };
+            let sender = Sender { to: to.clone(), left: count };
             node.spawn(&format!("sender-{number}"), sender)
         };
         let all: Vec<_> = (0..senders).map(sender).collect();

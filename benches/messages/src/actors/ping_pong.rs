@@ -73,18 +73,8 @@ fn play(load: Load, stamped: bool) -> io::Result<(Each, Option<Latency>)> {
         };
         let one = node.spawn("one", player(finish, stamped));
         let two = node.spawn("two", player(Finish::nobody(), false));
-        node.tell(
-            &one,
-            Meet {
-                partner: two.clone(),
-            },
-        );
-        node.tell(
-            &two,
-            Meet {
-                partner: one.clone(),
-            },
-        );
+        node.tell(&one, Meet { partner: two.clone() });
+        node.tell(&two, Meet { partner: one.clone() });
         let start = || node.tell(&one, Ball { left: 2 * count });
         let (took, latency) = timed(finished, start).await?;
         Ok((each(&took, count), latency))

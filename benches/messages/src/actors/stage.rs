@@ -32,10 +32,7 @@ impl Load {
     }
 
     fn warm_up(self) -> Load {
-        Load {
-            scale: self.scale * WARM_UP,
-            ..self
-        }
+        Load { scale: self.scale * WARM_UP, ..self }
     }
 }
 
@@ -60,10 +57,7 @@ pub(super) fn cold<T>(
 }
 
 async fn once<T>(load: Load, play: &impl AsyncFn(&Node, Load) -> io::Result<T>) -> io::Result<T> {
-    let node = Node::builder()
-        .workers(load.arbiters)
-        .bind("127.0.0.1:0")
-        .await?;
+    let node = Node::builder().workers(load.arbiters).bind("127.0.0.1:0").await?;
     let played = play(&node, load).await;
     node.shutdown().await;
     played
@@ -94,10 +88,7 @@ impl Clock {
     }
 
     pub(super) fn stop(&self) -> Took {
-        Took {
-            elapsed: self.began.elapsed(),
-            cpu: processor_time().saturating_sub(self.cpu),
-        }
+        Took { elapsed: self.began.elapsed(), cpu: processor_time().saturating_sub(self.cpu) }
     }
 }
 
@@ -110,10 +101,7 @@ pub(super) struct Took {
 /// Returns the time per operation.
 pub(super) fn each(took: &Took, count: u64) -> Each {
     let share = |time: Duration| time.as_nanos() as f64 / count as f64;
-    Each {
-        nanoseconds: share(took.elapsed),
-        cpu: Some(share(took.cpu)),
-    }
+    Each { nanoseconds: share(took.elapsed), cpu: Some(share(took.cpu)) }
 }
 
 /// Signals the end of a pattern. Held by the process that completes it.

@@ -11,17 +11,10 @@ use crate::measure::reading::Reading;
 const TIMERS: u64 = 100_000;
 
 pub(super) fn run(load: Load) -> io::Result<Vec<Reading>> {
-    let none = Manner {
-        asks: ASKS,
-        in_flight: 1,
-        ..Manner::default()
-    };
+    let none = Manner { asks: ASKS, in_flight: 1, ..Manner::default() };
     let timers = load.of(TIMERS);
     let many = Manner { timers, ..none };
-    let within = Manner {
-        within: true,
-        ..none
-    };
+    let within = Manner { within: true, ..none };
     let read = |name: &str, of: &str, manner| {
         let (each, _) = play(load, manner)?;
         io::Result::Ok(Reading::time(name, of, each))

@@ -105,10 +105,7 @@ impl<'de> Deserialize<'de> for Latency {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Latency, D::Error> {
         let mut latency = Latency::new();
         for (value, count) in Written::deserialize(deserializer)?.values {
-            latency
-                .0
-                .record_n(value, count)
-                .map_err(serde::de::Error::custom)?;
+            latency.0.record_n(value, count).map_err(serde::de::Error::custom)?;
         }
         Ok(latency)
     }

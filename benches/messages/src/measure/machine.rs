@@ -39,11 +39,7 @@ impl Machine {
             kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
             system: system.to_owned(),
             memory_mib: kib.parse::<u64>().unwrap_or_default() / 1024,
-            load: load
-                .split(' ')
-                .next()
-                .and_then(|load| load.parse().ok())
-                .unwrap_or_default(),
+            load: load.split(' ').next().and_then(|load| load.parse().ok()).unwrap_or_default(),
             unix_seconds: libproc::env::unix_ms() / 1000,
         }
     }

@@ -47,9 +47,7 @@ fn wait_until(instant: Instant) {
 /// # Errors
 /// Fails if it panicked.
 pub fn ended(pacer: JoinHandle<()>) -> io::Result<()> {
-    pacer
-        .join()
-        .map_err(|_| io::Error::other("the pacing thread panicked"))
+    pacer.join().map_err(|_| io::Error::other("the pacing thread panicked"))
 }
 
 /// Returns two results: `name` with latencies from when operations were due, as users would see

@@ -105,13 +105,7 @@ impl Page {
         }
         text.push('\n');
         for row in &self.rows {
-            let _ = write!(
-                text,
-                "{:<8} {:<width$} {:>3}",
-                row.by,
-                name(row),
-                row.arbiters
-            );
+            let _ = write!(text, "{:<8} {:<width$} {:>3}", row.by, name(row), row.arbiters);
             let rate = row.per_second.map(rate).unwrap_or_default();
             let cpu = row.cpu.map(time).unwrap_or_default();
             let bound = |fold: fn(f64, f64) -> f64| row.rounds.iter().copied().reduce(fold);

@@ -18,9 +18,8 @@ const DECADES_MAX: u32 = 6;
 /// Number of points per decade.
 const STEPS: u32 = 40;
 /// Colours that are distinguishable with colour blindness (Okabe and Ito).
-const COLOURS: [&str; 8] = [
-    "#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#000000", "#8c6d31",
-];
+const COLOURS: [&str; 8] =
+    ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#000000", "#8c6d31"];
 /// Line styles, one for each repetition of the colours.
 const DASHES: [&str; 3] = ["none", "7 4", "2 3"];
 
@@ -73,13 +72,8 @@ pub fn percentiles(title: &str, rows: &[Row]) -> Option<String> {
         .set("font-size", 13)
         .add(rectangle("white", 0.0, 0.0, WIDTH, HEIGHT))
         .add(
-            label(
-                MARGIN.0,
-                28.0,
-                "start",
-                &format!("tepui bench {title}: latency by percentile"),
-            )
-            .set("font-size", 17),
+            label(MARGIN.0, 28.0, "start", &format!("tepui bench {title}: latency by percentile"))
+                .set("font-size", 17),
         )
         .add(scales(&frame));
     for (place, (row, latency)) in curves.into_iter().enumerate() {
@@ -98,18 +92,11 @@ pub fn percentiles(title: &str, rows: &[Row]) -> Option<String> {
             .set("stroke", colour)
             .set("stroke-width", 2)
             .set("stroke-dasharray", dashes);
-        let (x, y) = (
-            WIDTH - MARGIN.2 + 16.0,
-            MARGIN.1 + 8.0 + 20.0 * place as f64,
-        );
+        let (x, y) = (WIDTH - MARGIN.2 + 16.0, MARGIN.1 + 8.0 + 20.0 * place as f64);
         let name = format!("{} {}, {} arb.", row.by, row.name, row.arbiters);
-        let key = line(x, y, x + 24.0, y, colour)
-            .set("stroke-width", 2)
-            .set("stroke-dasharray", dashes);
-        picture = picture
-            .add(curve)
-            .add(key)
-            .add(label(x + 32.0, y + 4.0, "start", &name));
+        let key =
+            line(x, y, x + 24.0, y, colour).set("stroke-width", 2).set("stroke-dasharray", dashes);
+        picture = picture.add(curve).add(key).add(label(x + 32.0, y + 4.0, "start", &name));
     }
     Some(picture.to_string())
 }
@@ -134,9 +121,12 @@ fn scales(frame: &Frame) -> Group {
         ));
     }
     let half = frame.x(0.5);
-    group = group
-        .add(line(half, MARGIN.1, half, foot, "#eeeeee"))
-        .add(label(half, foot + 20.0, "middle", "50 %"));
+    group = group.add(line(half, MARGIN.1, half, foot, "#eeeeee")).add(label(
+        half,
+        foot + 20.0,
+        "middle",
+        "50 %",
+    ));
     for power in frame.low as i32..=frame.high as i32 {
         let value = 10f64.powi(power);
         let y = frame.y(value);

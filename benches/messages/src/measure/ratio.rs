@@ -29,11 +29,8 @@ impl Measure {
     }
 
     fn of(self, row: &Row) -> Option<f64> {
-        let at = |quantile| {
-            row.latency
-                .as_ref()
-                .map(|latency: &Latency| latency.at(quantile) as f64)
-        };
+        let at =
+            |quantile| row.latency.as_ref().map(|latency: &Latency| latency.at(quantile) as f64);
         match self {
             Measure::Median => Some(row.median),
             Measure::Percentile50 => at(0.5),

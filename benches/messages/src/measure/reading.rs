@@ -58,10 +58,7 @@ pub struct Each {
 
 impl From<f64> for Each {
     fn from(nanoseconds: f64) -> Each {
-        Each {
-            nanoseconds,
-            cpu: None,
-        }
+        Each { nanoseconds, cpu: None }
     }
 }
 
@@ -93,10 +90,7 @@ impl Reading {
     /// Creates a result in bytes.
     #[must_use]
     pub fn bytes(name: &str, of: &str, bytes: f64) -> Reading {
-        Reading {
-            unit: Unit::Bytes,
-            ..Reading::time(name, of, bytes)
-        }
+        Reading { unit: Unit::Bytes, ..Reading::time(name, of, bytes) }
     }
 
     /// Sets the measured program.

@@ -44,10 +44,7 @@ pub struct Args {
     #[arg(long, default_value_t = 5)]
     pub rounds: usize,
     #[command(flatten)]
-    #[allow(
-        missing_docs,
-        reason = "clap would use it as the description of the command"
-    )]
+    #[allow(missing_docs, reason = "clap would use it as the description of the command")]
     pub outputs: Outputs,
 }
 
@@ -79,13 +76,7 @@ pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Re
     }
     let (bytes, actors, nodes) = (args.bytes, args.actors, args.nodes);
     let note = format!("Time until {actors} actors on {nodes} nodes have answered {bytes} bytes.");
-    args.outputs.show(&Page {
-        title: "broadcast",
-        machine,
-        rows,
-        ratios,
-        notes: vec![note],
-    })
+    args.outputs.show(&Page { title: "broadcast", machine, rows, ratios, notes: vec![note] })
 }
 
 fn check(args: &Args) -> anyhow::Result<()> {
@@ -94,10 +85,7 @@ fn check(args: &Args) -> anyhow::Result<()> {
         ("--nodes", args.nodes, NODES_MAX.min(args.actors)),
         ("--rounds", args.rounds, ROUNDS_MAX),
     ] {
-        ensure!(
-            (1..=most).contains(&value),
-            "{flag} must be between 1 and {most}"
-        );
+        ensure!((1..=most).contains(&value), "{flag} must be between 1 and {most}");
     }
     ensure!(args.broadcasts > 0, "--broadcasts must be above 0");
     let most = COPIES_MAX / args.actors.div_ceil(args.nodes);

@@ -74,35 +74,17 @@ const USUAL: usize = 100;
 const fn one_way(name: &'static str, bytes: usize, count: u64, targets: usize) -> Case {
     let kind = Kind::OneWay { targets };
     let of = "message";
-    Case {
-        name,
-        of,
-        kind,
-        bytes,
-        count,
-    }
+    Case { name, of, kind, bytes, count }
 }
 
 const fn ask(name: &'static str, of: &'static str, count: u64, in_flight: u64) -> Case {
     let kind = Kind::Ask { in_flight };
     let bytes = USUAL;
-    Case {
-        name,
-        of,
-        kind,
-        bytes,
-        count,
-    }
+    Case { name, of, kind, bytes, count }
 }
 
 const fn beside_busy(name: &'static str, busy: usize) -> Case {
-    Case {
-        name,
-        of: "ask",
-        kind: Kind::BesideBusy { busy },
-        bytes: USUAL,
-        count: 1000,
-    }
+    Case { name, of: "ask", kind: Kind::BesideBusy { busy }, bytes: USUAL, count: 1000 }
 }
 
 /// All cases except the one with a fixed rate.
@@ -113,21 +95,9 @@ pub const CASES: [Case; 13] = [
     one_way("one-way-65536", 65_536, 50_000, 1),
     one_way("one-way-1048576", 1 << 20, 2_000, 1),
     one_way("one-way-many", USUAL, 2_000_000, TARGETS),
-    Case {
-        kind: Kind::Senders { senders: SENDERS },
-        ..one_way("senders-16", USUAL, 2_000_000, 1)
-    },
-    Case {
-        kind: Kind::FanOut { servers: SERVERS },
-        ..one_way("fan-out-4", USUAL, 500_000, 1)
-    },
-    Case {
-        name: "stream-100",
-        of: "item",
-        kind: Kind::Stream,
-        bytes: USUAL,
-        count: 2_000_000,
-    },
+    Case { kind: Kind::Senders { senders: SENDERS }, ..one_way("senders-16", USUAL, 2_000_000, 1) },
+    Case { kind: Kind::FanOut { servers: SERVERS }, ..one_way("fan-out-4", USUAL, 500_000, 1) },
+    Case { name: "stream-100", of: "item", kind: Kind::Stream, bytes: USUAL, count: 2_000_000 },
     ask("round-trip", "round trip", 20_000, 1),
     ask("ask-100", "ask", 500_000, IN_FLIGHT),
     beside_busy("beside-busy", 1),

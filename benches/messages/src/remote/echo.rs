@@ -67,9 +67,7 @@ async fn round_trips(case: Case, mut stream: TcpStream) -> io::Result<Vec<Readin
         sent = now;
     }
     let each = began.elapsed().as_nanos() as f64 / case.count as f64;
-    Ok(vec![
-        Reading::time(case.name, case.of, each).with_latency(latency),
-    ])
+    Ok(vec![Reading::time(case.name, case.of, each).with_latency(latency)])
 }
 
 async fn paced(case: Case, stream: TcpStream, per_second: u64) -> io::Result<Vec<Reading>> {

@@ -82,10 +82,7 @@ fn take(
             break;
         };
         let kind = u16::from_le_bytes([frame[16], frame[17]]);
-        each(Frame {
-            kind,
-            body: &frame[HEADER..],
-        })?;
+        each(Frame { kind, body: &frame[HEADER..] })?;
         at += LENGTH + length;
     }
     buffer.advance(at);
@@ -116,15 +113,7 @@ async fn serve_one(mut stream: TcpStream) -> io::Result<()> {
                     std::hint::black_box(decode::<Load<'_>>(body)?.bytes);
                     count += 1;
                 }
-                COUNT => put(
-                    &mut out,
-                    1,
-                    REPLY,
-                    &Tagged {
-                        tag: count,
-                        bytes: &[],
-                    },
-                )?,
+                COUNT => put(&mut out, 1, REPLY, &Tagged { tag: count, bytes: &[] })?,
                 _ => put(&mut out, 1, REPLY, &decode::<Tagged<'_>>(body)?)?,
             }
             Ok(())
@@ -138,10 +127,7 @@ async fn serve_one(mut stream: TcpStream) -> io::Result<()> {
 
 /// Returns whether `case` can be measured with this baseline.
 pub(super) fn has(case: Case) -> bool {
-    matches!(
-        case.kind,
-        Kind::OneWay { .. } | Kind::FanOut { .. } | Kind::Stream | Kind::Ask { .. }
-    )
+    matches!(case.kind, Kind::OneWay { .. } | Kind::FanOut { .. } | Kind::Stream | Kind::Ask { .. })
 }
 
 /// Measures `case` with the baselines at `addresses`, one for each of its servers.
@@ -172,12 +158,7 @@ async fn one_way(
     let mut out = BytesMut::with_capacity(2 * BATCH);
     let began = Instant::now();
     for number in 0..case.count {
-        put(
-            &mut out,
-            number % targets as u64,
-            LOAD,
-            &Load { bytes: &payload },
-        )?;
+        put(&mut out, number % targets as u64, LOAD, &Load { bytes: &payload })?;
         if out.len() >= BATCH {
             for stream in &mut *streams {
                 stream.write_all(&out).await?;
@@ -219,25 +200,14 @@ async fn counted(stream: &mut TcpStream) -> io::Result<u64> {
 async fn ask(case: Case, stream: &mut TcpStream, in_flight: u64) -> io::Result<Vec<Reading>> {
     let payload = vec![7; case.bytes];
     let mut latency = Latency::new();
-    let (mut out, mut buffer) = (
-        BytesMut::with_capacity(BATCH),
-        BytesMut::with_capacity(BATCH),
-    );
+    let (mut out, mut buffer) = (BytesMut::with_capacity(BATCH), BytesMut::with_capacity(BATCH));
     let (mut asked, mut answered) = (0u64, 0u64);
     let began = Instant::now();
     // The start of the request in each slot.
     let mut places = vec![began; in_flight.min(case.count) as usize];
     for (tag, place) in places.iter_mut().enumerate() {
         *place = Instant::now();
-        put(
-            &mut out,
-            1,
-            ECHO,
-            &Tagged {
-                tag: tag as u64,
-                bytes: &payload,
-            },
-        )?;
+        put(&mut out, 1, ECHO, &Tagged { tag: tag as u64, bytes: &payload })?;
         asked += 1;
     }
     while answered < case.count {
@@ -259,22 +229,12 @@ async fn ask(case: Case, stream: &mut TcpStream, in_flight: u64) -> io::Result<V
             answered += 1;
             if asked < case.count {
                 *place = now;
-                put(
-                    &mut out,
-                    1,
-                    ECHO,
-                    &Tagged {
-                        tag,
-                        bytes: &payload,
-                    },
-                )?;
+                put(&mut out, 1, ECHO, &Tagged { tag, bytes: &payload })?;
                 asked += 1;
             }
             Ok(())
         })?;
     }
     let each = began.elapsed().as_nanos() as f64 / case.count as f64;
-    Ok(vec![
-        Reading::time(case.name, case.of, each).with_latency(latency),
-    ])
+    Ok(vec![Reading::time(case.name, case.of, each).with_latency(latency)])
 }

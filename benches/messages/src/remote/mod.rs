@@ -61,16 +61,10 @@ pub struct Args {
     #[arg(long, default_value_t = 1)]
     pub arbiters: usize,
     #[command(flatten)]
-    #[allow(
-        missing_docs,
-        reason = "clap would use it as the description of the command"
-    )]
+    #[allow(missing_docs, reason = "clap would use it as the description of the command")]
     pub tls: TlsArgs,
     #[command(flatten)]
-    #[allow(
-        missing_docs,
-        reason = "clap would use it as the description of the command"
-    )]
+    #[allow(missing_docs, reason = "clap would use it as the description of the command")]
     pub outputs: Outputs,
 }
 
@@ -133,12 +127,10 @@ impl Server {
     /// # Errors
     /// Fails if there is no server, or it does not accept the certificate.
     pub fn at(address: &str, security: Security) -> anyhow::Result<Server> {
-        let mut found = address
-            .to_socket_addrs()
-            .with_context(|| format!("could not resolve {address}"))?;
-        let address = found
-            .next()
-            .with_context(|| format!("{address} does not resolve to an address"))?;
+        let mut found =
+            address.to_socket_addrs().with_context(|| format!("could not resolve {address}"))?;
+        let address =
+            found.next().with_context(|| format!("{address} does not resolve to an address"))?;
         Server::meet(address, security, None)
     }
 
@@ -157,11 +149,7 @@ impl Server {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
         let mut child = Started(command.spawn().context("could not start a server")?);
-        let output = child
-            .0
-            .stdout
-            .take()
-            .context("its standard output is a pipe")?;
+        let output = child.0.stdout.take().context("its standard output is a pipe")?;
         let mut line = String::new();
         BufReader::new(output).read_line(&mut line)?;
         let address = line.trim().strip_prefix("listening on ");
@@ -177,12 +165,7 @@ impl Server {
         let bare = ours::find_bare(address, &security).with_context(|| {
             format!("no response from {address}: is `tepui bench serve` running there?")
         })?;
-        Ok(Server {
-            address,
-            security,
-            bare,
-            _child: child,
-        })
+        Ok(Server { address, security, bare, _child: child })
     }
 }
 
@@ -218,10 +201,7 @@ pub fn measure(
     let readings = readings?;
     let used = (processor_time() + used()?).saturating_sub(before);
     let each = used.as_nanos() as f64 / case.count as f64;
-    let finish = |reading: Reading| Reading {
-        cpu: Some(each),
-        ..reading.by(by.name())
-    };
+    let finish = |reading: Reading| Reading { cpu: Some(each), ..reading.by(by.name()) };
     Ok(readings.into_iter().map(finish).collect())
 }
 
@@ -271,11 +251,7 @@ pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Re
     let mut ratios = Vec::new();
     for other in [By::Floor, By::Echo] {
         for row in rows.iter().filter(|row| row.by == By::Libproc.name()) {
-            for measure in [
-                Measure::Median,
-                Measure::Percentile50,
-                Measure::Percentile99,
-            ] {
+            for measure in [Measure::Median, Measure::Percentile50, Measure::Percentile99] {
                 ratios.extend(Ratio::of(&rows, row, other.name(), measure));
             }
         }
@@ -306,20 +282,10 @@ fn summary(case: Case, rows: &[Row]) -> String {
 fn chosen(args: &Args) -> anyhow::Result<Vec<Case>> {
     let positive = args.scale.is_finite() && args.scale > 0.0;
     ensure!(positive, "--scale must be above 0");
-    ensure!(
-        (1..=ROUNDS_MAX).contains(&args.rounds),
-        "--rounds must be between 1 and {ROUNDS_MAX}"
-    );
+    ensure!((1..=ROUNDS_MAX).contains(&args.rounds), "--rounds must be between 1 and {ROUNDS_MAX}");
     let some = (1..=serve::ARBITERS_MAX).contains(&args.arbiters);
-    ensure!(
-        some,
-        "--arbiters must be between 1 and {}",
-        serve::ARBITERS_MAX
-    );
-    ensure!(
-        (1..=RATE_MAX).contains(&args.rate),
-        "--rate must be between 1 and {RATE_MAX}"
-    );
+    ensure!(some, "--arbiters must be between 1 and {}", serve::ARBITERS_MAX);
+    ensure!((1..=RATE_MAX).contains(&args.rate), "--rate must be between 1 and {RATE_MAX}");
     let mut all = CASES.to_vec();
     all.push(Case::paced(args.rate));
     let has_servers = |case: &Case| args.address.is_none() || case.servers() == 1;

@@ -56,11 +56,7 @@ where
 /// Returns the local address for connections to `address`. With TLS, the certificate must contain it.
 fn beside(address: SocketAddr) -> io::Result<SocketAddr> {
     // Connecting a UDP socket sends nothing, but chooses the address.
-    let socket = UdpSocket::bind(if address.is_ipv4() {
-        "0.0.0.0:0"
-    } else {
-        "[::]:0"
-    })?;
+    let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
     socket.connect(address)?;
     Ok(SocketAddr::new(socket.local_addr()?.ip(), 0))
 }
@@ -264,9 +260,7 @@ impl Handler<Burst> for Sender {
         for sink in &self.sinks[..self.servers] {
             self.unheard += count;
             let asked = ctx.ask(sink, Count {});
-            ctx.defer(asked, move |this, answer, ctx| {
-                this.heard(count, answer, ctx)
-            });
+            ctx.defer(asked, move |this, answer, ctx| this.heard(count, answer, ctx));
         }
         self.burst_again(ctx);
     }
@@ -380,10 +374,7 @@ fn asker(
         began,
         left: case.count,
         unanswered: case.count,
-        asked: Asked {
-            sent: Latency::new(),
-            due: Latency::new(),
-        },
+        asked: Asked { sent: Latency::new(), due: Latency::new() },
         done: Some(done),
     };
     (asker, finished)
@@ -401,14 +392,9 @@ async fn ask(
     let asker = node.spawn("asker", asker);
     let began = Instant::now();
     node.tell(&asker, Begin {});
-    let asked = finished
-        .await
-        .map_err(io::Error::other)?
-        .map_err(io::Error::other)?;
+    let asked = finished.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
     let each = began.elapsed().as_nanos() as f64 / case.count as f64;
-    Ok(vec![
-        Reading::time(case.name, case.of, each).with_latency(asked.sent),
-    ])
+    Ok(vec![Reading::time(case.name, case.of, each).with_latency(asked.sent)])
 }
 
 /// Sends requests to the first of the processes while the others are overloaded.
@@ -417,11 +403,7 @@ async fn beside_busy(node: &Node, case: Case, sinks: &[Pid<Sinking>]) -> io::Res
     let [idle, busy @ ..] = sinks else {
         return Ok(Vec::new());
     };
-    for busy in busy
-        .iter()
-        .cycle()
-        .take((case.count * LABOUR_EACH) as usize)
-    {
+    for busy in busy.iter().cycle().take((case.count * LABOUR_EACH) as usize) {
         node.tell(busy, Labour { nanoseconds });
     }
     let readings = ask(node, case, idle, 1).await?;
@@ -445,10 +427,7 @@ async fn paced(
     let pacer = pace::start(began, per_second, case.count, move |nanoseconds| {
         teller.tell(&asker, Due { nanoseconds });
     });
-    let asked = finished
-        .await
-        .map_err(io::Error::other)?
-        .map_err(io::Error::other)?;
+    let asked = finished.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
     pace::ended(pacer)?;
     Ok(pace::readings(case.name, asked.due, asked.sent))
 }

@@ -32,10 +32,7 @@ pub struct ServeArgs {
     #[arg(long, default_value_t = 1)]
     pub arbiters: usize,
     #[command(flatten)]
-    #[allow(
-        missing_docs,
-        reason = "clap would use it as the description of the command"
-    )]
+    #[allow(missing_docs, reason = "clap would use it as the description of the command")]
     pub tls: TlsArgs,
     /// Exit when standard input is closed
     #[arg(long, hide = true)]
@@ -62,11 +59,7 @@ pub fn serve(args: &ServeArgs) -> anyhow::Result<()> {
     }
     let address = args.bind.to_string();
     let served = libproc::run(async {
-        let node = Node::builder()
-            .workers(args.arbiters)
-            .security(security)
-            .bind(&address)
-            .await?;
+        let node = Node::builder().workers(args.arbiters).security(security).bind(&address).await?;
         furnish(&node, bare);
         let bound = SocketAddr::new(args.bind.ip(), node.address().port());
         output::line(format_args!("listening on {bound}"))?;

@@ -31,11 +31,7 @@ impl TlsArgs {
     #[must_use]
     pub fn from_env() -> TlsArgs {
         let file = |name| env::var_os(name).map(PathBuf::from);
-        TlsArgs {
-            tls_cert: file(CERTIFICATE),
-            tls_key: file(KEY),
-            tls_ca: file(AUTHORITIES),
-        }
+        TlsArgs { tls_cert: file(CERTIFICATE), tls_key: file(KEY), tls_ca: file(AUTHORITIES) }
     }
 
     /// Returns the flags for another program with the same files.
@@ -45,12 +41,8 @@ impl TlsArgs {
             ("--tls-key", &self.tls_key),
             ("--tls-ca", &self.tls_ca),
         ];
-        let given = files
-            .into_iter()
-            .filter_map(|(flag, file)| Some((flag, file.clone()?)));
-        given
-            .flat_map(|(flag, file)| [flag.into(), file.into()])
-            .collect()
+        let given = files.into_iter().filter_map(|(flag, file)| Some((flag, file.clone()?)));
+        given.flat_map(|(flag, file)| [flag.into(), file.into()]).collect()
     }
 
     /// Reads the files. Without any, connections are not encrypted.

@@ -100,15 +100,8 @@ async fn system(tag: &str, id: u64) -> RemoteActorSystem {
 async fn serve(port: u16) {
     end_with_input();
     let there = system("there", 1).await;
-    there
-        .clone()
-        .cluster_worker()
-        .listen_addr(format!("127.0.0.1:{port}"))
-        .start()
-        .await;
-    let _sink = Sink { count: 0 }
-        .into_actor(Some(ID), there.actor_system())
-        .await;
+    there.clone().cluster_worker().listen_addr(format!("127.0.0.1:{port}")).start().await;
+    let _sink = Sink { count: 0 }.into_actor(Some(ID), there.actor_system()).await;
     println!("listening");
     std::future::pending().await
 }
@@ -133,13 +126,7 @@ async fn remote(port: u16, case: Case) {
     let payload = "7".repeat(case.bytes);
     let tell = async || drop(sink.notify(Load(payload.clone())).await);
     let came = async || sink.send(Count).await.expect("the server answers");
-    let ask = async || {
-        drop(
-            sink.send(Echo(payload.clone()))
-                .await
-                .expect("the server answers"),
-        )
-    };
+    let ask = async || drop(sink.send(Echo(payload.clone())).await.expect("the server answers"));
     measure_remote("coerce-remote", &case, tell, came, ask).await;
 }
 

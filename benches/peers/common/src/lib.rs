@@ -127,14 +127,7 @@ impl Case {
             _ => return None,
         };
         let name = name.to_owned();
-        Some(Case {
-            name,
-            bytes,
-            count,
-            in_flight,
-            senders,
-            ports,
-        })
+        Some(Case { name, bytes, count, in_flight, senders, ports })
     }
 }
 
@@ -154,9 +147,7 @@ pub fn call() -> Call {
                 scale: scale.parse().expect("a number"),
             },
         },
-        ["serve", port] => Call::Serve {
-            port: number(port) as u16,
-        },
+        ["serve", port] => Call::Serve { port: number(port) as u16 },
         ["remote", ports, case, count] => {
             let ports: Vec<u16> = ports.split(',').map(|port| number(port) as u16).collect();
             Call::Remote {
@@ -340,17 +331,13 @@ pub async fn ask_from_one<F: Future<Output = ()>>(
         return;
     }
     let asks = futures::stream::iter(0..count).map(ask);
-    asks.buffer_unordered(in_flight as usize)
-        .for_each(|()| async {})
-        .await;
+    asks.buffer_unordered(in_flight as usize).for_each(|()| async {}).await;
 }
 
 /// Returns the resident memory of this OS process in bytes, without pages of code.
 pub fn resident_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("RssAnon:"));
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
     let kib = line.map_or("", |rest| rest.trim_end_matches("kB").trim());
     kib.parse::<u64>().unwrap_or_default() * 1024
 }
@@ -384,10 +371,7 @@ pub async fn measure_remote(
     let asks = ask_from_one(case.count, case.in_flight, |_| async {
         let sent = Instant::now();
         ask().await;
-        latency
-            .borrow_mut()
-            .record(sent.elapsed().as_nanos() as u64)
-            .unwrap_or_default();
+        latency.borrow_mut().record(sent.elapsed().as_nanos() as u64).unwrap_or_default();
     });
     asks.await;
     print_remote(peer, case, began.elapsed(), Some(&latency.borrow()));

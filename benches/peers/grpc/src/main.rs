@@ -129,9 +129,7 @@ impl Open {
 
 async fn remote(port: u16, case: &Case) -> anyhow::Result<()> {
     let client = connect(port).await?;
-    let payload = Payload {
-        bytes: Bytes::from(vec![7; case.bytes]),
-    };
+    let payload = Payload { bytes: Bytes::from(vec![7; case.bytes]) };
     if case.senders > 1 {
         return senders(&client, case, &payload).await;
     }

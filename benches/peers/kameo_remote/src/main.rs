@@ -64,23 +64,13 @@ struct Echoed(ByteBuf);
 fn bootstrap(listen: u16, dial: Option<u16>) -> anyhow::Result<()> {
     let mut swarm = SwarmBuilder::with_new_identity()
         .with_tokio()
-        .with_tcp(
-            tcp::Config::default(),
-            noise::Config::new,
-            yamux::Config::default,
-        )?
+        .with_tcp(tcp::Config::default(), noise::Config::new, yamux::Config::default)?
         .with_behaviour(|key| {
             let peer = key.public().to_peer_id();
-            Ok(remote::Behaviour::new(
-                peer,
-                remote::messaging::Config::default(),
-            ))
+            Ok(remote::Behaviour::new(peer, remote::messaging::Config::default()))
         })?
         .build();
-    swarm
-        .behaviour()
-        .try_init_global()
-        .map_err(anyhow::Error::msg)?;
+    swarm.behaviour().try_init_global().map_err(anyhow::Error::msg)?;
     let address = |port| format!("/ip4/127.0.0.1/tcp/{port}").parse::<Multiaddr>();
     swarm.listen_on(address(listen)?)?;
     if let Some(port) = dial {
@@ -90,10 +80,7 @@ fn bootstrap(listen: u16, dial: Option<u16>) -> anyhow::Result<()> {
         loop {
             let event = swarm.select_next_some().await;
             // Like kameo's discovery: lookups only ask peers whose address is known.
-            if let SwarmEvent::ConnectionEstablished {
-                peer_id, endpoint, ..
-            } = event
-            {
+            if let SwarmEvent::ConnectionEstablished { peer_id, endpoint, .. } = event {
                 swarm.add_peer_address(peer_id, endpoint.get_remote_address().clone());
             }
         }
@@ -132,10 +119,7 @@ async fn remote(port: u16, case: Case) -> anyhow::Result<()> {
         let load = Load(payload);
         let began = Instant::now();
         ask_from_one(case.count, TELLS, |_| async {
-            sink.tell(&load)
-                .send_ack()
-                .await
-                .expect("the message is sent");
+            sink.tell(&load).send_ack().await.expect("the message is sent");
         })
         .await;
         assert_eq!(came().await - before, case.count, "messages were lost");

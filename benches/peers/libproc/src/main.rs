@@ -12,10 +12,7 @@ fn main() -> anyhow::Result<()> {
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
     match all[..] {
         ["local", pattern, threads, scale] => {
-            let load = Load {
-                arbiters: threads.parse()?,
-                scale: scale.parse()?,
-            };
+            let load = Load { arbiters: threads.parse()?, scale: scale.parse()? };
             local(pattern, load)
         }
         ["serve", port] => serve(&ServeArgs {
@@ -41,10 +38,7 @@ fn local(name: &str, load: Load) -> anyhow::Result<()> {
         return Ok(());
     };
     for reading in (pattern.run)(load)? {
-        println!(
-            "libproc {} {} {:.2}",
-            reading.name, load.arbiters, reading.value
-        );
+        println!("libproc {} {} {:.2}", reading.name, load.arbiters, reading.value);
     }
     Ok(())
 }

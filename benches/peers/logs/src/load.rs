@@ -44,9 +44,6 @@ impl Rate {
         for client in clients {
             all.merge(client);
         }
-        Rate {
-            per_second: all.count() as f64 / seconds,
-            p99_micros: all.at(0.99) as f64 / 1e3,
-        }
+        Rate { per_second: all.count() as f64 / seconds, p99_micros: all.at(0.99) as f64 / 1e3 }
     }
 }

@@ -20,12 +20,7 @@ use table::Table;
 #[derive(Parser)]
 struct Args {
     /// Parts to run
-    #[arg(
-        long,
-        value_enum,
-        value_delimiter = ',',
-        default_value = "swaps,failover,memory"
-    )]
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "swaps,failover,memory")]
     parts: Vec<Part>,
     /// Number of measurements of each figure, whose median is printed
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]

@@ -61,10 +61,7 @@ impl fmt::Display for Table {
                 Target::None => String::new(),
             };
             let Row { figure, peer, .. } = row;
-            write!(
-                f,
-                "\n| {figure} | {ours:.0} | {theirs:.0} ({peer}) | {ratio:.2} | {target} |"
-            )?;
+            write!(f, "\n| {figure} | {ours:.0} | {theirs:.0} ({peer}) | {ratio:.2} | {target} |")?;
         }
         Ok(())
     }

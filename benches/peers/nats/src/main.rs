@@ -71,10 +71,7 @@ async fn serve(port: u16) -> anyhow::Result<()> {
                 _ => request.payload,
             };
             if let Some(reply) = request.reply {
-                answering
-                    .publish(reply, payload)
-                    .await
-                    .expect("it is connected");
+                answering.publish(reply, payload).await.expect("it is connected");
             }
         }
     });
@@ -93,9 +90,7 @@ async fn connect(port: u16) -> anyhow::Result<Client> {
     loop {
         let mut options = ConnectOptions::new().subscription_capacity(QUEUE);
         if let Some(tls) = Tls::files_from_env() {
-            options = options
-                .add_root_certificates(tls.authority)
-                .require_tls(true);
+            options = options.add_root_certificates(tls.authority).require_tls(true);
         }
         match options.connect(format!("nats://{address}")).await {
             Ok(client) => return Ok(client),
@@ -109,9 +104,7 @@ async fn connect(port: u16) -> anyhow::Result<Client> {
 async fn counted(client: &Client) -> u64 {
     let answer = client.request("request.count", Bytes::new()).await;
     let count = answer.expect("the subscriber answers").payload;
-    let count = std::str::from_utf8(&count)
-        .ok()
-        .and_then(|count| count.parse().ok());
+    let count = std::str::from_utf8(&count).ok().and_then(|count| count.parse().ok());
     count.expect("a number")
 }
 

@@ -29,10 +29,7 @@ macro_rules! started {
 }
 
 async fn start<A: Actor>(actor: A, state: A::Arguments) -> ActorRef<A::Msg> {
-    Actor::spawn(None, actor, state)
-        .await
-        .expect("an actor starts")
-        .0
+    Actor::spawn(None, actor, state).await.expect("an actor starts").0
 }
 
 /// Sends a message. Errors are ignored, because they mean that the receiver has stopped.
@@ -292,21 +289,9 @@ async fn big(load: Load) -> f64 {
     let mut all = Vec::new();
     for number in 0..BIG as u64 {
         let (random, done) = (Random::of(number), done.clone());
-        all.push(
-            start(
-                Guests,
-                Guest {
-                    all: Vec::new(),
-                    left,
-                    random,
-                    done,
-                },
-            )
-            .await,
-        );
+        all.push(start(Guests, Guest { all: Vec::new(), left, random, done }).await);
     }
-    all.iter()
-        .for_each(|guest| tell(guest, Mingling::Meet(all.clone())));
+    all.iter().for_each(|guest| tell(guest, Mingling::Meet(all.clone())));
     let began = Instant::now();
     all.iter().for_each(|guest| tell(guest, Mingling::Begin));
     done.done().await;

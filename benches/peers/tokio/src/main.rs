@@ -276,9 +276,7 @@ fn main() {
         return;
     };
     let peer = std::env::var("PEER").unwrap_or_default();
-    let kind = Kind {
-        bounded: peer == "tokio-bounded",
-    };
+    let kind = Kind { bounded: peer == "tokio-bounded" };
     let figure = on_tokio(load.threads, async {
         match pattern.as_str() {
             "ping-pong" => warmed(load, |load| ping_pong(kind, load)).await,

@@ -93,9 +93,7 @@ async fn remote(case: &Case) -> Result<()> {
     }
     // By default, zenoh drops messages when its queue is full.
     let publisher = session.declare_publisher("load");
-    let publisher = publisher
-        .congestion_control(CongestionControl::Block)
-        .await?;
+    let publisher = publisher.congestion_control(CongestionControl::Block).await?;
     // A single request is sent at once. Concurrent ones are faster in batches.
     let querier = session.declare_querier("echo").express(case.in_flight == 1);
     let querier = querier.consolidation(ConsolidationMode::None).await?;

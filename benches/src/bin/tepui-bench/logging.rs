@@ -56,9 +56,7 @@ impl Flags {
             eprintln!("warning: invalid log level `{level}` {instead}");
             EnvFilter::new(DEFAULT_LEVEL)
         });
-        let log = tracing_subscriber::fmt()
-            .with_writer(io::stderr)
-            .with_env_filter(filter);
+        let log = tracing_subscriber::fmt().with_writer(io::stderr).with_env_filter(filter);
         match self.log_format {
             Format::Text => log.with_ansi(io::stderr().is_terminal()).init(),
             Format::Json => log.json().flatten_event(true).init(),

@@ -273,9 +273,7 @@ mod tests {
         let examples = examples(&Args::command());
         assert!(examples.len() > 20, "{}", examples.len());
         for example in examples {
-            let words = ["tepui-bench"]
-                .into_iter()
-                .chain(example.split_whitespace());
+            let words = ["tepui-bench"].into_iter().chain(example.split_whitespace());
             if let Err(error) = Args::try_parse_from(words) {
                 panic!("`{example}` does not parse: {error}");
             }

@@ -73,8 +73,7 @@ impl Fleet {
             let fits = host.free.contains(class.need()) && class.takes(&host.place);
             host.is_of_use() && fits && self.may_share(number, host)
         });
-        open.map(|(number, host)| (host.actors.len(), *number))
-            .collect()
+        open.map(|(number, host)| (host.actors.len(), *number)).collect()
     }
 
     /// Returns where the siblings of a class run: all actors of the same kind.
@@ -83,11 +82,8 @@ impl Fleet {
             return Siblings(Vec::new());
         };
         let among = class.constraints.iter().filter(|c| !c.is_of_agent());
-        let mut siblings = Siblings(
-            among
-                .map(|c| (c.clone(), placement::Siblings::default()))
-                .collect(),
-        );
+        let mut siblings =
+            Siblings(among.map(|c| (c.clone(), placement::Siblings::default())).collect());
         if siblings.0.is_empty() {
             return siblings;
         }

@@ -37,10 +37,7 @@ pub(super) enum Phase {
 
 impl Host {
     pub(super) fn new(offer: &Offer, total: Resources, now: Duration) -> Host {
-        let place = Offer {
-            resources: Resources::new(),
-            ..offer.clone()
-        };
+        let place = Offer { resources: Resources::new(), ..offer.clone() };
         Host {
             place,
             free: total.clone(),

@@ -28,11 +28,7 @@ impl Fleet {
     /// Starts hosts on offers, for waiting actors and up to the minimum number of hosts. Prefers
     /// agents without a host.
     pub fn offers(&mut self, offers: Vec<Offer>, now: Duration) -> Vec<Output> {
-        let room = |offer: Offer| Room {
-            left: offer.resources.clone(),
-            offer,
-            hosts: Vec::new(),
-        };
+        let room = |offer: Offer| Room { left: offer.resources.clone(), offer, hosts: Vec::new() };
         let mut rooms: Vec<Room> = offers.into_iter().map(room).collect();
         if self.gathering == Gathering::ToBegin {
             self.gathering = Gathering::Since(now);
@@ -179,9 +175,7 @@ impl Fleet {
     /// much, and at least what an actor needs.
     pub(super) fn full_size(&self, need: &Resources) -> Resources {
         let agents = self.agents.iter().flatten();
-        let active: Vec<_> = agents
-            .filter(|agent| agent.state == AgentState::Active)
-            .collect();
+        let active: Vec<_> = agents.filter(|agent| agent.state == AgentState::Active).collect();
         let mut total = need.clone();
         for wanted in self.limits.host.iter() {
             let (name, wanted) = (&wanted.name, self.limits.host.scalar(&wanted.name));

@@ -183,10 +183,8 @@ impl Fleet {
                 ..TaskRequest::new(name, need, count.min(most))
             };
         let mut requests = Vec::new();
-        let waiting = self
-            .classes
-            .values()
-            .filter(|class| !class.waiting.is_empty() && class.team.is_none());
+        let waiting =
+            self.classes.values().filter(|class| !class.waiting.is_empty() && class.team.is_none());
         for class in waiting.filter(|_| !self.is_gathering()) {
             // Small hosts are better than none.
             let need = match self.waited(class, now) < SMALLER_AFTER {
@@ -202,12 +200,7 @@ impl Fleet {
         let missing = self.missing().saturating_sub(requested);
         if missing > 0 {
             let need = self.full_size(&Resources::new());
-            requests.push(hosts(
-                "hosts of actors".to_owned(),
-                need,
-                missing,
-                Vec::new(),
-            ));
+            requests.push(hosts("hosts of actors".to_owned(), need, missing, Vec::new()));
         }
         for (number, class) in self.classes.iter().filter(|_| !self.is_gathering()) {
             if class.team.is_some() && !class.waiting.is_empty() {

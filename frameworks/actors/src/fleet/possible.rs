@@ -101,12 +101,7 @@ impl Fleet {
     /// Checks that a currently active agent could run actors of this class.
     pub(super) fn check_active(&self, class: &Class) -> Result<(), Impossible> {
         let is_active = |state| state == AgentState::Active;
-        self.check_on(
-            class.need(),
-            &class.constraints,
-            class.team.as_ref(),
-            is_active,
-        )
+        self.check_on(class.need(), &class.constraints, class.team.as_ref(), is_active)
     }
 
     fn check_on(
@@ -210,17 +205,10 @@ fn check_room(
     let room = capacities.fold(0, u32::saturating_add);
     if room < members {
         let need = need.clone();
-        return Err(Impossible::TeamTooLarge {
-            members,
-            need,
-            room,
-        });
+        return Err(Impossible::TeamTooLarge { members, need, room });
     }
-    let sites = places.iter().map(|(place, capacity)| Site {
-        place,
-        capacity: *capacity,
-        crowd: 0,
-    });
+    let sites =
+        places.iter().map(|(place, capacity)| Site { place, capacity: *capacity, crowd: 0 });
     let sites: Vec<_> = sites.collect();
     for constraint in constraints.iter().filter(|it| it.is_of_siblings()) {
         let room = match constraint.operator() {

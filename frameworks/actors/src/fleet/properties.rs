@@ -90,10 +90,7 @@ impl World {
             host: Resources::new().cpus(1.0),
             least,
             patience: Duration::from_secs(1_000_000),
-            retries: Retries {
-                most: 1_000,
-                ..Limits::default().retries
-            },
+            retries: Retries { most: 1_000, ..Limits::default().retries },
             ..Limits::default()
         };
         World {
@@ -108,18 +105,10 @@ impl World {
 
     fn apply(&mut self, action: Action) {
         match action {
-            Action::Spawn {
-                count,
-                tenths,
-                is_team,
-            } => {
+            Action::Spawn { count, tenths, is_team } => {
                 let need = Resources::new().cpus(tenths as f64 / 10.0);
                 let (kind, args) = (Arc::from("worker"), vec![Arc::from([]); count]);
-                let spawn = if is_team {
-                    Fleet::spawn_team
-                } else {
-                    Fleet::spawn
-                };
+                let spawn = if is_team { Fleet::spawn_team } else { Fleet::spawn };
                 let spawned = spawn(&mut self.fleet, &kind, &need, &[], args, self.now);
                 let (first, outputs) = spawned.unwrap();
                 let numbers = first..first + count as u64;
@@ -175,8 +164,7 @@ impl World {
             Action::Wait(ms) => {
                 self.now += Duration::from_millis(ms.into());
                 let now = self.now;
-                self.hosts
-                    .retain(|_, host| host.ends.is_none_or(|ends| ends > now));
+                self.hosts.retain(|_, host| host.ends.is_none_or(|ends| ends > now));
                 let outputs = self.fleet.tick(now);
                 self.execute(outputs);
             }
@@ -189,10 +177,7 @@ impl World {
     }
 
     fn offer(&mut self, agent: u8, cpus: u32) {
-        let offer = offer(
-            &format!("agent-{agent}"),
-            Resources::new().cpus(cpus.into()),
-        );
+        let offer = offer(&format!("agent-{agent}"), Resources::new().cpus(cpus.into()));
         let outputs = self.fleet.offers(vec![offer], self.now);
         self.execute(outputs);
     }
@@ -223,8 +208,7 @@ impl World {
 
     fn end(&mut self, host: HostNumber, actor: ActorNumber, why: Option<String>) {
         self.hosts.get_mut(&host).unwrap().running.remove(&actor);
-        self.notifications
-            .push_back(Notification::Ended(host, actor, why));
+        self.notifications.push_back(Notification::Ended(host, actor, why));
     }
 
     fn running(&self) -> BTreeSet<ActorNumber> {
@@ -277,8 +261,7 @@ impl World {
                         let running = &mut self.hosts.get_mut(&host).unwrap().running;
                         running.insert(*actor);
                     }
-                    self.notifications
-                        .push_back(Notification::Started(host, actors));
+                    self.notifications.push_back(Notification::Started(host, actors));
                 }
                 Output::Stop(host, actor) => {
                     let runs = |host: &Actual| host.running.contains(&actor);

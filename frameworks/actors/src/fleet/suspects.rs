@@ -97,18 +97,14 @@ impl Fleet {
             let wait = retries.wait_after(actor.losses - LOSSES + 1);
             class.waiting.remove(&number);
             actor.state = State::Rests;
-            self.resting
-                .insert((now + wait.unwrap_or(retries.longest), number));
+            self.resting.insert((now + wait.unwrap_or(retries.longest), number));
         }
     }
 
     /// Returns true unless the class, or that of the actors on the host, is kept apart from the other.
     pub(super) fn may_share(&self, number: ClassNumber, host: &Host) -> bool {
-        let is_apart = |number| {
-            self.classes
-                .get(&number)
-                .is_some_and(|it| it.apart_until.is_some())
-        };
+        let is_apart =
+            |number| self.classes.get(&number).is_some_and(|it| it.apart_until.is_some());
         let first = host.actors.first().and_then(|actor| self.actors.get(actor));
         first.is_none_or(|it| it.class == number || !(is_apart(number) || is_apart(it.class)))
     }
@@ -128,9 +124,7 @@ impl Fleet {
             sharing.extend(placed.filter_map(|it| Some(self.actors.get(it)?.class)));
         }
         for (number, class) in &mut self.classes {
-            class
-                .apart_until
-                .take_if(|until| *until <= now || sharing.contains(number));
+            class.apart_until.take_if(|until| *until <= now || sharing.contains(number));
         }
     }
 }

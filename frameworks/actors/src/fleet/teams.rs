@@ -68,11 +68,7 @@ fn times(need: &Resources, count: u32) -> Resources {
 
 /// Returns the name of the request for the hosts of a team. `None`: the class is not a team, or that has started.
 fn request_name(class: &Class) -> Option<String> {
-    Some(format!(
-        "team {} {}",
-        class.kind(),
-        class.team.as_ref()?.start
-    ))
+    Some(format!("team {} {}", class.kind(), class.team.as_ref()?.start))
 }
 
 impl Fleet {
@@ -164,10 +160,7 @@ impl Fleet {
         let mut classes = self.classes.values();
         let team = classes.find(|class| request_name(class).as_deref() == Some(request));
         for member in team.map(|team| team.waiting.clone()).unwrap_or_default() {
-            self.remove(
-                member,
-                End::Impossible(format!("its team can never start: {why}")),
-            );
+            self.remove(member, End::Impossible(format!("its team can never start: {why}")));
         }
         self.done()
     }

@@ -17,17 +17,11 @@ pub(super) fn cpus(cpus: f64) -> Resources {
 
 /// Returns an offer of an agent whose machine has the same name.
 pub(super) fn offer(agent: &str, cpus_free: f64) -> Offer {
-    Offer {
-        hostname: agent.to_owned(),
-        ..testing::offer(agent, cpus(cpus_free))
-    }
+    Offer { hostname: agent.to_owned(), ..testing::offer(agent, cpus(cpus_free)) }
 }
 
 pub(super) fn fleet(limits: Limits) -> Fleet {
-    Fleet::new(Limits {
-        host: cpus(1.0),
-        ..limits
-    })
+    Fleet::new(Limits { host: cpus(1.0), ..limits })
 }
 
 fn spawn(
@@ -45,10 +39,9 @@ fn spawn(
 /// Returns the launched hosts, with their agents.
 pub(super) fn launched(outputs: &[Output]) -> Vec<(String, HostNumber)> {
     let hosts = |output: &Output| match output {
-        Output::Launch { offer, hosts } => hosts
-            .iter()
-            .map(|(number, _)| (offer.hostname.clone(), *number))
-            .collect(),
+        Output::Launch { offer, hosts } => {
+            hosts.iter().map(|(number, _)| (offer.hostname.clone(), *number)).collect()
+        }
         _ => vec![],
     };
     outputs.iter().flat_map(hosts).collect()
@@ -85,17 +78,10 @@ fn waiting_actors_start_when_a_host_registers() {
 
 #[test]
 fn actors_are_spread_over_hosts_and_hosts_over_agents() {
-    let mut fleet = fleet(Limits {
-        least: 2,
-        ..Limits::default()
-    });
+    let mut fleet = fleet(Limits { least: 2, ..Limits::default() });
     spawn(&mut fleet, 0.01, &[], 50).unwrap();
     let first = fleet.offers(vec![offer("a", 4.0)], Duration::ZERO);
-    assert_eq!(
-        launched(&first).len(),
-        1,
-        "the second host waits for another agent"
-    );
+    assert_eq!(launched(&first).len(), 1, "the second host waits for another agent");
     let second = fleet.offers(vec![offer("b", 4.0)], SECOND);
     let hosts = [launched(&first).remove(0), launched(&second).remove(0)];
     for (_, host) in &hosts {
@@ -106,10 +92,7 @@ fn actors_are_spread_over_hosts_and_hosts_over_agents() {
 
 #[test]
 fn actors_start_on_fewer_hosts_after_a_timeout() {
-    let mut fleet = fleet(Limits {
-        least: 3,
-        ..Limits::default()
-    });
+    let mut fleet = fleet(Limits { least: 3, ..Limits::default() });
     spawn(&mut fleet, 0.01, &[], 10).unwrap();
     let outputs = fleet.offers(vec![offer("a", 1.0)], Duration::ZERO);
     let host = launched(&outputs)[0].1;
@@ -123,10 +106,7 @@ fn actors_start_on_fewer_hosts_after_a_timeout() {
 fn impossible_actors_are_rejected_and_others_wait() {
     let mut fleet = fleet(Limits::default());
     fleet.agents(vec![agent("a", 4.0), agent("b", 8.0)]);
-    assert_eq!(
-        spawn(&mut fleet, 9.0, &[], 1),
-        Err(Impossible::TooLarge(cpus(9.0)))
-    );
+    assert_eq!(spawn(&mut fleet, 9.0, &[], 1), Err(Impossible::TooLarge(cpus(9.0))));
     let elsewhere: Constraint = "hostname:LIKE:x.*".parse().unwrap();
     assert_eq!(
         spawn(&mut fleet, 1.0, &["hostname:LIKE:x.*"], 1),
@@ -134,10 +114,7 @@ fn impossible_actors_are_rejected_and_others_wait() {
     );
     // The agent that satisfies the constraint is too small.
     assert!(spawn(&mut fleet, 5.0, &["hostname:IS:a"], 1).is_err());
-    assert_eq!(
-        spawn(&mut fleet, 0.0, &[], 1),
-        Err(Impossible::NeedsNothing)
-    );
+    assert_eq!(spawn(&mut fleet, 0.0, &[], 1), Err(Impossible::NeedsNothing));
     assert_eq!(spawn(&mut fleet, 8.0, &["hostname:UNIQUE"], 1), Ok(0));
     let outputs = fleet.tick(61 * SECOND);
     let why = "no suitable agent has cpus:8 free and satisfies hostname:UNIQUE".to_owned();
@@ -183,29 +160,14 @@ fn actor_without_a_suitable_agent_reports_the_reason() {
 
     let outputs = fleet.lost(host, "gone", SECOND);
     assert!(matches!(&outputs[..], [Output::Lost(loss)] if loss.restarts == 1));
-    assert_eq!(
-        fleet.restarts(actor),
-        Ok(1),
-        "counted before the actor runs again"
-    );
-    let away = AgentSummary {
-        state: api::master::AgentState::Disconnected,
-        ..agent("a", 4.0)
-    };
+    assert_eq!(fleet.restarts(actor), Ok(1), "counted before the actor runs again");
+    let away = AgentSummary { state: api::master::AgentState::Disconnected, ..agent("a", 4.0) };
     fleet.agents(vec![away, agent("b", 4.0)]);
     let why = "no agent that is large enough satisfies the constraint hostname:IS:a";
-    let shortage = Shortage {
-        kind: "worker".to_owned(),
-        actors: 1,
-        why: why.to_owned(),
-    };
+    let shortage = Shortage { kind: "worker".to_owned(), actors: 1, why: why.to_owned() };
     assert_eq!(fleet.shortages(2 * SECOND), [shortage]);
     assert_eq!(fleet.list(0, 1)[0].waits_for.as_deref(), Some(why));
-    assert_eq!(
-        fleet.hopeless([actor], 60 * SECOND),
-        [],
-        "the agent may reconnect"
-    );
+    assert_eq!(fleet.hopeless([actor], 60 * SECOND), [], "the agent may reconnect");
     let hopeless = fleet.hopeless([actor], 61 * SECOND);
     assert_eq!(hopeless[0].1.to_string(), why);
 }
@@ -219,11 +181,7 @@ fn constraints_apply_to_actors_of_one_kind() {
     let hosts = launched(&outputs);
     let agents: Vec<&str> = hosts.iter().map(|(agent, _)| agent.as_str()).collect();
     assert_eq!(agents, ["a", "b"]);
-    assert_eq!(
-        fleet.demand(Duration::ZERO),
-        1,
-        "the third actor waits for a third agent"
-    );
+    assert_eq!(fleet.demand(Duration::ZERO), 1, "the third actor waits for a third agent");
 }
 
 #[test]
@@ -236,17 +194,10 @@ fn lost_host_is_replaced_when_it_has_certainly_ended() {
     assert_eq!(fleet.silent(host, SECOND), [Output::Kill(host)]);
     assert_eq!(fleet.whereabouts(actor), Ok(None));
     assert_eq!(fleet.tick(11 * SECOND), []);
-    assert_eq!(
-        fleet.demand(11 * SECOND),
-        0,
-        "the actor may still be running there"
-    );
+    assert_eq!(fleet.demand(11 * SECOND), 0, "the actor may still be running there");
     fleet.tick(12 * SECOND);
     assert_eq!(fleet.demand(12 * SECOND), 1);
-    assert!(
-        !fleet.joined(host, 12 * SECOND).0,
-        "a lost host must not register again"
-    );
+    assert!(!fleet.joined(host, 12 * SECOND).0, "a lost host must not register again");
 }
 
 #[test]
@@ -299,10 +250,7 @@ fn actor_that_cannot_be_created_is_given_up_within_seconds() {
 
 #[test]
 fn idle_hosts_end_down_to_the_minimum() {
-    let mut fleet = fleet(Limits {
-        least: 1,
-        ..Limits::default()
-    });
+    let mut fleet = fleet(Limits { least: 1, ..Limits::default() });
     let first = spawn(&mut fleet, 1.0, &[], 2).unwrap();
     let outputs = fleet.offers(vec![offer("a", 1.0), offer("b", 1.0)], Duration::ZERO);
     for (_, host) in launched(&outputs) {
@@ -341,10 +289,7 @@ fn waiting_actors_fail_when_no_host_starts() {
 
 #[test]
 fn agents_with_an_unreachable_host_are_skipped() {
-    let limits = Limits {
-        least: 1,
-        ..Limits::default()
-    };
+    let limits = Limits { least: 1, ..Limits::default() };
     let mut fleet = fleet(limits);
     let (number, _) = (0, spawn(&mut fleet, 0.1, &[], 1).unwrap());
     let outputs = fleet.offers(vec![offer("a", 4.0)], Duration::ZERO);

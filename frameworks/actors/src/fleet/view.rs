@@ -119,11 +119,7 @@ impl Fleet {
         let mut classes = BTreeMap::new();
         let view = |(number, actor): (&ActorNumber, &super::actor::Actor)| ActorView {
             number: *number,
-            kind: self
-                .classes
-                .get(&actor.class)
-                .map_or("", |class| class.kind())
-                .to_owned(),
+            kind: self.classes.get(&actor.class).map_or("", |class| class.kind()).to_owned(),
             state: match actor.state {
                 State::Waits => "waiting",
                 State::Rests => "resting",

@@ -42,9 +42,7 @@ impl Fleet {
     pub(super) fn waited(&self, class: &Class, now: Duration) -> Duration {
         let first = class.waiting.iter().take(LOOKED_AT);
         let since = first.filter_map(|number| Some(self.actors.get(number)?.since));
-        since
-            .min()
-            .map_or(Duration::ZERO, |since| now.saturating_sub(since))
+        since.min().map_or(Duration::ZERO, |since| now.saturating_sub(since))
     }
 
     /// Returns those of the given actors that have waited longer than

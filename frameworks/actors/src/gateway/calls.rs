@@ -28,10 +28,7 @@ pub(crate) struct Calls {
 
 impl Calls {
     pub(crate) fn of<A: Entity>(node: &Node, store: &Store) -> Calls {
-        let mut collector = Collector::<A> {
-            entities: Entities::of(node),
-            messages: Vec::new(),
-        };
+        let mut collector = Collector::<A> { entities: Entities::of(node), messages: Vec::new() };
         A::Protocol::visit_messages(&mut collector);
         let store = store.clone();
         Calls {
@@ -104,15 +101,12 @@ fn parse<M: Wire>(body: &[u8]) -> Result<M, Failure> {
     let message = serde_ignored::deserialize(&mut json, |path| {
         unknown.get_or_insert_with(|| path.to_string().replace(".?", ""));
     });
-    match (
-        message.and_then(|message| json.end().map(|()| message)),
-        unknown,
-    ) {
+    match (message.and_then(|message| json.end().map(|()| message)), unknown) {
         (Ok(message), None) => Ok(message),
         (Ok(_), Some(field)) => Err(invalid(&format_args!("unknown field `{field}`"))),
-        (Err(error), Some(field)) => Err(invalid(&format_args!(
-            "unknown field `{field}`, and {error}"
-        ))),
+        (Err(error), Some(field)) => {
+            Err(invalid(&format_args!("unknown field `{field}`, and {error}")))
+        }
         (Err(error), None) => Err(invalid(&error)),
     }
 }

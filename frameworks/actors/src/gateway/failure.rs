@@ -18,11 +18,7 @@ pub(super) struct Failure {
 impl Failure {
     pub(super) fn new(status: StatusCode, text: impl Into<String>) -> Failure {
         let (text, header) = (text.into(), None);
-        Failure {
-            status,
-            text,
-            header,
-        }
+        Failure { status, text, header }
     }
 
     pub(super) fn with(mut self, name: HeaderName, value: &'static str) -> Failure {

@@ -275,23 +275,14 @@ async fn read(mut body: Incoming, is_withheld: bool) -> std::result::Result<Byte
 fn response(outcome: Outcome) -> Response<Full<Bytes>> {
     let (status, mut body, extra) = match outcome {
         Ok(body) => (StatusCode::OK, body, None),
-        Err(Failure {
-            status,
-            text,
-            header,
-        }) => (
-            status,
-            json!({"error": text}).to_string().into_bytes(),
-            header,
-        ),
+        Err(Failure { status, text, header }) => {
+            (status, json!({"error": text}).to_string().into_bytes(), header)
+        }
     };
     body.push(b'\n');
     let mut response = Response::new(Full::from(body));
     *response.status_mut() = status;
-    for (name, value) in [(header::CONTENT_TYPE, "application/json")]
-        .into_iter()
-        .chain(extra)
-    {
+    for (name, value) in [(header::CONTENT_TYPE, "application/json")].into_iter().chain(extra) {
         let value = HeaderValue::from_static(value);
         response.headers_mut().insert(name, value);
     }

@@ -84,18 +84,8 @@ fn secured_cluster_requires_the_token_except_for_health_checks() {
         let mut deployment = Deployment::new(Protection::Tls);
         let host = deployment.start(kinds_of::<Account>()).await?;
         let token = deployment.instance.access.token();
-        let wrong = [
-            "Bearer",
-            "Bearer 00",
-            &format!("Basic {token}"),
-            &format!("Bearer {token}0"),
-        ];
-        for request in [
-            "GET /",
-            "GET /account/ada",
-            "POST /account/ada/Deposit",
-            "GET /no/such",
-        ] {
+        let wrong = ["Bearer", "Bearer 00", &format!("Basic {token}"), &format!("Bearer {token}0")];
+        for request in ["GET /", "GET /account/ada", "POST /account/ada/Deposit", "GET /no/such"] {
             let (status, body) = send(&host, request, FIVE).await;
             assert!(status == 401 && body.contains("tepui actors token bank"));
             for wrong in wrong {

@@ -72,12 +72,7 @@ impl Handler<Find> for Accepting {
 #[tokio::test]
 async fn blocking_constructor_and_handler_keep_the_connection() {
     // On a plain runtime, each node starts its own threads.
-    let bind = |threads| {
-        Node::builder()
-            .workers(threads)
-            .silence(SILENCE)
-            .bind("127.0.0.1:0")
-    };
+    let bind = |threads| Node::builder().workers(threads).silence(SILENCE).bind("127.0.0.1:0");
     let (program, node) = (bind(1).await.unwrap(), bind(2).await.unwrap());
     let ((joins, mut joined), (quits, mut quit)) = (unbounded_channel(), unbounded_channel());
     let (reports, mut reported) = unbounded_channel();
@@ -98,10 +93,7 @@ async fn blocking_constructor_and_handler_keep_the_connection() {
     program.ask(&host, Start { actors }).await.unwrap();
     let report = tokio::time::timeout(30 * BLOCKED, reported.recv()).await;
     let why = "creating the process panicked: invalid model".to_owned();
-    assert_eq!(
-        report.unwrap().unwrap().started,
-        [(0, None), (1, Some(why))]
-    );
+    assert_eq!(report.unwrap().unwrap().started, [(0, None), (1, Some(why))]);
     let slow = Pid::<Computing>::assume(Upid::new("slow-0", node.address()).unwrap());
     assert_eq!(program.ask(&slow, Compute {}).await, Ok(7));
     assert_eq!(quit.try_recv().ok(), None);

@@ -105,11 +105,7 @@ impl Overseer {
                 bytes = 0;
             }
             bytes += args.len();
-            batch.push(Recipe {
-                number: *number,
-                kind: kind.to_string(),
-                args: args.to_vec(),
-            });
+            batch.push(Recipe { number: *number, kind: kind.to_string(), args: args.to_vec() });
         }
         self.send(host, batch, ctx);
     }

@@ -23,13 +23,7 @@ impl Overseer {
         }
         let explained = explain(self.scheduler.clone());
         ctx.defer(explained, move |overseer, explained, ctx| {
-            for Explanation {
-                name,
-                summary,
-                impossible,
-                ..
-            } in explained.unwrap_or_default()
-            {
+            for Explanation { name, summary, impossible, .. } in explained.unwrap_or_default() {
                 if impossible && stalled.contains(&name) {
                     overseer.step(ctx, |fleet, _| ((), fleet.refuse_team(&name, &summary)));
                 }
@@ -42,10 +36,7 @@ impl Overseer {
 /// Returns why the requests of the program wait. `None`: the master has not answered, or has an earlier version.
 async fn explain(scheduler: Remote<Scheduler>) -> Option<Vec<Explanation>> {
     let id = scheduler.ask(|_, calls| calls.framework_id()).await??;
-    let query = ExplainQuery {
-        framework_id: Some(id),
-        ..ExplainQuery::default()
-    };
+    let query = ExplainQuery { framework_id: Some(id), ..ExplainQuery::default() };
     let asked = scheduler.master().ask(Explain { query }, EXPLAIN);
     asked.await.ok()?.ok()
 }

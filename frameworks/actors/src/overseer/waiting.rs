@@ -152,12 +152,8 @@ impl Overseer {
             let addresses = Vec::new();
             return drop(spawned.send(Ok(Addresses { first, addresses })));
         }
-        let batch = Batch {
-            addresses: vec![None; count],
-            left: count,
-            is_team: spawn.is_team,
-            spawned,
-        };
+        let batch =
+            Batch { addresses: vec![None; count], left: count, is_team: spawn.is_team, spawned };
         self.waiting.spawns.insert(first, batch);
         self.execute(outputs, ctx);
     }
@@ -210,9 +206,7 @@ impl Overseer {
         for shortage in &short {
             if !self.told.iter().any(|told| same(told, shortage)) {
                 let Shortage { kind, actors, why } = shortage;
-                tell(&format!(
-                    "{actors} actors of kind {kind} are waiting: {why}"
-                ));
+                tell(&format!("{actors} actors of kind {kind} are waiting: {why}"));
             }
         }
         self.told = short;

@@ -126,11 +126,7 @@ impl Deployment {
             address: HERE,
             seeds: Vec::new(),
         };
-        Deployment {
-            instance,
-            storage: MemoryStorage::default(),
-            lease: Duration::from_secs(5),
-        }
+        Deployment { instance, storage: MemoryStorage::default(), lease: Duration::from_secs(5) }
     }
 
     /// Starts a host, and returns it once it is healthy, or the reason why it has ended.
@@ -146,12 +142,7 @@ impl Deployment {
         while !ended.is_finished() {
             if let Some(mut client) = Client::try_connect(http).await {
                 assert_eq!(client.send("GET /health", "").await.0, 200);
-                return Ok(Running {
-                    http,
-                    node,
-                    stop,
-                    ended,
-                });
+                return Ok(Running { http, node, stop, ended });
             }
             sleep(POLL).await;
         }
@@ -181,9 +172,7 @@ impl Client {
     }
 
     pub(crate) async fn connect(address: SocketAddr) -> Client {
-        Client::try_connect(address)
-            .await
-            .expect("the port is open")
+        Client::try_connect(address).await.expect("the port is open")
     }
 
     /// Returns status and body of the response. `head` is a method and a path, followed by headers on further lines.
@@ -195,11 +184,7 @@ impl Client {
         self.stream.write_all(request.as_bytes()).await.unwrap();
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
-            assert_ne!(
-                self.stream.read_line(&mut head).await.unwrap(),
-                0,
-                "no response"
-            );
+            assert_ne!(self.stream.read_line(&mut head).await.unwrap(), 0, "no response");
         }
         self.headers = head.to_lowercase();
         let mut lines = self.headers.lines();
@@ -236,11 +221,8 @@ fn replacing_all_hosts_fails_no_request() {
         // Like clients of the forwarder, these keep their connection until the host asks them to close it.
         let load = |number: usize| {
             let (ready, sent) = (ready.clone(), sent.clone());
-            let next = move || {
-                number
-                    .checked_rem(ready.borrow().len())
-                    .map(|at| ready.borrow()[at])
-            };
+            let next =
+                move || number.checked_rem(ready.borrow().len()).map(|at| ready.borrow()[at]);
             spawn_local(async move {
                 while let Some(address) = next() {
                     let mut client = Client::connect(address).await;
@@ -301,12 +283,8 @@ fn version_that_cannot_read_the_store_takes_no_entity() {
 
         // A run needs one host with all of its kinds.
         let (tasks, run) = (&deployment.instance.seeds, &forced.node);
-        let names = |names: &[&str]| {
-            names
-                .iter()
-                .map(|name| (*name).to_owned())
-                .collect::<Vec<_>>()
-        };
+        let names =
+            |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
         assert_eq!(hosted(run, tasks, &names(&["account"])).await, Hosted::All);
         let without = Hosted::Without("cart".to_owned());
         assert_eq!(hosted(run, tasks, &names(&["cart"])).await, without);

@@ -61,9 +61,7 @@ pub(super) enum Selection {
 /// Selects a scheduler among all of one kind that a master lists. Of several, it is the one on the `usual` port of this
 /// machine. One that does not answer counts as well: it may be the one that the user means, and only be slow.
 pub(super) fn select(listed: &[Listed], usual: u16) -> Selection {
-    let confirmed = listed
-        .iter()
-        .filter_map(|one| Some((one, one.confirmed()?)));
+    let confirmed = listed.iter().filter_map(|one| Some((one, one.confirmed()?)));
     let confirmed: Vec<(&Listed, SocketAddr)> = confirmed.collect();
     let is_usual = |address: &SocketAddr| address.ip().is_loopback() && address.port() == usual;
     let mut preferred = confirmed.iter().filter(|(_, address)| is_usual(address));
@@ -91,9 +89,7 @@ pub(super) fn select(listed: &[Listed], usual: u16) -> Selection {
 /// Returns an address with the roles of its scheduler, by which users tell several apart.
 pub(super) fn with_roles(listed: &[Listed], address: SocketAddr) -> String {
     let here = listed.iter().filter(|one| one.address == Some(address));
-    let roles = here
-        .flat_map(|one| &one.roles)
-        .filter(|role| !role.is_any());
+    let roles = here.flat_map(|one| &one.roles).filter(|role| !role.is_any());
     let roles: Vec<String> = roles.map(ToString::to_string).collect();
     match roles.as_slice() {
         [] => address.to_string(),
@@ -132,10 +128,7 @@ mod tests {
             assert_eq!(taken(identity), Selection::Disconnected);
         }
         let address = SocketAddr::from(([127, 0, 0, 1], 8080));
-        assert_eq!(
-            taken(Identity::Unsupported),
-            Selection::Found(id("a"), address)
-        );
+        assert_eq!(taken(Identity::Unsupported), Selection::Found(id("a"), address));
     }
 
     #[test]
@@ -152,14 +145,8 @@ mod tests {
 
     #[test]
     fn roles_tell_schedulers_apart() {
-        let bio = Listed {
-            roles: vec!["bio".parse().unwrap()],
-            ..own("b", 31_001)
-        };
-        let any = Listed {
-            roles: vec![Role::any()],
-            ..own("a", 31_000)
-        };
+        let bio = Listed { roles: vec!["bio".parse().unwrap()], ..own("b", 31_001) };
+        let any = Listed { roles: vec![Role::any()], ..own("a", 31_000) };
         let all = [any, bio];
         let shown = |port| with_roles(&all, SocketAddr::from(([127, 0, 0, 1], port)));
         assert_eq!(shown(31_000), "127.0.0.1:31000");
@@ -168,15 +155,9 @@ mod tests {
 
     #[test]
     fn disconnected_schedulers_are_expected_back_unless_they_were_removed() {
-        let in_state = |state| Listed {
-            state,
-            ..own("a", 8080)
-        };
+        let in_state = |state| Listed { state, ..own("a", 8080) };
         let select = |state| select(&[in_state(state)], 8080);
-        assert_eq!(
-            select(FrameworkState::Disconnected),
-            Selection::Disconnected
-        );
+        assert_eq!(select(FrameworkState::Disconnected), Selection::Disconnected);
         assert_eq!(select(FrameworkState::Recovered), Selection::Disconnected);
         assert_eq!(select(FrameworkState::Completed), Selection::Missing);
         assert_eq!(super::select(&[], 8080), Selection::Missing);

@@ -87,11 +87,7 @@ pub(super) struct Finder {
 
 impl Finder {
     pub(super) fn new(kind: Kind, options: Options) -> Finder {
-        Finder {
-            kind,
-            options,
-            cluster: RefCell::default(),
-        }
+        Finder { kind, options, cluster: RefCell::default() }
     }
 
     pub(super) fn of_cluster(kind: Kind, cluster: &ClusterClient) -> Finder {
@@ -236,10 +232,9 @@ impl Finder {
             ));
         }
         let (seen, grant) = match self.options.token_file {
-            Some(_) => (
-                " that this access token may see",
-                ", or ask an operator for a grant in its role",
-            ),
+            Some(_) => {
+                (" that this access token may see", ", or ask an operator for a grant in its role")
+            }
             None => ("", ""),
         };
         NotFound.error(format!(

@@ -102,11 +102,7 @@ impl<F: Served> SchedulerClient<F> {
     }
 
     fn at(finder: Finder, found: Found) -> SchedulerClient<F> {
-        SchedulerClient {
-            finder,
-            found: RefCell::new(found),
-            framework: PhantomData,
-        }
+        SchedulerClient { finder, found: RefCell::new(found), framework: PhantomData }
     }
 
     fn found(&self) -> Found {

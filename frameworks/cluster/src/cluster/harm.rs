@@ -56,16 +56,12 @@ impl Cluster {
 
     /// Cuts the links between a host and all others.
     pub fn isolate(&self, host: &str) {
-        self.others(host)
-            .iter()
-            .for_each(|other| self.cut(host, other));
+        self.others(host).iter().for_each(|other| self.cut(host, other));
     }
 
     /// Repairs the links between a host and all others.
     pub fn rejoin(&self, host: &str) {
-        self.others(host)
-            .iter()
-            .for_each(|other| self.repair(host, other));
+        self.others(host).iter().for_each(|other| self.repair(host, other));
     }
 
     fn others(&self, host: &str) -> Vec<String> {

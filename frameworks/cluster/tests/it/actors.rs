@@ -210,10 +210,7 @@ fn run<Fut: Future<Output = ()> + 'static>(
         let host = program().pretend_signalled_host(&task, ended, signal);
         host.await.unwrap();
     });
-    let shape = Shape {
-        software: Some(software),
-        ..Shape::default()
-    };
+    let shape = Shape { software: Some(software), ..Shape::default() };
     simulate(seed, shape, async move |cluster| {
         let begun = Rc::new(RefCell::new(None));
         let slot = begun.clone();
@@ -228,25 +225,17 @@ fn run<Fut: Future<Output = ()> + 'static>(
             }
         });
         let is_begun = || begun.borrow().is_some();
-        cluster
-            .eventually("all actors run", 30 * SECOND, is_begun)
-            .await;
+        cluster.eventually("all actors run", 30 * SECOND, is_begun).await;
         assert_eq!(living(), ACTORS);
         let (actors, creatures) = begun.take().unwrap();
         script(cluster, actors, creatures).await;
-        assert_eq!(
-            TWICE.take(),
-            [0; 0],
-            "these actors ran twice at the same time"
-        );
+        assert_eq!(TWICE.take(), [0; 0], "these actors ran twice at the same time");
     });
 }
 
 async fn all_live(cluster: &cluster_sim::Cluster, within: Duration) {
     let all = || living() == ACTORS;
-    cluster
-        .eventually("all actors run again", within, all)
-        .await;
+    cluster.eventually("all actors run again", within, all).await;
 }
 
 #[test]
@@ -335,13 +324,8 @@ fn requests_to_a_failed_actor_return_the_reason() {
 async fn server_and_client(actors: &Cluster) -> (Pid<Serving>, Pid<Calling>, String) {
     let need = Resources::new().cpus(0.01);
     let on = |operator: &str| [format!("hostname:{operator}:agent-1").parse().unwrap()];
-    let server = actors
-        .spawn::<Server>(&need, &on("UNLIKE"), ())
-        .await
-        .unwrap();
-    let client = actors
-        .spawn::<Client>(&need, &on("LIKE"), server.clone())
-        .await;
+    let server = actors.spawn::<Server>(&need, &on("UNLIKE"), ()).await.unwrap();
+    let client = actors.spawn::<Client>(&need, &on("LIKE"), server.clone()).await;
     let hosts = actors.stats().await.unwrap().hosts.into_iter();
     let fuller = hosts.filter(|host| host.hostname != "agent-1");
     let agent = fuller.max_by_key(|host| host.actors).unwrap().hostname;
@@ -432,9 +416,7 @@ fn request_is_not_repeated_beside_an_attempt_at_work() {
         run(seed, async |cluster, actors, _| {
             let (server, client, agent) = server_and_client(&actors).await;
             assert_eq!(actors.ask(&server, Work { seconds: 20 }).await, Ok(20));
-            let late = actors
-                .ask_within(&server, Work { seconds: 2 }, SECOND)
-                .await;
+            let late = actors.ask_within(&server, Work { seconds: 2 }, SECOND).await;
             assert_eq!(late, Err(SpawnError::Answer(AskError::Timeout)));
             // Both hosts still reach the program, so the server is not restarted.
             let call = actors.node().ask(&client, Call { seconds: 9 });
@@ -461,9 +443,7 @@ fn stopped_actor_is_not_restarted_and_actors_end_with_their_program() {
             assert_eq!(living(), ACTORS - 1);
             cluster.isolate("program");
             let none = || living() == 0;
-            cluster
-                .eventually("all actors end", 11 * SECOND, none)
-                .await;
+            cluster.eventually("all actors end", 11 * SECOND, none).await;
         });
     }
 }
@@ -476,10 +456,7 @@ fn handler_that_blocks_for_longer_than_the_silence_loses_no_host() {
         let began = tokio::time::Instant::now();
         assert_eq!(actors.ask(&server, Work { seconds: 1 }).await, Ok(1));
         assert!(began.elapsed() >= 12 * SECOND, "the handler has blocked");
-        assert_eq!(
-            (actors.restarts([&server]).await, BEGUN.get()),
-            (Ok(vec![0]), 1)
-        );
+        assert_eq!((actors.restarts([&server]).await, BEGUN.get()), (Ok(vec![0]), 1));
         assert_eq!(actors.restarts(&creatures).await, Ok(vec![0; ACTORS]));
     });
 }

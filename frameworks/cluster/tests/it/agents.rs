@@ -22,13 +22,7 @@ async fn with_tasks(cluster: &Cluster, count: usize) -> Workload {
 
 /// Returns the number of tasks running on a host.
 fn running_on(cluster: &Cluster, host: &str) -> usize {
-    cluster.truth(|truth| {
-        truth
-            .running()
-            .values()
-            .filter(|task| task.host == host)
-            .count()
-    })
+    cluster.truth(|truth| truth.running().values().filter(|task| task.host == host).count())
 }
 
 fn count(cluster: &Cluster, state: TaskState) -> usize {
@@ -50,10 +44,7 @@ fn agent_keeps_its_tasks_over_a_short_partition() {
             cluster.sleep(MINUTE / 2).await;
             assert_eq!(agents_in(&cluster, AgentState::Disconnected).await, 1);
             cluster.settle().await;
-            assert_eq!(
-                (cluster.running(), running_on(&cluster, "agent-1")),
-                (24, there)
-            );
+            assert_eq!((cluster.running(), running_on(&cluster, "agent-1")), (24, there));
             assert_eq!(count(&cluster, TaskState::Running), 24);
             assert_eq!(agents_in(&cluster, AgentState::Active).await, 3);
         });
@@ -73,10 +64,7 @@ fn agent_keeps_its_tasks_after_being_unreachable() {
             assert_eq!(agents_in(&cluster, AgentState::Unreachable).await, 1);
             assert_eq!(count(&cluster, TaskState::Unreachable), there);
             cluster.settle().await;
-            assert_eq!(
-                (cluster.running(), running_on(&cluster, "agent-1")),
-                (24, there)
-            );
+            assert_eq!((cluster.running(), running_on(&cluster, "agent-1")), (24, there));
             assert_eq!(count(&cluster, TaskState::Running), 24);
         });
     }
@@ -110,9 +98,7 @@ fn crashed_agent_returns_with_free_resources() {
             cluster.settle().await;
             assert_eq!(count(&cluster, TaskState::Gone), lost);
             let again = || cluster.running() == 24;
-            cluster
-                .eventually("the lost tasks run again", MINUTE, again)
-                .await;
+            cluster.eventually("the lost tasks run again", MINUTE, again).await;
         });
     }
 }
@@ -123,14 +109,10 @@ fn tasks_of_a_lost_agent_are_replaced_elsewhere() {
         simulate(seed, Shape::default(), async |cluster| {
             let storm = Workload::steady(16, 120);
             cluster.start("storm", FrameworkInfo::new("storm"), storm.scheduler());
-            cluster
-                .eventually("all run", MINUTE, || cluster.running() == 16)
-                .await;
+            cluster.eventually("all run", MINUTE, || cluster.running() == 16).await;
             cluster.crash("agent-1").await;
             cluster.retire("agent-1");
-            cluster
-                .eventually("all is done", 10 * MINUTE, || storm.is_done())
-                .await;
+            cluster.eventually("all is done", 10 * MINUTE, || storm.is_done()).await;
             assert_eq!(agents_in(&cluster, AgentState::Unreachable).await, 1);
             cluster.settle().await;
         });
@@ -160,14 +142,10 @@ fn tasks_of_an_unregistered_agent_are_replaced_elsewhere() {
         simulate(seed, Shape::default(), async |cluster| {
             let storm = Workload::steady(8, 30);
             cluster.start("storm", FrameworkInfo::new("storm"), storm.scheduler());
-            cluster
-                .eventually("all run", MINUTE, || cluster.running() == 8)
-                .await;
+            cluster.eventually("all run", MINUTE, || cluster.running() == 8).await;
             cluster.stop_agent("agent-1", true).await;
             assert_eq!(running_on(&cluster, "agent-1"), 0);
-            cluster
-                .eventually("all is done", 5 * MINUTE, || storm.is_done())
-                .await;
+            cluster.eventually("all is done", 5 * MINUTE, || storm.is_done()).await;
             cluster.settle().await;
             assert_eq!(agents_in(&cluster, AgentState::Active).await, 2);
             cluster.crash("agent-1").await;
@@ -181,11 +159,8 @@ fn tasks_of_an_unregistered_agent_are_replaced_elsewhere() {
 #[test]
 fn copied_machine_does_not_disturb_the_original() {
     for seed in seeds(3) {
-        let shape = Shape {
-            agents: 1,
-            masters: if seed % 2 == 0 { 1 } else { 3 },
-            ..Shape::default()
-        };
+        let shape =
+            Shape { agents: 1, masters: if seed % 2 == 0 { 1 } else { 3 }, ..Shape::default() };
         simulate(seed, shape, async move |cluster| {
             let disk = Store::memory();
             cluster.start_agent("original", &disk);
@@ -218,9 +193,7 @@ fn copied_machine_does_not_disturb_the_original() {
             for second in 0.. {
                 let (original, copy) = (id_on("original").await, id_on("copy").await);
                 let is_active = |agent: &Option<(AgentId, AgentState)>| {
-                    agent
-                        .as_ref()
-                        .is_some_and(|(_, state)| *state == AgentState::Active)
+                    agent.as_ref().is_some_and(|(_, state)| *state == AgentState::Active)
                 };
                 if is_active(&original) && is_active(&copy) {
                     assert_eq!(original, id);

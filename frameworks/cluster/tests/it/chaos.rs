@@ -30,8 +30,7 @@ impl Player {
         let role = ROLES[rng.random_range(0..ROLES.len())];
         let mut info = FrameworkInfo::new(&name).role(Role::new(role).unwrap());
         if rng.random_bool(0.25) {
-            info.capabilities
-                .remove(&FrameworkCapability::PartitionAware);
+            info.capabilities.remove(&FrameworkCapability::PartitionAware);
         }
         if rng.random_bool(0.2) {
             info.failover_timeout = Duration::from_secs(rng.random_range(1..90));
@@ -39,13 +38,7 @@ impl Player {
         let items = rng.random_range(20..80);
         let torn_down = rng.random_bool(0.15).then(|| FAULTS.mul_f64(rng.random()));
         let storm = Workload::new(items, rng.random());
-        Player {
-            name,
-            info,
-            storm,
-            items,
-            torn_down,
-        }
+        Player { name, info, storm, items, torn_down }
     }
 
     fn has_ended(&self, cluster: &Cluster) -> bool {
@@ -58,10 +51,7 @@ async fn tear_down(cluster: Cluster, player: Player, after: Duration) {
     cluster.sleep(after).await;
     loop {
         if let Some(framework_id) = cluster.tape(&player.name, |tape| tape.id().cloned())
-            && cluster
-                .ask(TeardownFramework { framework_id })
-                .await
-                .is_ok()
+            && cluster.ask(TeardownFramework { framework_id }).await.is_ok()
         {
             return;
         }
@@ -72,10 +62,7 @@ async fn tear_down(cluster: Cluster, player: Player, after: Duration) {
 /// Returns a random cluster for this seed.
 fn shape(seed: u64) -> Shape {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut shape = Shape {
-        agents: rng.random_range(2..=4),
-        ..Shape::default()
-    };
+    let mut shape = Shape { agents: rng.random_range(2..=4), ..Shape::default() };
     // The master soon removes agents that no longer exist.
     shape.master.agent_reregister_timeout = 2 * MINUTE;
     if rng.random_bool(0.3) {
@@ -91,9 +78,7 @@ fn shape(seed: u64) -> Shape {
 async fn chaos(cluster: Cluster) {
     let mut rng = StdRng::seed_from_u64(cluster.seed());
     let count = rng.random_range(2..=4);
-    let players: Vec<_> = (0..count)
-        .map(|number| Player::new(number, &mut rng))
-        .collect();
+    let players: Vec<_> = (0..count).map(|number| Player::new(number, &mut rng)).collect();
     for player in &players {
         cluster.start(&player.name, player.info.clone(), player.storm.scheduler());
         if let Some(after) = player.torn_down {
@@ -104,35 +89,20 @@ async fn chaos(cluster: Cluster) {
     let mut others = cluster.hosts();
     others.retain(|host| !masters.contains(host));
     let count = rng.random_range(4..=16);
-    faults::play(
-        &cluster,
-        &faults::episodes(rng.random(), &masters, &others, count, FAULTS),
-    )
-    .await;
+    faults::play(&cluster, &faults::episodes(rng.random(), &masters, &others, count, FAULTS)).await;
     cluster.heal().await;
     for player in &players {
         let what = format!("{} is done", player.name);
-        cluster
-            .eventually(&what, 20 * MINUTE, || player.has_ended(&cluster))
-            .await;
+        cluster.eventually(&what, 20 * MINUTE, || player.has_ended(&cluster)).await;
     }
     cluster.settle().await;
-    cluster
-        .eventually("nothing runs", MINUTE, || cluster.running() == 0)
-        .await;
+    cluster.eventually("nothing runs", MINUTE, || cluster.running() == 0).await;
     let probe = Workload::steady(1, 0);
     cluster.start("probe", FrameworkInfo::new("probe"), probe.scheduler());
-    cluster
-        .eventually("a task runs afterwards", MINUTE, || probe.is_done())
-        .await;
+    cluster.eventually("a task runs afterwards", MINUTE, || probe.is_done()).await;
     for player in players.iter().filter(|player| player.storm.is_done()) {
         let finished = cluster.tape(&player.name, |tape| tape.count(TaskState::Finished));
-        assert_eq!(
-            finished,
-            player.items + player.storm.surplus(),
-            "{}",
-            player.name
-        );
+        assert_eq!(finished, player.items + player.storm.surplus(), "{}", player.name);
     }
 }
 
@@ -149,10 +119,7 @@ fn work_is_completed_despite_random_faults() {
 
 /// Runs the same test with three masters and elections.
 fn run_with_three_masters(seed: u64) -> Outcome {
-    let shape = Shape {
-        masters: 3,
-        ..shape(seed)
-    };
+    let shape = Shape { masters: 3, ..shape(seed) };
     simulate(seed, shape, chaos)
 }
 

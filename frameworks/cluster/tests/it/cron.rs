@@ -29,14 +29,9 @@ const RECOVERY: Duration = Duration::from_secs(180);
 
 /// Returns a cluster whose master gives up missing agents after [`REREGISTRATION`].
 fn shape() -> Shape {
-    let master = master::Options {
-        agent_reregister_timeout: REREGISTRATION,
-        ..master::Options::default()
-    };
-    Shape {
-        master,
-        ..Shape::default()
-    }
+    let master =
+        master::Options { agent_reregister_timeout: REREGISTRATION, ..master::Options::default() };
+    Shape { master, ..Shape::default() }
 }
 
 /// A job and its expected runs.
@@ -48,15 +43,8 @@ struct Job {
 fn job(name: &str, schedule: (u64, &str), missed: Missed, command: &str) -> Job {
     let (times, period) = schedule;
     let repeating = format!("R{times}//{period}");
-    let when = When::Schedule {
-        repeating,
-        zone: None,
-    };
-    let mut spec = Spec {
-        epsilon: EPSILON,
-        missed,
-        ..Spec::new(name, when, command)
-    };
+    let when = When::Schedule { repeating, zone: None };
+    let mut spec = Spec { epsilon: EPSILON, missed, ..Spec::new(name, when, command) };
     spec.task.need = Resources::new().cpus(0.1).mem_mib(32);
     Job { spec, times }
 }
@@ -71,20 +59,13 @@ fn jobs() -> Vec<Job> {
     vec![
         job("all", (40, "PT7S"), Missed::All, "sleep 2"),
         job("skip", (60, "PT5S"), Missed::Skip, "sleep 1"),
-        Job {
-            spec: child,
-            times: 40,
-        },
+        Job { spec: child, times: 40 },
     ]
 }
 
 fn start(cluster: &Cluster) -> Scheduler<Timetable> {
     let state = State::new(MemoryStorage::default());
-    let limits = Limits {
-        patience: PATIENCE,
-        remembered: 100,
-        ..Limits::default()
-    };
+    let limits = Limits { patience: PATIENCE, remembered: 100, ..Limits::default() };
     let info = FrameworkInfo::new("cron");
     cluster.start_kept("cron", info, Some(state), move || Timetable::new(limits))
 }
@@ -154,16 +135,8 @@ async fn check(cluster: &Cluster, cron: &Scheduler<Timetable>, (begin, end): (u6
         let name = &job.spec.name;
         let done = &finished[name];
         let (ran, missed) = (view.progress.successes, view.progress.missed);
-        assert_eq!(
-            done.len() as u64,
-            ran,
-            "{name}: the reported number of runs is correct"
-        );
-        assert_eq!(
-            ran + missed,
-            job.times,
-            "{name}: no scheduled time was lost"
-        );
+        assert_eq!(done.len() as u64, ran, "{name}: the reported number of runs is correct");
+        assert_eq!(ran + missed, job.times, "{name}: no scheduled time was lost");
         let When::Schedule { repeating, .. } = &view.spec.when else {
             assert_eq!(missed, 0, "{name} must not miss a run");
             continue;
@@ -182,10 +155,7 @@ async fn check(cluster: &Cluster, cron: &Scheduler<Timetable>, (begin, end): (u6
             let started = starts.get(&due_ms).copied().flatten();
             let late = started.map(|started| started.saturating_sub(due_ms));
             let in_time = late.is_some_and(|late| late <= epsilon_ms);
-            assert!(
-                in_time,
-                "{name}: the run due at {due_ms} started at {started:?}"
-            );
+            assert!(in_time, "{name}: the run due at {due_ms} started at {started:?}");
         }
     }
 }
@@ -215,9 +185,7 @@ fn schedule_continues_after_a_partition() {
             let begin = now_ms();
             let host = ["cron", "master", "agent-1"][seed as usize % 3];
             cluster.isolate(host);
-            cluster
-                .sleep(Duration::from_secs(20 + 10 * (seed % 8)))
-                .await;
+            cluster.sleep(Duration::from_secs(20 + 10 * (seed % 8))).await;
             cluster.rejoin(host);
             let end = now_ms();
             all_over(&cluster, &cron).await;
@@ -236,13 +204,9 @@ fn schedule_survives_crashes_of_scheduler_and_master() {
             let begin = now_ms();
             for round in 0..8 {
                 let host = ["cron", "cron", "master"][round % 3];
-                cluster
-                    .sleep(Duration::from_millis(3_000 + 370 * round as u64))
-                    .await;
+                cluster.sleep(Duration::from_millis(3_000 + 370 * round as u64)).await;
                 cluster.crash(host).await;
-                cluster
-                    .sleep(Duration::from_millis(500 + 100 * (seed % 50)))
-                    .await;
+                cluster.sleep(Duration::from_millis(500 + 100 * (seed % 50))).await;
                 cluster.restart(host).await;
             }
             let end = now_ms();
@@ -251,10 +215,7 @@ fn schedule_survives_crashes_of_scheduler_and_master() {
             check(&cluster, &cron, (begin, end)).await;
             let started = cluster.truth(|truth| truth.started());
             let done: usize = finished(&cluster).values().map(BTreeSet::len).sum();
-            assert_eq!(
-                started, done as u64,
-                "no agent was lost, so there are no retries"
-            );
+            assert_eq!(started, done as u64, "no agent was lost, so there are no retries");
         });
     }
 }

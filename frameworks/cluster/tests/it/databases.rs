@@ -15,11 +15,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn shape() -> Shape {
-    let mut shape = Shape {
-        masters: 3,
-        agents: 0,
-        ..Shape::default()
-    };
+    let mut shape = Shape { masters: 3, agents: 0, ..Shape::default() };
     shape.resources = shape.resources.disk_mib(1_000);
     shape.master.agent_reregister_timeout = MINUTE;
     shape
@@ -30,9 +26,8 @@ async fn start(cluster: &Cluster) -> Scheduler<ServiceScheduler> {
     let role = || Role::new("services").unwrap();
     let state = State::new(MemoryStorage::default());
     let info = FrameworkInfo::new("marathon").role(role());
-    let services = cluster.start_kept("services", info, Some(state), move || {
-        ServiceScheduler::new(role())
-    });
+    let services =
+        cluster.start_kept("services", info, Some(state), move || ServiceScheduler::new(role()));
     let volumes = json!([{"containerPath": "data", "persistent": {"size": 10}}]);
     let json = json!({
         "id": "/db", "cmd": "sleep 1000000", "cpus": 0.5, "mem": 64, "ports": [],

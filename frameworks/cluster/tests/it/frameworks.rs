@@ -11,21 +11,13 @@ use sdk::prelude::*;
 const MINUTE: Duration = Duration::from_secs(60);
 
 async fn state_of(cluster: &Cluster, name: &str) -> FrameworkState {
-    let frameworks = cluster
-        .ask(GetFrameworks {})
-        .await
-        .expect("the master answers");
-    let named = frameworks
-        .into_iter()
-        .find(|framework| framework.info.name == name);
+    let frameworks = cluster.ask(GetFrameworks {}).await.expect("the master answers");
+    let named = frameworks.into_iter().find(|framework| framework.info.name == name);
     named.expect("the master lists the framework").state
 }
 
 fn with_timeout(timeout: Duration) -> FrameworkInfo {
-    FrameworkInfo {
-        failover_timeout: timeout,
-        ..FrameworkInfo::new("storm")
-    }
+    FrameworkInfo { failover_timeout: timeout, ..FrameworkInfo::new("storm") }
 }
 
 #[test]
@@ -34,17 +26,13 @@ fn failover_in_time_keeps_tasks_running() {
         simulate(seed, Shape::default(), async |cluster| {
             let storm = Workload::steady(20, 300);
             cluster.start("storm", with_timeout(2 * MINUTE), storm.scheduler());
-            cluster
-                .eventually("all run", MINUTE, || cluster.running() == 20)
-                .await;
+            cluster.eventually("all run", MINUTE, || cluster.running() == 20).await;
             cluster.crash("storm").await;
             cluster.sleep(MINUTE).await;
             assert_eq!(cluster.running(), 20);
             cluster.settle().await;
             assert_eq!(cluster.running(), 20);
-            cluster
-                .eventually("all is done", 6 * MINUTE, || storm.is_done())
-                .await;
+            cluster.eventually("all is done", 6 * MINUTE, || storm.is_done()).await;
             cluster.settle().await;
             cluster.tape("storm", |tape| {
                 assert_eq!(tape.tasks().len(), 20, "no task was launched again");
@@ -60,13 +48,9 @@ fn expired_failover_timeout_removes_framework_and_tasks() {
         simulate(seed, Shape::default(), async |cluster| {
             let storm = Workload::steady(20, 3_600);
             cluster.start("storm", with_timeout(MINUTE), storm.scheduler());
-            cluster
-                .eventually("all run", MINUTE, || cluster.running() == 20)
-                .await;
+            cluster.eventually("all run", MINUTE, || cluster.running() == 20).await;
             cluster.crash("storm").await;
-            cluster
-                .eventually("its tasks end", 2 * MINUTE, || cluster.running() == 0)
-                .await;
+            cluster.eventually("its tasks end", 2 * MINUTE, || cluster.running() == 0).await;
             assert_eq!(state_of(&cluster, "storm").await, FrameworkState::Completed);
             cluster.restart("storm").await;
             let refused = || cluster.tape("storm", |tape| tape.errors().len() == 1);
@@ -88,9 +72,7 @@ fn disconnected_framework_receives_all_updates_later() {
                 cluster.sleep(Duration::from_secs(25)).await;
                 cluster.repair("master", "storm");
             }
-            cluster
-                .eventually("all is done", 10 * MINUTE, || storm.is_done())
-                .await;
+            cluster.eventually("all is done", 10 * MINUTE, || storm.is_done()).await;
             cluster.settle().await;
             cluster.tape("storm", |tape| assert!(tape.disconnections() > 0));
         });
@@ -104,22 +86,16 @@ fn tasks_end_with_their_framework() {
             let (one, two) = (Workload::steady(8, 3_600), Workload::steady(8, 3_600));
             let first = cluster.start("one", FrameworkInfo::new("one"), one.scheduler());
             cluster.start("two", FrameworkInfo::new("two"), two.scheduler());
-            cluster
-                .eventually("all run", MINUTE, || cluster.running() == 16)
-                .await;
+            cluster.eventually("all run", MINUTE, || cluster.running() == 16).await;
             assert!(first.visit(|_, calls| calls.stop()));
             cluster
-                .eventually("half of the tasks have ended", MINUTE, || {
-                    cluster.running() == 8
-                })
+                .eventually("half of the tasks have ended", MINUTE, || cluster.running() == 8)
                 .await;
             cluster.settle().await;
             let framework_id = cluster.tape("two", |tape| tape.id().cloned()).unwrap();
             let torn = cluster.ask(TeardownFramework { framework_id }).await;
             assert_eq!(torn, Ok(Ok(())));
-            cluster
-                .eventually("all tasks have ended", MINUTE, || cluster.running() == 0)
-                .await;
+            cluster.eventually("all tasks have ended", MINUTE, || cluster.running() == 0).await;
             cluster.settle().await;
             assert!(cluster.is_retired("one") && cluster.is_retired("two"));
         });
@@ -129,10 +105,7 @@ fn tasks_end_with_their_framework() {
 #[test]
 fn crash_of_an_executor_fails_its_task() {
     simulate(1, Shape::default(), async |cluster| {
-        let runner = || Once {
-            line: "sleep 5; crash",
-            launched: false,
-        };
+        let runner = || Once { line: "sleep 5; crash", launched: false };
         cluster.start("once", FrameworkInfo::new("once"), runner);
         let failed = || cluster.tape("once", |tape| tape.count(TaskState::Failed) == 1);
         cluster.eventually("the task fails", MINUTE, failed).await;
@@ -167,10 +140,7 @@ fn resources_are_shared_by_weight() {
         let weights = [("one", 1.0), ("two", 2.0)];
         shape.master.weights = weights
             .map(|(role, weight)| {
-                (
-                    Role::new(role).unwrap(),
-                    allocator::Weight::from_f64(weight).unwrap(),
-                )
+                (Role::new(role).unwrap(), allocator::Weight::from_f64(weight).unwrap())
             })
             .into();
         simulate(seed, shape, async move |cluster| {
@@ -187,11 +157,7 @@ fn resources_are_shared_by_weight() {
                 for (name, sum) in ["one", "two"].into_iter().zip(&mut now) {
                     let id = cluster.tape(name, |tape| tape.id().cloned()).unwrap();
                     let ours = |truth: &cluster_sim::truth::Truth| {
-                        truth
-                            .running()
-                            .keys()
-                            .filter(|(framework, _)| *framework == id)
-                            .count()
+                        truth.running().keys().filter(|(framework, _)| *framework == id).count()
                     };
                     *sum += cluster.truth(ours);
                 }

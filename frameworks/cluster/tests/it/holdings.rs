@@ -134,19 +134,15 @@ impl Framework for Keeper {
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
         let mut state = self.state();
         if !state.rests {
-            offers
-                .iter()
-                .for_each(|offer| state.use_offer(offer, calls));
+            offers.iter().for_each(|offer| state.use_offer(offer, calls));
         }
     }
 
     fn on_update(&mut self, _: TaskUpdate, _: &mut Calls) {}
 
     fn on_operation(&mut self, status: OperationStatus, _: &mut Calls) {
-        let before = self
-            .state()
-            .operations
-            .insert(status.operation_id.clone(), Some(status.state));
+        let before =
+            self.state().operations.insert(status.operation_id.clone(), Some(status.state));
         assert_eq!(before, Some(None), "{status:?}");
     }
 }
@@ -165,26 +161,19 @@ async fn reserve_and_release(cluster: Cluster) {
         let info = FrameworkInfo::new(role.as_str()).role(role.clone());
         cluster.start(role.as_str(), info, move || scheduler.clone());
     }
-    let (masters, agents) = (
-        cluster.shape().master_hosts(),
-        cluster.shape().agent_hosts(),
-    );
+    let (masters, agents) = (cluster.shape().master_hosts(), cluster.shape().agent_hosts());
     let episodes = faults::episodes(rng.random(), &masters, &agents, 10, FAULTS);
     faults::play(&cluster, &episodes).await;
     cluster.settle().await;
     for keeper in &keepers {
         let is_known = || keeper.state().operations.values().all(Option::is_some);
         keeper.state().rests = true;
-        cluster
-            .eventually("all operations have a final state", 20 * MINUTE, is_known)
-            .await;
+        cluster.eventually("all operations have a final state", 20 * MINUTE, is_known).await;
     }
     cluster.settle().await;
     for keeper in &keepers {
         let states = keeper.state().operations.clone();
-        let finished = states
-            .values()
-            .filter(|it| **it == Some(OperationState::Finished));
+        let finished = states.values().filter(|it| **it == Some(OperationState::Finished));
         assert!(finished.count() > 5, "{states:?}");
     }
     for _ in 0..600 {

@@ -22,30 +22,18 @@ const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3_600);
 
 fn limits() -> Limits {
-    Limits {
-        patience: Duration::from_secs(30),
-        ..Limits::default()
-    }
+    Limits { patience: Duration::from_secs(30), ..Limits::default() }
 }
 
 /// Returns a small workflow: an array, a job that depends on it, and another array that depends on
 /// that job.
 fn flow() -> Vec<Spec> {
     let spec = |key: &str, line: &str, runs, after: Option<&str>| {
-        let after = after.map(|key| After {
-            job: JobRef::Key(key.to_owned()),
-            on: On::Success,
-        });
+        let after = after.map(|key| After { job: JobRef::Key(key.to_owned()), on: On::Success });
         Spec {
             key: Some(key.to_owned()),
-            task: TaskSpec {
-                need: Resources::new().cpus(0.5).mem_mib(64),
-                ..TaskSpec::default()
-            },
-            array: Some(Array {
-                first: 1,
-                last: runs,
-            }),
+            task: TaskSpec { need: Resources::new().cpus(0.5).mem_mib(64), ..TaskSpec::default() },
+            array: Some(Array { first: 1, last: runs }),
             after: after.into_iter().collect(),
             ..Spec::new(Command::Shell(line.to_owned()))
         }
@@ -70,9 +58,7 @@ async fn submit(cluster: &Cluster, jobs: &Scheduler<Queue>, specs: Vec<Spec>) ->
         let (specs, keys) = (specs.clone(), keys.clone());
         let asked = jobs.ask(move |queue, calls| {
             drop(queue.submit(specs, calls)); // rejected if an earlier attempt succeeded
-            keys.iter()
-                .map(|key| queue.by_key(key))
-                .collect::<Option<Vec<_>>>()
+            keys.iter().map(|key| queue.by_key(key)).collect::<Option<Vec<_>>>()
         });
         if let Some(Some(ids)) = asked.await {
             return ids;
@@ -109,10 +95,7 @@ fn lonely(key: &str, cpus: f64, runs: u32) -> Spec {
             constraints: vec!["hostname:WITH:nothing".parse().unwrap()],
             ..TaskSpec::default()
         },
-        array: Some(Array {
-            first: 1,
-            last: runs,
-        }),
+        array: Some(Array { first: 1, last: runs }),
         ..Spec::new(Command::Shell("true".to_owned()))
     }
 }
@@ -147,8 +130,7 @@ fn finished(cluster: &Cluster) -> BTreeMap<String, u32> {
 async fn check(cluster: &Cluster, jobs: &Scheduler<Queue>, ids: Vec<JobId>) {
     let outcomes = jobs.ask(move |queue, _| {
         let runs = ids.iter().flat_map(|id| &queue.job(*id).unwrap().runs);
-        runs.map(|run| run.over().unwrap().outcome)
-            .collect::<Vec<_>>()
+        runs.map(|run| run.over().unwrap().outcome).collect::<Vec<_>>()
     });
     let outcomes = outcomes.await.unwrap();
     assert_eq!(outcomes, vec![Outcome::Succeeded; 41]);
@@ -174,9 +156,7 @@ fn crashes_of_the_queue_repeat_no_run() {
             let jobs = start(&cluster);
             let ids = submit(&cluster, &jobs, flow()).await;
             for round in 0..8 {
-                cluster
-                    .sleep(Duration::from_millis(900 + 250 * round))
-                    .await;
+                cluster.sleep(Duration::from_millis(900 + 250 * round)).await;
                 cluster.crash("jobs").await;
                 cluster.sleep(Duration::from_millis(100 + 10 * seed)).await;
                 cluster.restart("jobs").await;
@@ -185,11 +165,7 @@ fn crashes_of_the_queue_repeat_no_run() {
             cluster.settle().await;
             check(&cluster, &jobs, ids).await;
             assert!(finished(&cluster).values().all(|times| *times == 1));
-            assert_eq!(
-                cluster.truth(|truth| truth.started()),
-                41,
-                "there were no retries"
-            );
+            assert_eq!(cluster.truth(|truth| truth.started()), 41, "there were no retries");
         });
     }
 }
@@ -206,11 +182,7 @@ fn master_failover_repeats_no_run() {
             cluster.restart("master").await;
             all_over(&cluster, &jobs).await;
             check(&cluster, &jobs, ids).await;
-            assert_eq!(
-                cluster.truth(|truth| truth.started()),
-                41,
-                "there were no retries"
-            );
+            assert_eq!(cluster.truth(|truth| truth.started()), 41, "there were no retries");
         });
     }
 }
@@ -258,10 +230,7 @@ fn urgent_flow() -> Vec<Spec> {
             urgency,
             ..TaskSpec::default()
         },
-        array: Some(Array {
-            first: 0,
-            last: runs - 1,
-        }),
+        array: Some(Array { first: 0, last: runs - 1 }),
         nodes,
         ..Spec::new(Command::Shell("sleep 8".to_owned()))
     };

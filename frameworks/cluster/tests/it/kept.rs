@@ -29,10 +29,7 @@ enum At {
 
 impl Jobs {
     fn add(&mut self, number: u32, calls: &mut Calls) {
-        let job = Job {
-            tries: 0,
-            at: At::Waits,
-        };
+        let job = Job { tries: 0, at: At::Waits };
         calls.store(number.to_string(), &job);
         self.0.insert(number, job);
     }
@@ -56,9 +53,7 @@ impl Framework for Jobs {
 
     fn on_subscribed(&mut self, _: Subscribed, calls: &mut Calls) {
         let runs = self.0.iter().filter(|(_, job)| job.at == At::Runs);
-        let ids: Vec<_> = runs
-            .map(|(number, job)| task_id(*number, job.tries))
-            .collect();
+        let ids: Vec<_> = runs.map(|(number, job)| task_id(*number, job.tries)).collect();
         if !ids.is_empty() {
             calls.reconcile(ids);
         }
@@ -115,11 +110,7 @@ async fn done(jobs: &Scheduler<Jobs>) -> usize {
 /// Adds jobs, and retries until each is stored.
 async fn add(cluster: &Cluster, jobs: &Scheduler<Jobs>, count: u32) {
     for number in 0..count {
-        while jobs
-            .ask(move |jobs, calls| jobs.add(number, calls))
-            .await
-            .is_none()
-        {
+        while jobs.ask(move |jobs, calls| jobs.add(number, calls)).await.is_none() {
             cluster.sleep(Duration::from_millis(100)).await;
         }
     }
@@ -144,9 +135,7 @@ fn framework_resumes_after_repeated_crashes() {
             let jobs = cluster.start_kept("jobs", info, Some(state), Jobs::default);
             add(&cluster, &jobs, 60).await;
             for round in 0..6 {
-                cluster
-                    .sleep(Duration::from_millis(700 + 300 * round))
-                    .await;
+                cluster.sleep(Duration::from_millis(700 + 300 * round)).await;
                 cluster.crash("jobs").await;
                 cluster.sleep(Duration::from_millis(200)).await;
                 cluster.restart("jobs").await;
@@ -212,9 +201,7 @@ fn newer_instance_with_the_same_state_replaces_the_older() {
         // The first instance notices at its next store that it has been replaced.
         let stored = first.ask(|jobs, calls| jobs.add(99, calls)).await;
         assert_eq!(stored, None, "the replaced instance cannot store anything");
-        cluster
-            .eventually("the first one ends", MINUTE, || cluster.is_retired("first"))
-            .await;
+        cluster.eventually("the first one ends", MINUTE, || cluster.is_retired("first")).await;
         assert_eq!(done(&second).await, 10);
     });
 }

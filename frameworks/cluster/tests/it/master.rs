@@ -21,9 +21,7 @@ fn restarted_master_recovers_its_state_and_tasks_continue() {
                 cluster.settle().await;
                 assert_eq!(cluster.running(), 20);
             }
-            cluster
-                .eventually("all is done", 3 * MINUTE, || storm.is_done())
-                .await;
+            cluster.eventually("all is done", 3 * MINUTE, || storm.is_done()).await;
             cluster.settle().await;
             cluster.tape("storm", |tape| {
                 assert_eq!(tape.count(TaskState::Finished), 20);

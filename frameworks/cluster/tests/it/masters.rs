@@ -13,10 +13,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 const ELECTION: Duration = Duration::from_secs(2);
 
 fn three() -> Shape {
-    Shape {
-        masters: 3,
-        ..Shape::default()
-    }
+    Shape { masters: 3, ..Shape::default() }
 }
 
 /// Starts twenty long-running tasks, and waits until they run.
@@ -45,9 +42,7 @@ async fn follower_of(cluster: &Cluster, before: &str) -> String {
 async fn nothing_was_lost(cluster: &Cluster, storm: &Workload) {
     cluster.settle().await;
     assert_eq!(cluster.running(), 20);
-    cluster
-        .eventually("all is done", 20 * MINUTE, || storm.is_done())
-        .await;
+    cluster.eventually("all is done", 20 * MINUTE, || storm.is_done()).await;
     cluster.settle().await;
     cluster.tape("storm", |tape| {
         assert_eq!(tape.count(TaskState::Finished), 20);
@@ -115,9 +110,7 @@ fn tasks_of_an_agent_lost_with_the_leader_are_replaced_like_those_of_others() {
             cluster.crash(&before).await;
             assert!(cluster.running() < 12);
             // 75 s of missed pings, and some seconds for the election and the agents.
-            cluster
-                .eventually("the tasks are replaced", 90 * SECOND, all_run)
-                .await;
+            cluster.eventually("the tasks are replaced", 90 * SECOND, all_run).await;
         });
     }
 }
@@ -127,10 +120,7 @@ fn no_agent_is_given_up_while_the_machines_of_a_cluster_boot() {
     for seed in seeds(1) {
         simulate(seed, three(), async |cluster| {
             let _storm = steady(&cluster).await;
-            let (masters, agents) = (
-                cluster.shape().master_hosts(),
-                cluster.shape().agent_hosts(),
-            );
+            let (masters, agents) = (cluster.shape().master_hosts(), cluster.shape().agent_hosts());
             for host in masters.iter().chain(&agents) {
                 cluster.crash(host).await;
             }
@@ -168,16 +158,13 @@ fn registry_survives_a_crash_of_all_masters() {
             let unreachable = || {
                 let told = cluster.tape("storm", |tape| {
                     let lost = |told: &&cluster_sim::tape::Told| {
-                        told.last()
-                            .is_some_and(|state| state == TaskState::Unreachable)
+                        told.last().is_some_and(|state| state == TaskState::Unreachable)
                     };
                     tape.tasks().values().filter(lost).count()
                 });
                 told == 20 - left
             };
-            cluster
-                .eventually("the framework is notified", 15 * MINUTE, unreachable)
-                .await;
+            cluster.eventually("the framework is notified", 15 * MINUTE, unreachable).await;
             drop(storm);
         });
     }

@@ -15,10 +15,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns a cluster with large time steps, because nothing here depends on milliseconds.
 fn shape() -> Shape {
-    Shape {
-        step: Duration::from_millis(50),
-        ..Shape::default()
-    }
+    Shape { step: Duration::from_millis(50), ..Shape::default() }
 }
 
 /// A program and the channel to its simulated launcher.
@@ -31,10 +28,7 @@ struct Played {
 fn start(cluster: &Cluster, name: &str, ranks: u32, retries: u32) -> Played {
     let (tell, news) = mpsc::unbounded_channel();
     let plan = Plan {
-        retries: Retries {
-            most: retries,
-            ..Retries::default()
-        },
+        retries: Retries { most: retries, ..Retries::default() },
         ..Plan::new(name, Program::Shell("pi".into()), ranks)
     };
     plan.check().unwrap();
@@ -50,12 +44,7 @@ async fn run(mut played: Played, seconds: u32) -> Verdict {
     // The simulated agent only understands this part of the script.
     let proxy = format!("true; sleep {seconds}; true");
     loop {
-        match played
-            .news
-            .recv()
-            .await
-            .expect("the program reports its end")
-        {
+        match played.news.recv().await.expect("the program reports its end") {
             News::Placed { round, ranks } => {
                 let commands = vec![proxy.clone(); ranks.len()];
                 let launch = move |gang: &mut Gang, calls: &mut Calls| {
@@ -120,9 +109,7 @@ fn program_is_restarted_after_losing_an_agent() {
             let running = cluster.clone();
             let crash = async {
                 let all_run = || running.running() == 2;
-                running
-                    .eventually("all ranks run", 60 * SECOND, all_run)
-                    .await;
+                running.eventually("all ranks run", 60 * SECOND, all_run).await;
                 let hosts = running.truth(|truth| {
                     let running = truth.running().values();
                     running.map(|task| task.host.clone()).collect::<Vec<_>>()
@@ -131,11 +118,7 @@ fn program_is_restarted_after_losing_an_agent() {
             };
             let (verdict, ()) = tokio::join!(run(program, 150), crash);
             assert_eq!((verdict.code, verdict.reason), (0, None));
-            assert_eq!(
-                launched(&cluster, "pi").len(),
-                2,
-                "the program was started twice"
-            );
+            assert_eq!(launched(&cluster, "pi").len(), 2, "the program was started twice");
         });
     }
 }

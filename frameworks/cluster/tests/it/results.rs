@@ -71,11 +71,7 @@ impl Framework for Jobs {
             let (seconds, code) = (number % 9 * 4, number % 3);
             let command = format!("answer {name}; sleep {seconds}; exit {code}");
             let (attempt, progress) = (0, Progress::Waits);
-            let job = Job {
-                command,
-                attempt,
-                progress,
-            };
+            let job = Job { command, attempt, progress };
             calls.store(format!("job/{name}"), &job);
             self.jobs.insert(name, job);
         }
@@ -83,13 +79,10 @@ impl Framework for Jobs {
     }
 
     fn on_subscribed(&mut self, _: Subscribed, calls: &mut Calls) {
-        let running = self
-            .jobs
-            .iter()
-            .filter_map(|(name, job)| match &job.progress {
-                Progress::Runs(agent_id) => Some((task_id(name, job), agent_id.clone())),
-                Progress::Waits | Progress::Ended(..) => None,
-            });
+        let running = self.jobs.iter().filter_map(|(name, job)| match &job.progress {
+            Progress::Runs(agent_id) => Some((task_id(name, job), agent_id.clone())),
+            Progress::Waits | Progress::Ended(..) => None,
+        });
         calls.reconcile_on(running.collect::<Vec<_>>());
     }
 
@@ -160,9 +153,7 @@ async fn finish(cluster: &Cluster, scheduler: &Scheduler<Jobs>) {
 /// that crashed, and has a new id since then, may have lost results.
 async fn check_results(cluster: &Cluster) {
     let agents = cluster.ask(GetAgents {}).await.expect("the master answers");
-    let active = agents
-        .into_iter()
-        .filter(|agent| agent.state == AgentState::Active);
+    let active = agents.into_iter().filter(|agent| agent.state == AgentState::Active);
     let agents: BTreeSet<_> = active.map(|agent| agent.agent_id).collect();
     let (id, tasks) = cluster.tape("jobs", |tape| (tape.id().cloned(), tape.tasks().clone()));
     let id = id.expect("the framework is subscribed");

@@ -21,9 +21,7 @@ const PATIENCE: u64 = 3_600;
 fn start(cluster: &Cluster) -> Scheduler<ServiceScheduler> {
     let state = State::new(MemoryStorage::default());
     let info = FrameworkInfo::new("marathon");
-    cluster.start_kept("services", info, Some(state), || {
-        ServiceScheduler::new(Role::any())
-    })
+    cluster.start_kept("services", info, Some(state), || ServiceScheduler::new(Role::any()))
 }
 
 /// Changes the app, and retries until the scheduler confirms it.
@@ -40,10 +38,7 @@ async fn want(
     });
     let app = read_app(json, &PathId::root()).unwrap();
     loop {
-        let change = Change {
-            force: true,
-            ..Change::of([app.clone()])
-        };
+        let change = Change { force: true, ..Change::of([app.clone()]) };
         let asked = services.ask(move |scheduler, calls| scheduler.change(change, calls).is_ok());
         if asked.await == Some(true) {
             return;
@@ -57,10 +52,7 @@ async fn want(
 async fn restored(cluster: &Cluster, services: &Scheduler<ServiceScheduler>, instances: usize) {
     for _ in 0..PATIENCE {
         let calm = services.ask(move |scheduler, _| {
-            let ready = scheduler
-                .instances()
-                .values()
-                .filter(|instance| instance.is_ready());
+            let ready = scheduler.instances().values().filter(|instance| instance.is_ready());
             scheduler.deployments().is_empty() && ready.count() == instances
         });
         if calm.await == Some(true) && cluster.running() == instances {
@@ -68,13 +60,8 @@ async fn restored(cluster: &Cluster, services: &Scheduler<ServiceScheduler>, ins
         }
         cluster.sleep(SECOND).await;
     }
-    let known = services
-        .ask(|scheduler, _| format!("{:?}", scheduler.instances()))
-        .await;
-    panic!(
-        "{} instances run instead of {instances}; known: {known:?}",
-        cluster.running()
-    );
+    let known = services.ask(|scheduler, _| format!("{:?}", scheduler.instances())).await;
+    panic!("{} instances run instead of {instances}; known: {known:?}", cluster.running());
 }
 
 #[test]
@@ -164,11 +151,8 @@ async fn publish(team: &Scheduler<ServiceScheduler>, port: Option<u16>) -> bool 
         let json = json!({"id": "/web", "cmd": "x", "instances": 0, "portDefinitions": ports});
         read_app(json, &PathId::root()).unwrap()
     });
-    let change = Change {
-        apps: [("/web".parse().unwrap(), app)].into(),
-        force: true,
-        ..Change::default()
-    };
+    let change =
+        Change { apps: [("/web".parse().unwrap(), app)].into(), force: true, ..Change::default() };
     let asked = team.ask(move |scheduler, calls| scheduler.change(change, calls).is_ok());
     asked.await.unwrap()
 }
@@ -176,10 +160,7 @@ async fn publish(team: &Scheduler<ServiceScheduler>, port: Option<u16>) -> bool 
 /// Returns the ports that the master publishes for a team.
 async fn published(cluster: &Cluster, team: &Scheduler<ServiceScheduler>) -> Vec<u16> {
     let id = team.ask(|scheduler, _| scheduler.framework_id().cloned());
-    let message = GetServices {
-        framework_id: id.await.flatten().unwrap(),
-        machines_max: None,
-    };
+    let message = GetServices { framework_id: id.await.flatten().unwrap(), machines_max: None };
     let services = cluster.ask(message).await.unwrap();
     let ports = services.iter().flat_map(|service| &service.ports);
     let ports = ports.filter(|port| port.taken_by.is_none());
@@ -191,10 +172,7 @@ async fn published(cluster: &Cluster, team: &Scheduler<ServiceScheduler>) -> Vec
 fn port_belongs_to_the_first_role_and_never_to_a_daemon() {
     const OF_DAEMONS: [u16; 3] = [api::MASTER_PORT, api::AGENT_PORT, api::FORWARDER_PORT];
     for seed in seeds(3) {
-        let shape = Shape {
-            masters: 3,
-            ..Shape::default()
-        };
+        let shape = Shape { masters: 3, ..Shape::default() };
         simulate(seed, shape, async move |cluster| {
             let mut random = StdRng::seed_from_u64(seed);
             let names = ["shop", "data"];
@@ -222,11 +200,7 @@ fn port_belongs_to_the_first_role_and_never_to_a_daemon() {
                 let is_free = port.is_none_or(|port| {
                     !OF_DAEMONS.contains(&port) && *owners.entry(port).or_insert(team) == team
                 });
-                assert_eq!(
-                    publish(&teams[team], port).await,
-                    is_free,
-                    "{port:?}, {owners:?}"
-                );
+                assert_eq!(publish(&teams[team], port).await, is_free, "{port:?}, {owners:?}");
                 if is_free {
                     ports[team] = port;
                 }

@@ -96,10 +96,7 @@ fn team_receives_a_message_once_per_host_and_keeps_its_ranks_after_a_loss() {
             let ranks = team.slice(30..33).ask(Rank {}).await.unwrap();
             assert_eq!(ranks, [(30, LARGE), (31, LARGE), (32, LARGE)]);
             // Makes room for the members of one host.
-            team.slice(48..)
-                .pids()
-                .iter()
-                .for_each(|it| actors.stop(it));
+            team.slice(48..).pids().iter().for_each(|it| actors.stop(it));
             team.slice(..48)
         });
         let is_begun = || begun.borrow().is_some();

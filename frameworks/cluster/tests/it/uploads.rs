@@ -59,11 +59,7 @@ async fn repair(cluster: &Cluster, host: &str, uploads: &Uploads) {
 #[test]
 fn confirmed_upload_can_be_fetched_after_the_loss_of_any_master() {
     for seed in seeds(2) {
-        let shape = Shape {
-            masters: 3,
-            agents: 1,
-            ..Shape::default()
-        };
+        let shape = Shape { masters: 3, agents: 1, ..Shape::default() };
         simulate(seed, shape, async move |cluster| {
             let (mut random, role) = (StdRng::seed_from_u64(seed), Role::any());
             let uploads = Uploads::new(&client(&cluster));
@@ -82,9 +78,7 @@ fn confirmed_upload_can_be_fetched_after_the_loss_of_any_master() {
                         cluster.sleep(delay).await;
                         cluster.crash(&victim).await;
                     };
-                    tokio::join!(uploads.send(&role, &content), crash)
-                        .0
-                        .unwrap();
+                    tokio::join!(uploads.send(&role, &content), crash).0.unwrap();
                 } else {
                     uploads.send(&role, &content).await.unwrap();
                     cluster.crash(&victim).await;

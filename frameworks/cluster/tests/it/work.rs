@@ -19,14 +19,8 @@ struct QueueRunner {
 
 impl QueueRunner {
     fn new() -> QueueRunner {
-        let policy = Policy {
-            unreachable_timeout: 30 * SECOND,
-            ..Policy::default()
-        };
-        QueueRunner {
-            queue: WorkQueue::new("works").policy(policy),
-            rollout: None,
-        }
+        let policy = Policy { unreachable_timeout: 30 * SECOND, ..Policy::default() };
+        QueueRunner { queue: WorkQueue::new("works").policy(policy), rollout: None }
     }
 
     fn add_all(&mut self, calls: &mut Calls) {
@@ -69,9 +63,7 @@ impl Framework for QueueRunner {
 
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
         let need = Resources::new().cpus(0.5).mem_mib(64);
-        self.queue.on_offers(offers, calls, |item, _| {
-            Some(Task::command(&item.work, &need))
-        });
+        self.queue.on_offers(offers, calls, |item, _| Some(Task::command(&item.work, &need)));
     }
 
     fn on_update(&mut self, update: TaskUpdate, calls: &mut Calls) {
@@ -125,9 +117,7 @@ fn crashes_of_the_framework_repeat_no_item() {
             let works = start(&cluster);
             change(&cluster, &works, QueueRunner::add_all).await;
             for round in 0..6 {
-                cluster
-                    .sleep(Duration::from_millis(700 + 300 * round))
-                    .await;
+                cluster.sleep(Duration::from_millis(700 + 300 * round)).await;
                 cluster.crash("works").await;
                 cluster.sleep(Duration::from_millis(200)).await;
                 cluster.restart("works").await;
@@ -163,15 +153,8 @@ fn rolling_update_completes_despite_crashes() {
     for seed in seeds(2) {
         simulate(seed, Shape::default(), async |cluster| {
             let works = start(&cluster);
-            let limits = Limits {
-                batch: 2,
-                extra_max: 2,
-                ..Limits::default()
-            };
-            for (old, new) in [
-                ("sleep 70000", "sleep 70000"),
-                ("sleep 70000", "sleep 80000"),
-            ] {
+            let limits = Limits { batch: 2, extra_max: 2, ..Limits::default() };
+            for (old, new) in [("sleep 70000", "sleep 70000"), ("sleep 70000", "sleep 80000")] {
                 let rollout = Rollout::new(old.to_owned(), new.to_owned(), 6).limits(limits);
                 let set = move |works: &mut QueueRunner, calls: &mut Calls| {
                     works.set_rollout(rollout.clone(), calls);
@@ -185,10 +168,7 @@ fn rolling_update_completes_despite_crashes() {
             }
             let versions = works.ask(|works, _| {
                 let instances = works.queue.instances();
-                instances
-                    .into_iter()
-                    .map(|it| it.version)
-                    .collect::<Vec<_>>()
+                instances.into_iter().map(|it| it.version).collect::<Vec<_>>()
             });
             assert_eq!(versions.await.unwrap(), ["sleep 80000"; 6]);
         });

@@ -53,10 +53,7 @@ pub(crate) async fn route(handle: &FrameworkHandle<Timetable>, asked: &Asked) ->
         parts => parts,
     };
     let (get, put) = (asked.method == Method::GET, asked.method == Method::PUT);
-    let (post, delete) = (
-        asked.method == Method::POST || put,
-        asked.method == Method::DELETE,
-    );
+    let (post, delete) = (asked.method == Method::POST || put, asked.method == Method::DELETE);
     match parts {
         ["ping"] if get => Ok(Response::text("pong")),
         ["leader"] if get => Ok(Response::json(&json!({"leader": handle.address()}))),
@@ -77,19 +74,15 @@ pub(crate) async fn route(handle: &FrameworkHandle<Timetable>, asked: &Asked) ->
                 .await
             }
             ["job", "disable", name] if put => {
-                done(
-                    handle,
-                    ("disable_schedule", name),
-                    |timetable, name, calls| timetable.set_disabled(name, true, calls).is_some(),
-                )
+                done(handle, ("disable_schedule", name), |timetable, name, calls| {
+                    timetable.set_disabled(name, true, calls).is_some()
+                })
                 .await
             }
             ["job", "enable", name] if put => {
-                done(
-                    handle,
-                    ("enable_schedule", name),
-                    |timetable, name, calls| timetable.set_disabled(name, false, calls).is_some(),
-                )
+                done(handle, ("enable_schedule", name), |timetable, name, calls| {
+                    timetable.set_disabled(name, false, calls).is_some()
+                })
                 .await
             }
             ["job", name] if get => Ok(Response::json(&json_of_job(&show(handle, name).await?))),
@@ -152,10 +145,7 @@ async fn jobs(handle: &FrameworkHandle<Timetable>) -> Result<Vec<JobView>, Refus
 /// Returns all jobs, with their ended runs.
 async fn shown(handle: &FrameworkHandle<Timetable>) -> Result<Vec<JobView>, Refusal> {
     let all = |timetable: &mut Timetable, _: &mut Calls| {
-        let names: Vec<String> = timetable
-            .jobs_after("")
-            .map(|job| job.name.to_string())
-            .collect();
+        let names: Vec<String> = timetable.jobs_after("").map(|job| job.name.to_string()).collect();
         let shown = names.iter().filter_map(|name| timetable.show(name));
         shown.collect()
     };
@@ -175,14 +165,8 @@ async fn list(
     limit: usize,
 ) -> Page {
     let jobs = jobs(handle).await?;
-    let found = jobs
-        .iter()
-        .filter(|job| wanted(job))
-        .skip(offset)
-        .take(limit);
-    Ok(Response::json(
-        &found.map(json_of_job).collect::<Vec<Value>>(),
-    ))
+    let found = jobs.iter().filter(|job| wanted(job)).skip(offset).take(limit);
+    Ok(Response::json(&found.map(json_of_job).collect::<Vec<Value>>()))
 }
 
 async fn search(handle: &FrameworkHandle<Timetable>, asked: &Asked) -> Page {
@@ -191,18 +175,14 @@ async fn search(handle: &FrameworkHandle<Timetable>, asked: &Asked) -> Page {
         text.map(|text| text.to_lowercase())
     };
     let number = |name: &str, other: usize| match text(name) {
-        Some(text) => text
-            .parse()
-            .map_err(|_| Refusal::bad(format!("{name}: expected a number"))),
+        Some(text) => text.parse().map_err(|_| Refusal::bad(format!("{name}: expected a number"))),
         None => Ok(other),
     };
     let (name, command, any) = (text("name"), text("command"), text("any"));
     let (limit, offset) = (number("limit", SEARCH)?, number("offset", 0)?);
     let wanted = |job: &JobView| {
-        let (its_name, its_command) = (
-            job.spec.name.to_lowercase(),
-            job.spec.command.to_lowercase(),
-        );
+        let (its_name, its_command) =
+            (job.spec.name.to_lowercase(), job.spec.command.to_lowercase());
         let has =
             |text: &Option<String>, of: &str| text.as_ref().is_none_or(|text| of.contains(text));
         let either = |text: &String| its_name.contains(text) || its_command.contains(text);
@@ -250,10 +230,7 @@ fn renew(spec: &mut Spec, now_ms: u64) {
     };
     let since_ms = now_ms.saturating_sub(spec.epsilon.as_millis() as u64);
     let schedule = Schedule::parse(repeating, zone.as_deref(), now_ms);
-    if let Some(renewed) = schedule
-        .ok()
-        .and_then(|schedule| schedule.renewed(since_ms, now_ms))
-    {
+    if let Some(renewed) = schedule.ok().and_then(|schedule| schedule.renewed(since_ms, now_ms)) {
         *repeating = renewed;
     }
 }

@@ -80,15 +80,9 @@ pub(super) fn of_job(job: &JobView) -> Value {
 
 /// Formats a statistic of each job, in seconds, the longest first. `None`: unknown statistic.
 pub(super) fn of_all(jobs: &[JobView], statistic: &str) -> Option<Value> {
-    let (_, share) = PERCENTILES
-        .into_iter()
-        .find(|(name, _)| *name == statistic)?;
-    let time = |job: &JobView| {
-        Some((
-            job.spec.name.clone(),
-            percentile(&sorted_times(job), share)?,
-        ))
-    };
+    let (_, share) = PERCENTILES.into_iter().find(|(name, _)| *name == statistic)?;
+    let time =
+        |job: &JobView| Some((job.spec.name.clone(), percentile(&sorted_times(job), share)?));
     let mut times: Vec<(String, f64)> = jobs.iter().filter_map(time).collect();
     times.sort_by(|(_, a), (_, b)| b.total_cmp(a));
     let times = times.into_iter();
@@ -98,13 +92,9 @@ pub(super) fn of_all(jobs: &[JobView], statistic: &str) -> Option<Value> {
 
 /// Returns the times from when runs were due to when they succeeded, in milliseconds, sorted.
 fn sorted_times(job: &JobView) -> Vec<u64> {
-    let succeeded = job
-        .past
-        .iter()
-        .filter(|past| past.outcome == Outcome::Succeeded);
-    let mut times: Vec<u64> = succeeded
-        .map(|past| past.ended_ms.saturating_sub(past.due_ms))
-        .collect();
+    let succeeded = job.past.iter().filter(|past| past.outcome == Outcome::Succeeded);
+    let mut times: Vec<u64> =
+        succeeded.map(|past| past.ended_ms.saturating_sub(past.due_ms)).collect();
     times.sort_unstable();
     times
 }
@@ -114,10 +104,7 @@ fn percentile(sorted: &[u64], share: f64) -> Option<f64> {
     if share.is_nan() {
         return Some(sorted.iter().sum::<u64>() as f64 / sorted.len() as f64);
     }
-    #[expect(
-        clippy::cast_sign_loss,
-        reason = "a share of a length is none below zero"
-    )]
+    #[expect(clippy::cast_sign_loss, reason = "a share of a length is none below zero")]
     let at = (share * last as f64).round() as usize;
     sorted.get(at).map(|time| *time as f64)
 }

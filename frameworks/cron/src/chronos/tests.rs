@@ -135,29 +135,14 @@ fn requests_of_go_chronos_succeed_and_jobs_have_its_types() {
         ("POST", "/scheduler/iso8601", unscheduled, 204),
         ("POST", "/scheduler/iso8601", unheard, 204),
         ("POST", "/scheduler/dependency", dependent, 204),
-        (
-            "PUT",
-            "/scheduler/job/myTestJob?arguments=-debug",
-            none.clone(),
-            204,
-        ),
+        ("PUT", "/scheduler/job/myTestJob?arguments=-debug", none.clone(), 204),
         ("GET", "/scheduler/jobs", none.clone(), 200),
         ("PUT", "/scheduler/job/disable/myTestJob", none.clone(), 204),
         ("GET", "/scheduler/job/myTestJob", none.clone(), 200),
         ("PUT", "/scheduler/job/enable/myTestJob", none.clone(), 204),
         ("GET", "/scheduler/job/myTestJob", none.clone(), 200),
-        (
-            "DELETE",
-            "/scheduler/task/kill/myTestJob",
-            none.clone(),
-            204,
-        ),
-        (
-            "DELETE",
-            "/v1/scheduler/job/task/kill/myTestJob",
-            none.clone(),
-            204,
-        ),
+        ("DELETE", "/scheduler/task/kill/myTestJob", none.clone(), 204),
+        ("DELETE", "/v1/scheduler/job/task/kill/myTestJob", none.clone(), 204),
         ("DELETE", "/scheduler/job/myTestJob", none.clone(), 204),
         ("DELETE", "/scheduler/job/nobody", none, 400),
     ];
@@ -166,18 +151,12 @@ fn requests_of_go_chronos_succeed_and_jobs_have_its_types() {
         let paused = [9, 11].map(|at| bodies[at]["disabled"] == true);
         assert_eq!(paused, [true, false]);
         let jobs: Vec<Job> = serde_json::from_value(bodies[7].clone()).unwrap();
-        let schedules = jobs
-            .iter()
-            .map(|job| (&*job.name, job.schedule.get(..1).unwrap_or_default()));
+        let schedules =
+            jobs.iter().map(|job| (&*job.name, job.schedule.get(..1).unwrap_or_default()));
         let schedules: Vec<_> = schedules.collect();
         assert_eq!(
             schedules,
-            [
-                ("child", ""),
-                ("contracts", "R"),
-                ("myOneTimeJob", "R"),
-                ("myTestJob", "R")
-            ]
+            [("child", ""), ("contracts", "R"), ("myOneTimeJob", "R"), ("myTestJob", "R")]
         );
     });
 }
@@ -194,39 +173,14 @@ fn requests_of_chronos_python_succeed() {
         job
     };
     let requests = [
-        (
-            "POST",
-            "/v1/scheduler/iso8601",
-            with("schedule", json!("R//PT24H")),
-            204,
-        ),
-        (
-            "POST",
-            "/v1/scheduler/iso8601",
-            with("schedule", json!("daily")),
-            400,
-        ),
-        (
-            "POST",
-            "/v1/scheduler/dependency",
-            with("parents", json!(["nobody"])),
-            400,
-        ),
-        (
-            "GET",
-            "/v1/scheduler/jobs/search?name=PAR",
-            Value::Null,
-            200,
-        ),
+        ("POST", "/v1/scheduler/iso8601", with("schedule", json!("R//PT24H")), 204),
+        ("POST", "/v1/scheduler/iso8601", with("schedule", json!("daily")), 400),
+        ("POST", "/v1/scheduler/dependency", with("parents", json!(["nobody"])), 400),
+        ("GET", "/v1/scheduler/jobs/search?name=PAR", Value::Null, 200),
         ("GET", "/v1/scheduler/job/stat/parent", Value::Null, 200),
     ];
     run(&requests, |bodies| {
-        assert!(
-            bodies[1]["message"]
-                .as_str()
-                .unwrap()
-                .contains("expected R[n]")
-        );
+        assert!(bodies[1]["message"].as_str().unwrap().contains("expected R[n]"));
         assert_eq!(bodies[3][0]["name"], "parent");
         assert_eq!(bodies[4]["taskStatHistory"], json!([]));
     });

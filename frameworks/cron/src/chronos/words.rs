@@ -22,10 +22,8 @@ const FETCH: &[Field] = &[
     ("output_file", Form::Text),
 ];
 
-const VARIABLE: &[Field] = &[
-    ("name", Form::Needed(&Form::Text)),
-    ("value", Form::Needed(&Form::Plain)),
-];
+const VARIABLE: &[Field] =
+    &[("name", Form::Needed(&Form::Text)), ("value", Form::Needed(&Form::Plain))];
 
 const NETWORKS: &str =
     "expected HOST, BRIDGE, or USER with the name of a CNI network in networkName";
@@ -33,13 +31,7 @@ const NETWORKS: &str =
 const CONTAINER: &[Field] = &[
     ("type", Form::Text),
     ("image", Form::Needed(&Form::Text)),
-    (
-        "network",
-        Form::Only(
-            &["HOST", "host", "", "BRIDGE", "bridge", "USER", "user"],
-            NETWORKS,
-        ),
-    ),
+    ("network", Form::Only(&["HOST", "host", "", "BRIDGE", "bridge", "USER", "user"], NETWORKS)),
     ("networkName", Form::Text),
     (
         "networkInfos",
@@ -52,10 +44,8 @@ const CONTAINER: &[Field] = &[
     ("forcePullImage", Form::Flag),
 ];
 
-const PARAMETER: &[Field] = &[
-    ("key", Form::Needed(&Form::Text)),
-    ("value", Form::Needed(&Form::Text)),
-];
+const PARAMETER: &[Field] =
+    &[("key", Form::Needed(&Form::Text)), ("value", Form::Needed(&Form::Text))];
 
 const VOLUME: &[Field] = &[
     ("containerPath", Form::Needed(&Form::Text)),
@@ -101,18 +91,9 @@ const JOB: Form = Form::Object(&[
     ("dataProcessingJobType", Form::Any),
     ("missed", Form::Any),
     ("atMostOnce", Form::Any),
-    (
-        "executor",
-        Form::Void("jobs run commands, and no executors of their own"),
-    ),
-    (
-        "executorFlags",
-        Form::Void("jobs run commands, and no executors of their own"),
-    ),
-    (
-        "taskInfoData",
-        Form::Void("jobs run commands, which get no data"),
-    ),
+    ("executor", Form::Void("jobs run commands, and no executors of their own")),
+    ("executorFlags", Form::Void("jobs run commands, and no executors of their own")),
+    ("taskInfoData", Form::Void("jobs run commands, which get no data")),
     ("container", Form::Object(CONTAINER)),
     // Fields that clients read and send back, and those of older versions of Chronos.
     ("async", Form::Told),
@@ -142,15 +123,10 @@ pub(super) fn spec_of(mut body: Value) -> Result<Spec, String> {
         (Some(_), None) => When::After(fields.texts("parents")?),
         (None, Some(repeating)) => When::Schedule {
             repeating,
-            zone: fields
-                .text("scheduleTimeZone")?
-                .filter(|zone| !zone.is_empty()),
+            zone: fields.text("scheduleTimeZone")?.filter(|zone| !zone.is_empty()),
         },
         (Some(_), Some(_)) => return Err("a job has a schedule or parents, not both".to_owned()),
-        (None, None) => When::Schedule {
-            repeating: "R1//PT24H".to_owned(),
-            zone: None,
-        },
+        (None, None) => When::Schedule { repeating: "R1//PT24H".to_owned(), zone: None },
     };
     let command = fields.text("command")?.unwrap_or_default();
     let mut spec = Spec::new(name, when, command);
@@ -165,9 +141,7 @@ pub(super) fn spec_of(mut body: Value) -> Result<Spec, String> {
     if let Some(retries) = fields.count("retries")? {
         spec.retries.most = u32::try_from(retries).map_err(|_| "retries is too large")?;
     }
-    let timeout = fields
-        .count("maxCompletionTime")?
-        .filter(|seconds| *seconds > 0);
+    let timeout = fields.count("maxCompletionTime")?.filter(|seconds| *seconds > 0);
     spec.task.timeout = timeout.map(Duration::from_secs);
     spec.task.constraints = fields.constraints()?;
     spec.task.run_as = fields.text("runAsUser")?.filter(|user| !user.is_empty());
@@ -287,9 +261,7 @@ fn number(amount: Scalar) -> Value {
 /// Formats a constraint as Chronos does: `["rack", "EQUALS", "r1"]`.
 fn constraint(constraint: &Constraint) -> Value {
     let text = constraint.to_string();
-    let parts = text
-        .splitn(3, ':')
-        .map(|part| if part == "IS" { "EQUALS" } else { part });
+    let parts = text.splitn(3, ':').map(|part| if part == "IS" { "EQUALS" } else { part });
     parts.collect()
 }
 
@@ -308,9 +280,7 @@ impl Fields<'_> {
         read: impl Fn(&Value) -> Option<T>,
     ) -> Result<Option<T>, String> {
         let value = self.get(name).map(|value| read(value).ok_or(value));
-        value
-            .transpose()
-            .map_err(|value| format!("{name}: expected a {what}, found {value}"))
+        value.transpose().map_err(|value| format!("{name}: expected a {what}, found {value}"))
     }
 
     fn text(&self, name: &str) -> Result<Option<String>, String> {
@@ -347,9 +317,7 @@ impl Fields<'_> {
     }
 
     fn texts(&self, name: &str) -> Result<Vec<String>, String> {
-        self.list(name, "list of texts", |value| {
-            value.as_str().map(str::to_owned)
-        })
+        self.list(name, "list of texts", |value| value.as_str().map(str::to_owned))
     }
 
     /// The resources. Those that are absent or 0 have Chronos's defaults.
@@ -366,14 +334,11 @@ impl Fields<'_> {
                 Value::String(text) => text.parse::<Scalar>().ok(),
                 value => value.as_f64()?.to_string().parse().ok(),
             };
-            let amount = self
-                .read(name, "amount", amount)?
-                .filter(|amount| !amount.is_zero());
+            let amount = self.read(name, "amount", amount)?.filter(|amount| !amount.is_zero());
             let amount = amount.unwrap_or_else(|| default.scalar(&resource));
             if !amount.is_zero() {
                 let resource = Resource::scalar(resource, amount);
-                need.insert(resource)
-                    .map_err(|error| format!("{name}: {error}"))?;
+                need.insert(resource).map_err(|error| format!("{name}: {error}"))?;
             }
         }
         Ok(need)
@@ -411,11 +376,7 @@ impl Fields<'_> {
         if !files.is_empty() {
             return Ok(files);
         }
-        let uris = uris.into_iter().map(|value| Uri {
-            value,
-            extract: true,
-            ..Uri::default()
-        });
+        let uris = uris.into_iter().map(|value| Uri { value, extract: true, ..Uri::default() });
         Ok(uris.collect())
     }
 
@@ -426,9 +387,7 @@ impl Fields<'_> {
         let text = |value: &Value, name: &str| value[name].as_str().unwrap_or_default().to_owned();
         let kind = text(container, "type").to_uppercase();
         if !matches!(kind.as_str(), "" | "DOCKER" | "MESOS") {
-            return Err(format!(
-                "container/type: expected DOCKER or MESOS, found {kind:?}"
-            ));
+            return Err(format!("container/type: expected DOCKER or MESOS, found {kind:?}"));
         }
         let name = text(container, "networkName");
         spec.task.network = match text(container, "network").to_uppercase().as_str() {
@@ -462,10 +421,7 @@ impl Fields<'_> {
     fn constraints(&self) -> Result<Vec<Constraint>, String> {
         let form = "list of constraints such as [\"rack\", \"EQUALS\", \"r1\"]";
         let words = |value: &Value| {
-            let words = value
-                .as_array()?
-                .iter()
-                .map(|word| word.as_str().map(str::to_owned));
+            let words = value.as_array()?.iter().map(|word| word.as_str().map(str::to_owned));
             words.collect::<Option<Vec<String>>>()
         };
         let constraint = |words: Vec<String>| {
@@ -481,10 +437,7 @@ impl Fields<'_> {
         };
         // The specification is rejected if there is one more than allowed.
         let constraints = self.list("constraints", form, words)?.into_iter();
-        constraints
-            .take(CONSTRAINTS_MAX + 1)
-            .map(constraint)
-            .collect()
+        constraints.take(CONSTRAINTS_MAX + 1).map(constraint).collect()
     }
 }
 
@@ -575,22 +528,14 @@ mod tests {
         assert_eq!(spec.validate(), Ok(()), "an image has a program of its own");
         let mut timetable = crate::timetable::Timetable::default();
         let existing = crate::timetable::Existing::Stays;
-        timetable
-            .add(spec.clone(), existing, &mut sdk::Calls::default())
-            .unwrap();
+        timetable.add(spec.clone(), existing, &mut sdk::Calls::default()).unwrap();
         let mut told = json_of_job(&timetable.show("a").unwrap());
         let strict = |value: &Value| value.as_object().unwrap().values().all(Value::is_string);
         let volumes = told["container"]["volumes"].as_array().unwrap();
-        assert!(
-            volumes.iter().all(strict),
-            "clients decode them as maps of strings"
-        );
+        assert!(volumes.iter().all(strict), "clients decode them as maps of strings");
         told["schedule"] = "R//PT1H".into();
         let again = spec_of(told).unwrap();
-        assert_eq!(
-            (&again.task.image, again.task.force_pull),
-            (&spec.task.image, true)
-        );
+        assert_eq!((&again.task.image, again.task.force_pull), (&spec.task.image, true));
         assert_eq!(again.task.volumes, spec.task.volumes);
         assert_eq!(again.task.options.container[0].1, "1g");
     }

@@ -14,15 +14,8 @@ const MONTHS: [&str; 12] = [
     "november",
     "december",
 ];
-const WEEKDAYS: [&str; 7] = [
-    "sunday",
-    "monday",
-    "tuesday",
-    "wednesday",
-    "thursday",
-    "friday",
-    "saturday",
-];
+const WEEKDAYS: [&str; 7] =
+    ["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"];
 /// Letters that a name of a month or a day has at least.
 const NAME_MIN: usize = 3;
 
@@ -149,23 +142,13 @@ impl Field {
         };
         let numbers = (0..=length).step_by(step as usize).map(|more| first + more);
         let wrapped = |number| {
-            if number > self.max {
-                number - cycle
-            } else {
-                number
-            }
+            if number > self.max { number - cycle } else { number }
         };
         Ok(numbers.fold(0, |set, number| set | 1 << wrapped(number)))
     }
 
     fn wrong(&self, text: &str) -> String {
-        let Field {
-            name,
-            min,
-            max,
-            examples,
-            ..
-        } = self;
+        let Field { name, min, max, examples, .. } = self;
         format!(
             "{text:?} is not a valid {name}: expected * or numbers from {min} to {max}, such as {examples}"
         )

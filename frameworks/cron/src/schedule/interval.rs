@@ -83,9 +83,7 @@ pub(super) fn start_of(
         return Ok(now.to_zoned_datetime(zone.unwrap_or(TimeZone::UTC)));
     }
     let pieces = Pieces::parse(text).map_err(|_| bad())?;
-    let clock = pieces
-        .date()
-        .to_datetime(pieces.time().unwrap_or(Time::midnight()));
+    let clock = pieces.date().to_datetime(pieces.time().unwrap_or(Time::midnight()));
     let zone = match (zone, pieces.to_time_zone().map_err(|_| bad())?) {
         (Some(zone), _) | (None, Some(zone)) => zone,
         (None, None) => match pieces.to_numeric_offset() {

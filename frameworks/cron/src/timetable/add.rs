@@ -65,14 +65,9 @@ pub enum Refused {
 /// Returns the schedule of a job if it is the same `@every`, and its text.
 fn same_interval(job: &Job, every: &str, zone: Option<&str>) -> Option<(Schedule, String)> {
     match &job.spec.when {
-        When::Schedule {
-            repeating,
-            zone: same,
-        } if same.as_deref() == zone => {
+        When::Schedule { repeating, zone: same } if same.as_deref() == zone => {
             let schedule = Schedule::parse(repeating, zone, 0).ok()?;
-            schedule
-                .is_every(every)
-                .then(|| (schedule, repeating.clone()))
+            schedule.is_every(every).then(|| (schedule, repeating.clone()))
         }
         When::Schedule { .. } | When::After(_) => None,
     }
@@ -236,8 +231,7 @@ impl Timetable {
     /// Adds a job, or replaces the one with its name, and stores it.
     fn put(&mut self, spec: Arc<Spec>, progress: Progress, calls: &mut Calls) {
         let name: Name = spec.name.as_str().into();
-        self.uploads
-            .add(spec.files.iter().map(|file| file.value.as_str()));
+        self.uploads.add(spec.files.iter().map(|file| file.value.as_str()));
         calls.store_in_format(job_name(&name), spec.task.format(), &spec);
         calls.store(progress_name(&name), &progress);
         let mut job = Job::new(spec, progress, calls.now_ms());
@@ -264,9 +258,7 @@ impl Timetable {
         }
         let stamps: Vec<u64> = job.runs.keys().copied().collect();
         self.jobs.insert(name.clone(), job);
-        stamps
-            .into_iter()
-            .for_each(|stamp| self.watch(&name, stamp, calls));
+        stamps.into_iter().for_each(|stamp| self.watch(&name, stamp, calls));
         self.expect(&name);
         self.line_up(&name);
     }
@@ -304,13 +296,7 @@ impl Timetable {
                 return Err(Refused::NoSuchJob(job.to_owned()));
             };
             if from.insert(job, child).is_none() {
-                next.extend(
-                    there
-                        .spec
-                        .parents()
-                        .iter()
-                        .map(|parent| (parent.as_str(), job)),
-                );
+                next.extend(there.spec.parents().iter().map(|parent| (parent.as_str(), job)));
             }
         }
         Ok(())

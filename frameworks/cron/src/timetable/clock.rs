@@ -223,11 +223,7 @@ impl Timetable {
         let launched = self.queue.fill(&offer, calls);
         if !launched.tasks.is_empty() {
             let more = self.alarm.is_near || self.queue.counts().0 > 0;
-            let filters = if more {
-                Filters::refuse(OTHERS_FIRST)
-            } else {
-                Filters::default()
-            };
+            let filters = if more { Filters::refuse(OTHERS_FIRST) } else { Filters::default() };
             calls.accept_with_filters(&offer, launched.tasks, filters);
         } else if self.alarm.is_near && self.held.is_none() && self.suits_next(&offer) {
             self.held = Some(offer);
@@ -247,10 +243,7 @@ impl Timetable {
 
     /// Returns the request for a run that is due within moments, unless an offer is kept for it.
     pub(super) fn near_request(&self) -> Option<TaskRequest> {
-        let (_, name) = self
-            .due
-            .first()
-            .filter(|_| self.alarm.is_near && self.held.is_none())?;
+        let (_, name) = self.due.first().filter(|_| self.alarm.is_near && self.held.is_none())?;
         let work = self.jobs.get(name)?.work(None);
         Some(work.task.request(request_name(name), 1))
     }

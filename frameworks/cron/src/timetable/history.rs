@@ -105,10 +105,7 @@ impl Timetable {
             shown: String::new(),
         };
         let reason = Some("the scheduler was not running".to_owned());
-        let past = Past {
-            count,
-            ..due.past(Outcome::Missed, reason, calls.now_ms())
-        };
+        let past = Past { count, ..due.past(Outcome::Missed, reason, calls.now_ms()) };
         self.remember(name, stamp, past, calls);
         self.count(name, Outcome::Missed, count, calls);
     }

@@ -108,11 +108,7 @@ impl Timetable {
             losses_max: limits.losses_max,
             ..jobs::queue::Limits::default()
         };
-        Timetable {
-            limits,
-            queue: Queue::embedded(of_queue),
-            ..Timetable::default()
-        }
+        Timetable { limits, queue: Queue::embedded(of_queue), ..Timetable::default() }
     }
 
     /// Returns a job.

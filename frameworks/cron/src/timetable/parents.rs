@@ -27,9 +27,7 @@ impl Timetable {
         let counts = &mut job.progress.parents;
         let of = |parent: &String| counts.get(parent).copied().unwrap_or(0);
         let times = job.spec.parents().iter().map(of).min().unwrap_or(0);
-        counts
-            .values_mut()
-            .for_each(|count| *count -= times.min(*count));
+        counts.values_mut().for_each(|count| *count -= times.min(*count));
         let disabled = job.progress.disabled;
         self.store_progress(name, calls);
         for _ in 0..if disabled { 0 } else { times } {

@@ -33,14 +33,7 @@ impl Timetable {
             Some(arguments) => ids::shown(arguments),
             None => ids::shown(&job.spec.arguments.join(" ")),
         };
-        let due = Due {
-            name: job.name.clone(),
-            stamp,
-            due_ms,
-            cause,
-            arguments,
-            shown,
-        };
+        let due = Due { name: job.name.clone(), stamp, due_ms, cause, arguments, shown };
         self.store_progress(name, calls);
         due.store(&Run::default(), calls);
         self.submit(due, Run::default(), calls);
@@ -52,8 +45,7 @@ impl Timetable {
     pub(super) fn submit(&mut self, due: Due, run: Run, calls: &mut Calls) {
         if let Some(job) = self.jobs.get_mut(&due.name) {
             let (stamp, spec) = (due.stamp, job.work(due.arguments.as_deref()));
-            job.runs
-                .insert(stamp, self.queue.add(spec, due, run, calls));
+            job.runs.insert(stamp, self.queue.add(spec, due, run, calls));
         }
     }
 
@@ -63,11 +55,8 @@ impl Timetable {
         let Some(job) = self.jobs.get(name) else {
             return;
         };
-        let mut free = if job.spec.concurrent {
-            usize::MAX
-        } else {
-            1 - active(&self.queue, job).min(1)
-        };
+        let mut free =
+            if job.spec.concurrent { usize::MAX } else { 1 - active(&self.queue, job).min(1) };
         for id in job.runs.values() {
             if is_waiting(&self.queue, *id) {
                 self.queue.set_held(*id, free == 0);

@@ -66,8 +66,7 @@ impl Timetable {
         for mut job in std::mem::take(&mut self.jobs).into_values() {
             // Records are sorted by stamp, but ended runs are kept in the order of their ends.
             let past: &mut VecDeque<_> = &mut job.past;
-            past.make_contiguous()
-                .sort_by_key(|(_, past)| past.ended_ms);
+            past.make_contiguous().sort_by_key(|(_, past)| past.ended_ms);
             self.insert(job, calls);
         }
         Ok(())
@@ -126,14 +125,8 @@ mod tests {
             ("job/sync", spec),
             ("progress/sync", progress),
             ("run/sync/00000000000000001000", run(1_000, 0, active)),
-            (
-                "run/sync/00000000000000002000",
-                run(2_000, 1, json!({"Retrying": 50_000})),
-            ),
-            (
-                "run/sync/00000000000000003000",
-                run(3_000, 0, json!("Waiting")),
-            ),
+            ("run/sync/00000000000000002000", run(2_000, 1, json!({"Retrying": 50_000}))),
+            ("run/sync/00000000000000003000", run(3_000, 0, json!("Waiting"))),
         ];
         let encoded = |(name, value)| (name, Encoded::of(name, &value).unwrap());
         variables.map(encoded).into_iter().collect()
@@ -147,10 +140,8 @@ mod tests {
 
     #[test]
     fn runs_of_earlier_releases_continue() {
-        let (mut timetable, mut calls) = (
-            Timetable::new(Limits::default()),
-            Calls::default().at(10_000),
-        );
+        let (mut timetable, mut calls) =
+            (Timetable::new(Limits::default()), Calls::default().at(10_000));
         timetable.on_restored(released(), &mut calls).unwrap();
         timetable.on_subscribed(subscribed(), &mut calls);
         let id = |text: &str| TaskId::new(text).unwrap();
@@ -174,10 +165,7 @@ mod tests {
         timetable.on_offers(room(), &mut calls);
         assert_eq!(launched(&mut calls), [id("ct:3000:0:sync:-v")]);
         let job = timetable.job("sync").unwrap();
-        assert_eq!(
-            (job.progress.successes, job.past.len(), job.runs.len()),
-            (1, 1, 2)
-        );
+        assert_eq!((job.progress.successes, job.past.len(), job.runs.len()), (1, 1, 2));
     }
 
     #[test]

@@ -15,10 +15,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3_600);
 
 fn every(period: &str) -> When {
-    When::Schedule {
-        repeating: format!("R//{period}"),
-        zone: None,
-    }
+    When::Schedule { repeating: format!("R//{period}"), zone: None }
 }
 
 fn after(parents: &[&str]) -> When {
@@ -49,10 +46,7 @@ fn due_job_runs_and_starts_dependent_jobs() {
     add(&mut stage, job("tick", every("PT10M"), "sleep 5"));
     add(&mut stage, job("tock", after(&["tick"]), "true"));
     stage.run(HOUR - SECOND);
-    assert_eq!(
-        (successes(&stage, "tick"), successes(&stage, "tock")),
-        (6, 6)
-    );
+    assert_eq!((successes(&stage, "tick"), successes(&stage, "tock")), (6, 6));
     let ticks = stage.tasks().values().filter(|a| a.task.name == "tick");
     let mut ticks: Vec<_> = ticks.collect();
     ticks.sort_by_key(|actual| actual.launched_ms);
@@ -68,10 +62,7 @@ fn due_job_runs_and_starts_dependent_jobs() {
 fn every_first_runs_after_its_period_also_when_added_again() {
     let mut stage = stage();
     let hourly = |text: &str| {
-        let when = When::Schedule {
-            repeating: text.to_owned(),
-            zone: None,
-        };
+        let when = When::Schedule { repeating: text.to_owned(), zone: None };
         job("job", when, "true")
     };
     add(&mut stage, hourly("@every 1h"));
@@ -95,18 +86,12 @@ fn every_first_runs_after_its_period_also_when_added_again() {
 #[test]
 fn crontab_job_runs_at_all_times_unless_disabled() {
     let mut stage = stage();
-    let when = |text: &str| When::Schedule {
-        repeating: text.to_owned(),
-        zone: None,
-    };
+    let when = |text: &str| When::Schedule { repeating: text.to_owned(), zone: None };
     stage.run(MINUTE);
     add(&mut stage, job("often", when("*/10 * * * *"), "true"));
     add(&mut stage, job("hourly", when("@hourly"), "true"));
     stage.run(HOUR);
-    assert_eq!(
-        (successes(&stage, "often"), successes(&stage, "hourly")),
-        (6, 1)
-    );
+    assert_eq!((successes(&stage, "often"), successes(&stage, "hourly")), (6, 1));
     stage.visit(|timetable, calls| timetable.set_disabled("often", true, calls));
     stage.run(HOUR);
     stage.visit(|timetable, calls| timetable.set_disabled("often", false, calls));
@@ -133,35 +118,23 @@ fn failed_run_is_retried_and_then_counted() {
     let mut stage = stage();
     add(&mut stage, job("fails", every("P1D"), "false"));
     add(&mut stage, job("never", after(&["fails"]), "true"));
-    let soft = Spec {
-        soft_error: true,
-        ..job("soft", every("P1D"), "false")
-    };
+    let soft = Spec { soft_error: true, ..job("soft", every("P1D"), "false") };
     add(&mut stage, soft);
     add(&mut stage, job("anyway", after(&["soft"]), "true"));
     stage.run(HOUR);
     let fails = stage.framework().job("fails").unwrap();
     assert_eq!((fails.progress.errors, fails.runs.len()), (1, 0));
     let ids: Vec<&str> = stage.tasks().keys().map(|id| id.as_str()).collect();
-    assert!(
-        ids.contains(&"ct:1:2:fails:") && !ids.contains(&"ct:1:3:fails:"),
-        "{ids:?}"
-    );
-    assert_eq!(
-        (successes(&stage, "never"), successes(&stage, "anyway")),
-        (0, 1)
-    );
+    assert!(ids.contains(&"ct:1:2:fails:") && !ids.contains(&"ct:1:3:fails:"), "{ids:?}");
+    assert_eq!((successes(&stage, "never"), successes(&stage, "anyway")), (0, 1));
 }
 
 #[test]
 fn shell_commands_ignore_the_arguments_of_their_job() {
     let mut stage = stage();
     for (name, shell) in [("line", true), ("program", false)] {
-        let spec = Spec {
-            shell,
-            arguments: vec!["-v".to_owned()],
-            ..job(name, every("P1D"), "echo")
-        };
+        let spec =
+            Spec { shell, arguments: vec!["-v".to_owned()], ..job(name, every("P1D"), "echo") };
         add(&mut stage, spec);
     }
     stage.run(MINUTE);
@@ -177,35 +150,20 @@ fn shell_commands_ignore_the_arguments_of_their_job() {
 #[test]
 fn job_without_times_left_is_disabled_and_can_be_run_manually() {
     let mut stage = stage();
-    let twice = When::Schedule {
-        repeating: "R2//PT3S".to_owned(),
-        zone: None,
-    };
+    let twice = When::Schedule { repeating: "R2//PT3S".to_owned(), zone: None };
     add(&mut stage, job("twice", twice, "true"));
     stage.run(MINUTE);
     let shown = stage.framework().show("twice").unwrap();
     assert!(shown.progress.disabled && shown.schedule.unwrap().starts_with("R0/"));
-    assert_eq!(
-        shown.waits.as_deref(),
-        Some("has run as often as its schedule says")
-    );
+    assert_eq!(shown.waits.as_deref(), Some("has run as often as its schedule says"));
     let arguments = Some("--now".to_owned());
     assert!(stage.visit(|timetable, calls| timetable.run_now("twice", arguments, calls)));
     stage.run(MINUTE);
     let past = &stage.framework().job("twice").unwrap().past;
     assert_eq!(past.len(), 3);
     let (_, last) = past.back().unwrap();
-    assert_eq!(
-        (last.cause, last.outcome),
-        (Cause::Hand, Outcome::Succeeded)
-    );
-    assert!(
-        last.task_id
-            .as_ref()
-            .unwrap()
-            .as_str()
-            .ends_with(":twice:--now")
-    );
+    assert_eq!((last.cause, last.outcome), (Cause::Hand, Outcome::Succeeded));
+    assert!(last.task_id.as_ref().unwrap().as_str().ends_with(":twice:--now"));
 }
 
 #[test]
@@ -217,28 +175,15 @@ fn late_runs_are_handled_as_the_job_says() {
         job
     };
     add(&mut stage, whole("hog", every("P1D"), "sleep 3100"));
-    for (name, missed) in [
-        ("skip", Missed::Skip),
-        ("last", Missed::Last),
-        ("all", Missed::All),
-    ] {
-        add(
-            &mut stage,
-            Spec {
-                missed,
-                ..whole(name, every("PT10M"), "true")
-            },
-        );
+    for (name, missed) in [("skip", Missed::Skip), ("last", Missed::Last), ("all", Missed::All)] {
+        add(&mut stage, Spec { missed, ..whole(name, every("PT10M"), "true") });
     }
     stage.run(HOUR - SECOND);
     let counts = |name: &str| {
         let progress = &stage.framework().job(name).unwrap().progress;
         (progress.successes, progress.missed)
     };
-    assert_eq!(
-        (counts("skip"), counts("last"), counts("all")),
-        ((0, 6), (1, 5), (6, 0))
-    );
+    assert_eq!((counts("skip"), counts("last"), counts("all")), ((0, 6), (1, 5), (6, 0)));
 }
 
 #[test]
@@ -246,13 +191,7 @@ fn runs_overlap_only_if_the_job_is_concurrent() {
     let mut stage = stage();
     let slow = |name: &str| job(name, every("PT10S"), "sleep 25");
     add(&mut stage, slow("one"));
-    add(
-        &mut stage,
-        Spec {
-            concurrent: true,
-            ..slow("many")
-        },
-    );
+    add(&mut stage, Spec { concurrent: true, ..slow("many") });
     stage.run(MINUTE - SECOND);
     let timetable = stage.framework();
     let active = ["one", "many"].map(|name| timetable.active(timetable.job(name).unwrap()));
@@ -266,9 +205,7 @@ fn invalid_jobs_are_rejected_with_the_reason() {
     add(&mut stage, job("b", after(&["a"]), "true"));
     add(&mut stage, job("c", after(&["b"]), "true"));
     let mut refuse = |spec: Spec, existing| {
-        stage
-            .visit(|timetable, calls| timetable.add(spec, existing, calls))
-            .unwrap_err()
+        stage.visit(|timetable, calls| timetable.add(spec, existing, calls)).unwrap_err()
     };
     assert_eq!(
         refuse(job("a", every("P1D"), "true"), Existing::Stays),
@@ -279,30 +216,16 @@ fn invalid_jobs_are_rejected_with_the_reason() {
         Refused::NoSuchJob("x".to_owned())
     );
     let cycle = refuse(job("a", after(&["c"]), "true"), Existing::Changes);
-    assert_eq!(
-        cycle.to_string(),
-        "the jobs depend on each other in a circle: a → b → c → a"
-    );
+    assert_eq!(cycle.to_string(), "the jobs depend on each other in a circle: a → b → c → a");
     let own = refuse(job("d", after(&["d"]), "true"), Existing::Stays);
-    assert_eq!(
-        own.to_string(),
-        "the jobs depend on each other in a circle: d → d"
-    );
-    let over = When::Schedule {
-        repeating: "R3/1970-01-01T00:00:00Z/PT1S".to_owned(),
-        zone: None,
-    };
+    assert_eq!(own.to_string(), "the jobs depend on each other in a circle: d → d");
+    let over = When::Schedule { repeating: "R3/1970-01-01T00:00:00Z/PT1S".to_owned(), zone: None };
     stage.run(HOUR);
     let mut refuse = |spec: Spec| {
-        stage
-            .visit(|timetable, calls| timetable.add(spec, Existing::Stays, calls))
-            .unwrap_err()
+        stage.visit(|timetable, calls| timetable.add(spec, Existing::Stays, calls)).unwrap_err()
     };
     assert!(matches!(refuse(job("d", over, "true")), Refused::Over(_)));
-    assert!(matches!(
-        refuse(job("d", every("1D"), "true")),
-        Refused::Schedule(_)
-    ));
+    assert!(matches!(refuse(job("d", every("1D"), "true")), Refused::Schedule(_)));
 }
 
 #[test]
@@ -310,14 +233,7 @@ fn changed_job_keeps_its_history_and_repeats_no_time() {
     let mut stage = stage();
     let hourly = |command: &str, period: &str| {
         let repeating = format!("R/1970-01-01T00:00:00Z/{period}");
-        job(
-            "job",
-            When::Schedule {
-                repeating,
-                zone: None,
-            },
-            command,
-        )
+        job("job", When::Schedule { repeating, zone: None }, command)
     };
     add(&mut stage, hourly("true", "PT1H"));
     stage.run(3 * HOUR + SECOND);
@@ -332,13 +248,7 @@ fn changed_job_keeps_its_history_and_repeats_no_time() {
     assert_eq!(successes(&stage, "job"), 6);
     // The tasks of the new job have other ids, although it has the same name.
     assert!(stage.visit(|timetable, calls| timetable.remove("job", calls)));
-    add(
-        &mut stage,
-        Spec {
-            epsilon: 2 * HOUR,
-            ..hourly("true", "PT1H")
-        },
-    );
+    add(&mut stage, Spec { epsilon: 2 * HOUR, ..hourly("true", "PT1H") });
     stage.run(MINUTE);
     assert_eq!(successes(&stage, "job"), 2);
 }
@@ -348,10 +258,7 @@ fn disabled_and_killed_jobs_do_not_run() {
     let mut stage = stage();
     add(&mut stage, job("job", every("PT1M"), "sleep 1000"));
     stage.run(2 * SECOND);
-    assert_eq!(
-        stage.visit(|timetable, calls| timetable.kill("job", calls)),
-        Some(1)
-    );
+    assert_eq!(stage.visit(|timetable, calls| timetable.kill("job", calls)), Some(1));
     assert_eq!(
         stage.visit(|timetable, calls| timetable.set_disabled("job", true, calls)),
         Some(true)
@@ -363,15 +270,9 @@ fn disabled_and_killed_jobs_do_not_run() {
     );
     stage.run(MINUTE);
     let job = stage.framework().job("job").unwrap();
-    assert_eq!(
-        (job.past.len(), job.runs.len(), job.progress.missed),
-        (1, 1, 0)
-    );
+    assert_eq!((job.past.len(), job.runs.len(), job.progress.missed), (1, 1, 0));
     assert_eq!(job.past[0].1.outcome, Outcome::Killed);
-    assert_eq!(
-        stage.visit(|timetable, calls| timetable.kill("none", calls)),
-        None
-    );
+    assert_eq!(stage.visit(|timetable, calls| timetable.kill("none", calls)), None);
 }
 
 /// Returns the number of successful runs for each scheduled time.
@@ -396,17 +297,9 @@ fn each_time_has_one_run_despite_crashes_and_clock_changes() {
         stage.set_clock(1_000 * HOUR);
         let start = 1_000 * HOUR.as_millis() as u64 + 60_000;
         let repeating = format!("R/{}/PT1M", crate::schedule::timestamp(start));
-        let when = When::Schedule {
-            repeating,
-            zone: None,
-        };
-        let spec = Spec {
-            missed: Missed::All,
-            ..job("job", when, "sleep 3")
-        };
-        stage
-            .visit(|timetable, calls| timetable.add(spec, Existing::Stays, calls))
-            .unwrap();
+        let when = When::Schedule { repeating, zone: None };
+        let spec = Spec { missed: Missed::All, ..job("job", when, "sleep 3") };
+        stage.visit(|timetable, calls| timetable.add(spec, Existing::Stays, calls)).unwrap();
         stage.set_crashing(0.05);
         let jumps = [0, 600, 30, 900, 0, 300];
         let mut ahead = 1_000 * HOUR;
@@ -438,18 +331,9 @@ fn retries_are_on_time_when_the_clock_is_set() {
         let mut stage = Stage::new(0, make).agent("agent-1", resources);
         stage.set_clock(HOUR + MINUTE);
         stage.run(SECOND);
-        let retries = sdk::retry::Retries {
-            most: 5,
-            first: 10 * SECOND,
-            longest: 10 * SECOND,
-        };
-        let spec = Spec {
-            retries,
-            ..job("job", every("PT12H"), "false")
-        };
-        stage
-            .visit(|timetable, calls| timetable.add(spec, Existing::Stays, calls))
-            .unwrap();
+        let retries = sdk::retry::Retries { most: 5, first: 10 * SECOND, longest: 10 * SECOND };
+        let spec = Spec { retries, ..job("job", every("PT12H"), "false") };
+        stage.visit(|timetable, calls| timetable.add(spec, Existing::Stays, calls)).unwrap();
         stage.run(2 * SECOND);
         let tried = stage.tasks().len();
         assert!(tried > 0, "the first attempt is made at once");
@@ -464,10 +348,7 @@ fn retries_are_on_time_when_the_clock_is_set() {
 #[test]
 fn long_backlog_runs_in_order_without_blocking_the_scheduler() {
     let mut stage = stage();
-    let spec = Spec {
-        missed: Missed::All,
-        ..job("job", every("PT1S"), "true")
-    };
+    let spec = Spec { missed: Missed::All, ..job("job", every("PT1S"), "true") };
     add(&mut stage, spec);
     stage.set_clock(2_000 * SECOND);
     stage.run(MINUTE);
@@ -482,10 +363,7 @@ fn long_backlog_runs_in_order_without_blocking_the_scheduler() {
 #[test]
 fn running_job_can_be_killed_after_a_change_of_its_arguments() {
     let mut stage = stage();
-    let daily = When::Schedule {
-        repeating: "R/1970-01-01T00:00:00Z/P1D".to_owned(),
-        zone: None,
-    };
+    let daily = When::Schedule { repeating: "R/1970-01-01T00:00:00Z/P1D".to_owned(), zone: None };
     let sleep = |seconds: &str| Spec {
         shell: false,
         arguments: vec![seconds.to_owned()],

@@ -36,10 +36,9 @@ mod tests {
     #[test]
     fn searches_are_answered_without_an_agent() {
         testing::run(Searcher, async |agent| {
-            for (query, file) in [
-                ("fs.readFile", "nodejs-fs.md"),
-                ("GNU Affero", "licence-gpl-3.txt"),
-            ] {
+            for (query, file) in
+                [("fs.readFile", "nodejs-fs.md"), ("GNU Affero", "licence-gpl-3.txt")]
+            {
                 agent.launch(task(query, query));
                 assert_eq!(agent.update().await.state, TaskState::Running);
                 let finished = agent.update().await;

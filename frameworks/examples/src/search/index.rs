@@ -24,20 +24,15 @@ pub(super) struct Paragraph {
 impl Index {
     /// Creates the index of texts with names.
     pub(super) fn new(texts: Vec<(String, String)>) -> Index {
-        let paragraphs: Vec<_> = texts
-            .iter()
-            .flat_map(|(file, text)| paragraphs(file, text))
-            .collect();
+        let paragraphs: Vec<_> =
+            texts.iter().flat_map(|(file, text)| paragraphs(file, text)).collect();
         let mut index: HashMap<String, Vec<usize>> = HashMap::new();
         for (number, paragraph) in paragraphs.iter().enumerate() {
             for word in words(&paragraph.text) {
                 index.entry(word).or_default().push(number);
             }
         }
-        Index {
-            paragraphs,
-            words: index,
-        }
+        Index { paragraphs, words: index }
     }
 
     /// Returns the paragraph that has the most words of the query, where rare words count more. Of
@@ -96,18 +91,11 @@ mod tests {
             "The crow.\n\nThe heron eats\nthe fish.\n\n\nThe heron and the stork eat the frog.\n";
         let texts = [("birds", birds), ("fish", "The trout.\n")];
         let index = Index::new(texts.map(|(a, b)| (a.to_owned(), b.to_owned())).into());
-        let found = |query| {
-            index
-                .best(query)
-                .map(|found| (found.file.as_str(), found.line))
-        };
+        let found = |query| index.best(query).map(|found| (found.file.as_str(), found.line));
         assert_eq!(found("the HERON"), Some(("birds", 3)));
         assert_eq!(found("a heron, a stork?"), Some(("birds", 7)));
         assert_eq!(found("trout"), Some(("fish", 1)));
         assert_eq!(found("whale"), None);
-        assert_eq!(
-            index.best("heron fish").unwrap().text,
-            "The heron eats the fish."
-        );
+        assert_eq!(index.best("heron fish").unwrap().text, "The heron eats the fish.");
     }
 }

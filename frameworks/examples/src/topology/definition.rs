@@ -148,17 +148,11 @@ impl Topology {
             let component = component(definition, is_spout, first);
             let component = component.with_context(|| format!("component `{id}`"))?;
             first += component.count;
-            ensure!(
-                first <= TASKS_MAX,
-                "the topology has more than {TASKS_MAX} tasks"
-            );
+            ensure!(first <= TASKS_MAX, "the topology has more than {TASKS_MAX} tasks");
             components.push(component);
         }
         let ids: BTreeSet<&str> = components.iter().map(|component| &*component.id).collect();
-        ensure!(
-            ids.len() == components.len(),
-            "two components have the same id"
-        );
+        ensure!(ids.len() == components.len(), "two components have the same id");
         let edges = file.streams.iter().map(|stream| edge(stream, &components));
         let edges = edges.collect::<Result<_>>()?;
         let mut config = file.config;
@@ -177,17 +171,12 @@ impl Topology {
 
     /// Returns the number of tasks.
     pub(super) fn tasks(&self) -> u32 {
-        self.components
-            .iter()
-            .map(|component| component.count)
-            .sum()
+        self.components.iter().map(|component| component.count).sum()
     }
 
     /// Returns the index of the component to which a task belongs.
     pub(super) fn component_of(&self, task: u32) -> usize {
-        let after = self
-            .components
-            .partition_point(|component| component.first <= task);
+        let after = self.components.partition_point(|component| component.first <= task);
         after.saturating_sub(1)
     }
 
@@ -199,20 +188,13 @@ impl Topology {
 }
 
 fn component(definition: Definition, is_spout: bool, first: u32) -> Result<Component> {
-    let class = if is_spout {
-        "FluxShellSpout"
-    } else {
-        "FluxShellBolt"
-    };
+    let class = if is_spout { "FluxShellSpout" } else { "FluxShellBolt" };
     let given = definition.class_name.rsplit('.').next().unwrap_or_default();
     ensure!(
         given == class,
         "`{given}` is a Java component, which is not supported: use a program with Storm's multilang protocol, as {class}"
     );
-    ensure!(
-        definition.parallelism > 0,
-        "the parallelism must be at least 1"
-    );
+    ensure!(definition.parallelism > 0, "the parallelism must be at least 1");
     let mut args = definition.constructor_args.into_iter();
     let command = args.next().filter(|command| !command.is_empty());
     let command = command.context("the first constructor argument must be a command")?;
@@ -252,11 +234,7 @@ fn edge(stream: &Stream, components: &[Component]) -> Result<Edge> {
         found.with_context(|| format!("unknown component `{id}` in a stream"))
     };
     let (from, to) = (find(&stream.from)?, find(&stream.to)?);
-    ensure!(
-        !components[to].is_spout,
-        "`{}` is a spout, which cannot receive tuples",
-        stream.to
-    );
+    ensure!(!components[to].is_spout, "`{}` is a spout, which cannot receive tuples", stream.to);
     let name = stream.grouping.stream_id.as_deref().unwrap_or(DEFAULT);
     let fields = components[from].streams.get(name);
     let fields = fields.with_context(|| format!("`{}` has no stream `{name}`", stream.from))?;
@@ -271,23 +249,11 @@ fn edge(stream: &Stream, components: &[Component]) -> Result<Edge> {
                 let found = fields.iter().position(|field| field == name);
                 found.with_context(|| format!("`{}` has no field `{name}`", stream.from))
             };
-            Grouping::Fields(
-                stream
-                    .grouping
-                    .args
-                    .iter()
-                    .map(place)
-                    .collect::<Result<_>>()?,
-            )
+            Grouping::Fields(stream.grouping.args.iter().map(place).collect::<Result<_>>()?)
         }
         other => bail!("the grouping {other} is not supported"),
     };
-    Ok(Edge {
-        from,
-        stream: name.to_owned(),
-        to,
-        grouping,
-    })
+    Ok(Edge { from, stream: name.to_owned(), to, grouping })
 }
 
 #[cfg(test)]
@@ -319,24 +285,12 @@ pub(super) mod tests {
     #[test]
     fn unsupported_definitions_are_rejected_with_their_name() {
         let refusals = [
-            (
-                "FluxShellBolt",
-                "WordCountBolt",
-                "`WordCountBolt` is a Java component",
-            ),
+            ("FluxShellBolt", "WordCountBolt", "`WordCountBolt` is a Java component"),
             ("FIELDS", "CUSTOM", "the grouping CUSTOM is not supported"),
-            (
-                r#""args": ["word"]"#,
-                r#""args": ["wrod"]"#,
-                "has no field `wrod`",
-            ),
+            (r#""args": ["word"]"#, r#""args": ["wrod"]"#, "has no field `wrod`"),
             (r#""to": "count""#, r#""to": "sum""#, "unknown component"),
             (r#""id": "count""#, r#""id": "words""#, "the same id"),
-            (
-                r#""parallelism": 2"#,
-                r#""parallelism": 0"#,
-                "the parallelism must be at least 1",
-            ),
+            (r#""parallelism": 2"#, r#""parallelism": 0"#, "the parallelism must be at least 1"),
             (r#""parallelism""#, r#""numTasks""#, "numTasks"),
         ];
         for (from, to, reason) in refusals {

@@ -76,13 +76,9 @@ pub fn main(args: Args) -> anyhow::Result<ExitCode> {
 
 async fn run(args: &Args, cluster: &Cluster) -> actors::Result {
     let topology = Topology::read(&args.file).map_err(actors::Error::new)?;
-    let need = Resources::new()
-        .cpus(args.cpus)
-        .mem_mib(args.mem.ceil() as u64);
-    let coordinator = Coordinator {
-        tasks: vec![None; topology.tasks() as usize],
-        total: Counts::default(),
-    };
+    let need = Resources::new().cpus(args.cpus).mem_mib(args.mem.ceil() as u64);
+    let coordinator =
+        Coordinator { tasks: vec![None; topology.tasks() as usize], total: Counts::default() };
     let wiring = cluster.node().spawn_anonymous(coordinator);
     let assignments = (1..=topology.tasks()).map(|task| Assignment {
         topology: topology.clone(),
@@ -91,11 +87,7 @@ async fn run(args: &Args, cluster: &Cluster) -> actors::Result {
     });
     let tasks = cluster.spawn_all::<Task>(&need, &[], assignments).await?;
     let components = topology.components.len();
-    println!(
-        "{}: {components} components in {} tasks",
-        topology.name,
-        tasks.len()
-    );
+    println!("{}: {components} components in {} tasks", topology.name, tasks.len());
     let (began, mut shown) = (Instant::now(), Counts::default());
     loop {
         tokio::time::sleep(LOOK).await;
@@ -107,11 +99,7 @@ async fn run(args: &Args, cluster: &Cluster) -> actors::Result {
         let is_done = args.tuples.is_some_and(|tuples| total.completed >= tuples);
         if total != shown {
             let rate = total.completed as f64 / began.elapsed().as_secs_f64();
-            let Counts {
-                emitted,
-                completed,
-                failed,
-            } = total;
+            let Counts { emitted, completed, failed } = total;
             println!(
                 "{completed} tuples processed, {rate:.0}/s; {emitted} emitted, {failed} failed"
             );
@@ -140,9 +128,7 @@ impl Process for Coordinator {
 impl Handler<Started> for Coordinator {
     type Result = ();
     fn handle(&mut self, Started { task, pid }: Started, ctx: &mut Context<Self>) {
-        let place = task
-            .checked_sub(1)
-            .and_then(|task| self.tasks.get_mut(task as usize));
+        let place = task.checked_sub(1).and_then(|task| self.tasks.get_mut(task as usize));
         let Some(place) = place else { return };
         *place = Some(pid);
         if self.tasks.iter().any(Option::is_none) {

@@ -225,10 +225,7 @@ mod tests {
     fn messages_are_delimited_by_end_lines() {
         let mut from = &b"{\"command\":\n\"sync\"}\nend\n[7]\r\nend\r\n{"[..];
         let first = receive(&mut from).unwrap().unwrap();
-        assert_eq!(
-            serde_json::from_str::<Message>(&first).unwrap(),
-            Message::Sync
-        );
+        assert_eq!(serde_json::from_str::<Message>(&first).unwrap(), Message::Sync);
         assert_eq!(receive(&mut from).unwrap().as_deref(), Some("[7]\r\n"));
         assert_eq!(receive(&mut from).unwrap(), None);
     }
@@ -240,14 +237,8 @@ mod tests {
         let Ok(Message::Emit(emit)) = serde_json::from_str(bolt) else {
             panic!("expected an emit: {bolt}");
         };
-        assert_eq!(
-            (emit.stream(), emit.task, &emit.id),
-            (DEFAULT, None, &Value::Null)
-        );
-        assert_eq!(
-            (emit.anchors, emit.need_task_ids),
-            (vec![json!("3")], Some(false))
-        );
+        assert_eq!((emit.stream(), emit.task, &emit.id), (DEFAULT, None, &Value::Null));
+        assert_eq!((emit.anchors, emit.need_task_ids), (vec![json!("3")], Some(false)));
     }
 
     #[test]

@@ -122,11 +122,7 @@ mod tests {
     fn each_grouping_selects_the_expected_tasks() {
         let expected = [
             (Grouping::Shuffle, None, vec![vec![3], vec![2], vec![3]]),
-            (
-                Grouping::LocalOrShuffle,
-                None,
-                vec![vec![2], vec![2], vec![2]],
-            ),
+            (Grouping::LocalOrShuffle, None, vec![vec![2], vec![2], vec![2]]),
             (Grouping::All, None, vec![vec![2, 3]]),
             (Grouping::Global, None, vec![vec![2], vec![2]]),
             (Grouping::Direct, Some(3), vec![vec![3]]),

@@ -164,22 +164,11 @@ impl Handler<Connect> for Task {
 impl Handler<Tuple> for Task {
     type Result = ();
     fn handle(&mut self, tuple: Tuple, _: &mut Context<Self>) {
-        let Tuple {
-            from,
-            stream,
-            values,
-            roots,
-        } = tuple;
+        let Tuple { from, stream, values, roots } = tuple;
         let id = self.inputs.take(roots).to_string();
         let topology = &self.given.topology;
         let component = &topology.components[topology.component_of(from)].id;
-        self.send(multilang::tuple(
-            &id,
-            component,
-            &stream,
-            from.into(),
-            &values,
-        ));
+        self.send(multilang::tuple(&id, component, &stream, from.into(), &values));
     }
 }
 
@@ -257,21 +246,12 @@ impl Task {
         let tasks = &self.tasks;
         let is_near =
             |task: u32| pid_of(tasks, task).is_some_and(|pid| pid.upid().address() == host);
-        let targets = self
-            .routes
-            .targets(emit.stream(), &emit.tuple, emit.task, is_near);
-        let anchors = emit
-            .anchors
-            .iter()
-            .filter_map(|id| id.as_str()?.parse().ok());
+        let targets = self.routes.targets(emit.stream(), &emit.tuple, emit.task, is_near);
+        let anchors = emit.anchors.iter().filter_map(|id| id.as_str()?.parse().ok());
         let anchors: Vec<u64> = anchors.collect();
         let tree = match emit.id {
             Value::Null => None, // the spout does not need a notification
-            _ => Some(
-                self.spout
-                    .trees
-                    .add(emit.id.clone(), now_ms() + self.settings.timeout_ms),
-            ),
+            _ => Some(self.spout.trees.add(emit.id.clone(), now_ms() + self.settings.timeout_ms)),
         };
         let values = Value::Array(emit.tuple.clone()).to_string();
         let mut begun = 0;
@@ -280,24 +260,11 @@ impl Task {
             if let Some(tree) = tree {
                 let way = self.ways.next();
                 begun ^= way;
-                roots.push(Root {
-                    spout: self.given.task,
-                    tree,
-                    way,
-                });
+                roots.push(Root { spout: self.given.task, tree, way });
             }
             let (from, stream) = (self.given.task, emit.stream().to_owned());
             let values = values.clone();
-            self.tell(
-                *task,
-                Tuple {
-                    from,
-                    stream,
-                    values,
-                    roots,
-                },
-                ctx,
-            );
+            self.tell(*task, Tuple { from, stream, values, roots }, ctx);
         }
         if let Some(id) = tree.and_then(|tree| self.spout.trees.processed(tree, begun)) {
             self.complete(id);
@@ -320,17 +287,13 @@ impl Task {
 
     fn complete(&mut self, id: Value) {
         self.counts.completed += 1;
-        self.spout
-            .news
-            .push_back(json!({"command": "ack", "id": id}));
+        self.spout.news.push_back(json!({"command": "ack", "id": id}));
         self.drive();
     }
 
     fn give_back(&mut self, id: Value) {
         self.counts.failed += 1;
-        self.spout
-            .news
-            .push_back(json!({"command": "fail", "id": id}));
+        self.spout.news.push_back(json!({"command": "fail", "id": id}));
         self.drive();
     }
 

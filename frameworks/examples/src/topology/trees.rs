@@ -54,11 +54,7 @@ impl Trees {
     /// [added](Trees::processed).
     pub(super) fn add(&mut self, id: Value, due_ms: u64) -> u64 {
         self.made += 1;
-        let tree = Tree {
-            id,
-            ways: 0,
-            due_ms,
-        };
+        let tree = Tree { id, ways: 0, due_ms };
         self.open.insert(self.made, tree);
         self.made
     }

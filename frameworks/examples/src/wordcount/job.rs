@@ -121,26 +121,15 @@ mod tests {
     fn run(command: &'static str) -> Stage<Job> {
         let make = || {
             let (maps, reduces) = (3, 2);
-            let map = |number| Step::Map {
-                number,
-                pieces: vec![],
-                reduces,
-            };
+            let map = |number| Step::Map { number, pieces: vec![], reduces };
             let reduce = |number| Step::Reduce { number, maps };
             let steps: Vec<_> = (0..maps).map(map).chain((0..reduces).map(reduce)).collect();
             let program = vec!["/bin/count".to_owned(), "words".to_owned()];
             let need = Resources::new().cpus(1.0);
-            Job::new(
-                program,
-                WorkDir("/out".into()),
-                need,
-                &steps,
-                Progress::Silent,
-            )
+            Job::new(program, WorkDir("/out".into()), need, &steps, Progress::Silent)
         };
-        let mut stage = Stage::new(1, make)
-            .agent("a", Resources::new().cpus(9.0))
-            .commands(move |_| command);
+        let mut stage =
+            Stage::new(1, make).agent("a", Resources::new().cpus(9.0)).commands(move |_| command);
         stage.run(Duration::from_secs(60));
         assert!(stage.has_stopped());
         stage

@@ -137,12 +137,8 @@ impl WorkDirGuard {
                 (temporary.path().to_owned(), Some(temporary))
             }
         };
-        let work = WorkDir(
-            path.canonicalize()
-                .context("could not resolve the work directory")?,
-        );
-        work.prepare()
-            .context("could not prepare the work directory")?;
+        let work = WorkDir(path.canonicalize().context("could not resolve the work directory")?);
+        work.prepare().context("could not prepare the work directory")?;
         Ok(WorkDirGuard { work, temporary })
     }
 
@@ -152,10 +148,9 @@ impl WorkDirGuard {
                 let path = temporary.keep();
                 eprintln!("kept {}", path.display());
             }
-            None if !args.keep => self
-                .work
-                .clear()
-                .context("could not delete the intermediate files")?,
+            None if !args.keep => {
+                self.work.clear().context("could not delete the intermediate files")?
+            }
             Some(_) | None => {}
         }
         Ok(())
@@ -186,10 +181,7 @@ fn find(path: &Path, inputs: &mut Vec<Input>) -> std::io::Result<()> {
     let path = path.canonicalize()?;
     let metadata = fs::metadata(&path)?;
     if !metadata.is_dir() {
-        inputs.push(Input {
-            file: path,
-            size: metadata.len(),
-        });
+        inputs.push(Input { file: path, size: metadata.len() });
         return Ok(());
     }
     let mut entries = fs::read_dir(&path)?.collect::<Result<Vec<_>, _>>()?;
@@ -207,17 +199,9 @@ fn find(path: &Path, inputs: &mut Vec<Input>) -> std::io::Result<()> {
 fn plan(args: &Args, inputs: &[Input], work: &WorkDir) -> anyhow::Result<Vec<Step>> {
     let shares = split(inputs, args.maps, |path| File::open(path)).context("could not cut")?;
     let (maps, reduces) = (shares.len() as u32, args.reduces);
-    let map = |(number, pieces)| Step::Map {
-        number,
-        pieces,
-        reduces,
-    };
+    let map = |(number, pieces)| Step::Map { number, pieces, reduces };
     let reduce = |number| Step::Reduce { number, maps };
-    let steps: Vec<_> = (0..)
-        .zip(shares)
-        .map(map)
-        .chain((0..reduces).map(reduce))
-        .collect();
+    let steps: Vec<_> = (0..).zip(shares).map(map).chain((0..reduces).map(reduce)).collect();
     steps.iter().try_for_each(|step| step.save(work))?;
     Ok(steps)
 }
@@ -230,11 +214,7 @@ fn count_on_cluster(args: &Args, steps: &[Step], work: &WorkDir) -> anyhow::Resu
         args.program.clone()
     };
     let need = Resources::new().cpus(0.1).mem_mib(32);
-    let progress = if args.quiet {
-        Progress::Silent
-    } else {
-        Progress::new(steps.len() as u64)
-    };
+    let progress = if args.quiet { Progress::Silent } else { Progress::new(steps.len() as u64) };
     let job = Job::new(program, work.clone(), need, steps, progress);
     let options = crate::options(args.master.clone(), args.security.clone(), args.http);
     let info = FrameworkInfo::new("wordcount").role(args.role.clone());
@@ -259,11 +239,7 @@ mod tests {
         assert!(report.equal && report.words > 100_000);
         assert_eq!(report.top[0].word, "the");
         let wrong = &files[1..];
-        assert!(
-            !Report::new(&guard.work, &steps, wrong, 3, elapsed)
-                .unwrap()
-                .equal
-        );
+        assert!(!Report::new(&guard.work, &steps, wrong, 3, elapsed).unwrap().equal);
     }
 
     #[test]
@@ -282,10 +258,8 @@ mod tests {
         let guard = WorkDirGuard::new(&args).unwrap();
         fs::write(guard.work.part(0), "the\t1\n").unwrap();
         guard.leave(&args).unwrap();
-        let left: Vec<_> = fs::read_dir(&out)
-            .unwrap()
-            .map(|entry| entry.unwrap().file_name())
-            .collect();
+        let left: Vec<_> =
+            fs::read_dir(&out).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         assert_eq!(left, ["part-0"]);
     }
 }

@@ -43,10 +43,7 @@ impl Report {
         top: usize,
         elapsed: Duration,
     ) -> anyhow::Result<Report> {
-        let maps = steps
-            .iter()
-            .filter(|step| matches!(step, Step::Map { .. }))
-            .count();
+        let maps = steps.iter().filter(|step| matches!(step, Step::Map { .. })).count();
         let reduces = steps.len() - maps;
         let mut counts = Counts::default();
         for reduce in 0..reduces {
@@ -74,10 +71,7 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let width = self
-            .top
-            .first()
-            .map_or(0, |first| first.count.to_string().len());
+        let width = self.top.first().map_or(0, |first| first.count.to_string().len());
         for Frequency { word, count } in &self.top {
             writeln!(f, "{count:>width$}  {word}")?;
         }

@@ -44,11 +44,7 @@ pub(crate) fn split<R: Read + Seek>(
                 end => end_of_line(open(&input.file)?, end)?.min(input.size),
             };
             let share = dealt.last_mut().expect("`dealt` is never empty");
-            share.push(Piece {
-                file: input.file.clone(),
-                start,
-                end,
-            });
+            share.push(Piece { file: input.file.clone(), start, end });
             room = room.saturating_sub(end - start);
             start = end;
         }
@@ -99,20 +95,10 @@ mod tests {
 
     #[test]
     fn small_files_are_combined_and_large_ones_split_at_lines() {
-        let texts = [
-            "a\n".to_owned(),
-            "b\n".to_owned(),
-            "one\ntwo\nsix\nten\n".to_owned(),
-        ];
-        let piece = |file: &str, start, end| Piece {
-            file: file.into(),
-            start,
-            end,
-        };
-        let expected = [
-            vec![piece("0", 0, 2), piece("1", 0, 2), piece("2", 0, 8)],
-            vec![piece("2", 8, 16)],
-        ];
+        let texts = ["a\n".to_owned(), "b\n".to_owned(), "one\ntwo\nsix\nten\n".to_owned()];
+        let piece = |file: &str, start, end| Piece { file: file.into(), start, end };
+        let expected =
+            [vec![piece("0", 0, 2), piece("1", 0, 2), piece("2", 0, 8)], vec![piece("2", 8, 16)]];
         assert_eq!(split_texts(&texts, 2), expected);
     }
 

@@ -15,11 +15,7 @@ use super::words::Counts;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Step {
     /// Counts the words of some pieces, and writes a partition for each reduce step.
-    Map {
-        number: u32,
-        pieces: Vec<Piece>,
-        reduces: u32,
-    },
+    Map { number: u32, pieces: Vec<Piece>, reduces: u32 },
     /// Adds up its partition of every map step.
     Reduce { number: u32, maps: u32 },
 }
@@ -90,11 +86,7 @@ impl Step {
 
     pub(crate) fn run(&self, work: &WorkDir) -> anyhow::Result<()> {
         match self {
-            Step::Map {
-                number,
-                pieces,
-                reduces,
-            } => map(work, *number, pieces, *reduces),
+            Step::Map { number, pieces, reduces } => map(work, *number, pieces, *reduces),
             Step::Reduce { number, maps } => reduce(work, *number, *maps),
         }
     }
@@ -155,16 +147,8 @@ mod tests {
         fs::write(&file, text).unwrap();
         let cut = text.find("four").unwrap() as u64;
         for (number, start, end) in [(0, 0, cut), (1, cut, text.len() as u64)] {
-            let pieces = vec![Piece {
-                file: file.clone(),
-                start,
-                end,
-            }];
-            let step = Step::Map {
-                number,
-                pieces,
-                reduces: 3,
-            };
+            let pieces = vec![Piece { file: file.clone(), start, end }];
+            let step = Step::Map { number, pieces, reduces: 3 };
             step.save(&work).unwrap();
             Step::run_file(&work.step(&step.name())).unwrap();
         }

@@ -73,10 +73,7 @@ impl Counts {
     }
 
     pub(crate) fn merge(&mut self, other: Counts) {
-        other
-            .0
-            .into_iter()
-            .for_each(|(word, times)| self.add(word, times));
+        other.0.into_iter().for_each(|(word, times)| self.add(word, times));
     }
 
     /// Distributes the words over partitions. Equal words are always in the same partition.
@@ -104,11 +101,7 @@ impl Counts {
         let mut words: Vec<_> = self.0.iter().collect();
         words.sort_by(|(a, a_times), (b, b_times)| b_times.cmp(a_times).then(a.cmp(b)));
         let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
-        words
-            .into_iter()
-            .take(count)
-            .map(|(word, times)| (text(word), *times))
-            .collect()
+        words.into_iter().take(count).map(|(word, times)| (text(word), *times)).collect()
     }
 
     /// Writes one line per word: the word, a tab and its frequency.
@@ -127,18 +120,10 @@ impl Counts {
             let line = line?;
             let invalid = || {
                 let line = String::from_utf8_lossy(&line).into_owned();
-                io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    format!("invalid count: `{line}`"),
-                )
+                io::Error::new(io::ErrorKind::InvalidData, format!("invalid count: `{line}`"))
             };
-            let tab = line
-                .iter()
-                .position(|byte| *byte == b'\t')
-                .ok_or_else(invalid)?;
-            let times = std::str::from_utf8(&line[tab + 1..])
-                .ok()
-                .and_then(|n| n.parse().ok());
+            let tab = line.iter().position(|byte| *byte == b'\t').ok_or_else(invalid)?;
+            let times = std::str::from_utf8(&line[tab + 1..]).ok().and_then(|n| n.parse().ok());
             counts.add(line[..tab].to_vec(), times.ok_or_else(invalid)?);
         }
         Ok(counts)
@@ -162,10 +147,7 @@ mod tests {
     fn words_ignore_case_and_outer_apostrophes() {
         let counts = Counts::of("The cat's 'Cat', the\ncat; 7 '' naïve-NAïVE".as_bytes());
         let expected = [("cat", 2), ("naïve", 2), ("the", 2), ("cat's", 1)];
-        assert_eq!(
-            counts.top(9),
-            expected.map(|(word, times)| (word.to_owned(), times))
-        );
+        assert_eq!(counts.top(9), expected.map(|(word, times)| (word.to_owned(), times)));
         assert_eq!((counts.total(), counts.distinct()), (7, 4));
     }
 

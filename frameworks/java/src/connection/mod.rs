@@ -58,12 +58,7 @@ impl<A: Send + 'static> Connection<A> {
         mailbox: Arc<Mailbox<A>>,
         route: Route,
     ) -> Connection<A> {
-        Connection {
-            network,
-            mailbox,
-            route: Arc::new(Mutex::new(route)),
-            subscription: None,
-        }
+        Connection { network, mailbox, route: Arc::new(Mutex::new(route)), subscription: None }
     }
 
     /// Notifies the driver when the master or agent can be reached.
@@ -94,11 +89,7 @@ impl<A: Send + 'static> Connection<A> {
             subscription(route, call, waiting, &mailbox).await;
             drop(ending);
         });
-        self.subscription = Some(Subscription {
-            calls,
-            task: task.abort_handle(),
-            ended,
-        });
+        self.subscription = Some(Subscription { calls, task: task.abort_handle(), ended });
     }
 
     /// Sends a call after the preceding ones. Dropped if there is no subscription.
@@ -153,9 +144,7 @@ async fn subscription<A>(
 ) {
     let mut route = route.lock().await;
     let endpoint = route.find().await;
-    let Opened {
-        records, caller, ..
-    } = match endpoint.subscribe(call).await {
+    let Opened { records, caller, .. } = match endpoint.subscribe(call).await {
         Ok(opened) => opened,
         Err(ended) => {
             route.miss();

@@ -31,10 +31,7 @@ impl Route {
         authorization: Option<String>,
     ) -> Route {
         let target = match masters {
-            Masters::One(address) => Target::Addresses {
-                addresses: vec![address],
-                next: 0,
-            },
+            Masters::One(address) => Target::Addresses { addresses: vec![address], next: 0 },
             Masters::List(addresses) => Target::Addresses { addresses, next: 0 },
             Masters::ZooKeeper(url) => Target::Elected(Detector::of_zookeeper(&url), None),
         };
@@ -45,10 +42,7 @@ impl Route {
                 None => endpoint,
             }
         });
-        Route {
-            target,
-            to_endpoint,
-        }
+        Route { target, to_endpoint }
     }
 
     /// Creates a route to an executor's agent.
@@ -60,13 +54,7 @@ impl Route {
                 None => endpoint,
             }
         });
-        Route {
-            target: Target::Addresses {
-                addresses: vec![agent],
-                next: 0,
-            },
-            to_endpoint,
-        }
+        Route { target: Target::Addresses { addresses: vec![agent], next: 0 }, to_endpoint }
     }
 
     /// Returns the endpoint for the next attempt. Waits until there is a leader.
@@ -77,10 +65,7 @@ impl Route {
                 let leader = detector.found().await;
                 let address = leader.pid.upid().address();
                 *followed = Some(leader);
-                HostPort {
-                    host: address.ip().to_string(),
-                    port: address.port(),
-                }
+                HostPort { host: address.ip().to_string(), port: address.port() }
             }
         };
         (self.to_endpoint)(&address)

@@ -63,12 +63,7 @@ impl Callback {
             });
             let driver = std::iter::once(JValue::Object(driver));
             let arguments: Vec<JValue<'_>> = driver.chain(arguments).collect();
-            env.call_method(
-                program,
-                self.method.name,
-                &self.method.signature,
-                &arguments,
-            )?;
+            env.call_method(program, self.method.name, &self.method.signature, &arguments)?;
             Ok::<_, Failure>(Ok(()))
         });
         called.unwrap_or_else(|error| {
@@ -88,13 +83,8 @@ impl Callback {
             env.exception_describe();
             env.exception_clear();
         }
-        let (method, version) = (
-            self.method.name,
-            "the Mesos jar is too old for this cluster",
-        );
-        CallError::Unfit(format!(
-            "cannot call {method}: {version}, or damaged ({error})"
-        ))
+        let (method, version) = (self.method.name, "the Mesos jar is too old for this cluster");
+        CallError::Unfit(format!("cannot call {method}: {version}, or damaged ({error})"))
     }
 }
 
@@ -116,15 +106,13 @@ impl std::fmt::Display for Callback {
     /// Format for tests: the method name, and the size or value of each argument.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:?}", self.method)?;
-        self.arguments
-            .iter()
-            .try_for_each(|argument| match argument {
-                Argument::Message(_, message) => write!(f, " {}", printable(message)),
-                Argument::Messages(_, messages) => write!(f, " [{}]", messages.len()),
-                Argument::Data(data) => write!(f, " {}", printable(data)),
-                Argument::Text(text) => write!(f, " {text:?}"),
-                Argument::Number(number) => write!(f, " {number}"),
-            })
+        self.arguments.iter().try_for_each(|argument| match argument {
+            Argument::Message(_, message) => write!(f, " {}", printable(message)),
+            Argument::Messages(_, messages) => write!(f, " [{}]", messages.len()),
+            Argument::Data(data) => write!(f, " {}", printable(data)),
+            Argument::Text(text) => write!(f, " {text:?}"),
+            Argument::Number(number) => write!(f, " {number}"),
+        })
     }
 }
 

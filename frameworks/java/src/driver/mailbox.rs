@@ -38,11 +38,7 @@ impl<A> Default for Mailbox<A> {
             thread: None,
             over: false,
         };
-        Mailbox {
-            inner: Mutex::new(inner),
-            arrived: Condvar::new(),
-            settled: Condvar::new(),
-        }
+        Mailbox { inner: Mutex::new(inner), arrived: Condvar::new(), settled: Condvar::new() }
     }
 }
 

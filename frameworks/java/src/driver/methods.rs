@@ -56,10 +56,8 @@ pub(crate) fn start<'local, C: Core>(
     let started = prepare(env, this).and_then(|(core, route)| {
         let connection = Connection::new(runtime()?, driver.mailbox().clone(), route);
         let program = program(env, this)?;
-        let objects = Objects {
-            driver: env.new_global_ref(this)?,
-            program: env.new_global_ref(program)?,
-        };
+        let objects =
+            Objects { driver: env.new_global_ref(this)?, program: env.new_global_ref(program)? };
         driver.run(core, Arc::new(Mutex::new(connection)), objects, thread)
     });
     let Err(failure) = started else {

@@ -82,13 +82,7 @@ impl<A: Send + 'static> Driver<A> {
         objects: Objects,
         name: Attached,
     ) -> Result<(), Failure> {
-        let shell = Shell {
-            mailbox: self.mailbox.clone(),
-            core,
-            connection,
-            objects,
-            name,
-        };
+        let shell = Shell { mailbox: self.mailbox.clone(), core, connection, objects, name };
         let builder = thread::Builder::new().stack_size(STACK_BYTES);
         let started = builder.name(name.0.to_string()).spawn(|| shell.run());
         let started = started.map(drop);
@@ -147,9 +141,7 @@ impl<C: Core> Shell<C> {
                 break;
             }
         }
-        let Shell {
-            mailbox, objects, ..
-        } = self;
+        let Shell { mailbox, objects, .. } = self;
         mailbox.end();
         // References must be freed on an attached thread. If the JVM is shutting down, it has freed
         // them already.
@@ -230,10 +222,7 @@ impl<C: Core> Shell<C> {
 /// Returns whether an action must run before the JVM may exit. Otherwise the last callbacks would
 /// be lost.
 fn needs_java(output: &Output) -> bool {
-    matches!(
-        output,
-        Output::Callback(_) | Output::Abort(_) | Output::Leave | Output::Exit
-    )
+    matches!(output, Output::Callback(_) | Output::Abort(_) | Output::Leave | Output::Exit)
 }
 
 /// Kills this process and its process group after `grace`, unless it exits earlier.

@@ -36,10 +36,7 @@ pub(super) fn registered(executor: Bytes, framework: Bytes, agent: Bytes) -> Cal
     );
     let executor = Argument::Message(&EXECUTOR_INFO, executor);
     let framework = Argument::Message(&FRAMEWORK_INFO, framework);
-    callback(
-        method,
-        vec![executor, framework, Argument::Message(&AGENT_INFO, agent)],
-    )
+    callback(method, vec![executor, framework, Argument::Message(&AGENT_INFO, agent)])
 }
 
 pub(super) fn reregistered(agent: Bytes) -> Callback {
@@ -58,10 +55,7 @@ pub(super) fn kill_task(task_id: Bytes) -> Callback {
 }
 
 pub(super) fn framework_message(data: Bytes) -> Callback {
-    callback(
-        method!("frameworkMessage", data: [jbyte]),
-        vec![Argument::Data(data)],
-    )
+    callback(method!("frameworkMessage", data: [jbyte]), vec![Argument::Data(data)])
 }
 
 pub(super) fn shutdown() -> Callback {
@@ -69,8 +63,5 @@ pub(super) fn shutdown() -> Callback {
 }
 
 pub(super) fn error(text: String) -> Callback {
-    callback(
-        method!("error", message: JString),
-        vec![Argument::Text(text)],
-    )
+    callback(method!("error", message: JString), vec![Argument::Text(text)])
 }

@@ -26,11 +26,7 @@ pub(super) fn security() -> Result<Security, String> {
 /// Reads and deletes the file, so that child processes cannot read it.
 fn take(file: &Path) -> Result<Security, String> {
     let named = |error: &(dyn std::error::Error + 'static)| {
-        format!(
-            "cannot use the executor's credentials in {}: {}",
-            file.display(),
-            chain(error)
-        )
+        format!("cannot use the executor's credentials in {}: {}", file.display(), chain(error))
     };
     let bytes = fs::read(file).map_err(|error| named(&error))?;
     fs::remove_file(file).map_err(|error| named(&error))?;

@@ -68,11 +68,7 @@ impl ExecutorCore {
     }
 
     fn encode(&self, call: &Call) -> Bytes {
-        let ExecutorEnvironment {
-            framework_id,
-            executor_id,
-            ..
-        } = &self.environment;
+        let ExecutorEnvironment { framework_id, executor_id, .. } = &self.environment;
         call.encode(framework_id, executor_id)
     }
 
@@ -82,11 +78,7 @@ impl ExecutorCore {
         }
         let call = Call::Subscribe {
             tasks: self.tasks.iter().map(|(_, task)| task.clone()).collect(),
-            statuses: self
-                .updates
-                .iter()
-                .map(|update| update.status.clone())
-                .collect(),
+            statuses: self.updates.iter().map(|update| update.status.clone()).collect(),
         };
         Output::Subscribe(self.encode(&call), pause)
     }
@@ -104,11 +96,7 @@ impl ExecutorCore {
                 let now = SystemTime::now().duration_since(UNIX_EPOCH);
                 let seconds = now.unwrap_or_default().as_secs_f64();
                 let status = status::of_executor(&status, uuid.as_bytes(), seconds);
-                self.updates.push(Pending {
-                    uuid,
-                    status: status.clone(),
-                    sent: self.is_online(),
-                });
+                self.updates.push(Pending { uuid, status: status.clone(), sent: self.is_online() });
                 Call::Update(status)
             }
             Ask::Message(data) => Call::Message(data),
@@ -125,18 +113,15 @@ impl ExecutorCore {
         if let Event::Acknowledged { task_id, uuid } = &event {
             let task_id = id(task_id)?;
             self.tasks.retain(|(known, _)| *known != task_id);
-            self.updates
-                .retain(|update| update.uuid.as_bytes()[..] != uuid[..]);
+            self.updates.retain(|update| update.uuid.as_bytes()[..] != uuid[..]);
         }
         if self.phase == Phase::ShutDown {
             return Ok(Vec::new());
         }
         let callback = match event {
-            Event::Subscribed {
-                executor_info,
-                framework_info,
-                agent_info,
-            } => return Ok(self.subscribed(executor_info, framework_info, agent_info)),
+            Event::Subscribed { executor_info, framework_info, agent_info } => {
+                return Ok(self.subscribed(executor_info, framework_info, agent_info));
+            }
             Event::Launch(task) => {
                 let task_id = Fields::read(&task)?.bytes(task_info::TASK_ID);
                 let task_id = id(&task_id.unwrap_or_default())?;
@@ -202,11 +187,7 @@ impl ExecutorCore {
             return vec![self.subscribe(PAUSE)];
         }
         tracing::warn!(%ended, "no agent");
-        if self.leaving {
-            vec![Output::Settled, Output::End]
-        } else {
-            self.shut_down()
-        }
+        if self.leaving { vec![Output::Settled, Output::End] } else { self.shut_down() }
     }
 
     fn fail(&mut self, text: String) -> Vec<Output> {

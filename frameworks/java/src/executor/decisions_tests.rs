@@ -7,10 +7,7 @@ use crate::wire::noun::id_of;
 
 fn core(recovery_timeout: Option<Duration>, now: Instant) -> ExecutorCore {
     let environment = ExecutorEnvironment {
-        agent: election::HostPort {
-            host: "10.0.0.2".to_owned(),
-            port: 5051,
-        },
+        agent: election::HostPort { host: "10.0.0.2".to_owned(), port: 5051 },
         framework_id: id_of("f"),
         executor_id: id_of("e"),
         token: None,
@@ -22,32 +19,24 @@ fn core(recovery_timeout: Option<Duration>, now: Instant) -> ExecutorCore {
 
 /// Returns the names of the actions. Calls are shown by their type.
 fn step(core: &mut ExecutorCore, input: Input<Ask>, now: Instant) -> Vec<String> {
-    let names = core
-        .step(input, now)
-        .into_iter()
-        .map(|output| match output {
-            Output::Call(call) => match Fields::read(&call).unwrap().number(3) {
-                Some(2) => "UPDATE".to_owned(),
-                Some(3) => "MESSAGE".to_owned(),
-                kind => panic!("{kind:?} is not a call of an executor"),
-            },
-            Output::Subscribe(call, _) => {
-                let subscribe = Fields::read(&call).unwrap().within(4).unwrap();
-                let (tasks, updates) = (subscribe.all(1).len(), subscribe.all(2).len());
-                format!("SUBSCRIBE with {tasks} tasks, {updates} updates")
-            }
-            output => output.to_string(),
-        });
+    let names = core.step(input, now).into_iter().map(|output| match output {
+        Output::Call(call) => match Fields::read(&call).unwrap().number(3) {
+            Some(2) => "UPDATE".to_owned(),
+            Some(3) => "MESSAGE".to_owned(),
+            kind => panic!("{kind:?} is not a call of an executor"),
+        },
+        Output::Subscribe(call, _) => {
+            let subscribe = Fields::read(&call).unwrap().within(4).unwrap();
+            let (tasks, updates) = (subscribe.all(1).len(), subscribe.all(2).len());
+            format!("SUBSCRIBE with {tasks} tasks, {updates} updates")
+        }
+        output => output.to_string(),
+    });
     names.collect()
 }
 
 fn event(kind: u64, field: u32, body: Writer) -> Input<Ask> {
-    Input::Heard(
-        Writer::default()
-            .number(1, kind)
-            .bytes(field, body)
-            .finish(),
-    )
+    Input::Heard(Writer::default().number(1, kind).bytes(field, body).finish())
 }
 
 fn subscribed() -> Input<Ask> {
@@ -93,10 +82,7 @@ fn updates_during_a_subscription_are_sent_after_it() {
     let mut core = core(None, now);
     step(&mut core, Input::Started, now);
     assert!(step(&mut core, update("t"), now).is_empty());
-    assert_eq!(
-        step(&mut core, subscribed(), now),
-        ["UPDATE", "registered e f a"]
-    );
+    assert_eq!(step(&mut core, subscribed(), now), ["UPDATE", "registered e f a"]);
 }
 
 #[test]
@@ -115,15 +101,9 @@ fn executor_with_checkpoints_waits_for_its_agent_up_to_a_limit() {
     step(&mut core, subscribed(), now);
     assert_eq!(step(&mut core, lost(), now).len(), 1);
     let later = now + Duration::from_secs(59);
-    assert_eq!(
-        step(&mut core, lost(), later),
-        ["SUBSCRIBE with 0 tasks, 0 updates"]
-    );
+    assert_eq!(step(&mut core, lost(), later), ["SUBSCRIBE with 0 tasks, 0 updates"]);
     let too_late = now + Duration::from_secs(61);
-    assert_eq!(
-        step(&mut core, lost(), too_late),
-        ["KillAfter(3s)", "shutdown"]
-    );
+    assert_eq!(step(&mut core, lost(), too_late), ["KillAfter(3s)", "shutdown"]);
 }
 
 #[test]
@@ -133,8 +113,5 @@ fn stop_waits_until_the_last_updates_are_acknowledged() {
     step(&mut core, Input::Started, now);
     step(&mut core, update("t"), now);
     assert!(step(&mut core, Input::Stopped(Leaving::Finally), now).is_empty());
-    assert_eq!(
-        step(&mut core, subscribed(), now),
-        ["UPDATE", "Leave", "Settled", "End"]
-    );
+    assert_eq!(step(&mut core, subscribed(), now), ["UPDATE", "Leave", "Settled", "End"]);
 }

@@ -47,9 +47,7 @@ impl ExecutorEnvironment {
         };
         let endpoint = required("MESOS_AGENT_ENDPOINT")?;
         let Ok(Masters::One(agent)) = endpoint.parse() else {
-            return Err(format!(
-                "invalid address in MESOS_AGENT_ENDPOINT: {endpoint}"
-            ));
+            return Err(format!("invalid address in MESOS_AGENT_ENDPOINT: {endpoint}"));
         };
         let recovery_timeout = duration("MESOS_RECOVERY_TIMEOUT", RECOVERY_TIMEOUT)?;
         let checkpoint = variable("MESOS_CHECKPOINT").is_some_and(|value| value == "1");
@@ -86,10 +84,7 @@ mod tests {
         let environment = read(&variables).unwrap();
         assert_eq!(environment.agent.to_string(), "10.0.0.2:5051");
         assert_eq!(environment.grace, Duration::from_secs(3));
-        assert_eq!(
-            (environment.recovery_timeout, environment.token),
-            (None, None)
-        );
+        assert_eq!((environment.recovery_timeout, environment.token), (None, None));
         variables[5].1 = "1";
         let environment = read(&variables).unwrap();
         assert_eq!(environment.recovery_timeout, Some(Duration::from_secs(60)));
@@ -98,10 +93,7 @@ mod tests {
     #[test]
     fn missing_variables_are_named() {
         let error = read(&[("MESOS_AGENT_ENDPOINT", "a:1")]).unwrap_err();
-        assert!(
-            error.starts_with("MESOS_FRAMEWORK_ID is not set"),
-            "{error}"
-        );
+        assert!(error.starts_with("MESOS_FRAMEWORK_ID is not set"), "{error}");
         let error = read(&[("MESOS_AGENT_ENDPOINT", "zk:/x")]).unwrap_err();
         assert!(error.contains("invalid address"), "{error}");
     }

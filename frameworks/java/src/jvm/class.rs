@@ -20,10 +20,7 @@ pub(crate) struct Class {
 
 impl Class {
     pub(crate) const fn new(name: &'static JNIStr) -> Class {
-        Class {
-            name,
-            loaded: OnceLock::new(),
-        }
+        Class { name, loaded: OnceLock::new() }
     }
 
     /// Returns the class.

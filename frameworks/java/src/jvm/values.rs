@@ -102,20 +102,12 @@ fn each<T>(
 
 /// Converts a string. `None` for null.
 pub(crate) fn text(env: &mut Env<'_>, text: &JString<'_>) -> Result<Option<String>, Failure> {
-    if text.is_null() {
-        Ok(None)
-    } else {
-        Ok(Some(text.try_to_string(env)?))
-    }
+    if text.is_null() { Ok(None) } else { Ok(Some(text.try_to_string(env)?)) }
 }
 
 /// Returns the bytes of an array, or `None` for null.
 pub(crate) fn array(env: &mut Env<'_>, array: &JByteArray<'_>) -> Result<Option<Bytes>, Failure> {
-    if array.is_null() {
-        Ok(None)
-    } else {
-        Ok(Some(env.convert_byte_array(array)?.into()))
-    }
+    if array.is_null() { Ok(None) } else { Ok(Some(env.convert_byte_array(array)?.into())) }
 }
 
 /// Converts an amount of a `TimeUnit` to a duration. Negative amounts become zero.

@@ -5,10 +5,7 @@
 //! 1.9 has both `reviveOffers()` and `reviveOffers(Collection)`, and a short name would match both,
 //! with wrong arguments.
 
-#![expect(
-    unsafe_code,
-    reason = "JNI functions need exported names and a raw pointer to the JVM"
-)]
+#![expect(unsafe_code, reason = "JNI functions need exported names and a raw pointer to the JVM")]
 
 mod executor;
 mod log;

@@ -146,9 +146,7 @@ pub(crate) fn read<'local>(
 
 async fn entries(replica: &Replica, from: Position, to: Position) -> LogResult<Vec<Appended>> {
     if from > to {
-        return Err(LogFailure::Operation(format!(
-            "the range is reversed: {from} to {to}"
-        )));
+        return Err(LogFailure::Operation(format!("the range is reversed: {from} to {to}")));
     }
     let (reader, bounds) = replica.reader().await.map_err(LogFailure::Operation)?;
     if from < bounds.begin {
@@ -159,9 +157,7 @@ async fn entries(replica: &Replica, from: Position, to: Position) -> LogResult<V
     }
     if to > bounds.end.max(bounds.begin) {
         let end = bounds.end;
-        return Err(LogFailure::Operation(format!(
-            "the log ends at {end}: {to} is past it"
-        )));
+        return Err(LogFailure::Operation(format!("the log ends at {end}: {to} is past it")));
     }
     let read = reader.read(from, to).await;
     read.map_err(|error| LogFailure::Operation(chain(&error)))
@@ -214,10 +210,7 @@ pub(crate) fn open_writer(
         Ok(Shared(Arc::default()))
     })?;
     let writer = started.wait(None)?.0.lock().take();
-    let writing = Writing {
-        writer: Mutex::new(writer),
-        _replica: kept,
-    };
+    let writing = Writing { writer: Mutex::new(writer), _replica: kept };
     handles::keep_in(env, this, WRITER, Arc::new(writing))
 }
 
@@ -236,9 +229,7 @@ pub(crate) fn append<'local>(
     time: (i64, &JObject<'_>),
 ) -> NativeResult<'local> {
     let data = array(env, data)?.ok_or_else(|| Failure::argument("the data is null"))?;
-    write(env, this, time, |writer| {
-        async move { writer.append(data).await }.boxed()
-    })
+    write(env, this, time, |writer| async move { writer.append(data).await }.boxed())
 }
 
 pub(crate) fn truncate<'local>(
@@ -248,9 +239,7 @@ pub(crate) fn truncate<'local>(
     time: (i64, &JObject<'_>),
 ) -> NativeResult<'local> {
     let to = position(env, to)?;
-    write(env, this, time, move |writer| {
-        async move { writer.truncate(to).await }.boxed()
-    })
+    write(env, this, time, move |writer| async move { writer.truncate(to).await }.boxed())
 }
 
 type Written = futures_util::future::BoxFuture<'static, Result<Position, LogError>>;

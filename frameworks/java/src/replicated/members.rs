@@ -38,11 +38,7 @@ pub(super) struct Announced {
 impl Members {
     /// Returns the address on which the replica listens. Uses the same variables as Mesos.
     pub(super) fn bind(&self) -> Result<String, String> {
-        let set = |name| {
-            env::var(name)
-                .ok()
-                .filter(|value: &String| !value.is_empty())
-        };
+        let set = |name| env::var(name).ok().filter(|value: &String| !value.is_empty());
         let ip = set("LIBPROCESS_IP").unwrap_or_else(|| "127.0.0.1".to_owned());
         if self.quorum == 1 {
             return Ok(format!("{ip}:0")); // no other replica needs to connect
@@ -70,10 +66,8 @@ impl Members {
         let wanted = 2 * self.quorum - 1;
         let (all, announced) = match self.found {
             Discovery::Pids(pids) => {
-                let mut all = pids
-                    .iter()
-                    .map(|pid| address(pid))
-                    .collect::<Result<BTreeSet<_>, _>>()?;
+                let mut all =
+                    pids.iter().map(|pid| address(pid)).collect::<Result<BTreeSet<_>, _>>()?;
                 all.insert(own);
                 if all.len() != wanted {
                     let (quorum, named) = (self.quorum, all.len());
@@ -97,9 +91,7 @@ impl Members {
 
 /// Returns the address in a replica's name.
 fn address(pid: &str) -> Result<SocketAddr, String> {
-    let address = pid
-        .rsplit_once('@')
-        .and_then(|(_, address)| address.parse().ok());
+    let address = pid.rsplit_once('@').and_then(|(_, address)| address.parse().ok());
     address.ok_or_else(|| format!("invalid replica {pid:?}: expected {NAME}@ip:port"))
 }
 
@@ -112,34 +104,20 @@ async fn meet(
 ) -> Result<(BTreeSet<SocketAddr>, Announced), String> {
     let path = url.path().to_owned();
     let failed = |error: state::zookeeper::KeeperError| chain(&error);
-    let session = RealEnsemble::new(url, timeout)
-        .connect()
-        .await
-        .map_err(failed)?;
+    let session = RealEnsemble::new(url, timeout).connect().await.map_err(failed)?;
     let name = format!("{NAME}@{own}");
     let mode = Mode::EphemeralSequential;
-    session
-        .create(&format!("{path}/replica_"), name.into(), mode)
-        .await
-        .map_err(failed)?;
+    session.create(&format!("{path}/replica_"), name.into(), mode).await.map_err(failed)?;
     loop {
         let listing = session.list(&path).await.map_err(failed)?;
         let mut all = BTreeSet::new();
         for child in listing.children {
-            let held = session
-                .get(&format!("{path}/{child}"))
-                .await
-                .map_err(failed)?;
+            let held = session.get(&format!("{path}/{child}")).await.map_err(failed)?;
             let Some(held) = held else { continue };
             all.insert(address(&String::from_utf8_lossy(&held.data))?);
         }
         if all.len() >= wanted {
-            return Ok((
-                all,
-                Announced {
-                    _session: Some(session),
-                },
-            ));
+            return Ok((all, Announced { _session: Some(session) }));
         }
         tokio::time::sleep(AGAIN).await;
     }

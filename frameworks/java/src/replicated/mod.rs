@@ -72,10 +72,7 @@ impl Replica {
             }
             .boxed_local()
         })?;
-        Ok(Arc::new(Replica {
-            opened,
-            _kept: kept,
-        }))
+        Ok(Arc::new(Replica { opened, _kept: kept }))
     }
 
     /// Waits until the replica is running.
@@ -83,9 +80,7 @@ impl Replica {
         let mut opened = self.opened.clone();
         let found = opened.wait_for(Option::is_some).await;
         let found = found.map_err(|_| "the log is closed".to_owned())?;
-        found
-            .clone()
-            .unwrap_or_else(|| Err("the log is closed".to_owned()))
+        found.clone().unwrap_or_else(|| Err("the log is closed".to_owned()))
     }
 
     /// Returns a reader and the bounds of the log, once the replica knows them.
@@ -113,8 +108,6 @@ async fn open(path: String, members: Members) -> Result<(Opened, members::Announ
     options.name = NAME.to_owned();
     // A disk error must not end the JVM.
     options.broken_disk = BrokenDisk::EndsReplica;
-    let log = Log::open(&node, options)
-        .await
-        .map_err(|error| chain(&error))?;
+    let log = Log::open(&node, options).await.map_err(|error| chain(&error))?;
     Ok((Opened { node, log }, announced))
 }

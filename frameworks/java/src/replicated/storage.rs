@@ -17,10 +17,7 @@ pub(super) struct LogVariables {
 
 impl LogVariables {
     pub(super) fn new(replica: Arc<Replica>) -> LogVariables {
-        LogVariables {
-            replica,
-            entries: Arc::default(),
-        }
+        LogVariables { replica, entries: Arc::default() }
     }
 
     async fn entries(&self) -> StorageResult<&Entries> {

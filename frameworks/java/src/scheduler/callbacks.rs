@@ -36,10 +36,7 @@ pub(super) fn registered(framework_id: Bytes, master_info: Bytes) -> Callback {
         master: "org.apache.mesos.Protos$MasterInfo"
     );
     let framework_id = Argument::Message(&FRAMEWORK_ID, framework_id);
-    callback(
-        method,
-        vec![framework_id, Argument::Message(&MASTER_INFO, master_info)],
-    )
+    callback(method, vec![framework_id, Argument::Message(&MASTER_INFO, master_info)])
 }
 
 pub(super) fn reregistered(master_info: Bytes) -> Callback {
@@ -92,10 +89,7 @@ pub(super) fn executor_lost(executor_id: Bytes, agent_id: Bytes, status: i32) ->
     );
     let executor_id = Argument::Message(&EXECUTOR_ID, executor_id);
     let agent_id = Argument::Message(&AGENT_ID, agent_id);
-    callback(
-        method,
-        vec![executor_id, agent_id, Argument::Number(status)],
-    )
+    callback(method, vec![executor_id, agent_id, Argument::Number(status)])
 }
 
 pub(super) fn error(text: String) -> Callback {

@@ -96,10 +96,7 @@ impl SchedulerCore {
             Some(framework_id) => framework_info::with_id(&self.info, framework_id),
             None => self.info.clone(),
         };
-        let call = Call::Subscribe {
-            info,
-            suppressed_roles: self.suppressed_roles.clone(),
-        };
+        let call = Call::Subscribe { info, suppressed_roles: self.suppressed_roles.clone() };
         let pause = match self.attempts {
             0 => Duration::ZERO,
             attempt => PAUSE_FIRST * 2u32.saturating_pow((attempt - 1).min(5)),
@@ -120,11 +117,7 @@ impl SchedulerCore {
                 self.wish = (!self.registered).then(|| OfferRequest::Revive(roles.clone()));
             }
             Call::Suppress(roles) => self.wish = Some(OfferRequest::Suppress(roles.clone())),
-            Call::UpdateFramework {
-                info,
-                suppressed_roles,
-                ..
-            } => {
+            Call::UpdateFramework { info, suppressed_roles, .. } => {
                 self.info = info.clone();
                 self.suppressed_roles.clone_from(suppressed_roles);
             }
@@ -162,10 +155,9 @@ impl SchedulerCore {
 
     fn heard(&mut self, record: &Bytes) -> Result<Vec<Output>, Malformed> {
         Ok(match Event::read(record)? {
-            Event::Subscribed {
-                framework_id,
-                master_info,
-            } => self.subscribed(framework_id, master_info),
+            Event::Subscribed { framework_id, master_info } => {
+                self.subscribed(framework_id, master_info)
+            }
             Event::Offers(offers) if self.aborted => {
                 let ids: Result<Vec<_>, _> = offers.iter().map(offer_id).collect();
                 vec![self.decline(ids?)]
@@ -195,22 +187,16 @@ impl SchedulerCore {
                 }
                 outputs
             }
-            Event::Message {
-                agent_id,
-                executor_id,
-                data,
-            } => {
+            Event::Message { agent_id, executor_id, data } => {
                 let message = callbacks::framework_message(executor_id, agent_id, data);
                 vec![Output::Callback(message)]
             }
-            Event::Failure {
-                agent_id,
-                executor_id,
-                status,
-            } => vec![Output::Callback(match executor_id {
-                Some(executor_id) => callbacks::executor_lost(executor_id, agent_id, status),
-                None => callbacks::agent_lost(agent_id),
-            })],
+            Event::Failure { agent_id, executor_id, status } => {
+                vec![Output::Callback(match executor_id {
+                    Some(executor_id) => callbacks::executor_lost(executor_id, agent_id, status),
+                    None => callbacks::agent_lost(agent_id),
+                })]
+            }
             Event::Error(text) => self.ended_for_good(text),
             Event::Other => Vec::new(),
         })
@@ -246,10 +232,7 @@ impl SchedulerCore {
     }
 
     fn decline(&self, offer_ids: Vec<Bytes>) -> Output {
-        self.call(&Call::Decline {
-            offer_ids,
-            filters: None,
-        })
+        self.call(&Call::Decline { offer_ids, filters: None })
     }
 
     /// Handles a permanent rejection by the master.

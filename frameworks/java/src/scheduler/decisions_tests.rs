@@ -15,12 +15,7 @@ fn step(core: &mut SchedulerCore, input: Input<Ask>) -> Vec<String> {
 }
 
 fn event(kind: u64, field: u32, body: Writer) -> Input<Ask> {
-    Input::Heard(
-        Writer::default()
-            .number(1, kind)
-            .bytes(field, body)
-            .finish(),
-    )
+    Input::Heard(Writer::default().number(1, kind).bytes(field, body).finish())
 }
 
 fn subscribed() -> Input<Ask> {
@@ -57,11 +52,7 @@ fn launch() -> Call {
 fn framework_is_reregistered_after_a_lost_connection() {
     let mut core = core(Acknowledgements::Implicit);
     assert_eq!(step(&mut core, Input::Started), ["SUBSCRIBE"]);
-    assert_eq!(
-        step(&mut core, lost()),
-        ["SUBSCRIBE"],
-        "the framework was never connected"
-    );
+    assert_eq!(step(&mut core, lost()), ["SUBSCRIBE"], "the framework was never connected");
     assert_eq!(step(&mut core, subscribed()), ["registered f m"]);
     assert_eq!(step(&mut core, lost()), ["disconnected", "SUBSCRIBE"]);
     assert_eq!(step(&mut core, lost()), ["SUBSCRIBE"]);
@@ -88,10 +79,7 @@ fn launch_without_a_master_returns_lost_tasks() {
     assert_eq!(outputs.len(), 1);
     assert!(outputs[0].starts_with("statusUpdate"), "{outputs:?}");
     step(&mut core, subscribed());
-    assert_eq!(
-        step(&mut core, Input::Asked(Ask::Call(launch()))),
-        ["ACCEPT"]
-    );
+    assert_eq!(step(&mut core, Input::Asked(Ask::Call(launch()))), ["ACCEPT"]);
 }
 
 #[test]
@@ -99,15 +87,9 @@ fn suppression_of_offers_is_repeated_for_a_new_master() {
     let mut core = core(Acknowledgements::Implicit);
     let suppress = || Input::Asked(Ask::Call(Call::Suppress(Vec::new())));
     assert!(step(&mut core, suppress()).is_empty());
-    assert_eq!(
-        step(&mut core, subscribed()),
-        ["SUPPRESS", "registered f m"]
-    );
+    assert_eq!(step(&mut core, subscribed()), ["SUPPRESS", "registered f m"]);
     step(&mut core, lost());
-    assert_eq!(
-        step(&mut core, subscribed()),
-        ["SUPPRESS", "reregistered m"]
-    );
+    assert_eq!(step(&mut core, subscribed()), ["SUPPRESS", "reregistered m"]);
     let revive = Input::Asked(Ask::Call(Call::Revive(Vec::new())));
     assert_eq!(step(&mut core, revive), ["REVIVE"]);
     step(&mut core, lost());
@@ -118,14 +100,8 @@ fn suppression_of_offers_is_repeated_for_a_new_master() {
 fn aborted_driver_keeps_the_stream_and_declines_offers() {
     let mut core = core(Acknowledgements::Implicit);
     step(&mut core, subscribed());
-    assert_eq!(
-        step(&mut core, offers(&["o1", "o2"])),
-        ["resourceOffers [2]"]
-    );
-    assert_eq!(
-        step(&mut core, Input::Aborted),
-        ["DECLINE", "SUPPRESS", "Settled"]
-    );
+    assert_eq!(step(&mut core, offers(&["o1", "o2"])), ["resourceOffers [2]"]);
+    assert_eq!(step(&mut core, Input::Aborted), ["DECLINE", "SUPPRESS", "Settled"]);
     assert_eq!(step(&mut core, offers(&["o3"])), ["DECLINE"]);
     let stopped = step(&mut core, Input::Stopped(Leaving::Finally));
     assert_eq!(stopped, ["TEARDOWN", "Leave", "Settled", "End"]);
@@ -143,8 +119,5 @@ fn stop_with_failover_sends_no_teardown() {
 fn rejected_framework_receives_the_reason_and_stops() {
     let mut core = core(Acknowledgements::Implicit);
     let refused = Input::Ended(Ended::Refused("401 Unauthorized".to_owned()));
-    assert_eq!(
-        step(&mut core, refused),
-        ["abort, error \"401 Unauthorized\"", "End"]
-    );
+    assert_eq!(step(&mut core, refused), ["abort, error \"401 Unauthorized\"", "End"]);
 }

@@ -68,11 +68,7 @@ fn acknowledgements(env: &mut Env<'_>, this: &JObject<'_>) -> Result<Acknowledge
         Err(jni::errors::Error::FieldNotFound { .. }) => true,
         Err(error) => return Err(error.into()),
     };
-    Ok(if implicit {
-        Acknowledgements::Implicit
-    } else {
-        Acknowledgements::Explicit
-    })
+    Ok(if implicit { Acknowledgements::Implicit } else { Acknowledgements::Explicit })
 }
 
 pub(crate) fn stop<'local>(
@@ -80,11 +76,7 @@ pub(crate) fn stop<'local>(
     this: &JObject<'_>,
     failover: bool,
 ) -> NativeResult<'local> {
-    let leaving = if failover {
-        Leaving::Failover
-    } else {
-        Leaving::Finally
-    };
+    let leaving = if failover { Leaving::Failover } else { Leaving::Finally };
     methods::stop::<Ask>(env, this, leaving)
 }
 
@@ -130,11 +122,7 @@ fn launch<'local>(
         vec![operation::launch(&tasks)]
     };
     let filters = bytes(env, filters)?;
-    let call = Call::Accept {
-        offer_ids,
-        operations,
-        filters,
-    };
+    let call = Call::Accept { offer_ids, operations, filters };
     methods::ask(env, this, Ask::Call(call))
 }
 
@@ -155,11 +143,7 @@ pub(crate) fn accept_offers<'local>(
         }
     }
     let filters = bytes(env, filters)?;
-    let call = Call::Accept {
-        offer_ids,
-        operations,
-        filters,
-    };
+    let call = Call::Accept { offer_ids, operations, filters };
     methods::ask(env, this, Ask::Call(call))
 }
 

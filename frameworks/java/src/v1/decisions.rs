@@ -137,10 +137,7 @@ mod tests {
         assert_eq!(*phase.lock(), Phase::Subscribed);
         let lost = || Input::Ended(Ended::Lost("closed".to_owned()));
         assert_eq!(step(&mut core, lost()), ["disconnected", "reach"]);
-        assert!(
-            step(&mut core, lost()).is_empty(),
-            "a connection attempt is already in progress"
-        );
+        assert!(step(&mut core, lost()).is_empty(), "a connection attempt is already in progress");
     }
 
     #[test]

@@ -48,12 +48,7 @@ pub(crate) fn initialize(env: &mut Env<'_>, this: &JObject<'_>) -> Result<(), Fa
     let framework = message_field(env, this, jni_str!("framework"), &framework)?;
     let credential = jni_sig!("Lorg/apache/mesos/v1/Protos$Credential;");
     let credential = message_field(env, this, jni_str!("credential"), &credential)?;
-    let master = field(
-        env,
-        this,
-        jni_str!("master"),
-        &jni_sig!("Ljava/lang/String;"),
-    )?;
+    let master = field(env, this, jni_str!("master"), &jni_sig!("Ljava/lang/String;"))?;
     let master = env.cast_local::<JString<'_>>(master.unwrap_or_default())?;
     let master = jvm::text(env, &master)?.unwrap_or_default();
     let scheduler = jni_sig!("Lorg/apache/mesos/v1/scheduler/Scheduler;");
@@ -65,16 +60,9 @@ pub(crate) fn initialize(env: &mut Env<'_>, this: &JObject<'_>) -> Result<(), Fa
     let connection = Arc::new(Mutex::new(connection));
     let phase = Arc::new(Mutex::new(Phase::Disconnected));
     let core = MesosCore::new(phase.clone());
-    let objects = Objects {
-        driver: env.new_global_ref(this)?,
-        program: env.new_global_ref(scheduler)?,
-    };
-    let mesos = Arc::new(Mesos {
-        driver,
-        connection: connection.clone(),
-        phase,
-        framework,
-    });
+    let objects =
+        Objects { driver: env.new_global_ref(this)?, program: env.new_global_ref(scheduler)? };
+    let mesos = Arc::new(Mesos { driver, connection: connection.clone(), phase, framework });
     // The program may use the object in its first callback.
     handles::keep_in(env, this, MESOS, mesos.clone())?;
     if mesos.driver.begin().is_ok() {

@@ -23,16 +23,10 @@ impl VariableStore for Entries {
         async move {
             let found = found.await.map_err(|error| chain(&error))?;
             Ok(match found {
-                Some(entry) => Variable {
-                    name,
-                    value: entry.value,
-                    version: Version::Entry(entry.version),
-                },
-                None => Variable {
-                    name,
-                    value: Bytes::new(),
-                    version: Version::Absent,
-                },
+                Some(entry) => {
+                    Variable { name, value: entry.value, version: Version::Entry(entry.version) }
+                }
+                None => Variable { name, value: Bytes::new(), version: Version::Absent },
             })
         }
         .boxed()
@@ -49,10 +43,7 @@ impl VariableStore for Entries {
             version: state::Version::fresh(),
             value: variable.value.clone(),
         };
-        let stored = Variable {
-            version: Version::Entry(entry.version),
-            ..variable
-        };
+        let stored = Variable { version: Version::Entry(entry.version), ..variable };
         let committed = self.0.commit(vec![Change::Set { entry, expected }]);
         async move {
             let committed = committed.await.map_err(|error| chain(&error))?;

@@ -24,10 +24,7 @@ impl<T: Clone + Send + 'static> Pending<T> {
     pub(crate) fn begin(
         work: impl Future<Output = StorageResult<T>> + Send + 'static,
     ) -> Result<Arc<Pending<T>>, Failure> {
-        let pending = Arc::new(Pending {
-            answer: Mutex::new(None),
-            answered: Condvar::new(),
-        });
+        let pending = Arc::new(Pending { answer: Mutex::new(None), answered: Condvar::new() });
         let told = pending.clone();
         let answer = async move {
             let answer = work.await;
@@ -62,9 +59,7 @@ impl<T: Clone + Send + 'static> Pending<T> {
                 }
             }
         }
-        let answer = answer
-            .clone()
-            .unwrap_or_else(|| Err("no answer".to_owned()));
+        let answer = answer.clone().unwrap_or_else(|| Err("no answer".to_owned()));
         answer.map_err(|text| Failure::Throw(Exception::Execution, text))
     }
 }

@@ -79,11 +79,7 @@ pub(crate) fn open_zookeeper(
     let url = zookeeper_url(env, servers, znode, credentials)?;
     let timeout = duration(env, count, unit)?.max(SESSION_MIN);
     let path = url.path().to_owned();
-    keep_place(
-        env,
-        this,
-        Znodes::new(RealEnsemble::new(url, timeout), &path, timeout),
-    )
+    keep_place(env, this, Znodes::new(RealEnsemble::new(url, timeout), &path, timeout))
 }
 
 /// Returns the URL for the constructor arguments of a Java program.
@@ -108,8 +104,7 @@ pub(crate) fn zookeeper_url(
         }
     };
     let url = format!("zk://{user}{servers}/{}", znode.trim_start_matches('/'));
-    url.parse()
-        .map_err(|error: state::zookeeper::BadUrl| Failure::argument(error.to_string()))
+    url.parse().map_err(|error: state::zookeeper::BadUrl| Failure::argument(error.to_string()))
 }
 
 pub(crate) fn fetch(
@@ -119,9 +114,7 @@ pub(crate) fn fetch(
 ) -> Result<i64, Failure> {
     let name = required(env, name, "name of the variable")?;
     let work = place(env, this)?.fetch(name);
-    Ok(handles::keep(Pending::begin(async move {
-        work.await.map(Some)
-    })?))
+    Ok(handles::keep(Pending::begin(async move { work.await.map(Some) })?))
 }
 
 pub(crate) fn store(
@@ -187,9 +180,7 @@ impl IntoJava for Vec<String> {
     fn into_java<'local>(self, env: &mut Env<'local>) -> NativeResult<'local> {
         let names = list(env, &self, |env, name| Ok(env.new_string(name)?.into()))?;
         let signature = jni_sig!("()Ljava/util/Iterator;");
-        Ok(env
-            .call_method(&names, jni_str!("iterator"), signature, &[])?
-            .l()?)
+        Ok(env.call_method(&names, jni_str!("iterator"), signature, &[])?.l()?)
     }
 }
 
@@ -250,10 +241,7 @@ pub(crate) fn mutate<'local>(
 ) -> NativeResult<'local> {
     let variable = handles::of::<Variable>(env, this, VARIABLE)?;
     let value: Bytes = array(env, value)?.ok_or_else(|| Failure::argument("the value is null"))?;
-    let mutated = Variable {
-        value,
-        ..(*variable).clone()
-    };
+    let mutated = Variable { value, ..(*variable).clone() };
     new_variable(env, mutated)
 }
 

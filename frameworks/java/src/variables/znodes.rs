@@ -60,9 +60,7 @@ impl Znodes {
             return Ok(session.clone());
         }
         let fresh = self.ensemble.connect().await?;
-        fresh
-            .create(&self.path, Vec::new(), Mode::Persistent)
-            .await?;
+        fresh.create(&self.path, Vec::new(), Mode::Persistent).await?;
         *session = Some(fresh.clone());
         Ok(fresh)
     }
@@ -120,10 +118,8 @@ impl Znodes {
         uuid: [u8; 16],
     ) -> Result<bool, Failed> {
         let path = self.node(&variable.name);
-        let data = Writer::default()
-            .bytes(1, &variable.name)
-            .bytes(2, uuid)
-            .bytes(3, &variable.value);
+        let data =
+            Writer::default().bytes(1, &variable.name).bytes(2, uuid).bytes(3, &variable.value);
         let data = data.finish().to_vec();
         loop {
             let held = self.held(session, &variable.name).await?;
@@ -135,11 +131,7 @@ impl Znodes {
             }
             let (path, data) = (path.clone(), data.clone());
             let op = match held {
-                Some(ZnodeContent { version, .. }) => Op::Set {
-                    path,
-                    data,
-                    version,
-                },
+                Some(ZnodeContent { version, .. }) => Op::Set { path, data, version },
                 None => Op::Create { path, data },
             };
             if session.multi(vec![op]).await? {
@@ -194,16 +186,10 @@ impl VariableStore for Znodes {
                 async move { this.held(&session, &name).await }
             });
             Ok(match held.await? {
-                Some(held) => Variable {
-                    name,
-                    value: held.value,
-                    version: Version::Znode(held.uuid),
-                },
-                None => Variable {
-                    name,
-                    value: Bytes::new(),
-                    version: Version::Absent,
-                },
+                Some(held) => {
+                    Variable { name, value: held.value, version: Version::Znode(held.uuid) }
+                }
+                None => Variable { name, value: Bytes::new(), version: Version::Absent },
             })
         }
         .boxed()
@@ -228,10 +214,9 @@ impl VariableStore for Znodes {
                 let variable = variable.clone();
                 async move { this.set(&session, expected, &variable, uuid).await }
             });
-            Ok(stored.await?.then(|| Variable {
-                version: Version::Znode(uuid),
-                ..variable.clone()
-            }))
+            Ok(stored
+                .await?
+                .then(|| Variable { version: Version::Znode(uuid), ..variable.clone() }))
         }
         .boxed()
     }
@@ -289,10 +274,7 @@ mod tests {
             let absent = znodes.fetch("x".to_owned()).await.unwrap();
             assert_eq!((absent.value.len(), absent.version), (0, Version::Absent));
             let value = Bytes::from("one");
-            let one = Variable {
-                value,
-                ..absent.clone()
-            };
+            let one = Variable { value, ..absent.clone() };
             let one = znodes.store(one).await.unwrap().unwrap();
             assert_eq!(znodes.store(absent).await, Ok(None));
             assert_eq!(znodes.fetch("x".to_owned()).await, Ok(one.clone()));

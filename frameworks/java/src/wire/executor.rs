@@ -19,16 +19,13 @@ pub(crate) enum Call {
 impl Call {
     /// Encodes the call for this executor.
     pub(crate) fn encode(&self, framework_id: &Bytes, executor_id: &Bytes) -> Bytes {
-        let call = Writer::default()
-            .bytes(1, executor_id)
-            .bytes(2, framework_id);
+        let call = Writer::default().bytes(1, executor_id).bytes(2, framework_id);
         let body = Writer::default();
         let call = match self {
             Call::Subscribe { tasks, statuses } => {
                 let updates = statuses.iter();
                 let updates = updates.map(|status| Writer::default().bytes(1, status));
-                call.number(3, 1)
-                    .bytes(4, body.each(1, tasks).each(2, updates))
+                call.number(3, 1).bytes(4, body.each(1, tasks).each(2, updates))
             }
             Call::Update(status) => call.number(3, 2).bytes(5, body.bytes(1, status)),
             Call::Message(data) => call.number(3, 3).bytes(6, body.bytes(2, data)),

@@ -59,9 +59,7 @@ impl Fields {
 
     fn last(&self, field: u32) -> Option<&Value> {
         let mut backwards = self.0.iter().rev();
-        backwards
-            .find(|(number, _)| *number == field)
-            .map(|(_, value)| value)
+        backwards.find(|(number, _)| *number == field).map(|(_, value)| value)
     }
 
     /// Returns an integer or enum value.

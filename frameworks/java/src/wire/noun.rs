@@ -107,11 +107,7 @@ pub(crate) mod status {
 
     /// Returns the status of a task that could not be launched because there is no master.
     pub(crate) fn without_master(task_id: &Bytes, partition_aware: bool, seconds: f64) -> Bytes {
-        let state = if partition_aware {
-            TASK_DROPPED
-        } else {
-            TASK_LOST
-        };
+        let state = if partition_aware { TASK_DROPPED } else { TASK_LOST };
         Writer::default()
             .bytes(TASK_ID, task_id)
             .number(STATE, state)
@@ -144,11 +140,7 @@ mod tests {
 
     #[test]
     fn missing_user_and_hostname_are_filled_in() {
-        let info = Writer::default()
-            .bytes(1, "")
-            .bytes(2, "name")
-            .bytes(7, "own")
-            .finish();
+        let info = Writer::default().bytes(1, "").bytes(2, "name").bytes(7, "own").finish();
         let user = Some("root".to_owned());
         let info = framework_info::with_defaults(&info, user, Some("host".to_owned())).unwrap();
         let fields = Fields::read(&info).unwrap();

@@ -64,16 +64,11 @@ impl Call {
     fn parts(&self) -> (u64, u32, Writer) {
         let body = Writer::default();
         match self {
-            Call::Subscribe {
-                info,
-                suppressed_roles,
-            } => (1, 3, body.bytes(1, info).each(2, suppressed_roles)),
+            Call::Subscribe { info, suppressed_roles } => {
+                (1, 3, body.bytes(1, info).each(2, suppressed_roles))
+            }
             Call::Teardown => (2, 0, body),
-            Call::Accept {
-                offer_ids,
-                operations,
-                filters,
-            } => {
+            Call::Accept { offer_ids, operations, filters } => {
                 let body = body.each(1, offer_ids).each(2, operations);
                 (3, 4, body.optional(3, filters.as_ref()))
             }
@@ -83,29 +78,17 @@ impl Call {
             Call::Revive(roles) => (5, 15, body.each(1, roles)),
             Call::Suppress(roles) => (12, 16, body.each(1, roles)),
             Call::Kill { task_id } => (6, 6, body.bytes(1, task_id)),
-            Call::Acknowledge {
-                agent_id,
-                task_id,
-                uuid,
-            } => {
+            Call::Acknowledge { agent_id, task_id, uuid } => {
                 let body = body.bytes(1, agent_id).bytes(2, task_id);
                 (8, 8, body.bytes(3, uuid))
             }
             Call::Reconcile(tasks) => (9, 9, body.each(1, tasks)),
-            Call::Message {
-                agent_id,
-                executor_id,
-                data,
-            } => {
+            Call::Message { agent_id, executor_id, data } => {
                 let body = body.bytes(1, agent_id).bytes(2, executor_id);
                 (10, 10, body.bytes(3, data))
             }
             Call::Request(requests) => (11, 11, body.each(1, requests)),
-            Call::UpdateFramework {
-                info,
-                suppressed_roles,
-                constraints,
-            } => {
+            Call::UpdateFramework { info, suppressed_roles, constraints } => {
                 let body = body.bytes(1, info).each(2, suppressed_roles);
                 (17, 19, body.optional(3, constraints.as_ref()))
             }
@@ -127,11 +110,7 @@ impl Call {
         let (Some(agent_id), Some(task_id), Some(uuid)) = parts else {
             return Ok(None);
         };
-        Ok(Some(Call::Acknowledge {
-            agent_id,
-            task_id,
-            uuid,
-        }))
+        Ok(Some(Call::Acknowledge { agent_id, task_id, uuid }))
     }
 
     /// Returns the entry for a status in a RECONCILE call.
@@ -155,10 +134,7 @@ pub(crate) mod operation {
     /// Returns an operation that launches these tasks.
     pub(crate) fn launch(tasks: &[Bytes]) -> Bytes {
         let launch = Writer::default().each(1, tasks);
-        Writer::default()
-            .number(1, LAUNCH)
-            .bytes(2, launch)
-            .finish()
+        Writer::default().number(1, LAUNCH).bytes(2, launch).finish()
     }
 
     /// Returns the tasks that an operation launches. Empty for other operations.
@@ -250,9 +226,6 @@ impl Event {
 /// Returns the heartbeat interval of the master, if this is the event that contains it.
 pub(crate) fn heartbeat_interval(record: &Bytes) -> Option<Duration> {
     let event = Fields::read(record).ok()?;
-    let subscribed = event
-        .within(2)
-        .ok()
-        .filter(|_| event.number(1) == Some(1))?;
+    let subscribed = event.within(2).ok().filter(|_| event.number(1) == Some(1))?;
     Duration::try_from_secs_f64(subscribed.double(2)?).ok()
 }

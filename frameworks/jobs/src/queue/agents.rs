@@ -25,10 +25,8 @@ impl Agents {
         let absent = agents.iter();
         let absent =
             absent.filter(|it| !matches!(it.state, AgentState::Active | AgentState::Disconnected));
-        let absent = absent.map(|agent| AgentSummary {
-            state: AgentState::Active,
-            ..agent.clone()
-        });
+        let absent =
+            absent.map(|agent| AgentSummary { state: AgentState::Active, ..agent.clone() });
         self.absent = Survey::of(absent.collect());
         self.all = Survey::of(agents);
         self.total = Amounts::default();
@@ -87,9 +85,5 @@ fn constraints(spec: &Spec) -> Vec<Constraint> {
 }
 
 fn need<'a>(spec: &'a Spec, constraints: &'a [Constraint]) -> Need<'a> {
-    Need {
-        resources: &spec.task.need,
-        ports: spec.task.offered_ports(),
-        constraints,
-    }
+    Need { resources: &spec.task.need, ports: spec.task.offered_ports(), constraints }
 }

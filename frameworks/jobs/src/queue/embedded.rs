@@ -17,10 +17,7 @@ impl<O: Origin> Queue<O> {
     /// [`take_ended`](Queue::take_ended) removes them.
     pub fn embedded(limits: Limits) -> Queue<O> {
         Queue {
-            limits: Limits {
-                ended_max: usize::MAX,
-                ..limits
-            },
+            limits: Limits { ended_max: usize::MAX, ..limits },
             usage: None,
             ..Queue::default()
         }

@@ -170,8 +170,6 @@ impl<O: Origin> Queue<O> {
 
     /// Returns whether an offer has room for a run of a job that is not in the queue yet.
     pub fn would_fit(&self, spec: &Spec, offer: &Offer) -> bool {
-        spec.task
-            .fit(offer, &offer.resources, &Fleet::default())
-            .is_ok()
+        spec.task.fit(offer, &offer.resources, &Fleet::default()).is_ok()
     }
 }

@@ -176,10 +176,7 @@ impl<O> Default for Queue<O> {
 impl Queue {
     /// Creates an empty queue.
     pub fn new(limits: Limits) -> Queue {
-        Queue {
-            limits,
-            ..Queue::default()
-        }
+        Queue { limits, ..Queue::default() }
     }
 
     /// Sets the name, the role and the time limits of the queue.
@@ -376,10 +373,7 @@ impl Framework for Queue {
         let mut together = self.start_together(&offers, calls);
         for (index, offer) in offers.iter().enumerate() {
             let launched = match together.remove(&index) {
-                Some(tasks) => Launched {
-                    tasks,
-                    is_full: true,
-                },
+                Some(tasks) => Launched { tasks, is_full: true },
                 None => self.fill(offer, calls),
             };
             // No waiting run fits the rest. Resources that become free are offered anyway.

@@ -88,11 +88,7 @@ impl Pending {
 
     fn group(&self, kind: KindId) -> Option<Group> {
         let runs = &self.kinds.get(&kind)?.runs;
-        Some(Group {
-            kind,
-            first: runs.first()?,
-            count: runs.len(),
-        })
+        Some(Group { kind, first: runs.first()?, count: runs.len() })
     }
 
     /// Returns the groups of the users in turns. Those of one user are ordered by priority, then by age.
@@ -120,9 +116,8 @@ impl Pending {
     /// Returns the oldest run and the size of each group.
     pub(super) fn alike(&self) -> Vec<(RunId, usize)> {
         let kinds = self.kinds.values();
-        let mut alike: Vec<_> = kinds
-            .filter_map(|waiting| Some((waiting.runs.first()?, waiting.runs.len())))
-            .collect();
+        let mut alike: Vec<_> =
+            kinds.filter_map(|waiting| Some((waiting.runs.first()?, waiting.runs.len()))).collect();
         alike.sort_unstable();
         alike
     }
@@ -213,12 +208,7 @@ impl Pending {
         if before == first {
             return;
         }
-        let rank = |first| Rank {
-            urgency,
-            priority,
-            first,
-            kind: id,
-        };
+        let rank = |first| Rank { urgency, priority, first, kind: id };
         let user = waiting.kind.user.clone();
         let ranks = self.users.entry(user.clone()).or_default();
         if let Some(before) = before {

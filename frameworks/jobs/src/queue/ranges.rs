@@ -81,10 +81,7 @@ impl RunSet {
 
     /// Removes all runs of a job.
     pub(super) fn remove_job(&mut self, job: JobId) {
-        let last = RunId {
-            job,
-            place: u32::MAX,
-        };
+        let last = RunId { job, place: u32::MAX };
         while let Some((first, end)) = self.last_from(last) {
             self.ranges.remove(&first);
             self.len -= (end - first.place) as usize;

@@ -28,9 +28,7 @@ impl Queue {
             let Some(id) = number(&name).map(JobId) else {
                 continue;
             };
-            let origin = Submitted {
-                queue: record.queue,
-            };
+            let origin = Submitted { queue: record.queue };
             let job = Job::new(id, record.spec, origin, record.submitted_ms);
             jobs.insert(id, (job, record.rest));
         }
@@ -71,10 +69,7 @@ impl<O: Origin> Queue<O> {
         job.active = job.runs.iter().filter(|run| run.active().is_some()).count() as u32;
         self.active += u64::from(job.active);
         for (place, run) in job.runs.iter().enumerate() {
-            let run_id = RunId {
-                job: id,
-                place: place as u32,
-            };
+            let run_id = RunId { job: id, place: place as u32 };
             match &run.state {
                 RunState::Over(over) => {
                     job.failed += u32::from(over.outcome != Outcome::Succeeded);

@@ -22,17 +22,11 @@ impl Amounts {
     }
 
     pub(super) fn add(&mut self, other: Amounts) {
-        self.0
-            .iter_mut()
-            .zip(other.0)
-            .for_each(|(ours, more)| *ours = ours.saturating_add(more));
+        self.0.iter_mut().zip(other.0).for_each(|(ours, more)| *ours = ours.saturating_add(more));
     }
 
     fn sub(&mut self, other: Amounts) {
-        self.0
-            .iter_mut()
-            .zip(other.0)
-            .for_each(|(ours, less)| *ours = ours.saturating_sub(less));
+        self.0.iter_mut().zip(other.0).for_each(|(ours, less)| *ours = ours.saturating_sub(less));
     }
 }
 

@@ -14,12 +14,8 @@ use crate::spec::Spec;
 const COMPARED_MAX: usize = 32;
 
 /// The resources that sizes compare.
-const COMPARED: [ResourceName; 4] = [
-    ResourceName::GPUS,
-    ResourceName::CPUS,
-    ResourceName::MEM,
-    ResourceName::DISK,
-];
+const COMPARED: [ResourceName; 4] =
+    [ResourceName::GPUS, ResourceName::CPUS, ResourceName::MEM, ResourceName::DISK];
 
 /// What has to be equal for a group to cover another one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -132,11 +132,7 @@ impl Queue {
         for spec in &mut specs {
             self.settle_user(spec, calls)?;
             spec.task.timeout = self.settings.timeout(spec.task.timeout)?;
-            let of_app = self
-                .apps
-                .get(&spec.app)
-                .into_iter()
-                .flat_map(|app| &app.files);
+            let of_app = self.apps.get(&spec.app).into_iter().flat_map(|app| &app.files);
             let uris = spec.uris.iter().map(|file| &file.value);
             let all = spec.files.iter().chain(uris).chain(of_app);
             spec.task.require_agents_for(all.map(String::as_str));
@@ -161,12 +157,10 @@ impl Queue {
             let Some(spec) = specs[place].take() else {
                 continue;
             };
-            let before = dependencies[place]
-                .iter()
-                .map(|dependency| match dependency {
-                    Dependency::There(id) => *id,
-                    Dependency::Beside(other) => ids[*other],
-                });
+            let before = dependencies[place].iter().map(|dependency| match dependency {
+                Dependency::There(id) => *id,
+                Dependency::Beside(other) => ids[*other],
+            });
             let before: BTreeSet<JobId> = before.collect();
             ids[place] = self.take_in(spec, &before, calls);
         }
@@ -257,9 +251,7 @@ impl Queue {
         self.next += 1;
         let id = JobId(self.next);
         self.uploads.add(spec.file_uris());
-        let origin = Submitted {
-            queue: self.settings.name.clone(),
-        };
+        let origin = Submitted { queue: self.settings.name.clone() };
         let job = Job::new(id, Arc::new(spec), origin, calls.now_ms());
         job.store_record(None, calls);
         calls.store("next", &self.next);

@@ -19,13 +19,7 @@ impl<O: Origin> Queue<O> {
     ) -> Option<Task> {
         let (attempt, origin) = (self.run(id)?.attempt, &self.jobs.get(&id.job)?.origin);
         let task_id = origin.task_id(id, attempt);
-        let launch = Launch {
-            run: id,
-            spec,
-            attempt,
-            task_id: &task_id,
-            offer,
-        };
+        let launch = Launch { run: id, spec, attempt, task_id: &task_id, offer };
         let variables = origin.variables(&launch);
         let app = self.apps.get(&spec.app);
         let files = app.into_iter().flat_map(|app| &app.files);

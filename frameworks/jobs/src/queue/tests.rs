@@ -25,24 +25,13 @@ fn shell(line: &str) -> Spec {
 }
 
 fn keyed(key: &str, after: &[&str]) -> Spec {
-    let after = after.iter().map(|key| After {
-        job: JobRef::Key((*key).to_owned()),
-        on: On::Success,
-    });
-    Spec {
-        key: Some(key.to_owned()),
-        after: after.collect(),
-        ..shell("sleep 1")
-    }
+    let after =
+        after.iter().map(|key| After { job: JobRef::Key((*key).to_owned()), on: On::Success });
+    Spec { key: Some(key.to_owned()), after: after.collect(), ..shell("sleep 1") }
 }
 
 fn stage(seed: u64) -> Stage<Queue> {
-    let room = || {
-        Resources::new()
-            .cpus(4.0)
-            .mem_mib(4_096)
-            .ports(31_000..=31_009)
-    };
+    let room = || Resources::new().cpus(4.0).mem_mib(4_096).ports(31_000..=31_009);
     Stage::new(seed, || Queue::new(Limits::default()))
         .agent("agent-1", room())
         .agent("agent-2", room())
@@ -51,19 +40,11 @@ fn stage(seed: u64) -> Stage<Queue> {
 /// Submits jobs until the answer arrives, as a client does. The key shows whether an earlier
 /// submission was accepted.
 fn submit(stage: &mut Stage<Queue>, specs: Vec<Spec>) -> Vec<JobId> {
-    let key = specs[0]
-        .key
-        .clone()
-        .expect("a client that tries again gives keys");
+    let key = specs[0].key.clone().expect("a client that tries again gives keys");
     loop {
         drop(stage.visit(|queue, calls| queue.submit(specs.clone(), calls)));
         if stage.framework().by_key(&key).is_some() {
-            let id = |spec: &Spec| {
-                stage
-                    .framework()
-                    .by_key(spec.key.as_ref().unwrap())
-                    .unwrap()
-            };
+            let id = |spec: &Spec| stage.framework().by_key(spec.key.as_ref().unwrap()).unwrap();
             return specs.iter().map(id).collect();
         }
     }
@@ -71,44 +52,24 @@ fn submit(stage: &mut Stage<Queue>, specs: Vec<Spec>) -> Vec<JobId> {
 
 fn outcome(queue: &Queue, job: JobId, place: u32) -> Outcome {
     let run = queue.run(RunId { job, place }).unwrap();
-    run.over()
-        .unwrap_or_else(|| panic!("{job} {place}: {run:?}"))
-        .outcome
+    run.over().unwrap_or_else(|| panic!("{job} {place}: {run:?}")).outcome
 }
 
 /// Checks that the counters of a queue match its jobs.
 fn check(queue: &Queue) {
     let runs = || queue.jobs.values().flat_map(|job| &job.runs);
-    assert_eq!(
-        queue.open,
-        runs().filter(|run| !run.is_over()).count() as u64
-    );
-    assert_eq!(
-        queue.active,
-        runs().filter(|run| run.active().is_some()).count() as u64
-    );
-    let ready = queue
-        .jobs
-        .values()
-        .filter(|job| job.blocked == 0)
-        .flat_map(|job| &job.runs);
-    let queued = ready
-        .filter(|run| matches!(run.state, RunState::Queued))
-        .count();
+    assert_eq!(queue.open, runs().filter(|run| !run.is_over()).count() as u64);
+    assert_eq!(queue.active, runs().filter(|run| run.active().is_some()).count() as u64);
+    let ready = queue.jobs.values().filter(|job| job.blocked == 0).flat_map(|job| &job.runs);
+    let queued = ready.filter(|run| matches!(run.state, RunState::Queued)).count();
     assert_eq!(queue.pending.count(), queued as u64);
 }
 
 #[test]
 fn runs_that_wait_for_the_limit_of_their_array_say_so() {
     let mut stage = stage(1);
-    let array = Spec {
-        array: Some(Array { first: 1, last: 2 }),
-        at_once: 1,
-        ..shell("sleep 20")
-    };
-    let job = stage
-        .visit(|queue, calls| queue.submit(vec![array], calls))
-        .unwrap()[0];
+    let array = Spec { array: Some(Array { first: 1, last: 2 }), at_once: 1, ..shell("sleep 20") };
+    let job = stage.visit(|queue, calls| queue.submit(vec![array], calls)).unwrap()[0];
     stage.run(Duration::from_secs(1));
     let why = stage.framework().why(RunId { job, place: 1 }).unwrap();
     assert_eq!(why.to_string(), "waits for the limit of 1 run at a time");
@@ -240,9 +201,7 @@ fn runs_start_by_priority_and_then_by_age() {
         let mut spec = shell("sleep 10");
         spec.task.need = Resources::new().cpus(4.0);
         (spec.priority, spec.name) = (priority, Some(name.to_owned()));
-        stage
-            .visit(|queue, calls| queue.submit(vec![spec], calls))
-            .unwrap();
+        stage.visit(|queue, calls| queue.submit(vec![spec], calls)).unwrap();
     };
     for (priority, name) in [(0, "a"), (0, "b"), (19, "c"), (-20, "d"), (0, "e")] {
         submit(priority, name);
@@ -250,52 +209,25 @@ fn runs_start_by_priority_and_then_by_age() {
     assert!(stage.until(HOUR, |queue| queue.open() == 0));
     let mut tasks: Vec<_> = stage.tasks().values().collect();
     tasks.sort_by_key(|actual| (actual.launched_ms, actual.task.task_id.clone()));
-    let order: Vec<_> = tasks
-        .iter()
-        .map(|actual| actual.task.name.as_str())
-        .collect();
+    let order: Vec<_> = tasks.iter().map(|actual| actual.task.name.as_str()).collect();
     assert_eq!(order, ["d", "a", "b", "e", "c"]);
 }
 
 #[test]
 fn jobs_are_skipped_when_a_dependency_ends_in_another_way() {
     let mut stage = stage(1);
-    let fails = Spec {
-        command: Command::Shell("false".to_owned()),
-        ..keyed("fails", &[])
-    };
+    let fails = Spec { command: Command::Shell("false".to_owned()), ..keyed("fails", &[]) };
     let mut on_failure = keyed("cleans-up", &["fails"]);
     on_failure.after[0].on = On::Failure;
-    let specs = vec![
-        keyed("last", &["then"]),
-        keyed("then", &["fails"]),
-        fails,
-        on_failure,
-    ];
-    let ids = stage
-        .visit(|queue, calls| queue.submit(specs, calls))
-        .unwrap();
-    let why = stage
-        .framework()
-        .why(RunId {
-            job: ids[0],
-            place: 0,
-        })
-        .unwrap();
+    let specs = vec![keyed("last", &["then"]), keyed("then", &["fails"]), fails, on_failure];
+    let ids = stage.visit(|queue, calls| queue.submit(specs, calls)).unwrap();
+    let why = stage.framework().why(RunId { job: ids[0], place: 0 }).unwrap();
     assert_eq!(why.to_string(), format!("waits for job {} to end", ids[1]));
     assert!(stage.until(HOUR, |queue| queue.open() == 0));
-    let outcomes: Vec<_> = ids
-        .iter()
-        .map(|id| outcome(stage.framework(), *id, 0))
-        .collect();
+    let outcomes: Vec<_> = ids.iter().map(|id| outcome(stage.framework(), *id, 0)).collect();
     let skipped = Outcome::Skipped;
-    assert_eq!(
-        outcomes,
-        [skipped, skipped, Outcome::Failed, Outcome::Succeeded]
-    );
-    let over = stage.framework().job(ids[1]).unwrap().runs[0]
-        .over()
-        .unwrap();
+    assert_eq!(outcomes, [skipped, skipped, Outcome::Failed, Outcome::Succeeded]);
+    let over = stage.framework().job(ids[1]).unwrap().runs[0].over().unwrap();
     let reason = format!("job {}, on which it depends, has not succeeded", ids[2]);
     assert_eq!(over.reason.as_deref(), Some(reason.as_str()));
     check(stage.framework());
@@ -320,24 +252,12 @@ fn invalid_submissions_are_rejected_as_a_whole_with_the_reason() {
         "there is no job nowhere to depend on: submit it first"
     );
     let text = refuse(vec![keyed("a", &["there:ok"])]);
-    assert!(
-        text.ends_with("there:success, there:failure or there:any"),
-        "{text}"
-    );
+    assert!(text.ends_with("there:success, there:failure or there:any"), "{text}");
     let circle = vec![keyed("a", &["c"]), keyed("b", &["a"]), keyed("c", &["b"])];
-    assert_eq!(
-        refuse(circle),
-        "the jobs depend on each other in a circle: a → c → b"
-    );
-    assert_eq!(
-        refuse(vec![keyed("a", &["a"])]),
-        "the jobs depend on each other in a circle: a"
-    );
+    assert_eq!(refuse(circle), "the jobs depend on each other in a circle: a → c → b");
+    assert_eq!(refuse(vec![keyed("a", &["a"])]), "the jobs depend on each other in a circle: a");
     assert_eq!(refuse(vec![]), "a submission has 1 to 10000 jobs");
-    let app = Spec {
-        app: "none".to_owned(),
-        ..shell("true")
-    };
+    let app = Spec { app: "none".to_owned(), ..shell("true") };
     assert_eq!(
         refuse(vec![app]),
         "there is no application \"none\": add it with `tepui jobs apps --load`"
@@ -348,21 +268,11 @@ fn invalid_submissions_are_rejected_as_a_whole_with_the_reason() {
 
 #[test]
 fn full_queue_rejects_jobs() {
-    let limits = Limits {
-        open_max: 10,
-        ..Limits::default()
-    };
+    let limits = Limits { open_max: 10, ..Limits::default() };
     let (mut queue, mut calls) = (Queue::new(limits), Calls::default());
-    let array = Spec {
-        array: Some(Array { first: 0, last: 9 }),
-        ..shell("true")
-    };
+    let array = Spec { array: Some(Array { first: 0, last: 9 }), ..shell("true") };
     queue.submit(vec![array], &mut calls).unwrap();
-    let full = Refused::Full {
-        more: 1,
-        open: 10,
-        most: 10,
-    };
+    let full = Refused::Full { more: 1, open: 10, most: 10 };
     assert_eq!(queue.submit(vec![shell("true")], &mut calls), Err(full));
 }
 
@@ -371,23 +281,15 @@ fn waiting_and_running_jobs_can_be_killed() {
     let mut stage = stage(1);
     let mut array = shell("sleep 1000");
     array.array = Some(Array { first: 5, last: 24 });
-    let id = stage
-        .visit(|queue, calls| queue.submit(vec![array], calls))
-        .unwrap()[0];
+    let id = stage.visit(|queue, calls| queue.submit(vec![array], calls)).unwrap()[0];
     stage.run(Duration::from_secs(5));
     assert_eq!(stage.framework().counts(), (12, 8));
-    let one = stage.framework().runs_of(Target {
-        job: id,
-        index: Some(24),
-    });
+    let one = stage.framework().runs_of(Target { job: id, index: Some(24) });
     assert_eq!(one, [RunId { job: id, place: 19 }]);
     stage.visit(|queue, calls| assert!(queue.kill(one[0], calls)));
     assert_eq!(stage.framework().counts(), (11, 8));
     stage.visit(|queue, calls| {
-        for run in queue.runs_of(Target {
-            job: id,
-            index: None,
-        }) {
+        for run in queue.runs_of(Target { job: id, index: None }) {
             queue.kill(run, calls);
         }
     });
@@ -397,13 +299,7 @@ fn waiting_and_running_jobs_can_be_killed() {
 }
 
 fn array(runs: u32, line: &str) -> Spec {
-    Spec {
-        array: Some(Array {
-            first: 1,
-            last: runs,
-        }),
-        ..shell(line)
-    }
+    Spec { array: Some(Array { first: 1, last: runs }), ..shell(line) }
 }
 
 #[test]
@@ -412,16 +308,10 @@ fn ports_are_reserved_and_in_the_environment() {
     let mut spec = shell("sleep 100");
     spec.task.ports = 6;
     for _ in 0..3 {
-        stage
-            .visit(|queue, calls| queue.submit(vec![spec.clone()], calls))
-            .unwrap();
+        stage.visit(|queue, calls| queue.submit(vec![spec.clone()], calls)).unwrap();
     }
     stage.run(Duration::from_secs(10));
-    assert_eq!(
-        stage.framework().counts(),
-        (1, 2),
-        "ten ports are enough for one of them"
-    );
+    assert_eq!(stage.framework().counts(), (1, 2), "ten ports are enough for one of them");
     for actual in stage.tasks().values() {
         assert_eq!(actual.task.resources.total_ports().len(), 6);
         let env = &actual.task.command.as_ref().unwrap().environment.0;
@@ -459,9 +349,7 @@ fn limited_array_does_not_hold_up_other_jobs() {
     array.array = Some(Array { first: 1, last: 6 });
     array.at_once = 2;
     let jobs = vec![array, shell("sleep 10")];
-    stage
-        .visit(|queue, calls| queue.submit(jobs, calls))
-        .unwrap();
+    stage.visit(|queue, calls| queue.submit(jobs, calls)).unwrap();
     stage.run(Duration::from_secs(5));
     assert_eq!(stage.framework().counts(), (4, 3));
     assert!(stage.until(HOUR, |queue| queue.open() == 0));

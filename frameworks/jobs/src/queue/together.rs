@@ -80,10 +80,7 @@ impl<O: Origin> Queue<O> {
                 let tasks = machine.runs.into_iter().filter_map(|(run, used)| {
                     let task = self.launch(run, used, offer, calls)?;
                     let task = task.env(HOSTS, &hosts).env(NODE, node.to_string());
-                    Some(
-                        port.iter()
-                            .fold(task, |task, it| task.env(PORT, it.to_string())),
-                    )
+                    Some(port.iter().fold(task, |task, it| task.env(PORT, it.to_string())))
                 });
                 started.insert(machine.offer, tasks.collect());
             }
@@ -150,11 +147,7 @@ impl<O: Origin> Queue<O> {
             (Some(Others::HaveFailed), Next::Over { verdict, code, .. })
                 if verdict != Verdict::Succeeded =>
             {
-                Next::Over {
-                    verdict,
-                    code,
-                    reason: Some(OTHERS_FAILED.to_owned()),
-                }
+                Next::Over { verdict, code, reason: Some(OTHERS_FAILED.to_owned()) }
             }
             (_, next) => next,
         }
@@ -174,9 +167,7 @@ impl<O: Origin> Queue<O> {
             RunState::Over(over) => why == Others::StartAgain && over.outcome == Outcome::Succeeded,
         };
         let affected = (0..).zip(&job.runs).filter(|(_, run)| is_affected(run));
-        let affected: Vec<RunId> = affected
-            .map(|(place, _)| RunId { place, ..ended })
-            .collect();
+        let affected: Vec<RunId> = affected.map(|(place, _)| RunId { place, ..ended }).collect();
         for id in affected {
             let task_id = self.task_id(id);
             let Some((run, task_id)) = self.run_mut(id).zip(task_id) else {
@@ -277,12 +268,8 @@ mod tests {
         let mut spec = Spec::new(Command::Shell("train".to_owned()));
         (spec.array, spec.nodes, spec.task.ports) = (Some(Array { first: 0, last: 1 }), 2, 1);
         queue.submit(vec![spec.clone()], &mut calls).unwrap();
-        let with_port = |port| {
-            offer(
-                &format!("a{port}"),
-                spec.task.need.clone().ports(port..=port),
-            )
-        };
+        let with_port =
+            |port| offer(&format!("a{port}"), spec.task.need.clone().ports(port..=port));
         queue.on_offers(vec![with_port(7_000), with_port(8_000)], &mut calls);
         let calls = calls.take();
         let ports = calls.iter().flat_map(Call::tasks).map(|task| {
@@ -299,18 +286,10 @@ mod tests {
         let [lost, killed @ .., finished] = &first[..] else {
             panic!("{first:?}");
         };
-        ends(
-            &mut queue,
-            &mut calls,
-            &finished.task_id,
-            TaskState::Finished,
-        );
+        ends(&mut queue, &mut calls, &finished.task_id, TaskState::Finished);
         ends(&mut queue, &mut calls, &lost.task_id, TaskState::Lost);
         assert_eq!(Queue::requests(&queue), [], "the others are being killed");
-        let run = RunId {
-            job: JobId(1),
-            place: 0,
-        };
+        let run = RunId { job: JobId(1), place: 0 };
         assert_eq!(queue.why(run), Some(Why::Others));
         for task in killed {
             ends(&mut queue, &mut calls, &task.task_id, TaskState::Killed);
@@ -331,21 +310,11 @@ mod tests {
     fn others_are_killed_when_a_run_fails() {
         let (mut queue, mut calls) = queue(0);
         let tasks = launched(&mut queue, &mut calls, &[2.0, 2.0]);
-        ends(
-            &mut queue,
-            &mut calls,
-            &tasks[0].task_id,
-            TaskState::Finished,
-        );
+        ends(&mut queue, &mut calls, &tasks[0].task_id, TaskState::Finished);
         assert_eq!(queue.counts(), (0, 3));
         ends(&mut queue, &mut calls, &tasks[1].task_id, TaskState::Failed);
         // It exited before the signal arrived.
-        ends(
-            &mut queue,
-            &mut calls,
-            &tasks[2].task_id,
-            TaskState::Finished,
-        );
+        ends(&mut queue, &mut calls, &tasks[2].task_id, TaskState::Finished);
         ends(&mut queue, &mut calls, &tasks[3].task_id, TaskState::Killed);
         let job = queue.job(JobId(1)).unwrap();
         let outcomes = job.runs.iter().map(|run| run.over().unwrap().outcome);
@@ -359,10 +328,7 @@ mod tests {
     #[test]
     fn killed_run_does_not_leave_the_others_waiting() {
         let (mut queue, mut calls) = queue(0);
-        let run = RunId {
-            job: JobId(1),
-            place: 1,
-        };
+        let run = RunId { job: JobId(1), place: 1 };
         assert!(queue.kill(run, &mut calls));
         assert_eq!(queue.counts(), (0, 0));
         assert_eq!(launched(&mut queue, &mut calls, &[9.0, 9.0]), []);

@@ -54,11 +54,7 @@ impl<O: Origin> Queue<O> {
     fn follow(&mut self, id: RunId, next: Next, calls: &mut Calls) {
         self.record_usage(id, calls);
         let wait = match next {
-            Next::Over {
-                verdict,
-                code,
-                reason,
-            } => {
+            Next::Over { verdict, code, reason } => {
                 self.over(id, verdict.into(), code, reason, calls);
                 if verdict != Verdict::Succeeded {
                     self.end_others(id, Others::HaveFailed, calls);

@@ -79,10 +79,7 @@ async fn status(handle: &FrameworkHandle<Queue>) -> Page {
 async fn list(handle: &FrameworkHandle<Queue>, query: Query) -> Page {
     let page = handle.ask(move |queue, _| queue.list(&query)).await?;
     let jobs: Vec<Value> = page.jobs.iter().map(json_of_job).collect();
-    Ok(ok(
-        "list",
-        json!({"jobs": jobs, "more": page.next.is_some(), "next": page.next}),
-    ))
+    Ok(ok("list", json!({"jobs": jobs, "more": page.next.is_some(), "next": page.next})))
 }
 
 async fn submit(handle: &FrameworkHandle<Queue>, body: &Value) -> Page {
@@ -142,10 +139,7 @@ async fn file(handle: &FrameworkHandle<Queue>, target: Target, asked: &Asked) ->
     let chunk = chunk.map_err(Refusal::not_found)?;
     let data = String::from_utf8_lossy(&chunk.data);
     let file = json!({"data": data, "offset": chunk.offset, "size": chunk.size});
-    Ok(ok(
-        "get-file",
-        json!({"job": json_of_job(&job), "file": file}),
-    ))
+    Ok(ok("get-file", json!({"job": json_of_job(&job), "file": file})))
 }
 
 async fn dir(handle: &FrameworkHandle<Queue>, target: Target, asked: &Asked) -> Page {
@@ -153,11 +147,7 @@ async fn dir(handle: &FrameworkHandle<Queue>, target: Target, asked: &Asked) -> 
     let path = asked.query.get("path").unwrap_or_default();
     let entries = output::list(handle, target, path).await;
     let entry = |entry: &api::agent::FileEntry| {
-        let mode = if entry.directory {
-            "drwxr-xr-x"
-        } else {
-            "-rw-r--r--"
-        };
+        let mode = if entry.directory { "drwxr-xr-x" } else { "-rw-r--r--" };
         json!({
             "path": entry.name, "size": entry.size, "mode": mode,
             "mtime": entry.modified_ms / 1_000, "nlink": 1, "uid": "", "gid": "",
@@ -165,10 +155,7 @@ async fn dir(handle: &FrameworkHandle<Queue>, target: Target, asked: &Asked) -> 
     };
     let entries = entries.map_err(Refusal::not_found)?;
     let entries: Vec<Value> = entries.iter().map(entry).collect();
-    Ok(ok(
-        "list-files",
-        json!({"job": json_of_job(&job), "entries": entries}),
-    ))
+    Ok(ok("list-files", json!({"job": json_of_job(&job), "entries": entries})))
 }
 
 async fn download(handle: &FrameworkHandle<Queue>, target: Target, asked: &Asked) -> Page {
@@ -180,19 +167,12 @@ async fn download(handle: &FrameworkHandle<Queue>, target: Target, asked: &Asked
         let read = output::read(handle, target, path, data.len() as u64, READ_MAX);
         let chunk = read.await.map_err(Refusal::not_found)?;
         if chunk.size > DOWNLOAD_MAX {
-            let text = format!(
-                "the file has {} bytes: read it in parts with /file",
-                chunk.size
-            );
+            let text = format!("the file has {} bytes: read it in parts with /file", chunk.size);
             return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
         data.extend_from_slice(&chunk.data);
         if chunk.data.is_empty() || data.len() as u64 >= chunk.size {
-            return Ok(Response::with(
-                StatusCode::OK,
-                "application/octet-stream",
-                data,
-            ));
+            return Ok(Response::with(StatusCode::OK, "application/octet-stream", data));
         }
     }
 }
@@ -202,10 +182,7 @@ async fn apps(handle: &FrameworkHandle<Queue>) -> Page {
         let apps = queue.apps().values().map(json_of_app);
         apps.collect::<Vec<Value>>()
     };
-    Ok(ok(
-        "list-app",
-        json!({"applicationList": handle.ask(apps).await?}),
-    ))
+    Ok(ok("list-app", json!({"applicationList": handle.ask(apps).await?})))
 }
 
 async fn app(handle: &FrameworkHandle<Queue>, id: &str) -> Page {

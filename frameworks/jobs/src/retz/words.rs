@@ -76,10 +76,7 @@ pub(super) fn spec_of(job: &Value) -> Result<Spec, Refusal> {
     let needs = job.resources.unwrap_or(job.own);
     let after = job.after.unwrap_or_default();
     let after = after.iter().map(|text| text.parse());
-    let timeout = job
-        .timeout_seconds
-        .map(Duration::try_from_secs_f64)
-        .transpose();
+    let timeout = job.timeout_seconds.map(Duration::try_from_secs_f64).transpose();
     let said = Spec::new(Command::Shell(job.cmd));
     let indices = job.array.map(|text| text.parse::<Indices>());
     let indices = indices.transpose().map_err(Refusal::bad)?;
@@ -114,18 +111,9 @@ fn resources(needs: Quantities) -> Result<Resources, Refusal> {
     let cpus = cpus.map_err(|error| Refusal::bad(format!("cpu: {error}")))?;
     let amounts = [
         (ResourceName::CPUS, cpus),
-        (
-            ResourceName::MEM,
-            Scalar::from_units(needs.mem_mb.unwrap_or(32)),
-        ),
-        (
-            ResourceName::DISK,
-            Scalar::from_units(needs.disk_mb.unwrap_or(0)),
-        ),
-        (
-            ResourceName::GPUS,
-            Scalar::from_units(needs.gpu.unwrap_or(0)),
-        ),
+        (ResourceName::MEM, Scalar::from_units(needs.mem_mb.unwrap_or(32))),
+        (ResourceName::DISK, Scalar::from_units(needs.disk_mb.unwrap_or(0))),
+        (ResourceName::GPUS, Scalar::from_units(needs.gpu.unwrap_or(0))),
     ];
     let mut resources = Resources::new();
     for (name, amount) in amounts {
@@ -140,10 +128,7 @@ fn resources(needs: Quantities) -> Result<Resources, Refusal> {
 pub(super) fn json_of_job(job: &JobView) -> Value {
     let spec = &job.spec;
     let need = &spec.task.need;
-    let run: Option<&RunView> = job
-        .run
-        .first()
-        .filter(|_| job.runs == 1 || job.run.len() == 1);
+    let run: Option<&RunView> = job.run.first().filter(|_| job.runs == 1 || job.run.len() == 1);
     let id = match run.and_then(|run| run.id.index) {
         Some(_) => run.map(|run| json!(run.id)),
         None => Some(json!(job.id)),
@@ -259,11 +244,7 @@ fn civil(days: u64) -> (u64, u64, u64) {
     let of_year = day - (365 * year + year / 4 - year / 100);
     let month = (5 * of_year + 2) / 153;
     let date = of_year - (153 * month + 2) / 5 + 1;
-    let (month, later) = if month < 10 {
-        (month + 3, 0)
-    } else {
-        (month - 9, 1)
-    };
+    let (month, later) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
     (era * 400 + year + later, month, date)
 }
 
@@ -279,10 +260,7 @@ mod tests {
             "env": {"A": "b"}, "priority": -3, "tags": ["x"]});
         let read = |job: &Value| spec_of(job).ok().unwrap();
         assert_eq!(read(&inside), read(&beside));
-        assert_eq!(
-            read(&inside).task.need,
-            Resources::new().cpus(2.0).mem_mib(64)
-        );
+        assert_eq!(read(&inside).task.need, Resources::new().cpus(2.0).mem_mib(64));
         for bad in [
             json!({}),
             json!({"cmd": 1}),

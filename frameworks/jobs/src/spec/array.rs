@@ -61,10 +61,7 @@ impl std::str::FromStr for Array {
     fn from_str(text: &str) -> Result<Array, BadSpec> {
         let (first, last) = text.split_once('-').ok_or(BadSpec::Array)?;
         let number = |text: &str| text.trim().parse().map_err(|_| BadSpec::Array);
-        let array = Array {
-            first: number(first)?,
-            last: number(last)?,
-        };
+        let array = Array { first: number(first)?, last: number(last)? };
         match array.first <= array.last && array.len() <= ARRAY_MAX {
             true => Ok(array),
             false => Err(BadSpec::Array),
@@ -110,21 +107,14 @@ impl std::str::FromStr for Indices {
         let (Some(first), Some(last)) = (parts.first(), parts.last()) else {
             return Err(BadSpec::Array);
         };
-        let array = Array {
-            first: first.first,
-            last: last.last,
-        };
+        let array = Array { first: first.first, last: last.last };
         if !are_parts(&parts) {
             return Err(BadSpec::Array);
         }
         if matches!(parts[..], [Part { step: 1, .. }]) {
             parts.clear();
         }
-        Ok(Indices {
-            array,
-            parts,
-            at_once,
-        })
+        Ok(Indices { array, parts, at_once })
     }
 }
 

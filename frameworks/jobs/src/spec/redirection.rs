@@ -150,10 +150,7 @@ mod tests {
     #[test]
     fn paths_are_validated() {
         assert_eq!(job(Some("/a"), Some("b-%j")).validate(), Ok(()));
-        let of_image = Spec {
-            command: Command::Image(Vec::new()),
-            ..job(Some("/a"), None)
-        };
+        let of_image = Spec { command: Command::Image(Vec::new()), ..job(Some("/a"), None) };
         for spec in [
             job(Some("a"), None),
             job(None, Some("b")),

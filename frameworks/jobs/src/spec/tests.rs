@@ -69,18 +69,9 @@ fn stored_jobs_have_the_format_of_earlier_releases() {
 #[test]
 fn an_array_has_the_indices_that_are_written() {
     let spec = |text: &str| {
-        let Indices {
-            array,
-            parts,
-            at_once,
-        } = text.parse().unwrap();
+        let Indices { array, parts, at_once } = text.parse().unwrap();
         let array = Some(array);
-        let spec = Spec {
-            array,
-            parts,
-            at_once,
-            ..shell()
-        };
+        let spec = Spec { array, parts, at_once, ..shell() };
         spec.validate().unwrap();
         spec
     };
@@ -106,25 +97,13 @@ fn an_array_has_the_indices_that_are_written() {
 
 #[test]
 fn arrays_and_dependencies_are_parsed() {
-    assert_eq!(
-        "1-1000".parse(),
-        Ok(Array {
-            first: 1,
-            last: 1_000
-        })
-    );
+    assert_eq!("1-1000".parse(), Ok(Array { first: 1, last: 1_000 }));
     for bad in ["", "1", "2-1", "a-b", "0-99999999"] {
         assert!(bad.parse::<Array>().is_err(), "{bad}");
     }
     let after = |text: &str| text.parse::<After>().unwrap();
     assert_eq!(after("17").job, JobRef::Id(JobId(17)));
-    assert_eq!(
-        after("prepare:any"),
-        After {
-            job: JobRef::Key("prepare".to_owned()),
-            on: On::Any
-        }
-    );
+    assert_eq!(after("prepare:any"), After { job: JobRef::Key("prepare".to_owned()), on: On::Any });
     assert_eq!(after("a:b").job, JobRef::Key("a:b".to_owned()));
     assert!("".parse::<After>().is_err());
 }

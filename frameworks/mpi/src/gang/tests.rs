@@ -158,11 +158,7 @@ fn rescinded_offers_restart_the_search_for_room() {
     assert_eq!(calls.take(), [], "half of it is gone");
     gang.on_offers(vec![offer("c", cpus(2))], &mut calls);
     gang.launch(1, &["".into(), "".into()], &mut calls);
-    assert_eq!(
-        calls.take().len(),
-        1,
-        "that was for the time before: only the timer is new"
-    );
+    assert_eq!(calls.take().len(), 1, "that was for the time before: only the timer is new");
     gang.launch(2, &["".into(), "".into()], &mut calls);
     let launched: usize = calls.take().iter().map(|call| call.tasks().count()).sum();
     assert_eq!(launched, 2);

@@ -103,24 +103,14 @@ mod tests {
 
     /// Returns what follows from each update, and whether the agent is unreachable at the end.
     fn observe(updates: &[TaskStatus]) -> (Vec<Observed>, bool) {
-        let rules = Rules {
-            retries: Retries::default(),
-            at_most_once: false,
-            losses_max: 3,
-        };
+        let rules = Rules { retries: Retries::default(), at_most_once: false, losses_max: 3 };
         let (mut current, mut failures, mut losses) = (0, 0, 0);
         let (mut started_ms, mut unseen_ms) = (None, None);
         let mut observe = |update: &TaskStatus| {
-            let attempts = Attempts {
-                current: &mut current,
-                failures: &mut failures,
-                losses: &mut losses,
-            };
-            let launched = Launched {
-                killing: false,
-                started_ms: &mut started_ms,
-                unseen_ms: &mut unseen_ms,
-            };
+            let attempts =
+                Attempts { current: &mut current, failures: &mut failures, losses: &mut losses };
+            let launched =
+                Launched { killing: false, started_ms: &mut started_ms, unseen_ms: &mut unseen_ms };
             attempts.observe(launched, update, &rules, 1_000)
         };
         let observed = updates.iter().map(&mut observe).collect();
@@ -135,12 +125,8 @@ mod tests {
     fn start_and_loss_of_the_agent_are_reported_once() {
         use TaskState::{Running, Staging, Unknown, Unreachable};
         let (observed, unseen) = observe(&[Running, Running, Unreachable, Unknown].map(update));
-        let expected = [
-            Observed::Started,
-            Observed::Unchanged,
-            Observed::Unreachable,
-            Observed::Unchanged,
-        ];
+        let expected =
+            [Observed::Started, Observed::Unchanged, Observed::Unreachable, Observed::Unchanged];
         assert_eq!((&observed[..], unseen), (&expected[..], true));
         for state in [Running, Staging] {
             let (_, unseen) = observe(&[Unreachable, state].map(update));
@@ -150,10 +136,7 @@ mod tests {
 
     #[test]
     fn task_killed_for_its_health_has_failed() {
-        let sick = TaskStatus {
-            healthy: Some(false),
-            ..update(TaskState::Killed)
-        };
+        let sick = TaskStatus { healthy: Some(false), ..update(TaskState::Killed) };
         let (observed, _) = observe(&[sick, update(TaskState::Killed)]);
         let Observed::Ended(Next::Over { verdict, .. }) = observed[0] else {
             panic!("{observed:?}");

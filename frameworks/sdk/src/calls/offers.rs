@@ -48,16 +48,10 @@ impl Calls {
         tasks: impl IntoIterator<Item = Task>,
         filters: Filters,
     ) -> Vec<TaskId> {
-        let tasks: Vec<_> = tasks
-            .into_iter()
-            .map(|task| self.describe(task, offer))
-            .collect();
+        let tasks: Vec<_> = tasks.into_iter().map(|task| self.describe(task, offer)).collect();
         let ids = tasks.iter().map(|task| task.task_id.clone()).collect();
-        let operations = if tasks.is_empty() {
-            Vec::new()
-        } else {
-            vec![Operation::Launch { tasks }]
-        };
+        let operations =
+            if tasks.is_empty() { Vec::new() } else { vec![Operation::Launch { tasks }] };
         self.operate(&[offer], operations, filters);
         ids
     }
@@ -86,12 +80,7 @@ impl Calls {
         let agent_id = offers.first().map(|offer| offer.agent_id.clone());
         let has_ids = operations.iter().any(|(_, id)| id.is_some());
         self.list.push(match agent_id.filter(|_| has_ids) {
-            Some(agent_id) => Call::Operate {
-                offer_ids,
-                agent_id,
-                operations,
-                filters,
-            },
+            Some(agent_id) => Call::Operate { offer_ids, agent_id, operations, filters },
             None if operations.is_empty() => Call::Decline { offer_ids, filters },
             None => Call::Accept {
                 offer_ids,
@@ -114,24 +103,14 @@ impl Calls {
             return (operations, filters);
         };
         let (mut earlier, before) = match call {
-            Call::Accept {
-                offer_ids: ids,
-                operations,
-                filters,
-            } if ids == offer_ids => {
+            Call::Accept { offer_ids: ids, operations, filters } if ids == offer_ids => {
                 let plain = std::mem::take(operations).into_iter();
                 (plain.map(|it| (it, None)).collect(), *filters)
             }
-            Call::Operate {
-                offer_ids: ids,
-                operations,
-                filters,
-                ..
-            } if ids == offer_ids => (std::mem::take(operations), *filters),
-            Call::Decline {
-                offer_ids: ids,
-                filters,
-            } if ids == offer_ids => (Vec::new(), *filters),
+            Call::Operate { offer_ids: ids, operations, filters, .. } if ids == offer_ids => {
+                (std::mem::take(operations), *filters)
+            }
+            Call::Decline { offer_ids: ids, filters } if ids == offer_ids => (Vec::new(), *filters),
             _ => return (operations, filters),
         };
         *call = Call::Decline {

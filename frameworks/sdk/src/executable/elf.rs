@@ -53,11 +53,7 @@ pub(super) fn read(mut file: impl Read + Seek) -> Result<Executable, NotExecutab
     let [0x7f, b'E', b'L', b'F', class @ (1 | 2), order @ (1 | 2)] = start[..] else {
         return Err(NotExecutable::NotElf);
     };
-    let mut elf = Elf {
-        file,
-        word: 4 * u64::from(class),
-        is_big_endian: order == 2,
-    };
+    let mut elf = Elf { file, word: 4 * u64::from(class), is_big_endian: order == 2 };
     let entry_point = elf.number(24, elf.word)?;
     if ![ET_EXEC, ET_DYN].contains(&elf.number(16, 2)?) || entry_point == 0 {
         return Err(NotExecutable::Library);
@@ -102,12 +98,10 @@ impl<R: Read + Seek> Elf<R> {
         let mut bytes = [0; 8];
         let used = &mut bytes[..size as usize];
         self.seek(at)?;
-        self.file
-            .read_exact(used)
-            .map_err(|error| match error.kind() {
-                io::ErrorKind::UnexpectedEof => NotExecutable::Damaged,
-                _ => error.into(),
-            })?;
+        self.file.read_exact(used).map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => NotExecutable::Damaged,
+            _ => error.into(),
+        })?;
         if self.is_big_endian {
             used.reverse();
         }
@@ -220,11 +214,7 @@ impl<R: Read + Seek> Elf<R> {
 
 /// Checks that a position is small enough for a file, so that sums of positions cannot overflow.
 fn offset(value: u64) -> Result<u64, NotExecutable> {
-    if value < 1 << 40 {
-        Ok(value)
-    } else {
-        Err(NotExecutable::Damaged)
-    }
+    if value < 1 << 40 { Ok(value) } else { Err(NotExecutable::Damaged) }
 }
 
 #[cfg(test)]
@@ -292,10 +282,7 @@ mod tests {
     #[test]
     fn other_and_damaged_files_are_errors() {
         for text in ["", "#!/bin/sh\n", "\x7fELF"] {
-            assert!(matches!(
-                read(Cursor::new(text)),
-                Err(NotExecutable::NotElf)
-            ));
+            assert!(matches!(read(Cursor::new(text)), Err(NotExecutable::NotElf)));
         }
         let directory = tempfile::tempdir().unwrap();
         let mut bytes = linked(directory.path(), MAIN, &[]);

@@ -140,17 +140,8 @@ impl Executable {
         };
         agents.sort_unstable();
         agents.dedup();
-        let unfit = Unfit {
-            name: name.to_owned(),
-            reason,
-            agents,
-            is_fatal,
-        };
-        if is_fatal {
-            Err(unfit)
-        } else {
-            Ok(Some(unfit))
-        }
+        let unfit = Unfit { name: name.to_owned(), reason, agents, is_fatal };
+        if is_fatal { Err(unfit) } else { Ok(Some(unfit)) }
     }
 }
 
@@ -276,10 +267,7 @@ mod tests {
         let needed = [None, Some(2), Some(4), Some(17), Some(39), Some(40)];
         let present = [None, Some(17), Some(30), Some(39), Some(40), Some(41)];
         let platforms = present.map(|minor| platform("x86_64", minor));
-        for platform in platforms
-            .into_iter()
-            .chain([None, platform("arm", Some(41))])
-        {
+        for platform in platforms.into_iter().chain([None, platform("arm", Some(41))]) {
             let agent = AgentInfo {
                 platform: platform.clone(),
                 ..AgentInfo::new("n1", 5051, Resources::new())

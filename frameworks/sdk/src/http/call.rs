@@ -48,9 +48,8 @@ pub(super) fn call(message: &ToMaster) -> Call {
             (Some(&suppress.framework_id), body)
         }
         ToMaster::SetRequests(requests) => {
-            let body = call::Request {
-                requests: requests.requests.iter().map(Into::into).collect(),
-            };
+            let body =
+                call::Request { requests: requests.requests.iter().map(Into::into).collect() };
             (Some(&requests.framework_id), CallBody::Request(body))
         }
         ToMaster::Kill(kill) => {
@@ -81,9 +80,7 @@ pub(super) fn call(message: &ToMaster) -> Call {
                 task_id: TaskId::from(&task.task_id),
                 agent_id: task.agent_id.as_ref().map(AgentId::from),
             });
-            let body = call::Reconcile {
-                tasks: tasks.collect(),
-            };
+            let body = call::Reconcile { tasks: tasks.collect() };
             (Some(&reconcile.framework_id), CallBody::Reconcile(body))
         }
         ToMaster::ReconcileOperations(reconcile) => {
@@ -93,9 +90,7 @@ pub(super) fn call(message: &ToMaster) -> Call {
                 agent_id: asked.agent_id.as_ref().map(AgentId::from),
                 resource_provider_id: None,
             });
-            let body = call::ReconcileOperations {
-                operations: operations.collect(),
-            };
+            let body = call::ReconcileOperations { operations: operations.collect() };
             let body = CallBody::ReconcileOperations(body);
             (Some(&reconcile.framework_id), body)
         }
@@ -117,10 +112,7 @@ pub(super) fn teardown(framework_id: &FrameworkId) -> Call {
 }
 
 fn named(framework_id: Option<&FrameworkId>, body: CallBody) -> Call {
-    Call {
-        framework_id: framework_id.map(Into::into),
-        ..Call::from(body)
-    }
+    Call { framework_id: framework_id.map(Into::into), ..Call::from(body) }
 }
 
 fn roles(roles: &[Role]) -> Vec<String> {
@@ -153,33 +145,22 @@ mod tests {
     #[test]
     fn http_calls_equal_messages() {
         let offer_ids = vec![types::OfferId::new("offer").unwrap()];
-        let (agent_id, executor_id) = (
-            types::AgentId::new("agent").unwrap(),
-            types::ExecutorId::new("executor").unwrap(),
-        );
+        let (agent_id, executor_id) =
+            (types::AgentId::new("agent").unwrap(), types::ExecutorId::new("executor").unwrap());
         let task_id = types::TaskId::new("task").unwrap();
         let (framework_id, filters) = (framework_id(), types::Filters::default());
 
-        let decline = Decline {
-            framework_id: framework_id.clone(),
-            offer_ids: offer_ids.clone(),
-            filters,
-        };
+        let decline =
+            Decline { framework_id: framework_id.clone(), offer_ids: offer_ids.clone(), filters };
         let said = call(&ToMaster::Decline(decline.clone()));
         assert_eq!(heard(&said), SchedulerCall::Decline(decline));
 
         let roles = vec![Role::new("dev").unwrap()];
-        let revive = Revive {
-            framework_id: framework_id.clone(),
-            roles: roles.clone(),
-        };
+        let revive = Revive { framework_id: framework_id.clone(), roles: roles.clone() };
         let said = call(&ToMaster::Revive(revive.clone()));
         assert_eq!(heard(&said), SchedulerCall::Revive(revive));
 
-        let suppress = Suppress {
-            framework_id: framework_id.clone(),
-            roles,
-        };
+        let suppress = Suppress { framework_id: framework_id.clone(), roles };
         let said = call(&ToMaster::Suppress(suppress.clone()));
         assert_eq!(heard(&said), SchedulerCall::Suppress(suppress));
 
@@ -187,9 +168,7 @@ mod tests {
             framework_id: framework_id.clone(),
             task_id: task_id.clone(),
             agent_id: Some(agent_id.clone()),
-            kill_policy: Some(KillPolicy {
-                grace_period: std::time::Duration::from_millis(1_500),
-            }),
+            kill_policy: Some(KillPolicy { grace_period: std::time::Duration::from_millis(1_500) }),
         };
         let said = call(&ToMaster::Kill(kill.clone()));
         assert_eq!(heard(&said), SchedulerCall::Kill(kill));
@@ -213,10 +192,7 @@ mod tests {
 
         let reconcile = Reconcile {
             framework_id: framework_id.clone(),
-            tasks: vec![ReconcileTask {
-                task_id: task_id.clone(),
-                agent_id: None,
-            }],
+            tasks: vec![ReconcileTask { task_id: task_id.clone(), agent_id: None }],
         };
         let said = call(&ToMaster::Reconcile(reconcile.clone()));
         assert_eq!(heard(&said), SchedulerCall::Reconcile(reconcile));
@@ -245,9 +221,7 @@ mod tests {
         let accept = Accept {
             framework_id: framework_id(),
             offer_ids: vec![offer.id],
-            operations: vec![Operation::Launch {
-                tasks: vec![task.clone()],
-            }],
+            operations: vec![Operation::Launch { tasks: vec![task.clone()] }],
             filters: types::Filters::default(),
             operation_ids: Vec::new(),
         };
@@ -260,19 +234,13 @@ mod tests {
 
     #[test]
     fn resubscription_has_framework_id_in_both_places() {
-        let info = FrameworkInfo {
-            id: Some(framework_id()),
-            ..FrameworkInfo::new("framework")
-        };
+        let info = FrameworkInfo { id: Some(framework_id()), ..FrameworkInfo::new("framework") };
         let suppressed = vec![Role::any()];
         let said = call(&ToMaster::Subscribe(Box::new(info.clone()), suppressed));
         assert_eq!(said.framework_id, Some((&framework_id()).into()));
         let SchedulerCall::Subscribe(heard) = heard(&said) else {
             panic!("expected SUBSCRIBE");
         };
-        assert_eq!(
-            (heard.info.id, heard.suppressed),
-            (info.id, vec![Role::any()])
-        );
+        assert_eq!((heard.info.id, heard.suppressed), (info.id, vec![Role::any()]));
     }
 }

@@ -17,11 +17,7 @@ pub struct Caller {
 
 impl Caller {
     pub(super) fn new(endpoint: Endpoint, stream_id: Option<String>) -> Caller {
-        Caller {
-            endpoint,
-            stream_id,
-            connection: None,
-        }
+        Caller { endpoint, stream_id, connection: None }
     }
 
     pub(super) fn endpoint(&self) -> &Endpoint {
@@ -77,10 +73,7 @@ mod tests {
     async fn call_uses_a_new_connection_if_the_server_has_closed_the_last_one() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let master = HostPort {
-            host: address.ip().to_string(),
-            port: address.port(),
-        };
+        let master = HostPort { host: address.ip().to_string(), port: address.port() };
         let endpoint = Endpoint::scheduler(&master, &Security::none());
         let mut caller = Caller::new(endpoint, None);
         caller.connection = Some(Connection::about_to_close().await);

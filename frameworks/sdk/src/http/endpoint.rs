@@ -40,19 +40,11 @@ impl Endpoint {
             security: security.clone(),
             authorization: security.http_authorization(),
         };
-        Endpoint {
-            at,
-            path,
-            credentials,
-        }
+        Endpoint { at, path, credentials }
     }
 
     pub(super) fn of_schedulers(at: MasterAddress, credentials: Credentials) -> Endpoint {
-        Endpoint {
-            at,
-            path: SCHEDULER,
-            credentials,
-        }
+        Endpoint { at, path: SCHEDULER, credentials }
     }
 
     /// Sets the `Authorization` header for all requests, in place of a token.
@@ -68,18 +60,13 @@ impl Endpoint {
     /// The reason why it is not.
     pub async fn probe(&self) -> Result<(), String> {
         let open = Connection::open(self).await;
-        open.map(drop)
-            .map_err(|trouble: Trouble| trouble.to_string())
+        open.map(drop).map_err(|trouble: Trouble| trouble.to_string())
     }
 }
 
 impl std::fmt::Display for Endpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let scheme = if self.credentials.security.is_tls() {
-            "https"
-        } else {
-            "http"
-        };
+        let scheme = if self.credentials.security.is_tls() { "https" } else { "http" };
         write!(f, "{scheme}://{}", self.at)
     }
 }

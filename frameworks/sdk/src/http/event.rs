@@ -26,10 +26,8 @@ pub(super) enum Heard {
 /// # Errors
 /// Returns the first invalid field.
 pub(super) fn heard(event: Event) -> Result<Heard, FieldError> {
-    let body = event.into_body().map_err(|fault| FieldError {
-        field: fault.field,
-        text: fault.text,
-    })?;
+    let body =
+        event.into_body().map_err(|fault| FieldError { field: fault.field, text: fault.text })?;
     Ok(Heard::Input(match body {
         EventBody::Subscribed(subscribed) => {
             let seconds = subscribed.heartbeat_interval_seconds;
@@ -70,11 +68,7 @@ pub(super) fn heard(event: Event) -> Result<Heard, FieldError> {
             };
             let executor_id = failure.executor_id.map(TryInto::try_into).transpose()?;
             let exit = executor_id.is_some().then(|| exit(failure.status));
-            Input::Failed(Failure {
-                agent_id: agent_id.try_into()?,
-                executor_id,
-                exit,
-            })
+            Input::Failed(Failure { agent_id: agent_id.try_into()?, executor_id, exit })
         }
         EventBody::Error(error) => Input::Rejected(Rejected::from_reason(error.message)),
         EventBody::Heartbeat | EventBody::InverseOffers(_) | EventBody::RescindInverseOffer(_) => {
@@ -86,10 +80,7 @@ pub(super) fn heard(event: Event) -> Result<Heard, FieldError> {
 /// Returns the exit code of a command, which the v1 API only has in a message.
 fn exit_code(status: &TaskStatus) -> Option<i32> {
     let message = status.message.as_deref()?;
-    message
-        .strip_prefix("Command exited with status ")?
-        .parse()
-        .ok()
+    message.strip_prefix("Command exited with status ")?.parse().ok()
 }
 
 /// Returns how a process ended, from the status of `wait(2)`.
@@ -119,16 +110,12 @@ mod tests {
     fn http_events_equal_messages() {
         let framework = FrameworkInfo::new("framework");
         let offers = vec![crate::testing::offer("agent", Resources::new().cpus(1.5))];
-        let page = Offers {
-            offers: offers.clone(),
-        };
+        let page = Offers { offers: offers.clone() };
         let told_offers = told(&Event::offers(&page, &framework));
         assert_eq!(told_offers, Heard::Input(Input::Offers(offers.clone())));
 
         let offer_id = offers[0].id.clone();
-        let rescind = Rescind {
-            offer_id: offer_id.clone(),
-        };
+        let rescind = Rescind { offer_id: offer_id.clone() };
         let rescinded = Heard::Input(Input::Rescinded(offer_id));
         assert_eq!(told(&Event::from(&rescind)), rescinded);
 
@@ -138,9 +125,7 @@ mod tests {
         status.agent_id = Some(agent_id.clone());
         status.update_id = Some(types::UpdateId::random());
         status.data = b"words".to_vec();
-        let update = Update {
-            status: status.clone(),
-        };
+        let update = Update { status: status.clone() };
         let updated = Heard::Input(Input::Updated(status));
         assert_eq!(told(&Event::from(&update)), updated);
 
@@ -154,18 +139,10 @@ mod tests {
             let failed = Heard::Input(Input::Failed(failure.clone()));
             assert_eq!(told(&Event::from(&failure)), failed);
         }
-        let lost = Failure {
-            agent_id: agent_id.clone(),
-            executor_id: None,
-            exit: None,
-        };
+        let lost = Failure { agent_id: agent_id.clone(), executor_id: None, exit: None };
         assert_eq!(told(&Event::from(&lost)), Heard::Input(Input::Failed(lost)));
 
-        let message = FromExecutor {
-            agent_id,
-            executor_id,
-            data: vec![0, 255],
-        };
+        let message = FromExecutor { agent_id, executor_id, data: vec![0, 255] };
         let said = Heard::Input(Input::Said(message.clone()));
         assert_eq!(told(&Event::from(&message)), said);
 

@@ -93,11 +93,7 @@ impl Connection {
         let (sender, connection) = begun.map_err(Trouble::Broken)?;
         // It ends with the sender and the last response, which report errors.
         tokio::spawn(connection);
-        Ok(Connection {
-            host: at.to_string(),
-            peer,
-            sender,
-        })
+        Ok(Connection { host: at.to_string(), peer, sender })
     }
 
     /// Returns whether another request can be sent.
@@ -125,9 +121,7 @@ impl Connection {
             self.sender.send_request(request).await
         };
         let answered = timeout(PATIENCE, sent).await;
-        answered
-            .map_err(|_| Trouble::Silent)?
-            .map_err(Trouble::Broken)
+        answered.map_err(|_| Trouble::Silent)?.map_err(Trouble::Broken)
     }
 
     /// Sends a request, without a time limit. Returns the response with its unread body.
@@ -159,11 +153,7 @@ impl Connection {
 /// Returns the beginning of an error response as text.
 pub(super) async fn reason(response: Response<Incoming>) -> String {
     let status = response.status();
-    let body = timeout(
-        PATIENCE,
-        Limited::new(response.into_body(), REASON_MAX).collect(),
-    )
-    .await;
+    let body = timeout(PATIENCE, Limited::new(response.into_body(), REASON_MAX).collect()).await;
     let text = match body {
         Ok(Ok(body)) => String::from_utf8_lossy(&body.to_bytes()).trim().to_owned(),
         Ok(Err(_)) | Err(_) => String::new(),

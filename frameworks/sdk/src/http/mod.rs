@@ -66,10 +66,7 @@ impl HttpMaster {
     pub fn new(address: &str) -> Result<HttpMaster, Error> {
         Ok(HttpMaster {
             address: MasterAddress::parse(address)?,
-            credentials: Credentials {
-                security: Security::none(),
-                authorization: None,
-            },
+            credentials: Credentials { security: Security::none(), authorization: None },
             detector: None,
             others: Vec::new(),
             answered: Arc::default(),
@@ -125,11 +122,7 @@ impl HttpMaster {
 
 impl std::fmt::Display for HttpMaster {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let scheme = if self.credentials.security.is_tls() {
-            "https"
-        } else {
-            "http"
-        };
+        let scheme = if self.credentials.security.is_tls() { "https" } else { "http" };
         write!(f, "{scheme}://{}", self.address)
     }
 }
@@ -138,10 +131,7 @@ impl std::fmt::Display for HttpMaster {
 #[derive(Debug)]
 pub(crate) enum News {
     /// The stream is open.
-    Opened {
-        peer: SocketAddr,
-        caller: Box<Caller>,
-    },
+    Opened { peer: SocketAddr, caller: Box<Caller> },
     /// An event has arrived.
     Heard(Box<Input>),
     /// The stream has ended.
@@ -198,12 +188,7 @@ struct Posting {
 
 impl HttpConnection {
     pub(crate) fn new(master: HttpMaster) -> HttpConnection {
-        HttpConnection {
-            next: master.address.clone(),
-            master,
-            subscription: None,
-            count: 0,
-        }
+        HttpConnection { next: master.address.clone(), master, subscription: None, count: 0 }
     }
 
     pub(crate) fn master(&self) -> &HttpMaster {
@@ -234,10 +219,7 @@ impl HttpConnection {
     /// Removes the framework. The result resolves when the master has received the call.
     pub(crate) fn teardown(&mut self, framework_id: &FrameworkId) -> oneshot::Receiver<()> {
         let (made, heard) = oneshot::channel();
-        self.post(Posting {
-            call: call::teardown(framework_id),
-            made: Some(made),
-        });
+        self.post(Posting { call: call::teardown(framework_id), made: Some(made) });
         heard
     }
 
@@ -258,12 +240,8 @@ impl HttpConnection {
             // The framework may have ended.
             let _ = told.send(News::Ended(end)).await;
         });
-        self.subscription = Some(Subscription {
-            teller,
-            calls: None,
-            peer: None,
-            task: task.abort_handle(),
-        });
+        self.subscription =
+            Some(Subscription { teller, calls: None, peer: None, task: task.abort_handle() });
         self.count += 1;
         let number = self.count;
         Listener { number, news }
@@ -305,9 +283,7 @@ impl HttpConnection {
             News::Heard(input) => Some(*input),
             News::Ended(End::Refused(reason)) => {
                 self.subscription = None;
-                Some(Input::Rejected(api::scheduler::Rejected::from_reason(
-                    reason,
-                )))
+                Some(Input::Rejected(api::scheduler::Rejected::from_reason(reason)))
             }
             News::Ended(end) => {
                 tracing::debug!(master = %self.next, %end, "stream ended");

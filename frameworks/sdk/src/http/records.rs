@@ -86,11 +86,7 @@ impl Endpoint {
                 // Client errors would repeat. A missing page may appear when the master has
                 // started.
                 let refused = status.is_client_error() && status != StatusCode::NOT_FOUND;
-                return Err(if refused {
-                    End::Refused(reason)
-                } else {
-                    End::Unready(reason)
-                });
+                return Err(if refused { End::Refused(reason) } else { End::Unready(reason) });
             }
             let stream_id = response.headers().get(STREAM_ID);
             let stream_id = stream_id.and_then(|id| id.to_str().ok()).map(str::to_owned);

@@ -52,11 +52,7 @@ impl Search {
     fn add(&mut self, at: MasterAddress) -> bool {
         let is_new = self.0.iter().all(|known| known.at != at);
         if is_new {
-            self.0.push(Candidate {
-                at,
-                reply: None,
-                is_asked: false,
-            });
+            self.0.push(Candidate { at, reply: None, is_asked: false });
         }
         is_new
     }

@@ -47,11 +47,7 @@ pub(crate) enum End {
 /// Opens a subscription, and forwards its events until it ends or nobody receives them.
 pub(super) async fn subscription(to: Endpoint, call: Call, news: mpsc::Sender<News>) -> End {
     let opened = to.open_stream(ENCODING.encode(&call)).await;
-    let Opened {
-        records,
-        caller,
-        peer,
-    } = match opened {
+    let Opened { records, caller, peer } = match opened {
         Ok(opened) => opened,
         Err(end) => return end,
     };

@@ -103,11 +103,7 @@ impl<E> Keeper<E> {
     pub(crate) fn release(&mut self, is_free: impl Fn(&E) -> bool) -> Vec<E> {
         let (mut free, mut held) = (Vec::new(), VecDeque::new());
         for (turn, effect) in self.held.drain(..) {
-            if is_free(&effect) {
-                free.push(effect)
-            } else {
-                held.push_back((turn, effect))
-            }
+            if is_free(&effect) { free.push(effect) } else { held.push_back((turn, effect)) }
         }
         self.held = held;
         free
@@ -156,11 +152,7 @@ impl<E> Keeper<E> {
             becomes.push((name.as_str().into(), version));
         }
         let up_to = changes.last().map_or(self.kept, |change| change.turn);
-        self.under_way = Some(Batch {
-            up_to,
-            becomes,
-            changes,
-        });
+        self.under_way = Some(Batch { up_to, becomes, changes });
         Ok(Some(transaction))
     }
 

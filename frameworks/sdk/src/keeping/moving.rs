@@ -224,9 +224,7 @@ async fn has_state(
     let id = state.fetch::<FrameworkId>(FRAMEWORK_ID).await.ok()?;
     // A file that can be opened is not in use by another scheduler.
     let is_shared = !matches!(place, KeptIn::File(_));
-    let is_of_other = id
-        .value()
-        .is_some_and(|id| is_shared && is_of_other(id, info, frameworks));
+    let is_of_other = id.value().is_some_and(|id| is_shared && is_of_other(id, info, frameworks));
     Some(!is_of_other && names.iter().any(|name| name.starts_with(OF_AUTHOR)))
 }
 
@@ -257,10 +255,8 @@ fn abandoned<'a>(
     frameworks: &'a [FrameworkSummary],
 ) -> Option<&'a FrameworkSummary> {
     frameworks.iter().find(|other| {
-        let is_gone = matches!(
-            other.state,
-            FrameworkState::Disconnected | FrameworkState::Recovered
-        );
+        let is_gone =
+            matches!(other.state, FrameworkState::Disconnected | FrameworkState::Recovered);
         is_gone
             && other.tasks > 0
             && is_same_scheduler(&other.info, info)
@@ -287,9 +283,7 @@ mod tests {
     #[tokio::test]
     async fn moved_state_is_complete_and_replaces_nothing() {
         let old = with(&["framework-id", "kept/a", "kept/b"]).await;
-        old.store(Variable::absent(LIFE).mutate(7_u64))
-            .await
-            .unwrap();
+        old.store(Variable::absent(LIFE).mutate(7_u64)).await.unwrap();
         let entries = old.entries_at_once().await.unwrap();
         // An election has written `leader`, and an earlier attempt was interrupted.
         let new = with(&["kept/b", "kept/c", "leader"]).await;
@@ -315,17 +309,12 @@ mod tests {
             let check = || forgotten(&node, None, &info, &new, &state, &earlier);
             assert_eq!(check().await.unwrap(), None);
             let kept = old.open().unwrap();
-            kept.store(Variable::absent("kept/app").mutate(1_u8))
-                .await
-                .unwrap();
+            kept.store(Variable::absent("kept/app").mutate(1_u8)).await.unwrap();
             drop(kept);
             let error = check().await.unwrap().unwrap().to_string();
             let command = format!("tepui snapshot move {old} {new}");
             assert!(error.contains(&command), "{error}");
-            state
-                .store(Variable::absent(LIFE).mutate(1_u64))
-                .await
-                .unwrap();
+            state.store(Variable::absent(LIFE).mutate(1_u64)).await.unwrap();
             assert_eq!(check().await.unwrap(), None);
             node.shutdown().await;
             Ok(())
@@ -356,11 +345,7 @@ mod tests {
         ] {
             let known = [summary(name, state)];
             assert_eq!(is_of_other(&id, &own, &known), of_other, "{name} {state:?}");
-            assert_eq!(
-                abandoned(&own, &known).is_none(),
-                of_other,
-                "{name} {state:?}"
-            );
+            assert_eq!(abandoned(&own, &known).is_none(), of_other, "{name} {state:?}");
         }
     }
 }

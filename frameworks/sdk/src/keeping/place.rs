@@ -66,10 +66,7 @@ impl FromStr for KeptIn {
         match text {
             "" => Err(BadPlace::Empty),
             "memory" => Ok(KeptIn::Memory),
-            MASTERS => Ok(KeptIn::Masters {
-                masters: None,
-                name: None,
-            }),
+            MASTERS => Ok(KeptIn::Masters { masters: None, name: None }),
             _ if text.starts_with(MASTERS_URL) => {
                 let (masters, name) = text[MASTERS_URL.len()..]
                     .split_once('/')
@@ -97,10 +94,9 @@ impl fmt::Display for KeptIn {
             KeptIn::Memory => f.write_str("memory"),
             KeptIn::File(path) => path.display().fmt(f),
             KeptIn::ZooKeeper(url) => url.fmt(f),
-            KeptIn::Masters {
-                masters: Some(masters),
-                name: Some(name),
-            } => write!(f, "{MASTERS_URL}{masters}/{name}"),
+            KeptIn::Masters { masters: Some(masters), name: Some(name) } => {
+                write!(f, "{MASTERS_URL}{masters}/{name}")
+            }
             KeptIn::Masters { .. } => f.write_str(MASTERS),
         }
     }
@@ -224,10 +220,7 @@ mod tests {
         let read = |text: &str| text.parse::<KeptIn>();
         assert_eq!(read("memory"), Ok(KeptIn::Memory));
         assert_eq!(read("/var/jobs"), Ok(KeptIn::File("/var/jobs".into())));
-        assert_eq!(
-            read("file:///var/jobs"),
-            Ok(KeptIn::File("/var/jobs".into()))
-        );
+        assert_eq!(read("file:///var/jobs"), Ok(KeptIn::File("/var/jobs".into())));
         let zookeeper = read("zk://a:1,b:2/jobs").unwrap();
         assert_eq!(zookeeper.leader_url().unwrap(), "zk://a:1,b:2/jobs/leader");
         assert_eq!(zookeeper.to_string(), "zk://a:1,b:2/jobs");

@@ -62,12 +62,8 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         }
         self.session.restored(restored.framework_id.clone());
         let keeper = Keeper::new(restored.life, restored.variables);
-        self.keeping = Some(Keeping {
-            state,
-            keeper,
-            framework_id: restored.framework_id,
-            watched: false,
-        });
+        self.keeping =
+            Some(Keeping { state, keeper, framework_id: restored.framework_id, watched: false });
         self.calls.set_resumable(true);
         self.restore_framework(restored.kept, ctx);
     }
@@ -75,10 +71,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
     /// Passes the stored values to the framework, and starts the session.
     fn restore_framework(&mut self, kept: Kept, ctx: &mut Context<Self>) {
         let mut understood = Ok(());
-        self.visit(
-            |framework, calls| understood = framework.on_restored(kept, calls),
-            ctx,
-        );
+        self.visit(|framework, calls| understood = framework.on_restored(kept, calls), ctx);
         match understood {
             Ok(()) => {
                 self.run(Input::Start, ctx);

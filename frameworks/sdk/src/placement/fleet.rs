@@ -80,10 +80,7 @@ pub struct Fleet {
 impl Fleet {
     /// Adds a task on the agent of an offer.
     pub fn add(&mut self, task: impl Into<String>, offer: &Offer) {
-        let offer = Offer {
-            resources: Resources::new(),
-            ..offer.clone()
-        };
+        let offer = Offer { resources: Resources::new(), ..offer.clone() };
         self.tasks.insert(task.into(), offer);
     }
 

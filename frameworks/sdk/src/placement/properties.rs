@@ -13,10 +13,7 @@ fn agent(number: usize, cpus: u8) -> Offer {
     Offer {
         hostname: format!("host-{number}"),
         attributes,
-        ..testing::offer(
-            &format!("agent-{number}"),
-            Resources::new().cpus(cpus.into()),
-        )
+        ..testing::offer(&format!("agent-{number}"), Resources::new().cpus(cpus.into()))
     }
 }
 
@@ -30,20 +27,13 @@ fn fill(
     look: impl Fn(&Offer) -> String,
 ) -> BTreeMap<String, usize> {
     let need = Resources::new().cpus(1.0);
-    let mut offers: Vec<_> = cpus
-        .iter()
-        .enumerate()
-        .map(|(n, cpus)| agent(n, *cpus))
-        .collect();
+    let mut offers: Vec<_> = cpus.iter().enumerate().map(|(n, cpus)| agent(n, *cpus)).collect();
     let (mut fleet, mut groups) = (Fleet::default(), BTreeMap::new());
     while fleet.len() < most {
         let Ok(at) = fleet.place(&offers, &need, constraints, preference) else {
             break;
         };
-        assert!(
-            offers[at].resources.contains(&need),
-            "the chosen offer has enough resources"
-        );
+        assert!(offers[at].resources.contains(&need), "the chosen offer has enough resources");
         fleet.add(format!("task-{}", fleet.len()), &offers[at]);
         *groups.entry(look(&offers[at])).or_insert(0) += 1;
         offers[at].resources -= &need;

@@ -65,10 +65,7 @@ pub enum Impossible {
 }
 
 fn none_allowed(constraint: &Constraint, agents: &usize) -> String {
-    allows_none(
-        constraint,
-        &format!("the {agents} agents that are large enough"),
-    )
+    allows_none(constraint, &format!("the {agents} agents that are large enough"))
 }
 
 impl Survey {
@@ -106,9 +103,7 @@ impl Survey {
             None => "the master has not listed any yet".to_owned(),
             Some(states) if states.is_empty() => "none is registered".to_owned(),
             Some(states) => {
-                let states = states
-                    .iter()
-                    .map(|(state, count)| format!("{count} {state}"));
+                let states = states.iter().map(|(state, count)| format!("{count} {state}"));
                 let states = states.collect::<Vec<_>>().join(", ");
                 format!("none takes tasks ({states})")
             }
@@ -278,10 +273,7 @@ mod tests {
     #[test]
     #[expect(deprecated, reason = "programs of earlier releases use it")]
     fn agents_that_take_no_tasks_are_told_with_the_reason() {
-        assert_eq!(
-            Survey::default().why_empty(),
-            "the master has not listed any yet"
-        );
+        assert_eq!(Survey::default().why_empty(), "the master has not listed any yet");
         assert_eq!(Survey::of(Vec::new()).why_empty(), "none is registered");
         let survey = Survey::of(vec![
             agent("a", AgentState::Draining, 0.0),
@@ -289,20 +281,13 @@ mod tests {
             agent("c", AgentState::Unreachable, 0.0),
         ]);
         assert!(survey.is_empty());
-        assert_eq!(
-            survey.why_empty(),
-            "none takes tasks (2 drained, 1 unreachable)"
-        );
+        assert_eq!(survey.why_empty(), "none takes tasks (2 drained, 1 unreachable)");
     }
 
     #[test]
     fn tasks_that_need_an_agent_have_no_place_without_it() {
         let names = ["a", "b", "c"];
-        let survey = Survey::of(
-            names
-                .map(|name| agent(name, AgentState::Active, 4.0))
-                .into(),
-        );
+        let survey = Survey::of(names.map(|name| agent(name, AgentState::Active, 4.0)).into());
         let placeable = |cpus: f64, count, constraint: Option<(&str, &str, Option<&str>)>| {
             let constraint = constraint
                 .map(|(field, operator, value)| Constraint::new(field, operator, value).unwrap());
@@ -315,15 +300,9 @@ mod tests {
         };
         assert_eq!((placeable(4.0, 9, None), placeable(5.0, 9, None)), (9, 0));
         assert_eq!(placeable(1.0, 2, Some(("hostname", "IS", Some("a")))), 0);
-        assert_eq!(
-            placeable(1.0, 2, Some(("hostname", "LIKE", Some("a|b")))),
-            2
-        );
+        assert_eq!(placeable(1.0, 2, Some(("hostname", "LIKE", Some("a|b")))), 2);
         assert_eq!(placeable(1.0, 3, Some(("hostname", "UNIQUE", None))), 2);
-        assert_eq!(
-            placeable(1.0, 5, Some(("hostname", "MAX_PER", Some("2")))),
-            4
-        );
+        assert_eq!(placeable(1.0, 5, Some(("hostname", "MAX_PER", Some("2")))), 4);
     }
 
     #[test]
@@ -334,11 +313,7 @@ mod tests {
             agent("b", AgentState::Active, 1.0),
         ]);
         let has_room = |survey: &Survey, cpus: f64, constraints: &[Constraint]| {
-            survey.has_room(Need {
-                resources: &Resources::new().cpus(cpus),
-                ports: 0,
-                constraints,
-            })
+            survey.has_room(Need { resources: &Resources::new().cpus(cpus), ports: 0, constraints })
         };
         let only_a = [Constraint::new("hostname", "IS", Some("a")).unwrap()];
         assert!(has_room(&survey, 3.0, &[]) && !has_room(&survey, 4.0, &[]));

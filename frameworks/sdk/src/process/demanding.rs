@@ -79,12 +79,8 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
             return;
         };
         self.surveys += 1;
-        let survey = Survey {
-            number: self.surveys,
-            every,
-            began: Instant::now(),
-            limit: AGENTS_PAGE,
-        };
+        let survey =
+            Survey { number: self.surveys, every, began: Instant::now(), limit: AGENTS_PAGE };
         if self.has_many_agents {
             return self.survey_pages(survey, Vec::new(), ctx);
         }
@@ -195,10 +191,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         let news = self.waits.found(waits);
         let master = self.line.pid().zip(self.session.id());
         if let Some((reasons, (master, framework_id))) = news.zip(master) {
-            let wait = Wait {
-                framework_id,
-                reasons,
-            };
+            let wait = Wait { framework_id, reasons };
             ctx.tell(master, wait);
         }
         // The reasons can change without a turn of the framework.

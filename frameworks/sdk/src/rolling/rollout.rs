@@ -58,13 +58,7 @@ pub struct Instance<I, V> {
 impl<I, V> Instance<I, V> {
     /// Creates an instance that is starting.
     pub fn new(id: I, version: V) -> Instance<I, V> {
-        Instance {
-            id,
-            version,
-            ready: false,
-            leaving: false,
-            ending: false,
-        }
+        Instance { id, version, ready: false, leaving: false, ending: false }
     }
 }
 
@@ -189,12 +183,7 @@ impl<V: Clone + PartialEq> Rollout<V> {
 
     /// Returns the target when all instances run the intended version.
     fn of_all(&self) -> Target {
-        Target {
-            instances: self.instances,
-            replace: true,
-            limits: self.limits,
-            oldest_first: true,
-        }
+        Target { instances: self.instances, replace: true, limits: self.limits, oldest_first: true }
     }
 
     /// Returns the present target.
@@ -202,10 +191,7 @@ impl<V: Clone + PartialEq> Rollout<V> {
         let target = self.of_all();
         match self.phase {
             Phase::Updating | Phase::RollingBack => target,
-            Phase::Aborted => Target {
-                replace: false,
-                ..target
-            },
+            Phase::Aborted => Target { replace: false, ..target },
             // Extra instances are kept, too, so that people can look at them.
             Phase::Paused { .. } => {
                 let alive = instances.iter().filter(|it| !it.ending).count() as u32;

@@ -20,11 +20,7 @@ pub struct Limits {
 impl Default for Limits {
     /// One instance after the other: the new one must be ready before the old one is stopped.
     fn default() -> Limits {
-        Limits {
-            healthy_min: u32::MAX,
-            extra_max: 1,
-            batch: 1,
-        }
+        Limits { healthy_min: u32::MAX, extra_max: 1, batch: 1 }
     }
 }
 
@@ -84,10 +80,7 @@ pub struct Moves<I> {
 
 impl<I> Default for Moves<I> {
     fn default() -> Moves<I> {
-        Moves {
-            stop: Vec::new(),
-            start: 0,
-        }
+        Moves { stop: Vec::new(), start: 0 }
     }
 }
 
@@ -101,11 +94,7 @@ impl Target {
     fn bounds_if(&self, replaces: bool) -> (u32, u32) {
         let least = self.limits.healthy_min.min(self.instances);
         let stuck = replaces && least == self.instances && self.limits.extra_max == 0;
-        let extra = if stuck && self.instances > 0 {
-            1
-        } else {
-            self.limits.extra_max
-        };
+        let extra = if stuck && self.instances > 0 { 1 } else { self.limits.extra_max };
         (least, self.instances.saturating_add(extra))
     }
 
@@ -121,17 +110,9 @@ impl Target {
         let good = count(&|member| !self.has_to_go(member));
         let ready = count(&|member| member.ready && !member.missing);
         let starting = count(&|member| !member.ready && !self.has_to_go(member));
-        let batch = if replaces {
-            self.limits.batch.max(1)
-        } else {
-            u32::MAX
-        };
+        let batch = if replaces { self.limits.batch.max(1) } else { u32::MAX };
         // While instances are replaced, a ready one may end only if enough others are ready.
-        let spare = if replaces {
-            ready.saturating_sub(least)
-        } else {
-            u32::MAX
-        };
+        let spare = if replaces { ready.saturating_sub(least) } else { u32::MAX };
         let ending = (members.len() - alive.len()) as u32;
         let lost = self.instances.saturating_sub(alive.len() as u32);
         let room = most.saturating_sub(members.len() as u32);
@@ -161,11 +142,7 @@ impl Target {
     ) -> Vec<I> {
         let mut stop = Vec::new();
         for member in self.in_order(alive) {
-            let left = if self.has_to_go(member) {
-                &mut batch
-            } else {
-                &mut surplus
-            };
+            let left = if self.has_to_go(member) { &mut batch } else { &mut surplus };
             if *left == 0 || (member.ready && spare == 0) {
                 continue;
             }

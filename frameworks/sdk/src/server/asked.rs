@@ -95,8 +95,7 @@ impl Query {
 
     /// Returns whether a parameter is true. Clients in Python send `True`.
     pub fn is_set(&self, name: &str) -> bool {
-        self.get(name)
-            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 }
 
@@ -113,10 +112,7 @@ mod tests {
     #[test]
     fn request_encodings_are_recognized() {
         let request = asked(Method::HEAD, "//apps/a%20b/?force=True&x=1&x=%26", "{}");
-        assert_eq!(
-            (request.method.as_str(), request.parts()),
-            ("GET", vec!["apps", "a b"])
-        );
+        assert_eq!((request.method.as_str(), request.parts()), ("GET", vec!["apps", "a b"]));
         assert_eq!(request.query.all("x").collect::<Vec<_>>(), ["1", "&"]);
         assert!(request.query.is_set("force") && !request.query.is_set("x"));
         assert!(request.json().is_ok());

@@ -323,15 +323,10 @@ mod tests {
         assert_eq!(JOB.check(&mut json!({"mem": 64})), []);
         let mut limits = [json!({"limit": "1GB"}), json!({"limit": "unlimited"})];
         assert!(limits.iter_mut().all(|limit| JOB.check(limit).is_empty()));
-        assert_eq!(
-            limits,
-            [json!({"limit": 1024.0}), json!({"limit": "unlimited"})]
-        );
+        assert_eq!(limits, [json!({"limit": 1024.0}), json!({"limit": "unlimited"})]);
         let errors = JOB.check(&mut json!({"limit": "all"}));
         assert!(
-            errors[0]
-                .error
-                .starts_with("expected \"unlimited\" or a number of MiB"),
+            errors[0].error.starts_with("expected \"unlimited\" or a number of MiB"),
             "{errors:?}"
         );
         for wrong in [
@@ -371,27 +366,15 @@ mod tests {
                 "/fetch(1)/url",
                 "unknown field: did you mean uri?",
             ),
-            (
-                json!({"fetch": [{}]}),
-                "/fetch(0)/uri",
-                "is missing: expected a text",
-            ),
+            (json!({"fetch": [{}]}), "/fetch(0)/uri", "is missing: expected a text"),
             (
                 json!({"fetch": [{"uri": "a", "secret": "x"}]}),
                 "/fetch(0)/secret",
                 "there are no secrets",
             ),
             (json!({"colour": 1}), "/colour", "unknown field"),
-            (
-                json!({"kind": "C"}),
-                "/kind",
-                "expected one of A, B, found \"C\"",
-            ),
-            (
-                json!({"mode": "bridge"}),
-                "/mode",
-                "only the machine's network",
-            ),
+            (json!({"kind": "C"}), "/kind", "expected one of A, B, found \"C\""),
+            (json!({"mode": "bridge"}), "/mode", "only the machine's network"),
             (
                 json!({"lost": "never"}),
                 "/lost",

@@ -40,11 +40,7 @@ pub struct Gone {
 impl Gone {
     /// The answer of a framework that is shutting down.
     pub(super) fn ending<F: Served>() -> Gone {
-        Gone {
-            what: F::WHAT,
-            disk: None,
-            is_hidden: false,
-        }
+        Gone { what: F::WHAT, disk: None, is_hidden: false }
     }
 
     /// True if the framework does not exist for the client.
@@ -74,10 +70,7 @@ impl fmt::Display for Gone {
         }
         let (problem, step) = match self.disk {
             None => {
-                return write!(
-                    f,
-                    "the {what} is shutting down: retry to reach its successor"
-                );
+                return write!(f, "the {what} is shutting down: retry to reach its successor");
             }
             Some(ErrorKind::StorageFull) => ("is full".to_owned(), "free some space"),
             Some(ErrorKind::QuotaExceeded) => {
@@ -142,38 +135,33 @@ impl<F: Served> FrameworkHandle<F> {
         what: impl FnOnce(&mut F, &mut Calls) -> R + Send + 'static,
     ) -> Result<R, Gone> {
         let (requester, request) = (self.requester.clone(), self.request.clone());
-        let asked = self
-            .framework
-            .ask(move |framework: &mut F, calls: &mut Calls| {
-                let requester = calls.admit(requester)?;
-                let before = calls.speak_for(requester);
-                let calls_before = calls.so_far().len();
-                let answer = what(framework, calls);
-                let has_effect = calls.so_far().len() != calls_before;
-                debug_assert!(
-                    !F::CHECKS_USERS || calls.is_checked() || !has_effect,
-                    "a request was carried out without a check of its user"
-                );
-                let (actions, refused) = calls.audited();
-                debug_assert!(
-                    !F::NAMES_ACTIONS || actions.is_some() || !has_effect,
-                    "a request was carried out without a name for the audit log"
-                );
-                let requester = calls.speak_for(before);
-                let audited = Audited {
-                    identity: requester.identity(),
-                    objection: requester.objection(),
-                    role: requester.role().cloned(),
-                    actions: actions.unwrap_or_else(|| vec![request]),
-                    refused,
-                    has_effect,
-                };
-                Some((answer, audited))
-            });
-        let hidden = Gone {
-            is_hidden: true,
-            ..Gone::ending::<F>()
-        };
+        let asked = self.framework.ask(move |framework: &mut F, calls: &mut Calls| {
+            let requester = calls.admit(requester)?;
+            let before = calls.speak_for(requester);
+            let calls_before = calls.so_far().len();
+            let answer = what(framework, calls);
+            let has_effect = calls.so_far().len() != calls_before;
+            debug_assert!(
+                !F::CHECKS_USERS || calls.is_checked() || !has_effect,
+                "a request was carried out without a check of its user"
+            );
+            let (actions, refused) = calls.audited();
+            debug_assert!(
+                !F::NAMES_ACTIONS || actions.is_some() || !has_effect,
+                "a request was carried out without a name for the audit log"
+            );
+            let requester = calls.speak_for(before);
+            let audited = Audited {
+                identity: requester.identity(),
+                objection: requester.objection(),
+                role: requester.role().cloned(),
+                actions: actions.unwrap_or_else(|| vec![request]),
+                refused,
+                has_effect,
+            };
+            Some((answer, audited))
+        });
+        let hidden = Gone { is_hidden: true, ..Gone::ending::<F>() };
         let answered = asked.await.ok_or(Gone::ending::<F>())?;
         let (answer, audited) = answered.ok_or(hidden)?;
         // Everything is stored now.
@@ -191,10 +179,9 @@ impl<F: Served> FrameworkHandle<F> {
     /// When its disk takes no changes.
     pub async fn check_room(&self, bytes: usize) -> Result<(), Gone> {
         match self.framework.check_room(bytes).await {
-            Err(StorageError::Disk { kind, .. }) => Err(Gone {
-                disk: Some(kind),
-                ..Gone::ending::<F>()
-            }),
+            Err(StorageError::Disk { kind, .. }) => {
+                Err(Gone { disk: Some(kind), ..Gone::ending::<F>() })
+            }
             // Other errors show when the change is stored.
             Ok(()) | Err(_) => Ok(()),
         }
@@ -208,19 +195,9 @@ impl<F: Served> FrameworkHandle<F> {
         let Some((master, id)) = self.framework.ask(about).await.flatten() else {
             return BTreeMap::new();
         };
-        let query = ExplainQuery {
-            framework_id: Some(id),
-            ..ExplainQuery::default()
-        };
-        let asked = self
-            .node
-            .ask_within(&master, Explain { query }, EXPLAIN)
-            .await;
-        let explained = asked
-            .ok()
-            .and_then(Result::ok)
-            .unwrap_or_default()
-            .into_iter();
+        let query = ExplainQuery { framework_id: Some(id), ..ExplainQuery::default() };
+        let asked = self.node.ask_within(&master, Explain { query }, EXPLAIN).await;
+        let explained = asked.ok().and_then(Result::ok).unwrap_or_default().into_iter();
         explained.map(|it| (it.name, it.summary)).collect()
     }
 
@@ -243,8 +220,7 @@ impl<F: Served> FrameworkHandle<F> {
     ) -> Response {
         let (listener, stream) = mpsc::channel(WAITING);
         let work = fill(listener);
-        self.server
-            .run(move |_, ctx| ctx.defer(work, |_, (), _| {}));
+        self.server.run(move |_, ctx| ctx.defer(work, |_, (), _| {}));
         let mut response = Response::with(StatusCode::OK, content_type, Bytes::new());
         *response.body_mut() = Body::Stream(stream);
         response

@@ -40,11 +40,7 @@ impl<F: Served> ApiServer<F> {
             tracing::error!(%error, "{GRANTS} is invalid: clients can only run things as their own user");
             Grants::default()
         });
-        ApiServer {
-            framework,
-            grants: Arc::new(grants),
-            http_client: None,
-        }
+        ApiServer { framework, grants: Arc::new(grants), http_client: None }
     }
 
     /// Answers with the result of a future.

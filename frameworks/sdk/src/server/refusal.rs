@@ -20,11 +20,7 @@ pub struct Refusal {
 impl Refusal {
     /// Creates an error with a status.
     pub fn new(status: StatusCode, message: impl ToString) -> Refusal {
-        Refusal {
-            status,
-            message: message.to_string(),
-            details: Map::new(),
-        }
+        Refusal { status, message: message.to_string(), details: Map::new() }
     }
 
     /// 400: the request is invalid.

@@ -19,31 +19,11 @@ impl MasterSession {
             (_, Call::Stop(stop)) => self.stop(stop),
             // The keeper handles these.
             (_, Call::Store { .. } | Call::Expunge { .. }) => vec![],
-            (
-                subscription,
-                Call::Accept {
-                    offer_ids,
-                    operations,
-                    filters,
-                },
-            ) => {
-                let used = Used {
-                    offer_ids,
-                    operations,
-                    named: Named::default(),
-                    filters,
-                };
+            (subscription, Call::Accept { offer_ids, operations, filters }) => {
+                let used = Used { offer_ids, operations, named: Named::default(), filters };
                 self.accept(now_ms, subscription, used)
             }
-            (
-                subscription,
-                Call::Operate {
-                    offer_ids,
-                    agent_id,
-                    operations,
-                    filters,
-                },
-            ) => {
+            (subscription, Call::Operate { offer_ids, agent_id, operations, filters }) => {
                 let ids = operations.iter().filter(|(it, _)| !it.launches());
                 let named = Named {
                     agent_id: Some(agent_id),
@@ -57,13 +37,7 @@ impl MasterSession {
                 };
                 self.accept(now_ms, subscription, used)
             }
-            (
-                subscription,
-                Call::Decline {
-                    mut offer_ids,
-                    filters,
-                },
-            ) => {
+            (subscription, Call::Decline { mut offer_ids, filters }) => {
                 offer_ids.retain(|offer_id| self.offers.remove(offer_id));
                 decline(subscription, offer_ids, filters)
             }
@@ -73,41 +47,18 @@ impl MasterSession {
                 } else {
                     self.suppressed.retain(|role| !roles.contains(role))
                 }
-                let revive = |framework_id| {
-                    ToMaster::Revive(Revive {
-                        framework_id,
-                        roles,
-                    })
-                };
+                let revive = |framework_id| ToMaster::Revive(Revive { framework_id, roles });
                 tell(subscription.map(revive))
             }
             (subscription, Call::Suppress { roles }) => {
-                let all = if roles.is_empty() {
-                    &self.info.roles
-                } else {
-                    &roles
-                };
+                let all = if roles.is_empty() { &self.info.roles } else { &roles };
                 self.suppressed.extend(all.iter().cloned());
-                let suppress = |framework_id| {
-                    ToMaster::Suppress(Suppress {
-                        framework_id,
-                        roles,
-                    })
-                };
+                let suppress = |framework_id| ToMaster::Suppress(Suppress { framework_id, roles });
                 tell(subscription.map(suppress))
             }
-            (
-                subscription,
-                Call::Kill {
-                    task_id,
-                    kill_policy,
-                },
-            ) => {
+            (subscription, Call::Kill { task_id, kill_policy }) => {
                 let kill = self.tasks.kill(task_id, kill_policy);
-                subscription
-                    .map(|id| tell_kill(&id, kill))
-                    .into_iter()
-                    .collect()
+                subscription.map(|id| tell_kill(&id, kill)).into_iter().collect()
             }
             (subscription, Call::Reconcile { task_ids }) => self.ask(subscription, &task_ids),
             (_, Call::ReconcileOn { tasks }) if tasks.is_empty() => vec![],
@@ -117,34 +68,12 @@ impl MasterSession {
                 placed.for_each(|(id, agent_id)| self.tasks.is_on(id, agent_id));
                 self.ask(subscription, &task_ids)
             }
-            (
-                Some(framework_id),
-                Call::ShutdownExecutor {
-                    agent_id,
-                    executor_id,
-                },
-            ) => {
-                let shutdown = ShutdownExecutor {
-                    framework_id,
-                    agent_id,
-                    executor_id,
-                };
+            (Some(framework_id), Call::ShutdownExecutor { agent_id, executor_id }) => {
+                let shutdown = ShutdownExecutor { framework_id, agent_id, executor_id };
                 vec![Output::Tell(ToMaster::ShutdownExecutor(shutdown))]
             }
-            (
-                Some(framework_id),
-                Call::Message {
-                    agent_id,
-                    executor_id,
-                    data,
-                },
-            ) => {
-                let message = ToExecutor {
-                    framework_id,
-                    agent_id,
-                    executor_id,
-                    data,
-                };
+            (Some(framework_id), Call::Message { agent_id, executor_id, data }) => {
+                let message = ToExecutor { framework_id, agent_id, executor_id, data };
                 vec![Output::Tell(ToMaster::ToExecutor(message))]
             }
             // Messages are delivered at most once.
@@ -194,12 +123,7 @@ impl MasterSession {
         subscription: Option<FrameworkId>,
         used: Used,
     ) -> Vec<Output> {
-        let Used {
-            mut offer_ids,
-            operations,
-            named,
-            filters,
-        } = used;
+        let Used { mut offer_ids, operations, named, filters } = used;
         let asked = offer_ids.len();
         offer_ids.retain(|offer_id| self.offers.remove(offer_id));
         let tasks = operations.iter().flat_map(launched);
@@ -215,13 +139,7 @@ impl MasterSession {
                     self.operations.sent(id.clone(), agent_id.clone());
                 }
             }
-            let accept = Accept {
-                framework_id,
-                offer_ids,
-                operations,
-                filters,
-                operation_ids,
-            };
+            let accept = Accept { framework_id, offer_ids, operations, filters, operation_ids };
             return vec![Output::Tell(ToMaster::Accept(accept))];
         }
         let (reason, message) = match &subscription {
@@ -258,20 +176,14 @@ impl MasterSession {
         if task_ids.is_empty() {
             self.tasks.all_asked();
             self.ask_all = subscription.is_none();
-            return subscription
-                .map(|id| reconcile(&id, &[]))
-                .into_iter()
-                .collect();
+            return subscription.map(|id| reconcile(&id, &[])).into_iter().collect();
         }
         let questions = self.tasks.asked(task_ids);
         let Some(framework_id) = subscription else {
             // The next subscription asks for these tasks.
             return vec![];
         };
-        questions
-            .chunks(QUESTIONS_MAX)
-            .map(|part| reconcile(&framework_id, part))
-            .collect()
+        questions.chunks(QUESTIONS_MAX).map(|part| reconcile(&framework_id, part)).collect()
     }
 
     fn stop(&mut self, stop: Stop) -> Vec<Output> {
@@ -328,21 +240,15 @@ pub(super) fn decline(
     filters: Filters,
 ) -> Vec<Output> {
     let subscription = subscription.filter(|_| !offer_ids.is_empty());
-    tell(subscription.map(|framework_id| {
-        ToMaster::Decline(Decline {
-            framework_id,
-            offer_ids,
-            filters,
-        })
-    }))
+    tell(
+        subscription
+            .map(|framework_id| ToMaster::Decline(Decline { framework_id, offer_ids, filters })),
+    )
 }
 
 pub(super) fn reconcile(framework_id: &FrameworkId, tasks: &[ReconcileTask]) -> Output {
     let (framework_id, tasks) = (framework_id.clone(), tasks.to_vec());
-    Output::Tell(ToMaster::Reconcile(Reconcile {
-        framework_id,
-        tasks,
-    }))
+    Output::Tell(ToMaster::Reconcile(Reconcile { framework_id, tasks }))
 }
 
 pub(super) fn reconcile_operations(

@@ -50,9 +50,7 @@ mod tests {
                 Resources::new().cpus(1.0),
             )
         };
-        Operation::Launch {
-            tasks: ids.iter().map(task).collect(),
-        }
+        Operation::Launch { tasks: ids.iter().map(task).collect() }
     }
 
     #[test]

@@ -232,10 +232,7 @@ impl MasterSession {
             return None;
         };
         let framework_id = framework_id.clone();
-        Some(Output::Tell(ToMaster::SetRequests(SetRequests {
-            framework_id,
-            requests,
-        })))
+        Some(Output::Tell(ToMaster::SetRequests(SetRequests { framework_id, requests })))
     }
 
     /// Returns the registration of the framework.
@@ -359,18 +356,13 @@ impl MasterSession {
         self.subscribed_without.clone_from(&self.suppressed);
         let suppressed = self.suppressed.iter().cloned().collect();
         let subscribe = ToMaster::Subscribe(Box::new(self.info.clone()), suppressed);
-        vec![
-            Output::Link,
-            Output::Tell(subscribe),
-            self.wake_to_subscribe(),
-        ]
+        vec![Output::Link, Output::Tell(subscribe), self.wake_to_subscribe()]
     }
 
     fn wake_to_subscribe(&mut self) -> Output {
         self.round += 1;
-        let longest = FIRST_BACKOFF
-            .saturating_mul(1 << self.attempts.min(16))
-            .min(self.longest_backoff());
+        let longest =
+            FIRST_BACKOFF.saturating_mul(1 << self.attempts.min(16)).min(self.longest_backoff());
         self.attempts = self.attempts.saturating_add(1);
         // Half of the pause is random, so that frameworks do not return all at once.
         let wait = longest.mul_f64(self.rng.random_range(0.5..=1.0));
@@ -404,12 +396,7 @@ impl MasterSession {
 
     fn subscribed(&mut self, subscribed: Subscribed) -> Vec<Output> {
         let framework_id = subscribed.framework_id.clone();
-        if self
-            .info
-            .id
-            .as_ref()
-            .is_some_and(|ours| *ours != framework_id)
-        {
+        if self.info.id.as_ref().is_some_and(|ours| *ours != framework_id) {
             // The answer to an earlier attempt.
             return vec![];
         }
@@ -421,11 +408,7 @@ impl MasterSession {
             outputs.push(reconcile(&framework_id, &[]));
         }
         let questions = self.tasks.ask_all();
-        outputs.extend(
-            questions
-                .chunks(QUESTIONS_MAX)
-                .map(|part| reconcile(&framework_id, part)),
-        );
+        outputs.extend(questions.chunks(QUESTIONS_MAX).map(|part| reconcile(&framework_id, part)));
         outputs.extend(self.ask_for_operations(&framework_id));
         let kills = self.tasks.kills();
         outputs.extend(kills.into_iter().map(|kill| tell_kill(&framework_id, kill)));
@@ -437,9 +420,7 @@ impl MasterSession {
     fn ask_for_operations(&self, framework_id: &FrameworkId) -> Vec<Output> {
         let questions = self.operations.questions();
         let parts = questions.chunks(QUESTIONS_MAX);
-        parts
-            .map(|part| reconcile_operations(framework_id, part))
-            .collect()
+        parts.map(|part| reconcile_operations(framework_id, part)).collect()
     }
 
     /// Returns calls for the roles that were suppressed or revived after the subscription was sent.
@@ -451,10 +432,7 @@ impl MasterSession {
         let suppressed = roles(&self.suppressed, &self.subscribed_without);
         let framework_id = || framework_id.clone();
         let revive = (!revived.is_empty()).then(|| {
-            Output::Tell(ToMaster::Revive(Revive {
-                framework_id: framework_id(),
-                roles: revived,
-            }))
+            Output::Tell(ToMaster::Revive(Revive { framework_id: framework_id(), roles: revived }))
         });
         let suppress = (!suppressed.is_empty()).then(|| {
             Output::Tell(ToMaster::Suppress(Suppress {
@@ -472,9 +450,8 @@ impl MasterSession {
             Contact::Admitted => Contact::Admitted,
         });
         let offers = std::mem::take(&mut self.offers).into_iter();
-        let mut outputs: Vec<_> = offers
-            .map(|offer_id| Output::Show(Event::Rescinded(offer_id)))
-            .collect();
+        let mut outputs: Vec<_> =
+            offers.map(|offer_id| Output::Show(Event::Rescinded(offer_id))).collect();
         if was_subscribed {
             outputs.push(Output::Show(Event::Disconnected));
         }
@@ -501,11 +478,7 @@ impl MasterSession {
         offers.retain(|offer| {
             ours.as_ref() == Some(&offer.framework_id) && open.insert(offer.id.clone())
         });
-        if offers.is_empty() {
-            vec![]
-        } else {
-            vec![Output::Show(Event::Offers(offers))]
-        }
+        if offers.is_empty() { vec![] } else { vec![Output::Show(Event::Offers(offers))] }
     }
 
     fn rescinded(&mut self, offer_id: OfferId) -> Vec<Output> {

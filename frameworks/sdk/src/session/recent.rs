@@ -12,11 +12,7 @@ pub(crate) struct Recent<T> {
 
 impl<T: Ord + Clone> Recent<T> {
     pub(crate) fn new(limit: usize) -> Recent<T> {
-        Recent {
-            entries: BTreeSet::new(),
-            order: VecDeque::new(),
-            limit,
-        }
+        Recent { entries: BTreeSet::new(), order: VecDeque::new(), limit }
     }
 
     /// Adds an entry; false when it is there already.

@@ -53,10 +53,7 @@ pub(crate) struct Kill {
     pub(crate) kill_policy: Option<KillPolicy>,
 }
 
-const FRESH: Waiting = Waiting {
-    left: FIRST_WAIT,
-    next: FIRST_WAIT * 2,
-};
+const FRESH: Waiting = Waiting { left: FIRST_WAIT, next: FIRST_WAIT * 2 };
 
 impl Tasks {
     pub(crate) fn new() -> Tasks {
@@ -93,10 +90,7 @@ impl Tasks {
 
     /// Records an update. Returns whether the framework has to see it.
     pub(crate) fn updated(&mut self, status: &TaskStatus) -> bool {
-        if status
-            .update_id
-            .is_some_and(|update_id| !self.seen.insert(update_id))
-        {
+        if status.update_id.is_some_and(|update_id| !self.seen.insert(update_id)) {
             return false;
         }
         // The framework has seen the end. This is a late answer, or the agent repeats earlier
@@ -152,10 +146,7 @@ impl Tasks {
 
     /// Returns the kills for tasks that have not ended.
     pub(crate) fn kills(&self) -> Vec<Kill> {
-        self.known
-            .values()
-            .filter_map(|known| known.kill.clone())
-            .collect()
+        self.known.values().filter_map(|known| known.kill.clone()).collect()
     }
 
     /// Records the agent of a task.
@@ -208,10 +199,7 @@ impl Tasks {
             waiting.left = waiting.next;
             waiting.next = (waiting.next * 2).min(LONGEST_WAIT);
             let known = self.known.get(task_id);
-            Some(question(
-                task_id,
-                known.and_then(|known| known.agent_id.clone()),
-            ))
+            Some(question(task_id, known.and_then(|known| known.agent_id.clone())))
         };
         self.waiting.iter_mut().filter_map(due).collect()
     }
@@ -236,12 +224,7 @@ mod tests {
         let agent_id = AgentId::new("a").unwrap();
         let command = CommandInfo::shell("true");
         let mut tasks = Tasks::new();
-        tasks.launched(&TaskInfo::command(
-            id(text),
-            agent_id,
-            command,
-            Resources::new(),
-        ));
+        tasks.launched(&TaskInfo::command(id(text), agent_id, command, Resources::new()));
         tasks
     }
 
@@ -280,10 +263,7 @@ mod tests {
         }
         let mut tasks = launched("t");
         assert!(tasks.updated(&status("t", TaskState::Lost)));
-        assert!(
-            tasks.updated(&status("t", TaskState::Running)),
-            "lost tasks can reappear"
-        );
+        assert!(tasks.updated(&status("t", TaskState::Running)), "lost tasks can reappear");
     }
 
     #[test]

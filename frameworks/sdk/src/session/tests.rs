@@ -27,20 +27,12 @@ fn subscribed() -> Input {
         version: "0.1.0".into(),
         takes_requests: false,
     };
-    Input::Subscribed(Subscribed {
-        framework_id: framework_id(),
-        master,
-    })
+    Input::Subscribed(Subscribed { framework_id: framework_id(), master })
 }
 
 fn task(id: &str, offer: &Offer) -> TaskInfo {
     let command = CommandInfo::shell("true");
-    TaskInfo::command(
-        task_id(id),
-        offer.agent_id.clone(),
-        command,
-        Resources::new().cpus(1.0),
-    )
+    TaskInfo::command(task_id(id), offer.agent_id.clone(), command, Resources::new().cpus(1.0))
 }
 
 fn task_id(id: &str) -> TaskId {
@@ -50,9 +42,7 @@ fn task_id(id: &str) -> TaskId {
 fn accept(offer: &Offer, id: &str) -> Call {
     Call::Accept {
         offer_ids: vec![offer.id.clone()],
-        operations: vec![Operation::Launch {
-            tasks: vec![task(id, offer)],
-        }],
+        operations: vec![Operation::Launch { tasks: vec![task(id, offer)] }],
         filters: Filters::default(),
     }
 }
@@ -62,10 +52,7 @@ fn second_task_with_the_same_id_is_refused_and_the_first_is_reported() {
     let mut session = MasterSession::new(FrameworkInfo::new("f"), None, StdRng::seed_from_u64(1));
     session.step(0, Input::Start);
     session.step(0, subscribed());
-    let offer = Offer {
-        framework_id: framework_id(),
-        ..offer()
-    };
+    let offer = Offer { framework_id: framework_id(), ..offer() };
     session.step(0, Input::Offers(vec![offer.clone()]));
     let twins = Call::Accept {
         offer_ids: vec![offer.id.clone()],
@@ -107,17 +94,11 @@ fn offer() -> Offer {
 }
 
 fn question(id: &str) -> ReconcileTask {
-    ReconcileTask {
-        task_id: task_id(id),
-        agent_id: AgentId::new("a").ok(),
-    }
+    ReconcileTask { task_id: task_id(id), agent_id: AgentId::new("a").ok() }
 }
 
 fn tell_questions(tasks: Vec<ReconcileTask>) -> Output {
-    Output::Tell(ToMaster::Reconcile(Reconcile {
-        framework_id: framework_id(),
-        tasks,
-    }))
+    Output::Tell(ToMaster::Reconcile(Reconcile { framework_id: framework_id(), tasks }))
 }
 
 fn is_subscribe(output: &Output) -> bool {
@@ -127,9 +108,7 @@ fn is_subscribe(output: &Output) -> bool {
 impl Scene {
     fn new(info: FrameworkInfo) -> Scene {
         let patience = Some(Duration::from_secs(5));
-        Scene {
-            session: MasterSession::new(info, patience, StdRng::seed_from_u64(7)),
-        }
+        Scene { session: MasterSession::new(info, patience, StdRng::seed_from_u64(7)) }
     }
 
     fn step(&mut self, input: Input) -> Vec<Output> {
@@ -167,18 +146,12 @@ fn subscription_is_repeated_with_growing_pauses() {
     let mut outputs = scene.step(Input::Start);
     assert_eq!(outputs[0], Output::Link);
     assert!(is_subscribe(&outputs[1]));
-    assert_eq!(
-        outputs[3],
-        Output::Wake(Duration::from_secs(5), Wake::GiveUp)
-    );
+    assert_eq!(outputs[3], Output::Wake(Duration::from_secs(5), Wake::GiveUp));
     let mut longest_ms = 100;
     for _ in 0..12 {
         let (after, wake) = Scene::next_attempt(&outputs);
         let after_ms = after.as_millis() as u64;
-        assert!(
-            (longest_ms / 2..=longest_ms).contains(&after_ms),
-            "{after_ms} of {longest_ms}"
-        );
+        assert!((longest_ms / 2..=longest_ms).contains(&after_ms), "{after_ms} of {longest_ms}");
         longest_ms = (longest_ms * 2).min(15_000);
         outputs = scene.step(wake);
         assert!(is_subscribe(&outputs[1]));
@@ -241,10 +214,7 @@ fn lost_master_invalidates_offers_and_framework_keeps_its_id() {
 
 #[test]
 fn restarted_framework_reconciles_its_tasks() {
-    let info = FrameworkInfo {
-        id: Some(framework_id()),
-        ..FrameworkInfo::new("f")
-    };
+    let info = FrameworkInfo { id: Some(framework_id()), ..FrameworkInfo::new("f") };
     let mut scene = Scene::new(info);
     scene.step(Input::Start);
     let outputs = scene.step(subscribed());
@@ -255,10 +225,7 @@ fn restarted_framework_reconciles_its_tasks() {
 #[test]
 fn subscription_with_wrong_id_is_ignored() {
     let other = FrameworkId::new("other").ok();
-    let mut scene = Scene::new(FrameworkInfo {
-        id: other,
-        ..FrameworkInfo::new("f")
-    });
+    let mut scene = Scene::new(FrameworkInfo { id: other, ..FrameworkInfo::new("f") });
     scene.step(Input::Start);
     assert_eq!(scene.step(subscribed()), []);
 }
@@ -267,10 +234,7 @@ fn subscription_with_wrong_id_is_ignored() {
 fn foreign_and_repeated_offers_are_ignored() {
     let (mut scene, ours) = (Scene::running(), offer());
     let framework_id = FrameworkId::new("other").unwrap();
-    let theirs = Offer {
-        framework_id,
-        ..offer()
-    };
+    let theirs = Offer { framework_id, ..offer() };
     let outputs = scene.step(Input::Offers(vec![ours.clone(), theirs, ours.clone()]));
     assert_eq!(outputs, [Output::Show(Event::Offers(vec![ours.clone()]))]);
     assert_eq!(scene.step(Input::Offers(vec![ours])), []);
@@ -290,10 +254,7 @@ fn update_is_delivered_once_and_then_acknowledged() {
         update_id,
     }));
     let shown = Output::Show(Event::Update(running.clone()));
-    assert_eq!(
-        scene.step(Input::Updated(running.clone())),
-        [shown, acknowledge.clone()]
-    );
+    assert_eq!(scene.step(Input::Updated(running.clone())), [shown, acknowledge.clone()]);
     assert_eq!(scene.step(Input::Updated(running)), [acknowledge]);
 }
 
@@ -309,10 +270,7 @@ fn update_without_id_is_not_acknowledged() {
 fn tasks_and_kills_are_repeated_after_lost_master() {
     let mut scene = Scene::launched();
     let wake = Scene::next_attempt(&scene.step(Input::Broken)).1;
-    let kill = Call::Kill {
-        task_id: task_id("t"),
-        kill_policy: None,
-    };
+    let kill = Call::Kill { task_id: task_id("t"), kill_policy: None };
     assert_eq!(scene.step(Input::Called(kill)), []);
     scene.step(wake);
     let outputs = scene.step(subscribed());
@@ -322,10 +280,7 @@ fn tasks_and_kills_are_repeated_after_lost_master() {
         agent_id: AgentId::new("a").ok(),
         kill_policy: None,
     };
-    let expected = [
-        tell_questions(vec![question("t")]),
-        Output::Tell(ToMaster::Kill(kill)),
-    ];
+    let expected = [tell_questions(vec![question("t")]), Output::Tell(ToMaster::Kill(kill))];
     assert_eq!(outputs[1..], expected);
 }
 
@@ -336,16 +291,10 @@ fn task_without_updates_is_reconciled() {
     let tick = Output::Wake(TICK, Wake::Tick);
     let outputs = scene.step(Input::Called(accept(&offer, "t")));
     assert!(matches!(&outputs[..], [Output::Tell(ToMaster::Accept(_)), wake] if *wake == tick));
-    assert_eq!(
-        scene.step(Input::Woken(Wake::Tick)),
-        std::slice::from_ref(&tick)
-    );
+    assert_eq!(scene.step(Input::Woken(Wake::Tick)), std::slice::from_ref(&tick));
     let outputs = scene.step(Input::Woken(Wake::Tick));
     assert_eq!(outputs, [tell_questions(vec![question("t")]), tick]);
-    scene.step(Input::Updated(testing::update(
-        &task_id("t"),
-        TaskState::Running,
-    )));
+    scene.step(Input::Updated(testing::update(&task_id("t"), TaskState::Running)));
     assert_eq!(scene.step(Input::Woken(Wake::Tick)), []);
 }
 
@@ -354,20 +303,11 @@ fn task_on_invalid_offer_is_dropped() {
     let (mut scene, dead, alive) = (Scene::running(), offer(), offer());
     scene.step(Input::Offers(vec![dead.clone(), alive.clone()]));
     scene.step(Input::Rescinded(dead.id.clone()));
-    let Call::Accept {
-        mut offer_ids,
-        operations,
-        filters,
-    } = accept(&dead, "t")
-    else {
+    let Call::Accept { mut offer_ids, operations, filters } = accept(&dead, "t") else {
         unreachable!("made above");
     };
     offer_ids.push(alive.id.clone());
-    let call = Call::Accept {
-        offer_ids,
-        operations,
-        filters,
-    };
+    let call = Call::Accept { offer_ids, operations, filters };
     let outputs = scene.step(Input::Called(call));
     let given_back = Output::Tell(ToMaster::Decline(Decline {
         framework_id: framework_id(),
@@ -377,10 +317,7 @@ fn task_on_invalid_offer_is_dropped() {
     let dropped = TaskStatus::new(task_id("t"), TaskState::Dropped, Source::Master, 1_000)
         .because(Reason::InvalidOffers, "the offer is no longer valid")
         .on(dead.agent_id);
-    assert_eq!(
-        outputs,
-        [given_back, Output::Again(Input::Dropped(dropped.clone()))]
-    );
+    assert_eq!(outputs, [given_back, Output::Again(Input::Dropped(dropped.clone()))]);
     let shown = scene.step(Input::Dropped(dropped.clone()));
     assert_eq!(shown, [Output::Show(Event::Update(dropped))]);
 }
@@ -388,8 +325,7 @@ fn task_on_invalid_offer_is_dropped() {
 #[test]
 fn launch_without_master_is_lost_without_partition_awareness() {
     let mut info = FrameworkInfo::new("f");
-    info.capabilities
-        .remove(&FrameworkCapability::PartitionAware);
+    info.capabilities.remove(&FrameworkCapability::PartitionAware);
     let (mut scene, offer) = (Scene::new(info), offer());
     let outputs = scene.step(Input::Called(accept(&offer, "t")));
     let [Output::Again(Input::Dropped(status))] = &outputs[..] else {
@@ -432,10 +368,7 @@ fn revive_before_subscription_is_sent_afterwards() {
 fn used_offer_is_neither_rescinded_nor_used_again() {
     let (mut scene, offer) = (Scene::running(), offer());
     scene.step(Input::Offers(vec![offer.clone()]));
-    let decline = Call::Decline {
-        offer_ids: vec![offer.id.clone()],
-        filters: Filters::NONE,
-    };
+    let decline = Call::Decline { offer_ids: vec![offer.id.clone()], filters: Filters::NONE };
     assert_eq!(scene.step(Input::Called(decline.clone())).len(), 1);
     assert_eq!(scene.step(Input::Called(decline)), []);
     assert_eq!(scene.step(Input::Rescinded(offer.id)), []);
@@ -461,18 +394,13 @@ fn finished_framework_is_torn_down_and_leaving_one_is_not() {
 fn rejection_is_shown_and_ends_the_framework() {
     let outputs = Scene::running().step(Input::Rejected(Rejected::from_reason("gone")));
     let shown = Output::Show(Event::Error("gone".into()));
-    assert_eq!(
-        outputs,
-        [shown, Output::End(None, Ending::Rejected("gone".into()))]
-    );
+    assert_eq!(outputs, [shown, Output::End(None, Ending::Rejected("gone".into()))]);
 }
 
 #[test]
 fn framework_with_stored_state_starts_again_under_new_id() {
-    let removed = || Rejected {
-        reason: "in other words".to_owned(),
-        cause: RejectionCause::Removed,
-    };
+    let removed =
+        || Rejected { reason: "in other words".to_owned(), cause: RejectionCause::Removed };
     let mut scene = Scene::new(FrameworkInfo::new("f"));
     scene.session.restored(FrameworkId::new("former").ok());
     scene.step(Input::Start);

@@ -63,10 +63,9 @@ impl Task {
     pub(crate) fn take_from(self, offer: &mut Offer) -> Result<Task, Resources> {
         let new = self.new_executor(offer);
         let Some((resources, rest)) = self.split(offer) else {
-            return Err(new.map_or_else(
-                || self.resources.clone(),
-                |it| &self.resources + &it.resources,
-            ));
+            return Err(
+                new.map_or_else(|| self.resources.clone(), |it| &self.resources + &it.resources)
+            );
         };
         let started = new.map(|it| it.executor_id.clone());
         offer.executor_ids.extend(started);
@@ -106,9 +105,7 @@ impl Task {
             None => Some(self.command),
         };
         let name = self.name.or_else(|| command.as_ref().and_then(short_name));
-        let of_image = is_in_image.then_some(KillPolicy {
-            grace_period: IMAGE_GRACE,
-        });
+        let of_image = is_in_image.then_some(KillPolicy { grace_period: IMAGE_GRACE });
         let task = TaskInfo {
             name: name.unwrap_or_else(|| task_id.to_string()),
             task_id,
@@ -129,11 +126,7 @@ impl Task {
             Err(error) => {
                 // Without the check, the task would run unobserved. Without a command, the master refuses it.
                 tracing::error!(task = %task.task_id, %error, "the health check, container or list of secrets is too large");
-                TaskInfo {
-                    command: None,
-                    executor: None,
-                    ..task
-                }
+                TaskInfo { command: None, executor: None, ..task }
             }
         }
     }
@@ -192,21 +185,13 @@ impl Task {
             }
         }
         let fields = convert::describe(self.checks.clone(), container)?;
-        if self.secrets.is_empty() {
-            Ok(fields)
-        } else {
-            self.secrets.add_to(&fields)
-        }
+        if self.secrets.is_empty() { Ok(fields) } else { self.secrets.add_to(&fields) }
     }
 }
 
 /// Returns the beginning of a command as a name.
 fn short_name(command: &CommandInfo) -> Option<String> {
-    let words = if command.shell {
-        command.value.clone()
-    } else {
-        command.arguments.join(" ")
-    };
+    let words = if command.shell { command.value.clone() } else { command.arguments.join(" ") };
     let line: String = words.lines().next()?.chars().take(NAME_MAX).collect();
     let line = line.trim();
     (!line.is_empty()).then(|| line.to_owned())
@@ -226,15 +211,10 @@ mod tests {
     #[test]
     fn docker_options_are_parameters_of_the_image() {
         let need = Resources::new().cpus(1.0);
-        let task = Task::new(&need)
-            .image("nginx")
-            .docker_option("workdir", "/srv");
+        let task = Task::new(&need).image("nginx").docker_option("workdir", "/srv");
         let container = convert::container_of_task(&describe(task).opaque).unwrap();
         let docker = container.docker.unwrap();
-        assert_eq!(
-            (docker.image.as_str(), docker.parameters[0].value.as_str()),
-            ("nginx", "/srv")
-        );
+        assert_eq!((docker.image.as_str(), docker.parameters[0].value.as_str()), ("nginx", "/srv"));
         assert!(container.mesos.unwrap().image.is_some());
         let info = describe(Task::new(&need).image("nginx").entrypoint(["nginx", "-t"]));
         let container = convert::container_of_task(&info.opaque).unwrap();
@@ -246,29 +226,18 @@ mod tests {
     fn default_task_name_is_the_command() {
         let need = Resources::new().cpus(1.0);
         let info = describe(Task::command("sleep 60\necho done", &need));
-        assert_eq!(
-            (info.name.as_str(), info.task_id.as_str()),
-            ("sleep 60", "made-up")
-        );
+        assert_eq!((info.name.as_str(), info.task_id.as_str()), ("sleep 60", "made-up"));
         let id = TaskId::new("mine").unwrap();
         let info = describe(Task::command("", &need).id(id));
-        assert_eq!(
-            (info.name.as_str(), info.task_id.as_str()),
-            ("mine", "mine")
-        );
+        assert_eq!((info.name.as_str(), info.task_id.as_str()), ("mine", "mine"));
         assert_eq!(describe(Task::new(&need).argv(["ls", "/"])).name, "ls /");
-        assert_eq!(
-            describe(Task::command("ls", &need).name("list")).name,
-            "list"
-        );
+        assert_eq!(describe(Task::command("ls", &need).name("list")).name, "list");
     }
 
     #[test]
     fn health_check_is_kept_beside_the_image() {
         let need = Resources::new().cpus(1.0).ports(31_000..=31_000);
-        let task = Task::new(&need)
-            .health_http(31_000, "/ready")
-            .image("nginx");
+        let task = Task::new(&need).health_http(31_000, "/ready").image("nginx");
         let info = describe(task);
         let check = convert::checks(&info).health.unwrap();
         assert_eq!(check.http.unwrap().path.as_deref(), Some("/ready"));

@@ -152,10 +152,7 @@ impl TaskSpec {
         }
         for (place, name) in secrets {
             let name = name.parse::<SecretName>();
-            name.map_err(|why| BadTaskSpec::Secret {
-                place: place.clone(),
-                why,
-            })?;
+            name.map_err(|why| BadTaskSpec::Secret { place: place.clone(), why })?;
         }
         for (index, port) in publish.iter().enumerate() {
             let is_same = |other: &PublishedPort| {
@@ -185,14 +182,8 @@ impl TaskSpec {
             ("the environment", self.env_bytes()),
             ("the list of options", self.options.bytes()),
             ("the image", self.image.as_ref().map_or(0, String::len)),
-            (
-                "the list of files",
-                files.iter().map(|it| it.value.len()).sum(),
-            ),
-            (
-                "the list of volumes",
-                self.volumes.iter().map(Volume::bytes).sum(),
-            ),
+            ("the list of files", files.iter().map(|it| it.value.len()).sum()),
+            ("the list of volumes", self.volumes.iter().map(Volume::bytes).sum()),
         ];
         for (what, bytes) in texts {
             BadTaskSpec::check_length(what, bytes, TaskSpec::TEXT_MAX)?;
@@ -203,10 +194,7 @@ impl TaskSpec {
             ("the list of files", files.len()),
             ("the list of volumes", self.volumes.len()),
             ("the list of constraints", self.constraints.len()),
-            (
-                "the list of ports",
-                self.offered_ports() as usize + self.publish.len(),
-            ),
+            ("the list of ports", self.offered_ports() as usize + self.publish.len()),
         ];
         for (what, length) in lists {
             BadTaskSpec::check_length(what, length, TaskSpec::ITEMS_MAX)?;
@@ -229,19 +217,15 @@ mod tests {
         let checked = |command: &Command, change: Change| {
             let mut spec = TaskSpec::default();
             change(&mut spec);
-            let valid = spec
-                .validate(command)
-                .and_then(|()| spec.check_size(command, &[]));
+            let valid = spec.validate(command).and_then(|()| spec.check_size(command, &[]));
             valid.map_or_else(|error| error.to_string(), |()| String::new())
         };
         assert_eq!(checked(&command, |_| {}), "");
         let in_image = |spec: &mut TaskSpec| spec.image = Some("redis".to_owned());
         assert_eq!(checked(&Command::Image(Vec::new()), in_image), "");
-        for command in [
-            Command::Shell(" ".to_owned()),
-            Command::Argv(Vec::new()),
-            Command::Image(Vec::new()),
-        ] {
+        for command in
+            [Command::Shell(" ".to_owned()), Command::Argv(Vec::new()), Command::Image(Vec::new())]
+        {
             let error = checked(&command, |_| {});
             assert!(error.starts_with("the command is empty"), "{error}");
         }
@@ -254,10 +238,7 @@ mod tests {
             (|it| it.need = Resources::new(), "needs no resources"),
             (|it| it.need = Resources::new().ports(1..=2), "has ports"),
             (|it| it.force_pull = true, "`force_pull` needs an image"),
-            (
-                |it| it.volumes = vec!["/a:/b".parse().unwrap()],
-                "`volumes` needs an image",
-            ),
+            (|it| it.volumes = vec!["/a:/b".parse().unwrap()], "`volumes` needs an image"),
             (|it| it.run_as = Some("a/b".to_owned()), "user to run as"),
             (
                 |it| it.env = [("A".to_owned(), "x".repeat(TaskSpec::TEXT_MAX))].into(),
@@ -268,11 +249,7 @@ mod tests {
                 "the secret for A: ",
             ),
             (
-                |it| {
-                    it.publish = ["1:80", "1:81/udp", "1:82"]
-                        .map(|it| it.parse().unwrap())
-                        .into()
-                },
+                |it| it.publish = ["1:80", "1:81/udp", "1:82"].map(|it| it.parse().unwrap()).into(),
                 "the published port 1:82 ",
             ),
         ];

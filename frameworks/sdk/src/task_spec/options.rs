@@ -71,11 +71,7 @@ impl TaskOptions {
     /// Adds the options to a task.
     pub(super) fn apply(&self, mut task: Task) -> Task {
         // All fields are listed, so that a new one cannot be forgotten here.
-        let TaskOptions {
-            container,
-            stop_timeout,
-            pull_secret,
-        } = self;
+        let TaskOptions { container, stop_timeout, pull_secret } = self;
         for (name, value) in container {
             task = task.docker_option(name, value);
         }

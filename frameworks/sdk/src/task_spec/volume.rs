@@ -43,11 +43,7 @@ impl From<&Volume> for mesos_api::Volume {
         mesos_api::Volume {
             container_path: volume.container_path.clone(),
             host_path: Some(volume.host_path.clone()),
-            mode: if volume.read_only {
-                VolumeMode::Ro
-            } else {
-                VolumeMode::Rw
-            },
+            mode: if volume.read_only { VolumeMode::Ro } else { VolumeMode::Rw },
             ..mesos_api::Volume::default()
         }
     }

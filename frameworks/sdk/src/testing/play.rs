@@ -49,11 +49,7 @@ pub(super) fn default_script(task: &TaskInfo, _: &mut StdRng) -> Played {
             task.task_id
         );
     };
-    let line = if command.shell {
-        command.value.clone()
-    } else {
-        command.arguments.join(" ")
-    };
+    let line = if command.shell { command.value.clone() } else { command.arguments.join(" ") };
     play_command(task, &line)
 }
 
@@ -96,11 +92,7 @@ fn play(line: &str) -> Result<Played, &str> {
 }
 
 fn played(after: Duration, succeeds: bool) -> Played {
-    let end = if succeeds {
-        TaskState::Finished
-    } else {
-        TaskState::Failed
-    };
+    let end = if succeeds { TaskState::Finished } else { TaskState::Failed };
     Played { after, end }
 }
 

@@ -275,10 +275,7 @@ impl<F: Framework> Stage<F> {
     }
 
     fn set_now(&mut self) {
-        let (now_ms, steady_ms) = (
-            self.now_ms + self.ahead_ms,
-            self.now_ms + self.steady_ahead_ms,
-        );
+        let (now_ms, steady_ms) = (self.now_ms + self.ahead_ms, self.now_ms + self.steady_ahead_ms);
         self.calls.set_now(now_ms, steady_ms);
     }
 
@@ -309,11 +306,7 @@ impl<F: Framework> Stage<F> {
         let id = id.clone();
         self.offers.retain(|_, offer| offer.agent_id != id);
         let lost = |actual: &Actual| actual.task.agent_id == id && !actual.state.is_terminal();
-        let lost: Vec<_> = self
-            .tasks
-            .iter()
-            .filter(|(_, actual)| lost(actual))
-            .collect();
+        let lost: Vec<_> = self.tasks.iter().filter(|(_, actual)| lost(actual)).collect();
         let lost: Vec<_> = lost.into_iter().map(|(id, _)| id.clone()).collect();
         for task_id in lost {
             self.becomes(&task_id, TaskState::Gone);
@@ -325,10 +318,7 @@ impl<F: Framework> Stage<F> {
     pub fn lose_master(&mut self) {
         let offers = std::mem::take(&mut self.offers);
         for offer_id in offers.into_keys() {
-            self.turn(
-                |framework, calls| framework.on_rescinded(offer_id, calls),
-                None,
-            );
+            self.turn(|framework, calls| framework.on_rescinded(offer_id, calls), None);
         }
         self.turn(Framework::on_disconnected, None);
         self.subscribe();
@@ -344,10 +334,7 @@ impl<F: Framework> Stage<F> {
         let kept: Kept = self.kept.clone().into_iter().collect();
         self.set_now();
         let restored = self.framework.on_restored(kept, &mut self.calls);
-        assert!(
-            restored.is_ok(),
-            "could not restore the framework: {restored:?}"
-        );
+        assert!(restored.is_ok(), "could not restore the framework: {restored:?}");
         let life = self.life;
         self.carry_out();
         if self.life != life {
@@ -358,71 +345,44 @@ impl<F: Framework> Stage<F> {
 
     fn subscribe(&mut self) {
         let subscribed = super::subscribed();
-        self.turn(
-            |framework, calls| framework.on_subscribed(subscribed, calls),
-            None,
-        );
+        self.turn(|framework, calls| framework.on_subscribed(subscribed, calls), None);
         // Unacknowledged updates are repeated, and the session reconciles everything.
         let open = |actual: &&Actual| !actual.acknowledged;
-        let open = self
-            .tasks
-            .values()
-            .filter(open)
-            .map(|actual| actual.task.task_id.clone());
+        let open = self.tasks.values().filter(open).map(|actual| actual.task.task_id.clone());
         let open: Vec<_> = open.collect();
-        open.into_iter()
-            .for_each(|task_id| self.cue(1, Cue::Tell(task_id)));
+        open.into_iter().for_each(|task_id| self.cue(1, Cue::Tell(task_id)));
         self.offer_all();
     }
 
     fn offer_all(&mut self) {
         let all: Vec<_> = self.agents.keys().cloned().collect();
-        all.into_iter()
-            .for_each(|id| self.cue(OFFER_AFTER_MS, Cue::Offer(id)));
+        all.into_iter().for_each(|id| self.cue(OFFER_AFTER_MS, Cue::Offer(id)));
     }
 
     fn play(&mut self, cue: Cue) {
         match cue {
             Cue::Offer(agent_id) => self.offer(&agent_id),
             Cue::Start(task_id) => {
-                if self
-                    .tasks
-                    .get(&task_id)
-                    .is_some_and(|a| a.state == TaskState::Staging)
-                {
+                if self.tasks.get(&task_id).is_some_and(|a| a.state == TaskState::Staging) {
                     self.becomes(&task_id, TaskState::Running);
                 }
             }
             Cue::End(task_id, state) => {
-                if self
-                    .tasks
-                    .get(&task_id)
-                    .is_some_and(|a| !a.state.is_terminal())
-                {
+                if self.tasks.get(&task_id).is_some_and(|a| !a.state.is_terminal()) {
                     self.becomes(&task_id, state);
                 }
             }
             Cue::Tell(task_id) => self.tell(&task_id),
             Cue::Failure(agent_id) => {
-                let failure = Failure {
-                    agent_id,
-                    executor_id: None,
-                    exit: None,
-                };
-                self.turn(
-                    |framework, calls| framework.on_failure(failure, calls),
-                    None,
-                );
+                let failure = Failure { agent_id, executor_id: None, exit: None };
+                self.turn(|framework, calls| framework.on_failure(failure, calls), None);
             }
             Cue::Answer(task_id, state, life) if life == self.life => {
                 let update = super::update(&task_id, state);
                 self.turn(|framework, calls| framework.on_update(update, calls), None);
             }
             Cue::Operation(status, life) if life == self.life => {
-                self.turn(
-                    |framework, calls| framework.on_operation(status, calls),
-                    None,
-                );
+                self.turn(|framework, calls| framework.on_operation(status, calls), None);
             }
             Cue::Timer(token, life) if life == self.life => {
                 self.turn(|framework, calls| framework.on_timer(token, calls), None);
@@ -463,10 +423,7 @@ impl<F: Framework> Stage<F> {
         let explained = (failed && self.framework.explains(&update)).then(|| update.clone());
         self.turn(|framework, calls| framework.on_update(update, calls), ended);
         if let Some(update) = explained.filter(|_| self.life == life) {
-            let failed = FailedTask {
-                update,
-                stderr: Some(String::new()),
-            };
+            let failed = FailedTask { update, stderr: Some(String::new()) };
             self.turn(|framework, calls| framework.on_failed(failed, calls), None);
         }
     }
@@ -487,10 +444,7 @@ impl<F: Framework> Stage<F> {
         let Some(agent) = self.agents.get(agent_id) else {
             return;
         };
-        let offered = self
-            .offers
-            .values()
-            .any(|offer| offer.agent_id == *agent_id);
+        let offered = self.offers.values().any(|offer| offer.agent_id == *agent_id);
         if !agent.up || self.suppressed || offered {
             return;
         }
@@ -518,10 +472,7 @@ impl<F: Framework> Stage<F> {
             ..super::offer(agent_id.as_str(), free)
         };
         self.offers.insert(offer.id.clone(), offer.clone());
-        self.turn(
-            |framework, calls| framework.on_offers(vec![offer], calls),
-            None,
-        );
+        self.turn(|framework, calls| framework.on_offers(vec![offer], calls), None);
     }
 
     /// Runs a turn of the framework, stores its state and executes its calls, unless it crashes in
@@ -544,11 +495,7 @@ impl<F: Framework> Stage<F> {
 
     fn carry_out(&mut self) {
         let crashes = self.crash_chance > 0.0 && self.rng.random_bool(self.crash_chance);
-        let moment = if crashes {
-            self.rng.random_range(0..3)
-        } else {
-            3
-        };
+        let moment = if crashes { self.rng.random_range(0..3) } else { 3 };
         let calls = self.calls.take();
         if moment > 0 {
             for call in &calls {

@@ -55,12 +55,7 @@ impl Framework for Jobs {
     }
 
     fn demand(&self) -> Option<u64> {
-        Some(
-            self.0
-                .values()
-                .filter(|e| matches!(e, Job::Waits { .. }))
-                .count() as u64,
-        )
+        Some(self.0.values().filter(|e| matches!(e, Job::Waits { .. })).count() as u64)
     }
 
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
@@ -106,10 +101,7 @@ fn stage(seed: u64) -> Stage<Jobs> {
             _ => TaskState::Finished,
         },
     });
-    stage
-        .agent("a", room())
-        .agent("b", room())
-        .agent("c", room())
+    stage.agent("a", room()).agent("b", room()).agent("c", room())
 }
 
 #[test]
@@ -136,10 +128,7 @@ fn every_item_is_processed_once_despite_crashes() {
             }
         }
         assert_eq!(finished.len(), 20, "seed {seed}");
-        assert!(
-            finished.values().all(|times| *times == 1),
-            "seed {seed}: {finished:?}"
-        );
+        assert!(finished.values().all(|times| *times == 1), "seed {seed}: {finished:?}");
     }
 }
 
@@ -152,9 +141,8 @@ fn equal_seeds_give_equal_simulations() {
         }
         stage.run(Duration::from_secs(600));
         let tasks = stage.tasks().values();
-        let story: Vec<_> = tasks
-            .map(|a| (a.task.task_id.clone(), a.launched_ms, a.state))
-            .collect();
+        let story: Vec<_> =
+            tasks.map(|a| (a.task.task_id.clone(), a.launched_ms, a.state)).collect();
         (story, stage.crashes())
     };
     assert_eq!(play(7), play(7));

@@ -44,12 +44,7 @@ impl Content {
         let mut file = File::open(path)?;
         let (digest, size) = Hasher::read(&mut file)?;
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        Ok(Content {
-            name: name.into_owned(),
-            digest,
-            size,
-            source: Source::File(Arc::new(file)),
-        })
+        Ok(Content { name: name.into_owned(), digest, size, source: Source::File(Arc::new(file)) })
     }
 
     /// Wraps bytes, and computes their digest.

@@ -75,10 +75,7 @@ type Boxed<'a, T> = Pin<Box<dyn Future<Output = Result<T, UploadError>> + Send +
 impl Uploads {
     /// Creates a client.
     pub fn new(master: &MasterClient) -> Uploads {
-        Uploads {
-            master: master.clone(),
-            patience: PATIENCE,
-        }
+        Uploads { master: master.clone(), patience: PATIENCE }
     }
 
     /// Sets for how long a request is repeated while no master answers it (default: 60 s).
@@ -127,10 +124,7 @@ impl Uploads {
             let (mut missing, mut rest) = (Vec::new(), digests);
             loop {
                 let (part, later) = rest.split_at(rest.len().min(MAX_UPLOADS));
-                let find = || FindUploads {
-                    role: role.clone(),
-                    digests: part.to_vec(),
-                };
+                let find = || FindUploads { role: role.clone(), digests: part.to_vec() };
                 missing.extend(self.ask(find).await?);
                 rest = later;
                 if rest.is_empty() {
@@ -153,10 +147,7 @@ impl Uploads {
     /// # Errors
     /// Fails if the upload is unknown or needed, or the master does not answer.
     pub fn remove<'a>(&'a self, role: &'a Role, digest: UploadDigest) -> Boxed<'a, ()> {
-        Box::pin(self.ask(move || RemoveUpload {
-            role: role.clone(),
-            digest,
-        }))
+        Box::pin(self.ask(move || RemoveUpload { role: role.clone(), digest }))
     }
 
     async fn transfer(&self, role: &Role, content: &Content) -> Result<(), UploadError> {
@@ -176,11 +167,8 @@ impl Uploads {
                 io::ErrorKind::UnexpectedEof => UploadError::Changed(name.to_owned()),
                 _ => UploadError::Read(name.to_owned(), error),
             })?;
-            let send = || SendUpload {
-                upload: upload.clone(),
-                offset,
-                piece: Piece(piece.clone()),
-            };
+            let send =
+                || SendUpload { upload: upload.clone(), offset, piece: Piece(piece.clone()) };
             match self.ask(send).await {
                 Ok(Progress::Stored) => return Ok(()),
                 Ok(Progress::Next(next)) => {

@@ -55,10 +55,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         digests.dedup();
         self.needing.sent = Some(uploads);
         self.needing.is_asking = true;
-        let message = SetUploads {
-            framework_id,
-            digests,
-        };
+        let message = SetUploads { framework_id, digests };
         let asked = ctx.ask_within(&master, message, ANSWER);
         ctx.defer(asked, |this, answer, ctx| {
             let resume = |this: &mut Self, ctx: &mut Context<Self>| {

@@ -50,19 +50,11 @@ pub(super) fn token(queue: &str) -> u64 {
 /// Returns the name of a queue in task ids. It gets a hash if characters are missing, so that it is unique.
 fn prefix(queue: &str) -> String {
     let name: String = queue.chars().map(plain).take(QUEUE_MAX).collect();
-    if name == queue && !name.is_empty() {
-        name
-    } else {
-        format!("{name}-{:016x}", fnv1a(queue))
-    }
+    if name == queue && !name.is_empty() { name } else { format!("{name}-{:016x}", fnv1a(queue)) }
 }
 
 fn plain(c: char) -> char {
-    if c.is_ascii_alphanumeric() || c == '_' {
-        c
-    } else {
-        '-'
-    }
+    if c.is_ascii_alphanumeric() || c == '_' { c } else { '-' }
 }
 
 #[cfg(test)]

@@ -39,10 +39,7 @@ impl Default for Policy {
     /// Three retries with pauses from 1 s, ten lost attempts, and five minutes for unreachable agents.
     fn default() -> Policy {
         Policy {
-            retries: Retries {
-                most: 3,
-                ..Retries::default()
-            },
+            retries: Retries { most: 3, ..Retries::default() },
             losses_max: 10,
             at_most_once: false,
             unreachable_timeout: Duration::from_secs(300),

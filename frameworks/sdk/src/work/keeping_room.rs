@@ -81,10 +81,7 @@ impl<T> WorkQueue<T> {
         now_ms: u64,
     ) -> Option<Offer> {
         let taken = self.overtaking(number, &offer.agent_id, now_ms);
-        (!taken.is_empty()).then(|| Offer {
-            resources: &offer.resources + &taken,
-            ..offer.clone()
-        })
+        (!taken.is_empty()).then(|| Offer { resources: &offer.resources + &taken, ..offer.clone() })
     }
 
     /// Returns the agents that are still kept, except those of these offers.

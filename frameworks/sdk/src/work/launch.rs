@@ -100,9 +100,7 @@ impl<T> WorkQueue<T> {
     ) {
         for offer in offers {
             self.fill(&[offer], calls, None, |item, _, left| {
-                left.first()
-                    .and_then(|offer| task(item, offer))
-                    .map(|task| (0, task))
+                left.first().and_then(|offer| task(item, offer)).map(|task| (0, task))
             });
         }
     }
@@ -131,9 +129,7 @@ impl<T> WorkQueue<T> {
         mut choose: impl FnMut(&WorkItem<T>, &Fleet, &[Offer]) -> Option<(usize, Task)>,
     ) {
         let fleet = Some(self.fleet());
-        self.fill(&offers, calls, fleet, |item, fleet, left| {
-            choose(item, fleet?, left)
-        });
+        self.fill(&offers, calls, fleet, |item, fleet, left| choose(item, fleet?, left));
     }
 
     /// Returns the launched items and their agents, to place others beside them.
@@ -179,10 +175,7 @@ impl<T> WorkQueue<T> {
         let last = candidates.last().copied();
         candidates.sort_unstable(); // the most urgent first
         let now_ms = calls.steady_ms();
-        let mut plan = Plan {
-            kept: self.kept_beside(offers, now_ms),
-            ..Plan::default()
-        };
+        let mut plan = Plan { kept: self.kept_beside(offers, now_ms), ..Plan::default() };
         // The master keeps room for requests.
         let last_on = |offer: &Offer| {
             let last = self.occupants.last_on(&offer.agent_id);

@@ -57,13 +57,10 @@ impl<T> WorkQueue<T> {
         };
         let ready = self.waiting.iter().take(TRIED_MAX);
         let ready = ready.filter_map(|(_, number)| self.items.get(number));
-        let held = self
-            .held()
-            .take(TRIED_MAX)
-            .map(|(item, other)| TaskRequest {
-                waits_for: Some(format!("{} to succeed", other.id)),
-                ..request(item)
-            });
+        let held = self.held().take(TRIED_MAX).map(|(item, other)| TaskRequest {
+            waits_for: Some(format!("{} to succeed", other.id)),
+            ..request(item)
+        });
         merge_requests(ready.map(request).chain(held).collect())
     }
 
@@ -192,11 +189,7 @@ impl<T> WorkQueue<T> {
         if item.ended().is_some() {
             return None;
         }
-        let data = if keeps_results {
-            result.data.clone()
-        } else {
-            Vec::new()
-        };
+        let data = if keeps_results { result.data.clone() } else { Vec::new() };
         let kept = Ended {
             verdict: result.verdict,
             code: result.code,

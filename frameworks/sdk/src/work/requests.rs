@@ -124,12 +124,8 @@ impl<T: Serialize> WorkQueue<T> {
 
     fn store_record(&self, number: u64, calls: &mut Calls) {
         if let Some(item) = self.items.get(&number) {
-            let record = Record {
-                id: &item.id,
-                work: &item.work,
-                policy: item.policy,
-                after: &item.after,
-            };
+            let record =
+                Record { id: &item.id, work: &item.work, policy: item.policy, after: &item.after };
             calls.store(ids::variable_of(&self.name, "item", number), &record);
         }
     }
@@ -192,10 +188,7 @@ impl<T> WorkQueue<T> {
             let Some(item) = item.filter(|item| item.ended().is_some()) else {
                 continue;
             };
-            item.progress = Progress {
-                attempt: item.progress.attempt + 1,
-                ..Progress::default()
-            };
+            item.progress = Progress { attempt: item.progress.attempt + 1, ..Progress::default() };
             let dependencies = item.after.clone().into_iter();
             next.extend(dependencies.filter(|other| !self.has_succeeded(*other)));
             next.extend(self.cancelled_by(number));

@@ -33,19 +33,12 @@ impl<T: DeserializeOwned> WorkQueue<T> {
     /// # Errors
     /// A stored value has another type than `T`.
     pub fn on_restored(&mut self, kept: &mut Kept, calls: &mut Calls) -> Result<(), StateError> {
-        self.last = kept
-            .take(&ids::variable(&self.name, "last"))?
-            .unwrap_or(self.last);
+        self.last = kept.take(&ids::variable(&self.name, "last"))?.unwrap_or(self.last);
         for (name, record) in kept.take_all::<Record<T>>(&ids::variable(&self.name, "item/"))? {
             let Some(number) = ids::number_of(&name) else {
                 continue;
             };
-            let Record {
-                id,
-                work,
-                policy,
-                after,
-            } = record;
+            let Record { id, work, policy, after } = record;
             let progress = ids::variable_of(&self.name, "progress", number);
             let progress = kept.take::<Progress>(&progress)?.unwrap_or_default();
             self.last = self.last.max(number);
@@ -243,11 +236,7 @@ impl<T> WorkQueue<T> {
     ) -> Vec<WorkEvent> {
         self.vacate(number);
         let wait = match next {
-            Next::Over {
-                verdict,
-                code,
-                reason,
-            } => {
+            Next::Over { verdict, code, reason } => {
                 let launch = self.items.get(&number).and_then(WorkItem::launch);
                 let ended = Ended {
                     code,

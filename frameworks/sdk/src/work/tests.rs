@@ -28,11 +28,7 @@ struct Commands {
 
 fn policy() -> Policy {
     Policy {
-        retries: Retries {
-            most: 1_000,
-            longest: 5 * SECOND,
-            ..Retries::default()
-        },
+        retries: Retries { most: 1_000, longest: 5 * SECOND, ..Retries::default() },
         losses_max: 1_000,
         ..Policy::default()
     }
@@ -40,10 +36,7 @@ fn policy() -> Policy {
 
 impl Commands {
     fn new(policy: Policy) -> Commands {
-        Commands {
-            queue: WorkQueue::new("commands").policy(policy),
-            events: Vec::new(),
-        }
+        Commands { queue: WorkQueue::new("commands").policy(policy), events: Vec::new() }
     }
 }
 
@@ -64,9 +57,7 @@ impl Framework for Commands {
 
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
         let need = Resources::new().cpus(1.0);
-        self.queue.on_offers(offers, calls, |item, _| {
-            Some(Task::command(&item.work, &need))
-        });
+        self.queue.on_offers(offers, calls, |item, _| Some(Task::command(&item.work, &need)));
     }
 
     fn on_update(&mut self, update: TaskUpdate, calls: &mut Calls) {
@@ -109,15 +100,13 @@ fn finished(stage: &Stage<Commands>) -> BTreeMap<String, u32> {
 fn every_item_succeeds_once_despite_crashes() {
     use rand::Rng as _;
     for seed in 0..100 {
-        let mut stage = stage(seed, policy())
-            .crashing(0.05)
-            .script(|_, rng| Played {
-                after: Duration::from_millis(rng.random_range(0..20_000)),
-                end: match rng.random_range(0..5) {
-                    0 => TaskState::Failed,
-                    _ => TaskState::Finished,
-                },
-            });
+        let mut stage = stage(seed, policy()).crashing(0.05).script(|_, rng| Played {
+            after: Duration::from_millis(rng.random_range(0..20_000)),
+            end: match rng.random_range(0..5) {
+                0 => TaskState::Failed,
+                _ => TaskState::Finished,
+            },
+        });
         for number in 0..20 {
             add(&mut stage, &format!("ü /{number}"), "any");
         }
@@ -138,18 +127,8 @@ fn every_item_succeeds_once_despite_crashes() {
 
 #[test]
 fn failed_item_is_retried_after_growing_pauses() {
-    let retries = Retries {
-        most: 3,
-        first: 10 * SECOND,
-        ..Retries::default()
-    };
-    let mut stage = stage(
-        1,
-        Policy {
-            retries,
-            ..Policy::default()
-        },
-    );
+    let retries = Retries { most: 3, first: 10 * SECOND, ..Retries::default() };
+    let mut stage = stage(1, Policy { retries, ..Policy::default() });
     add(&mut stage, "bad", "exit 3");
     stage.run(5 * SECOND);
     stage.set_clock(HOUR); // pauses do not depend on the system's clock
@@ -215,11 +194,7 @@ fn task_of_an_unreachable_agent_is_replaced_and_later_killed() {
     let mut calls = Calls::default().at(1_000);
     queue.add("a", 1, &mut calls);
     let first = launch(&mut queue, &mut calls);
-    assert!(
-        queue
-            .on_update(&update(&first, TaskState::Unreachable), &mut calls)
-            .is_empty()
-    );
+    assert!(queue.on_update(&update(&first, TaskState::Unreachable), &mut calls).is_empty());
     let token = match calls.take()[..] {
         [Call::After { delay, token }] if delay == Policy::default().unreachable_timeout => token,
         ref other => panic!("{other:?}"),
@@ -239,10 +214,7 @@ fn task_of_an_unreachable_agent_is_replaced_and_later_killed() {
 
 #[test]
 fn item_that_must_not_run_twice_is_not_repeated_after_a_loss() {
-    let once = Policy {
-        at_most_once: true,
-        ..Policy::default()
-    };
+    let once = Policy { at_most_once: true, ..Policy::default() };
     let mut queue = WorkQueue::new("q");
     let mut calls = Calls::default();
     queue.add_with("a", 1, once, &mut calls);
@@ -260,30 +232,18 @@ fn last_line_of_standard_error_explains_the_end() {
     queue.add_with("a", 1, no_retries(), &mut calls);
     let task_id = launch(&mut queue, &mut calls);
     let failed = FailedTask {
-        update: TaskUpdate {
-            exit_code: Some(1),
-            ..update(&task_id, TaskState::Failed)
-        },
+        update: TaskUpdate { exit_code: Some(1), ..update(&task_id, TaskState::Failed) },
         stderr: Some("Traceback\nno module named x\n".to_owned()),
     };
     queue.on_update(&failed.update, &mut calls);
     let events = queue.on_failed(&failed, &mut calls);
-    assert_eq!(
-        events[0].to_string(),
-        "a failed: exited with 1: no module named x"
-    );
+    assert_eq!(events[0].to_string(), "a failed: exited with 1: no module named x");
     let ended = queue.get("a").unwrap().ended().unwrap();
-    assert_eq!(
-        ended.reason.as_deref(),
-        Some("exited with 1: no module named x")
-    );
+    assert_eq!(ended.reason.as_deref(), Some("exited with 1: no module named x"));
 }
 
 fn no_retries() -> Policy {
-    Policy {
-        retries: Retries::default(),
-        ..Policy::default()
-    }
+    Policy { retries: Retries::default(), ..Policy::default() }
 }
 
 #[test]
@@ -515,9 +475,8 @@ impl Framework for Shared {
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
         let need = Resources::new().cpus(1.0);
         for queue in &mut self.queues {
-            queue.on_offers(offers.clone(), calls, |item, _| {
-                Some(Task::command(&item.work, &need))
-            });
+            queue
+                .on_offers(offers.clone(), calls, |item, _| Some(Task::command(&item.work, &need)));
         }
         for offer in &offers {
             let has_room = calls.left_of(offer).resources.contains(&need);
@@ -531,9 +490,7 @@ impl Framework for Shared {
     fn on_update(&mut self, update: TaskUpdate, calls: &mut Calls) {
         for queue in &mut self.queues {
             let events = queue.on_update(&update, calls);
-            let retries = events
-                .iter()
-                .filter(|it| matches!(it, WorkEvent::Retrying { .. }));
+            let retries = events.iter().filter(|it| matches!(it, WorkEvent::Retrying { .. }));
             self.retries += retries.count();
         }
     }

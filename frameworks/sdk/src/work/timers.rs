@@ -34,11 +34,7 @@ impl<K> Default for Timers<K> {
 impl<K> Timers<K> {
     /// Creates timers that call [`on_timer`](crate::Framework::on_timer) with this token.
     pub fn new(token: u64) -> Timers<K> {
-        Timers {
-            token,
-            due: BTreeSet::new(),
-            armed_ms: None,
-        }
+        Timers { token, due: BTreeSet::new(), armed_ms: None }
     }
 
     /// Returns the token.
@@ -58,11 +54,7 @@ impl<K: Ord> Timers<K> {
     pub fn ring(&mut self, calls: &mut Calls) -> BTreeSet<K> {
         self.armed_ms = None;
         let mut keys = BTreeSet::new();
-        while self
-            .due
-            .first()
-            .is_some_and(|(at_ms, _)| *at_ms <= calls.steady_ms())
-        {
+        while self.due.first().is_some_and(|(at_ms, _)| *at_ms <= calls.steady_ms()) {
             keys.extend(self.due.pop_first().map(|(_, key)| key));
         }
         self.arm(calls);

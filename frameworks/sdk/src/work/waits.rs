@@ -24,11 +24,7 @@ impl Unplaced {
         if let Some(kind) = known {
             kind.count += 1;
         } else if self.0.len() < KINDS_MAX {
-            self.0.push(UnplacedGroup {
-                need: need.cloned(),
-                first: id.to_owned(),
-                count: 1,
-            });
+            self.0.push(UnplacedGroup { need: need.cloned(), first: id.to_owned(), count: 1 });
         }
     }
 
@@ -61,10 +57,8 @@ mod tests {
             unplaced.add(id, Some(&big));
         }
         unplaced.add("d", None);
-        let lines = [
-            "a and 2 others wait for an agent with cpus:64 free",
-            "d waits for a suitable agent",
-        ];
+        let lines =
+            ["a and 2 others wait for an agent with cpus:64 free", "d waits for a suitable agent"];
         assert_eq!(unplaced.lines(), lines);
     }
 }

@@ -56,11 +56,7 @@ impl Storage for Disk {
     }
 
     fn check_room(&self, _: usize) -> Stored<()> {
-        let room = if *self.is_full.borrow() {
-            Err(full())
-        } else {
-            Ok(())
-        };
+        let room = if *self.is_full.borrow() { Err(full()) } else { Ok(()) };
         Box::pin(std::future::ready(room))
     }
 
@@ -120,17 +116,13 @@ fn full_disk_rejects_changes_and_answers_questions() {
     let done = libproc::run_alone(async {
         let node = Node::bind("127.0.0.1:0").await?;
         let master = node.probe::<api::master::Mastering>("master");
-        let starting = Starting {
-            state: Some(State::new(disk.clone())),
-            ..Starting::default()
-        };
+        let starting = Starting { state: Some(State::new(disk.clone())), ..Starting::default() };
         let info = FrameworkInfo::new("tally");
         let handle = sdk::start_with(&node, master.pid(), Tally(0), info, starting);
         let framework = handle.expect("it starts").remote();
         sdk::server::open(&node, framework.clone());
-        let server: Pid<Tallying> = format!("tally@{}", node.address())
-            .parse()
-            .expect("an address");
+        let server: Pid<Tallying> =
+            format!("tally@{}", node.address()).parse().expect("an address");
         assert_eq!(node.ask(&server, Add {}).await, Ok(Ok(1)));
 
         disk.is_full.send_replace(true);

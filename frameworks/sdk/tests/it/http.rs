@@ -79,17 +79,13 @@ impl Asked {
     }
 
     async fn answer(mut self, response: &str) -> Connection {
-        self.stream
-            .write(response.as_bytes())
-            .await
-            .expect("the client listens");
+        self.stream.write(response.as_bytes()).await.expect("the client listens");
         self.stream
     }
 
     /// Accepts a call.
     async fn accept(self) -> Connection {
-        self.answer("HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n")
-            .await
+        self.answer("HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n").await
     }
 
     /// Opens a stream.
@@ -112,9 +108,7 @@ async fn read(mut stream: Connection) -> Asked {
 
 async fn next(listener: &TcpListener) -> Asked {
     let accepted = tokio::time::timeout(PATIENCE, listener.accept()).await;
-    let (stream, _) = accepted
-        .expect("the client connects")
-        .expect("the listener works");
+    let (stream, _) = accepted.expect("the client connects").expect("the listener works");
     read(stream.into()).await
 }
 
@@ -136,19 +130,14 @@ fn subscribed() -> Event {
         version: "1.11.0".into(),
         takes_requests: false,
     };
-    let page = api::scheduler::Subscribed {
-        framework_id: framework_id(),
-        master,
-    };
+    let page = api::scheduler::Subscribed { framework_id: framework_id(), master };
     Event::from(&page)
 }
 
 fn offers() -> Event {
     let mut offer = sdk::testing::offer("agent", Resources::new().cpus(2.0));
     offer.framework_id = framework_id();
-    let page = api::scheduler::Offers {
-        offers: vec![offer],
-    };
+    let page = api::scheduler::Offers { offers: vec![offer] };
     Event::offers(&page, &FrameworkInfo::new("once"))
 }
 
@@ -196,16 +185,8 @@ fn http_framework_uses_one_stream_and_one_connection_for_calls() {
         |listener| async move {
             let subscribe = next(&listener).await;
             assert_eq!(subscribe.kind(), CallType::Subscribe);
-            assert!(
-                subscribe
-                    .head
-                    .starts_with("POST /api/v1/scheduler HTTP/1.1")
-            );
-            assert!(
-                subscribe.has("Accept: application/x-protobuf"),
-                "{}",
-                subscribe.head
-            );
+            assert!(subscribe.head.starts_with("POST /api/v1/scheduler HTTP/1.1"));
+            assert!(subscribe.has("Accept: application/x-protobuf"), "{}", subscribe.head);
             assert!(!subscribe.head.to_lowercase().contains("mesos-stream-id"));
             let mut stream = subscribe.open().await;
             tell(&mut stream, subscribed()).await;
@@ -230,15 +211,8 @@ fn http_framework_uses_one_stream_and_one_connection_for_calls() {
             teardown.accept().await;
         },
     );
-    assert!(
-        ended
-            .expect("the framework ends without an error")
-            .is_success()
-    );
-    assert_eq!(
-        seen,
-        ["subscribed framework", "TASK_RUNNING", "TASK_FINISHED"]
-    );
+    assert!(ended.expect("the framework ends without an error").is_success());
+    assert_eq!(seen, ["subscribed framework", "TASK_RUNNING", "TASK_FINISHED"]);
 }
 
 #[test]
@@ -280,16 +254,8 @@ fn scheduler_follows_redirect_and_resubscribes_after_broken_stream() {
             teardown.accept().await;
         },
     );
-    assert!(
-        ended
-            .expect("the framework ends without an error")
-            .is_success()
-    );
-    let expected = [
-        "subscribed framework",
-        "disconnected",
-        "subscribed framework",
-    ];
+    assert!(ended.expect("the framework ends without an error").is_success());
+    let expected = ["subscribed framework", "disconnected", "subscribed framework"];
     assert_eq!(seen[..3], expected);
     assert_eq!(seen[3..], ["TASK_FINISHED"]);
 }

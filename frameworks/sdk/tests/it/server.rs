@@ -83,9 +83,7 @@ fn messages_and_requests_run_in_the_framework_process() {
         let handle = sdk::start(&node, master.pid(), Sum(40), info).expect("it starts");
         sdk::server::open(&node, handle.remote());
 
-        let server: Pid<Summing> = format!("sum@{}", node.address())
-            .parse()
-            .expect("an address");
+        let server: Pid<Summing> = format!("sum@{}", node.address()).parse().expect("an address");
         assert_eq!(node.ask(&server, Add { by: 2 }).await, Ok(Ok(42)));
         let too_large = node.ask(&server, Add { by: u64::MAX }).await;
         assert_eq!(too_large, Ok(Err(NotAdded::TooLarge)));

@@ -98,11 +98,7 @@ struct Stage {
 /// Runs a test on this thread, on virtual time.
 fn paused(test: impl Future<Output = ()>) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime
-        .enable_all()
-        .start_paused(true)
-        .build()
-        .expect("a runtime starts");
+    let runtime = runtime.enable_all().start_paused(true).build().expect("a runtime starts");
     tokio::task::LocalSet::new().block_on(&runtime, test);
 }
 
@@ -118,10 +114,7 @@ fn subscribed() -> Subscribed {
         version: "0.1.0".into(),
         takes_requests: false,
     };
-    Subscribed {
-        framework_id: framework_id(),
-        master,
-    }
+    Subscribed { framework_id: framework_id(), master }
 }
 
 fn summary() -> MasterSummary {
@@ -147,12 +140,7 @@ impl Stage {
         let seen = framework.seen.clone();
         let info = FrameworkInfo::new("noting");
         let handle = sdk::start(&node, master.pid(), framework, info).expect("it starts");
-        Stage {
-            node,
-            master: Some(master),
-            handle,
-            seen,
-        }
+        Stage { node, master: Some(master), handle, seen }
     }
 
     /// Creates a stage with a subscribed framework.
@@ -175,12 +163,7 @@ impl Stage {
 
     fn offer(&self, cpus: f64) -> Offer {
         let offer = testing::offer("a", Resources::new().cpus(cpus));
-        self.node.tell(
-            &self.scheduler(),
-            Offers {
-                offers: vec![offer.clone()],
-            },
-        );
+        self.node.tell(&self.scheduler(), Offers { offers: vec![offer.clone()] });
         offer
     }
 
@@ -220,23 +203,10 @@ fn finished_framework_is_torn_down() {
         stage.update(status(&task_id, TaskState::Running));
         stage.master().expect::<Acknowledge>().await;
         stage.update(status(&task_id, TaskState::Finished));
-        assert_eq!(
-            stage.master().expect::<Teardown>().await.framework_id,
-            framework_id()
-        );
-        stage
-            .master()
-            .receive::<GetMaster>()
-            .await
-            .answer(summary());
-        assert_eq!(
-            stage.handle.ended().await.expect("an exit code"),
-            ExitCode(7)
-        );
-        assert_eq!(
-            stage.seen(),
-            ["subscribed", "TASK_RUNNING", "TASK_FINISHED"]
-        );
+        assert_eq!(stage.master().expect::<Teardown>().await.framework_id, framework_id());
+        stage.master().receive::<GetMaster>().await.answer(summary());
+        assert_eq!(stage.handle.ended().await.expect("an exit code"), ExitCode(7));
+        assert_eq!(stage.seen(), ["subscribed", "TASK_RUNNING", "TASK_FINISHED"]);
         stage.node.shutdown().await;
     });
 }
@@ -247,10 +217,7 @@ fn small_offer_is_declined() {
         let mut stage = Stage::subscribed(Noting::default()).await;
         let offer = stage.offer(0.5);
         let decline = stage.master().expect::<Decline>().await;
-        assert_eq!(
-            (decline.offer_ids, decline.filters),
-            (vec![offer.id], Filters::default())
-        );
+        assert_eq!((decline.offer_ids, decline.filters), (vec![offer.id], Filters::default()));
         stage.node.shutdown().await;
     });
 }
@@ -264,10 +231,7 @@ fn unanswered_subscription_is_repeated() {
             stage.master().expect::<Subscribe>().await;
         }
         let took = began.elapsed();
-        assert!(
-            took > Duration::from_secs(60) && took < Duration::from_secs(300),
-            "{took:?}"
-        );
+        assert!(took > Duration::from_secs(60) && took < Duration::from_secs(300), "{took:?}");
         stage.node.shutdown().await;
     });
 }
@@ -288,15 +252,9 @@ fn framework_resubscribes_to_restarted_master_with_its_tasks() {
         assert_eq!(asked.len(), 1);
         assert_eq!(asked[0].task_id, task_id);
         let again = stage.master().expect::<Reconcile>().await.tasks;
-        assert_eq!(
-            again, asked,
-            "the framework reconciles until it gets an update"
-        );
+        assert_eq!(again, asked, "the framework reconciles until it gets an update");
         stage.update(testing::update(&task_id, TaskState::Unreachable));
-        stage
-            .master()
-            .expect_nothing(Duration::from_secs(3_000))
-            .await;
+        stage.master().expect_nothing(Duration::from_secs(3_000)).await;
         stage.node.shutdown().await;
     });
 }
@@ -320,30 +278,16 @@ fn repeated_update_is_acknowledged_and_delivered_once() {
 #[test]
 fn lost_master_invalidates_offers() {
     paused(async {
-        let framework = Noting {
-            keep: true,
-            ..Noting::default()
-        };
+        let framework = Noting { keep: true, ..Noting::default() };
         let mut stage = Stage::subscribed(framework).await;
         let rescinded = stage.offer(1.0);
         stage.offer(1.0);
-        stage.node.tell(
-            &stage.scheduler(),
-            Rescind {
-                offer_id: rescinded.id,
-            },
-        );
+        stage.node.tell(&stage.scheduler(), Rescind { offer_id: rescinded.id });
         tokio::time::sleep(Duration::from_millis(1)).await;
         assert_eq!(stage.seen(), ["subscribed", "rescinded"]);
         stage.master = None;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let late = [
-            "subscribed",
-            "rescinded",
-            "rescinded",
-            "disconnected",
-            "TASK_DROPPED",
-        ];
+        let late = ["subscribed", "rescinded", "rescinded", "disconnected", "TASK_DROPPED"];
         assert_eq!(stage.seen(), late);
         stage.node.shutdown().await;
     });
@@ -354,14 +298,9 @@ fn rejected_framework_ends() {
     paused(async {
         let mut stage = Stage::new(Noting::default()).await;
         stage.master().expect::<Subscribe>().await;
-        stage
-            .node
-            .tell(&stage.scheduler(), Rejected::from_reason("no such role"));
+        stage.node.tell(&stage.scheduler(), Rejected::from_reason("no such role"));
         let error = stage.handle.ended().await.expect_err("it is refused");
-        assert_eq!(
-            error.to_string(),
-            "the master refused the framework: no such role"
-        );
+        assert_eq!(error.to_string(), "the master refused the framework: no such role");
         assert_eq!(stage.seen(), ["no such role"]);
         stage.node.shutdown().await;
     });
@@ -373,10 +312,7 @@ fn closure_from_outside_runs_in_the_framework_process() {
         let mut stage = Stage::subscribed(Noting::default()).await;
         let later = |_: &mut Noting, calls: &mut Calls| calls.after(Duration::from_secs(9), 4);
         assert!(stage.handle.remote().visit(later));
-        assert_eq!(
-            stage.handle.ended().await.expect("it leaves"),
-            ExitCode::SUCCESS
-        );
+        assert_eq!(stage.handle.ended().await.expect("it leaves"), ExitCode::SUCCESS);
         assert_eq!(stage.seen(), ["subscribed", "timer 4"]);
         stage.master().expect_nothing(Duration::from_secs(60)).await;
         assert!(!stage.handle.remote().interrupt(Interrupt::CtrlC));
@@ -387,15 +323,8 @@ fn closure_from_outside_runs_in_the_framework_process() {
 #[test]
 fn states_of_published_ports_may_take_some_seconds() {
     paused(async {
-        let web = ServiceInfo {
-            id: "/web".to_owned(),
-            names: Vec::new(),
-            ports: Vec::new(),
-        };
-        let framework = Noting {
-            services: Some([web].into()),
-            ..Noting::default()
-        };
+        let web = ServiceInfo { id: "/web".to_owned(), names: Vec::new(), ports: Vec::new() };
+        let framework = Noting { services: Some([web].into()), ..Noting::default() };
         let mut stage = Stage::subscribed(framework).await;
         let services = stage.master().receive::<SetServices>().await;
         services.answer(Ok(()));
@@ -416,10 +345,7 @@ fn pages_of_agents_become_smaller_until_they_fit_into_an_answer() {
         // Messages within a node have no maximum size.
         let other = Node::bind("127.0.0.1:0").await?;
         let mut master = other.probe::<Mastering>("master");
-        let framework = Noting {
-            agents_every: Some(Duration::from_secs(60)),
-            ..Noting::default()
-        };
+        let framework = Noting { agents_every: Some(Duration::from_secs(60)), ..Noting::default() };
         let info = FrameworkInfo::new("noting");
         let _handle = sdk::start(&node, master.pid(), framework, info).expect("it starts");
         let subscribe = master.await_one::<Subscribe>().await;
@@ -474,10 +400,7 @@ fn interrupted_framework_with_a_state_leaves_its_tasks_to_the_next_start() {
             seen.iter().any(|event| event == "subscribed")
         };
         for life in 0..2 {
-            let starting = sdk::Starting {
-                state: Some(state.clone()),
-                ..sdk::Starting::default()
-            };
+            let starting = sdk::Starting { state: Some(state.clone()), ..sdk::Starting::default() };
             let info = FrameworkInfo::new("noting");
             let started = sdk::start_with(&node, master.pid(), Noting::default(), info, starting);
             let mut handle = started.expect("it starts");
@@ -508,22 +431,15 @@ fn panic_of_framework_is_returned_as_error() {
 fn missing_master_error_has_advice() {
     paused(async {
         let node = Node::bind("127.0.0.1:0").await.expect("a free port");
-        let absent: Pid<Mastering> = format!("master@{}", node.address())
-            .parse()
-            .expect("an address");
+        let absent: Pid<Mastering> =
+            format!("master@{}", node.address()).parse().expect("an address");
         let info = FrameworkInfo::new("lonely");
         let within = Some(Duration::from_secs(5));
         let started = sdk::start_within(&node, absent, Noting::default(), info, within);
-        let error = started
-            .expect("it starts")
-            .ended()
-            .await
-            .expect_err("nothing listens at this port");
+        let error =
+            started.expect("it starts").ended().await.expect_err("nothing listens at this port");
         assert!(matches!(error, Error::NoMaster { .. }));
-        assert!(
-            error.to_string().contains("start one with `tepui up`"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("start one with `tepui up`"), "{error}");
         node.shutdown().await;
     });
 }

@@ -35,51 +35,24 @@ impl Framework for Sleepers {
 
 #[test]
 fn unused_resources_are_declined() {
-    let (mut framework, mut calls) = (
-        Sleepers {
-            left: 3,
-            running: 0,
-        },
-        Calls::default(),
-    );
+    let (mut framework, mut calls) = (Sleepers { left: 3, running: 0 }, Calls::default());
     let room = || Resources::new().cpus(0.2).mem_mib(1024);
-    let offers = (1..=3)
-        .map(|n| sdk::testing::offer(&format!("agent-{n}"), room()))
-        .collect();
+    let offers = (1..=3).map(|n| sdk::testing::offer(&format!("agent-{n}"), room())).collect();
     framework.on_offers(offers, &mut calls);
     let called = calls.take();
     let launched: Vec<_> = called.iter().map(|call| call.tasks().count()).collect();
     assert_eq!(launched, [2, 1, 0]);
-    assert!(matches!(
-        called[..],
-        [
-            Call::Accept { .. },
-            Call::Accept { .. },
-            Call::Decline { .. }
-        ]
-    ));
+    assert!(matches!(called[..], [Call::Accept { .. }, Call::Accept { .. }, Call::Decline { .. }]));
 }
 
 #[test]
 fn failed_task_is_repeated_and_last_task_ends_framework() {
-    let (mut framework, mut calls) = (
-        Sleepers {
-            left: 0,
-            running: 1,
-        },
-        Calls::default(),
-    );
+    let (mut framework, mut calls) = (Sleepers { left: 0, running: 1 }, Calls::default());
     let task_id = TaskId::new("t").expect("a valid name");
-    framework.on_update(
-        sdk::testing::update(&task_id, TaskState::Failed),
-        &mut calls,
-    );
+    framework.on_update(sdk::testing::update(&task_id, TaskState::Failed), &mut calls);
     assert_eq!((framework.left, calls.take()), (1, vec![]));
     framework.left = 0;
     framework.running = 1;
-    framework.on_update(
-        sdk::testing::update(&task_id, TaskState::Finished),
-        &mut calls,
-    );
+    framework.on_update(sdk::testing::update(&task_id, TaskState::Finished), &mut calls);
     assert_eq!(calls.take(), [Call::Stop(Stop::Done(ExitCode::SUCCESS))]);
 }

@@ -144,10 +144,9 @@ impl App {
                 items.iter_mut().for_each(trim);
             }
             let Value::Object(fields) = json else { return };
-            for (flag, field) in [
-                ("defaultPort", "portDefinitions"),
-                ("defaultDelay", "delaySeconds"),
-            ] {
+            for (flag, field) in
+                [("defaultPort", "portDefinitions"), ("defaultDelay", "delaySeconds")]
+            {
                 if fields.get(flag) == Some(&Value::Bool(true)) {
                     fields.retain(|name, _| name != flag && name != field);
                 }
@@ -188,10 +187,9 @@ impl App {
 
     /// Mounts a path of the agent at `target`.
     pub(crate) fn add_directory(&mut self, path: &str, target: &str, is_read_only: bool) {
-        self.container_mut().volumes.push(Volume {
-            host_path: Some(path.to_owned()),
-            ..Volume::at(target, is_read_only)
-        });
+        self.container_mut()
+            .volumes
+            .push(Volume { host_path: Some(path.to_owned()), ..Volume::at(target, is_read_only) });
     }
 
     /// Adds a persistent volume, and sets the strategies that apps with one need.
@@ -203,10 +201,9 @@ impl App {
             max_size: volume.disk.max_mib,
             constraints: volume.disk.constraints.iter().map(words).collect(),
         };
-        self.container_mut().volumes.push(Volume {
-            persistent: Some(persistent),
-            ..Volume::at(&volume.name, false)
-        });
+        self.container_mut()
+            .volumes
+            .push(Volume { persistent: Some(persistent), ..Volume::at(&volume.name, false) });
         if volume.path != volume.name {
             self.add_directory(&volume.name, &volume.path, false);
         }
@@ -217,10 +214,9 @@ impl App {
     pub(crate) fn add_secret(&mut self, place: &str, name: &str) {
         let secret = self.secret_entry(name);
         if place.contains('/') {
-            self.container_mut().volumes.push(Volume {
-                secret: Some(secret),
-                ..Volume::at(place, true)
-            });
+            self.container_mut()
+                .volumes
+                .push(Volume { secret: Some(secret), ..Volume::at(place, true) });
         } else {
             let variable = Variable::Secret { secret };
             self.env.insert(place.to_owned(), variable);
@@ -230,8 +226,7 @@ impl App {
     /// Adds a secret to [`App::secrets`], and returns the name of its entry.
     pub(crate) fn secret_entry(&mut self, name: &str) -> String {
         let source = name.to_owned();
-        self.secrets
-            .insert(name.to_owned(), SecretSource { source });
+        self.secrets.insert(name.to_owned(), SecretSource { source });
         name.to_owned()
     }
 
@@ -242,10 +237,7 @@ impl App {
         publish: &[PublishedPort],
         command: &Command,
     ) {
-        let own = names.into_iter().map(|name| PortMapping {
-            name,
-            ..PortMapping::default()
-        });
+        let own = names.into_iter().map(|name| PortMapping { name, ..PortMapping::default() });
         let published = publish.iter().map(mapping);
         // Such a program needs no network of its own, which would require an agent that runs as root.
         let reads_port = |word: &String| word.contains("$PORT") || word.contains("${PORT");
@@ -339,11 +331,7 @@ mod tests {
             (Some(BRIDGE), Priority::Low),
             (Some("overlay"), Priority::High),
         ] {
-            let spec = TaskSpec {
-                network: network.map(str::to_owned),
-                urgency,
-                ..spec.clone()
-            };
+            let spec = TaskSpec { network: network.map(str::to_owned), urgency, ..spec.clone() };
             let command = Command::Image(vec!["--port".to_owned()]);
             let app = App::from_spec("/a".parse().unwrap(), 2, &spec, &command);
             assert_eq!(read_app(app.to_json(), &PathId::root()).unwrap(), app);

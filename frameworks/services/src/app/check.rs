@@ -33,10 +33,7 @@ pub struct Flaws(pub Vec<Flaw>);
 
 impl Flaw {
     pub(crate) fn new(path: impl Into<String>, error: impl ToString) -> Flaw {
-        Flaw {
-            path: path.into(),
-            error: error.to_string(),
-        }
+        Flaw { path: path.into(), error: error.to_string() }
     }
 }
 
@@ -57,11 +54,7 @@ impl Flaws {
     /// one.
     pub(crate) fn below(mut self, place: &str) -> Flaws {
         for flaw in self.0.iter_mut().filter(|_| !place.is_empty()) {
-            let inner = if flaw.path == "/" {
-                ""
-            } else {
-                flaw.path.as_str()
-            };
+            let inner = if flaw.path == "/" { "" } else { flaw.path.as_str() };
             flaw.path = format!("{place}{inner}");
         }
         self
@@ -93,11 +86,7 @@ impl App {
                 flaws.push(Flaw::new(path, error));
             }
         };
-        wrong(
-            self.id.is_root(),
-            "/id",
-            "this is the root group: an app needs a name",
-        );
+        wrong(self.id.is_root(), "/id", "this is the root group: an app needs a name");
         let has_image = self.docker().is_some();
         let has_cmd = self.line().is_some();
         let args = self.args.as_deref().unwrap_or_default();
@@ -139,15 +128,8 @@ impl App {
         let text = "instances with persistent volumes keep their resources, so they cannot make room for others";
         wrong(keeps, "/preemptible", text);
 
-        let env = self
-            .env
-            .iter()
-            .map(|(name, value)| name.len() + value.len())
-            .sum::<usize>();
-        let labels = self
-            .labels
-            .iter()
-            .map(|(name, value)| name.len() + value.len());
+        let env = self.env.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
+        let labels = self.labels.iter().map(|(name, value)| name.len() + value.len());
         let words = self.cmd.iter().chain(args);
         let words = words.chain(entrypoint.unwrap_or_default());
         let words = words.map(String::len).sum::<usize>();
@@ -157,11 +139,7 @@ impl App {
             "/env",
             "the name of a variable must not be empty or contain =",
         );
-        wrong(
-            env > TEXT_MAX,
-            "/env",
-            "all variables together can have up to 64 KiB",
-        );
+        wrong(env > TEXT_MAX, "/env", "all variables together can have up to 64 KiB");
         wrong(
             labels.sum::<usize>() > TEXT_MAX,
             "/labels",
@@ -192,10 +170,8 @@ impl App {
         let factor = (1.0..=1e3).contains(&self.backoff_factor);
         wrong(!factor, "/backoffFactor", "expected 1 or more");
         if let super::UnreachableStrategy::Replaced(patience) = self.unreachable_strategy {
-            let (inactive, expunge) = (
-                patience.inactive_after_seconds,
-                patience.expunge_after_seconds,
-            );
+            let (inactive, expunge) =
+                (patience.inactive_after_seconds, patience.expunge_after_seconds);
             let order = time(inactive) && time(expunge) && inactive <= expunge;
             let text = "expected 0 <= inactiveAfterSeconds <= expungeAfterSeconds";
             wrong(!order, "/unreachableStrategy", text);
@@ -218,11 +194,7 @@ impl App {
         for check in &self.readiness_checks {
             let there = |port: &super::NeededPort| port.name.as_ref() == Some(&check.port_name);
             let named = self.needed_ports().iter().any(there);
-            wrong(
-                !named,
-                "/readinessChecks",
-                "the app has no port with the name in portName",
-            );
+            wrong(!named, "/readinessChecks", "the app has no port with the name in portName");
             let times = time(check.interval_seconds) && time(check.timeout_seconds);
             wrong(!times, "/readinessChecks", "expected 0 or more seconds");
         }
@@ -304,10 +276,6 @@ mod tests {
             "/readinessChecks",
         ];
         assert_eq!(paths, expected);
-        assert!(
-            flaws
-                .to_string()
-                .contains("; cpus: an app needs some cpus or mem")
-        );
+        assert!(flaws.to_string().contains("; cpus: an app needs some cpus or mem"));
     }
 }

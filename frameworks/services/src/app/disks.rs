@@ -92,10 +92,7 @@ impl DataVolume {
     /// Returns the unreserved space to request for the volume from an agent. `None`: it has no suitable disk.
     pub(crate) fn space(&self, available: &Resources) -> Option<Resource> {
         if self.disk.kind == DiskKind::Root {
-            return Some(Resource::scalar(
-                ResourceName::DISK,
-                Scalar::from_units(self.size_mib),
-            ));
+            return Some(Resource::scalar(ResourceName::DISK, Scalar::from_units(self.size_mib)));
         }
         let (amount, source) = self.disks(available).into_iter().next()?;
         Some(Resource::on_disk(source, amount))
@@ -103,10 +100,8 @@ impl DataVolume {
 
     /// Returns a disk that no agent has, to request the kind of the volume.
     pub(crate) fn missing_disk(&self) -> Option<Resource> {
-        let source = DiskSource {
-            root: None,
-            ..DiskSource::directory(self.disk.kind.source()?, "")
-        };
+        let source =
+            DiskSource { root: None, ..DiskSource::directory(self.disk.kind.source()?, "") };
         Some(Resource::on_disk(source, Scalar::from_units(self.size_mib)))
     }
 
@@ -114,16 +109,8 @@ impl DataVolume {
     /// whole disk.
     pub(crate) fn continues(&self, before: &DataVolume) -> bool {
         let keeps_size = self.disk.kind == DiskKind::Mount;
-        let size_mib = if keeps_size {
-            self.size_mib
-        } else {
-            before.size_mib
-        };
-        let same = DataVolume {
-            size_mib,
-            path: before.path.clone(),
-            ..self.clone()
-        };
+        let size_mib = if keeps_size { self.size_mib } else { before.size_mib };
+        let same = DataVolume { size_mib, path: before.path.clone(), ..self.clone() };
         same == *before
     }
 }
@@ -168,15 +155,10 @@ mod tests {
     fn volume_gets_the_best_disk_of_its_kind() {
         let disks = |kind, size| -> Vec<(u64, String)> {
             let found = volume(kind, size).disks(&agent()).into_iter();
-            found
-                .map(|(amount, source)| (amount.units(), source.root.unwrap()))
-                .collect()
+            found.map(|(amount, source)| (amount.units(), source.root.unwrap())).collect()
         };
         let at = |amount, root: &str| (amount, root.to_owned());
-        assert_eq!(
-            disks(DiskKind::Mount, 200),
-            [at(300, "/mnt/ssd-3"), at(400, "/mnt/ssd-2")]
-        );
+        assert_eq!(disks(DiskKind::Mount, 200), [at(300, "/mnt/ssd-3"), at(400, "/mnt/ssd-2")]);
         assert_eq!(disks(DiskKind::Mount, 600), []);
         assert_eq!(disks(DiskKind::Path, 750), [at(750, "/mnt/ssd-5")]);
         assert_eq!(disks(DiskKind::Root, 1), []);
@@ -188,25 +170,17 @@ mod tests {
 
     #[test]
     fn volumes_can_have_another_path_and_without_a_disk_another_size() {
-        for (kind, can_change) in [
-            (DiskKind::Root, true),
-            (DiskKind::Path, true),
-            (DiskKind::Mount, false),
-        ] {
+        for (kind, can_change) in
+            [(DiskKind::Root, true), (DiskKind::Path, true), (DiskKind::Mount, false)]
+        {
             let before = volume(kind, 100);
             assert!(before.continues(&before));
             for size in [50, 200] {
                 assert_eq!(volume(kind, size).continues(&before), can_change);
             }
-            let elsewhere = DataVolume {
-                path: "/var/lib/data".to_owned(),
-                ..before.clone()
-            };
+            let elsewhere = DataVolume { path: "/var/lib/data".to_owned(), ..before.clone() };
             assert!(elsewhere.continues(&before));
-            let other = DataVolume {
-                name: "other".to_owned(),
-                ..before.clone()
-            };
+            let other = DataVolume { name: "other".to_owned(), ..before.clone() };
             assert!(!other.continues(&before));
         }
     }

@@ -52,16 +52,9 @@ impl App {
             Limit::Amount(amount) => Scalar::from_thousandths((amount * 1e3).ceil() as u64),
             Limit::Unlimited(_) => Scalar::MAX,
         };
-        let all = [
-            (ResourceName::CPUS, limits.cpus),
-            (ResourceName::MEM, limits.mem),
-        ];
-        let set = all
-            .into_iter()
-            .filter_map(|(name, limit)| Some((name, scalar(limit?))));
-        set.fold(types::ResourceLimits::new(), |all, (name, limit)| {
-            all.with(name, limit)
-        })
+        let all = [(ResourceName::CPUS, limits.cpus), (ResourceName::MEM, limits.mem)];
+        let set = all.into_iter().filter_map(|(name, limit)| Some((name, scalar(limit?))));
+        set.fold(types::ResourceLimits::new(), |all, (name, limit)| all.with(name, limit))
     }
 
     /// Returns the errors in the fields about the end of instances and about limits.
@@ -72,10 +65,9 @@ impl App {
             flaws.push(Flaw::new("/completes", error));
         }
         let limits = self.resource_limits.unwrap_or_default();
-        for (name, limit, requested) in [
-            ("cpus", limits.cpus, self.cpus),
-            ("mem", limits.mem, self.mem),
-        ] {
+        for (name, limit, requested) in
+            [("cpus", limits.cpus, self.cpus), ("mem", limits.mem, self.mem)]
+        {
             if let Some(Limit::Amount(limit)) = limit
                 && !(limit.is_finite() && limit >= requested)
             {
@@ -110,10 +102,7 @@ mod tests {
         let app = read(json!({"resourceLimits": limits})).unwrap();
         let limits = app.task_limits();
         assert_eq!(limits.get(&ResourceName::CPUS), Some(Scalar::MAX));
-        assert_eq!(
-            limits.get(&ResourceName::MEM),
-            Some(Scalar::from_units(8192))
-        );
+        assert_eq!(limits.get(&ResourceName::MEM), Some(Scalar::from_units(8192)));
         let told = crate::view::definition_json(&app, crate::version::Version(1));
         assert_eq!(told["resourceLimits"]["cpus"], "unlimited");
         assert!(read_app(told, &PathId::root()).unwrap().runs_like(&app));
@@ -125,19 +114,10 @@ mod tests {
         let volume = json!({"containerPath": "data", "persistent": {"size": 1}});
         let volumes = json!({"type": "MESOS", "volumes": [volume]});
         for (more, path) in [
-            (
-                json!({"resourceLimits": {"mem": 32}}),
-                "/resourceLimits/mem",
-            ),
-            (
-                json!({"resourceLimits": {"cpus": "all"}}),
-                "/resourceLimits/cpus",
-            ),
+            (json!({"resourceLimits": {"mem": 32}}), "/resourceLimits/mem"),
+            (json!({"resourceLimits": {"cpus": "all"}}), "/resourceLimits/cpus"),
             (json!({"completes": true}), "/completes"),
-            (
-                json!({"completes": "MAY", "container": volumes}),
-                "/completes",
-            ),
+            (json!({"completes": "MAY", "container": volumes}), "/completes"),
             (json!({"entrypoint": ["sh"]}), "/entrypoint"),
         ] {
             let Flaws(flaws) = read(more.clone()).unwrap_err();

@@ -49,10 +49,7 @@ pub(super) const APP: Form = Form::Object(&[
     ("container", Form::Object(CONTAINER)),
     ("networks", Form::List(&Form::Object(NETWORK))),
     ("healthChecks", Form::List(&Form::Object(HEALTH_CHECK))),
-    (
-        "readinessChecks",
-        Form::List(&Form::Object(READINESS_CHECK)),
-    ),
+    ("readinessChecks", Form::List(&Form::Object(READINESS_CHECK))),
     ("dependencies", TEXTS),
     ("upgradeStrategy", Form::Object(UPGRADE)),
     ("labels", WORDS),
@@ -60,14 +57,8 @@ pub(super) const APP: Form = Form::Object(&[
     ("role", Form::Text),
     ("taskKillGracePeriodSeconds", Form::Number),
     ("unreachableStrategy", Form::WordOr("disabled", UNREACHABLE)),
-    (
-        "killSelection",
-        Form::Word(&["YOUNGEST_FIRST", "OLDEST_FIRST"]),
-    ),
-    (
-        "portDefinitions",
-        Form::List(&Form::Object(PORT_DEFINITION)),
-    ),
+    ("killSelection", Form::Word(&["YOUNGEST_FIRST", "OLDEST_FIRST"])),
+    ("portDefinitions", Form::List(&Form::Object(PORT_DEFINITION))),
     ("ports", Form::List(&PORT)),
     ("requirePorts", Form::Flag),
     ("preemptible", Form::Whole(INSTANCES_MAX as u64)),
@@ -91,10 +82,7 @@ pub(super) const APP: Form = Form::Object(&[
     ("versionInfo", Form::Told),
     ("waits", Form::Told),
     // Fields of Marathon that are not supported here.
-    (
-        "check",
-        Form::Void("not supported: use healthChecks or readinessChecks"),
-    ),
+    ("check", Form::Void("not supported: use healthChecks or readinessChecks")),
     (
         "executorResources",
         Form::Void("not supported: apps run as commands without an executor of their own"),
@@ -102,18 +90,9 @@ pub(super) const APP: Form = Form::Object(&[
     ("ipAddress", Form::Object(IP_ADDRESS)),
     ("residency", Form::Object(RESIDENCY)),
     ("secrets", Form::Map(&Form::Object(SECRET_SOURCE))),
-    (
-        "storeUrls",
-        Form::Void("not supported: list the files in fetch"),
-    ),
-    (
-        "taskRateLimit",
-        Form::Void("not supported: set backoffSeconds and backoffFactor"),
-    ),
-    (
-        "tty",
-        Form::Void("apps run without a terminal: open one with `tepui exec`"),
-    ),
+    ("storeUrls", Form::Void("not supported: list the files in fetch")),
+    ("taskRateLimit", Form::Void("not supported: set backoffSeconds and backoffFactor")),
+    ("tty", Form::Void("apps run without a terminal: open one with `tepui exec`")),
 ]);
 
 const NO_VOLUMES: &str = "external volumes are not supported: use a persistent one, or mount a directory of the agent \
@@ -136,10 +115,7 @@ const PERSISTENT: &[Field] = &[
     ("size", Form::Needed(&Form::Whole(1_000_000_000))),
     ("maxSize", Form::Whole(1_000_000_000)),
     ("constraints", Form::List(&Form::List(&Form::Plain))),
-    (
-        "profileName",
-        Form::Void("storage profiles are not supported"),
-    ),
+    ("profileName", Form::Void("storage profiles are not supported")),
 ];
 
 const CONTAINER: &[Field] = &[
@@ -158,19 +134,14 @@ const DOCKER: &[Field] = &[
     ("network", Form::Only(&["HOST", "BRIDGE"], JOIN)),
     ("portMappings", Form::List(&Form::Object(PORT_MAPPING))),
     ("parameters", Form::List(&Form::Object(PARAMETER))),
-    (
-        "privileged",
-        Form::Void("privileged containers are not supported"),
-    ),
+    ("privileged", Form::Void("privileged containers are not supported")),
     ("forcePullImage", Form::Flag),
     ("credential", NO_CREDENTIALS),
     ("pullConfig", Form::Object(SECRET)),
 ];
 
-const PARAMETER: &[Field] = &[
-    ("key", Form::Needed(&Form::Text)),
-    ("value", Form::Needed(&Form::Text)),
-];
+const PARAMETER: &[Field] =
+    &[("key", Form::Needed(&Form::Text)), ("value", Form::Needed(&Form::Text))];
 
 const NO_CREDENTIALS: Form =
     Form::Void("use pullConfig, or configure credentials on the agents with --docker-config");
@@ -200,10 +171,7 @@ const PORT_MAPPING: &[Field] = &[
 const PROTOCOL: Form = Form::Word(&["tcp", "udp", "udp,tcp", "tcp,udp"]);
 
 const NETWORK: &[Field] = &[
-    (
-        "mode",
-        Form::Needed(&Form::Only(&[HOST, BRIDGED, JOINED], NETWORKS)),
-    ),
+    ("mode", Form::Needed(&Form::Only(&[HOST, BRIDGED, JOINED], NETWORKS))),
     ("name", Form::Text),
     ("labels", Form::Told), // ignored on the host's network, as in Marathon
 ];
@@ -231,43 +199,25 @@ const FETCH: &[Field] = &[
     ("destPath", Form::Text),
 ];
 
-const PORT_DEFINITION: &[Field] = &[
-    ("port", PORT),
-    ("protocol", PROTOCOL),
-    ("name", Form::Text),
-    ("labels", WORDS),
-];
+const PORT_DEFINITION: &[Field] =
+    &[("port", PORT), ("protocol", PROTOCOL), ("name", Form::Text), ("labels", WORDS)];
 
 const HEALTH_CHECK: &[Field] = &[
     (
         "protocol",
-        Form::Word(&[
-            "HTTP",
-            "HTTPS",
-            "TCP",
-            "COMMAND",
-            "MESOS_HTTP",
-            "MESOS_HTTPS",
-            "MESOS_TCP",
-        ]),
+        Form::Word(&["HTTP", "HTTPS", "TCP", "COMMAND", "MESOS_HTTP", "MESOS_HTTPS", "MESOS_TCP"]),
     ),
     ("path", Form::Text),
     ("portIndex", PORT),
     ("port", PORT),
-    (
-        "command",
-        Form::Object(&[("value", Form::Needed(&Form::Text))]),
-    ),
+    ("command", Form::Object(&[("value", Form::Needed(&Form::Text))])),
     ("gracePeriodSeconds", Form::Number),
     ("intervalSeconds", Form::Number),
     ("timeoutSeconds", Form::Number),
     ("maxConsecutiveFailures", COUNT),
     ("delaySeconds", Form::Number),
     ("ignoreHttp1xx", Form::Flag),
-    (
-        "ipProtocol",
-        Form::Only(&["IPv4"], "only IPv4 is supported"),
-    ),
+    ("ipProtocol", Form::Only(&["IPv4"], "only IPv4 is supported")),
 ];
 
 const READINESS_CHECK: &[Field] = &[
@@ -278,21 +228,14 @@ const READINESS_CHECK: &[Field] = &[
     ("intervalSeconds", Form::Number),
     ("timeoutSeconds", Form::Number),
     ("httpStatusCodesForReady", Form::List(&Form::Whole(999))),
-    (
-        "preserveLastResponse",
-        Form::Void("not supported: responses are not stored"),
-    ),
+    ("preserveLastResponse", Form::Void("not supported: responses are not stored")),
 ];
 
-const UPGRADE: &[Field] = &[
-    ("minimumHealthCapacity", Form::Number),
-    ("maximumOverCapacity", Form::Number),
-];
+const UPGRADE: &[Field] =
+    &[("minimumHealthCapacity", Form::Number), ("maximumOverCapacity", Form::Number)];
 
-const UNREACHABLE: &[Field] = &[
-    ("inactiveAfterSeconds", Form::Number),
-    ("expungeAfterSeconds", Form::Number),
-];
+const UNREACHABLE: &[Field] =
+    &[("inactiveAfterSeconds", Form::Number), ("expungeAfterSeconds", Form::Number)];
 
 /// Fields of a group. Its apps and groups are checked when they are read.
 pub(crate) const GROUP: Form = Form::Object(&[
@@ -301,14 +244,8 @@ pub(crate) const GROUP: Form = Form::Object(&[
     ("groups", Form::List(&Form::Any)),
     ("dependencies", TEXTS),
     ("version", Form::Told),
-    (
-        "pods",
-        Form::Void("pods are not supported: define their containers as apps"),
-    ),
-    (
-        "enforceRole",
-        Form::Void("all apps run in the role of this scheduler: remove this field"),
-    ),
+    ("pods", Form::Void("pods are not supported: define their containers as apps")),
+    ("enforceRole", Form::Void("all apps run in the role of this scheduler: remove this field")),
 ]);
 
 #[cfg(test)]
@@ -348,22 +285,14 @@ mod tests {
     fn all_printed_fields_are_accepted() {
         let app = crate::app::read_app(everything(), &crate::path::PathId::root()).unwrap();
         let mut told = crate::view::definition_json(&app, crate::version::Version(1));
-        assert_eq!(
-            APP.check(&mut told),
-            [],
-            "a field of App is not in the table"
-        );
+        assert_eq!(APP.check(&mut told), [], "a field of App is not in the table");
     }
 
     #[test]
     fn unsupported_features_are_rejected_with_their_path() {
         let refused = |more: Value, path: &str| {
             let misfits = APP.check(&mut more.clone());
-            assert_eq!(
-                misfits.first().map(|it| it.path.as_str()),
-                Some(path),
-                "{more}"
-            );
+            assert_eq!(misfits.first().map(|it| it.path.as_str()), Some(path), "{more}");
         };
         let external = json!({"containerPath": "data", "external": {"size": 100}});
         refused(
@@ -371,27 +300,15 @@ mod tests {
             "/container/volumes(0)/external",
         );
         let docker = |more: &str, value: Value| json!({"container": {"type": "DOCKER", "docker": {"image": "i", more: value}}});
-        refused(
-            docker("network", json!("USER")),
-            "/container/docker/network",
-        );
-        refused(
-            docker("privileged", json!(true)),
-            "/container/docker/privileged",
-        );
+        refused(docker("network", json!("USER")), "/container/docker/network");
+        refused(docker("privileged", json!(true)), "/container/docker/privileged");
         refused(
             docker("parameters", json!([{"key": "init"}])),
             "/container/docker/parameters(0)/value",
         );
-        refused(
-            json!({"networks": [{"mode": "overlay"}]}),
-            "/networks(0)/mode",
-        );
+        refused(json!({"networks": [{"mode": "overlay"}]}), "/networks(0)/mode");
         refused(json!({"networks": [{}]}), "/networks(0)/mode");
         refused(json!({"secrets": {"a": {"from": "b"}}}), "/secrets/a/from");
-        refused(
-            json!({"env": {"PASSWORD": {"value": "a"}}}),
-            "/env/PASSWORD/value",
-        );
+        refused(json!({"env": {"PASSWORD": {"value": "a"}}}), "/env/PASSWORD/value");
     }
 }

@@ -196,18 +196,12 @@ fn yes() -> bool {
     true
 }
 
-#[expect(
-    clippy::trivially_copy_pass_by_ref,
-    reason = "serde requires this signature"
-)]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires this signature")]
 fn is_false(value: &bool) -> bool {
     !value
 }
 
-#[expect(
-    clippy::trivially_copy_pass_by_ref,
-    reason = "serde requires this signature"
-)]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires this signature")]
 fn is_zero(value: &u32) -> bool {
     *value == 0
 }
@@ -325,10 +319,7 @@ impl App {
     pub(crate) fn service_ports_mut(&mut self) -> Vec<&mut u16> {
         let mapped = self.container.as_mut().map(Container::mappings_mut);
         match mapped.filter(|mapped| !mapped.is_empty()) {
-            Some(mapped) => mapped
-                .iter_mut()
-                .map(|port| &mut port.service_port)
-                .collect(),
+            Some(mapped) => mapped.iter_mut().map(|port| &mut port.service_port).collect(),
             None => {
                 let ports = self.port_definitions.iter_mut();
                 ports.map(|port| &mut port.port).collect()
@@ -348,10 +339,7 @@ impl App {
         let labels = labels.map(|(name, value)| name.len() + value.len());
         let secrets = self.secrets.iter();
         let secrets = secrets.map(|(name, secret)| name.len() + secret.source.len());
-        let pairs = self
-            .env
-            .iter()
-            .map(|(name, value)| name.len() + value.len());
+        let pairs = self.env.iter().map(|(name, value)| name.len() + value.len());
         let pairs = pairs.chain(labels).chain(secrets);
         1_024 + words.map(String::len).sum::<usize>() + pairs.sum::<usize>()
     }
@@ -377,10 +365,7 @@ impl App {
         };
         let performed = |app: &App| {
             let checks = app.health_checks.iter().map(HealthCheck::as_performed);
-            spelled_out(&App {
-                health_checks: checks.collect(),
-                ..app.clone()
-            })
+            spelled_out(&App { health_checks: checks.collect(), ..app.clone() })
         };
         // Definitions of earlier releases have a delay of 0 where they named none.
         let names_no_delay = other.health_checks.iter().all(|check| check.default_delay);
@@ -451,11 +436,6 @@ impl Default for App {
 
 impl Default for PortDefinition {
     fn default() -> PortDefinition {
-        PortDefinition {
-            port: 0,
-            protocol: "tcp".to_owned(),
-            name: None,
-            labels: BTreeMap::new(),
-        }
+        PortDefinition { port: 0, protocol: "tcp".to_owned(), name: None, labels: BTreeMap::new() }
     }
 }

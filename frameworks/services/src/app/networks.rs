@@ -15,9 +15,7 @@ impl App {
                 container.port_mappings = ports;
             }
             // Other values are only in definitions of early releases.
-            docker
-                .network
-                .take_if(|network| ["HOST", "BRIDGE"].contains(&network.as_str()));
+            docker.network.take_if(|network| ["HOST", "BRIDGE"].contains(&network.as_str()));
         }
         if is_bridged {
             self.networks = Network::only(BRIDGED);
@@ -103,10 +101,7 @@ mod tests {
             (docker(json!({})), &host),
             (docker(json!({"network": "HOST"})), &host),
             (docker(json!({"network": "BRIDGE"})), &bridge),
-            (
-                docker(json!({"network": "BRIDGE", "portMappings": ports})),
-                &bridge,
-            ),
+            (docker(json!({"network": "BRIDGE", "portMappings": ports})), &bridge),
             (json!({"networks": bridge}), &bridge),
         ] {
             let told = told(&read(more.clone()));

@@ -42,10 +42,7 @@ impl NeededPort {
             _ => Protocol::Tcp,
         };
         let Some(published) = self.labels.get(PUBLISH) else {
-            let port = |port| ServicePort {
-                protocol,
-                ..unpublished(port)
-            };
+            let port = |port| ServicePort { protocol, ..unpublished(port) };
             return Ok(target.map(port));
         };
         let (listen_on, published) = match published.rsplit_once(':') {
@@ -98,11 +95,7 @@ impl App {
                 names.push(name.to_owned());
             }
         }
-        Some(ServiceInfo {
-            id: self.id.to_string(),
-            names,
-            ports,
-        })
+        Some(ServiceInfo { id: self.id.to_string(), names, ports })
     }
 
     pub(super) fn flaws_of_published_ports(&self) -> Vec<Flaw> {
@@ -119,9 +112,7 @@ impl App {
                 Ok(_) => {}
             }
         }
-        let ports = self
-            .service()
-            .map_or_else(Vec::new, |service| service.ports);
+        let ports = self.service().map_or_else(Vec::new, |service| service.ports);
         let published = ports.iter().filter_map(ServicePort::on_machines);
         let published: Vec<PortOfMachines> = published.collect();
         let twice = published.iter().enumerate();
@@ -161,12 +152,7 @@ pub(crate) fn port(text: &str) -> Option<u16> {
 }
 
 fn unpublished(port: u16) -> ServicePort {
-    ServicePort {
-        port,
-        published: None,
-        listen_on: ListenOn::default(),
-        protocol: Protocol::Tcp,
-    }
+    ServicePort { port, published: None, listen_on: ListenOn::default(), protocol: Protocol::Tcp }
 }
 
 /// Returns the words of a label that are separated by commas.
@@ -227,10 +213,7 @@ mod tests {
             protocol: Protocol::Tcp,
         };
         assert_eq!(ports(label("8000")), Ok(vec![port(ListenOn::Machine)]));
-        assert_eq!(
-            ports(label("127.0.0.1:8000")),
-            Ok(vec![port(ListenOn::Loopback)])
-        );
+        assert_eq!(ports(label("127.0.0.1:8000")), Ok(vec![port(ListenOn::Loopback)]));
         assert_eq!(ports(json!([{"labels": {"a": "b"}}])), Ok(Vec::new()));
         for wrong in ["web", "0", "10.0.0.1:8000", "80:81:82"] {
             let error = ports(label(wrong)).unwrap_err();
@@ -244,11 +227,7 @@ mod tests {
         let mixed = json!([{"protocol": "udp,tcp", "labels": {"tepui.publish": "1"}}]);
         assert!(ports(mixed).unwrap_err().contains("has one protocol"));
         let proxied = json!([{"labels": {"tepui.publish": "1", "tepui.proxy": "v2"}}]);
-        assert!(
-            ports(proxied)
-                .unwrap_err()
-                .contains("expected true or false")
-        );
+        assert!(ports(proxied).unwrap_err().contains("expected true or false"));
         let only_names = json!([{"labels": {"tepui.port": "1"}}, {"labels": {"tepui.port": "2"}}]);
         assert_eq!(ports(only_names), Ok(vec![unpublished(1), unpublished(2)]));
     }
@@ -262,20 +241,13 @@ mod tests {
             service(json!({"networks": own, "labels": labels}))
         };
         let named_a = named("", "").unwrap().unwrap();
-        assert_eq!(
-            (named_a.names, named_a.ports),
-            (vec!["a".to_owned()], vec![])
-        );
+        assert_eq!((named_a.names, named_a.ports), (vec!["a".to_owned()], vec![]));
         let aliases = named("db, shop_db-1,a", "5432,80").unwrap().unwrap();
         assert_eq!(aliases.names, ["a", "db", "shop_db-1"]);
         assert_eq!(aliases.ports, [unpublished(5432), unpublished(80)]);
         for (names, ports, why) in [
             ("a b", "", "invalid name \"a b\""),
-            (
-                "api.github.com",
-                "",
-                "Names with dots belong to the internet",
-            ),
+            ("api.github.com", "", "Names with dots belong to the internet"),
             ("db,LocalHost", "", "each task's own machine"),
             ("", "http", "invalid port \"http\""),
         ] {

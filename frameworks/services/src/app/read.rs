@@ -163,9 +163,7 @@ fn check_lengths(fields: &Map<String, Value>) -> Result<(), Flaws> {
         items.is_some_and(|items| items.len() > ITEMS_MAX)
     };
     let flaws = LISTS.iter().filter(is_long);
-    let flaws: Vec<Flaw> = flaws
-        .map(|name| Flaw::new(format!("/{name}"), TOO_LONG))
-        .collect();
+    let flaws: Vec<Flaw> = flaws.map(|name| Flaw::new(format!("/{name}"), TOO_LONG)).collect();
     match flaws.is_empty() {
         true => Ok(()),
         false => Err(Flaws(flaws)),
@@ -182,7 +180,7 @@ fn check_networks(fields: &Map<String, Value>) -> Result<(), Flaws> {
         match network["name"].as_str() {
             None | Some("") if joins => {
                 return Err(
-                    Flaw::new(path, "is missing: expected the name of a CNI network").into(),
+                    Flaw::new(path, "is missing: expected the name of a CNI network").into()
                 );
             }
             Some(_) if !joins => {
@@ -275,9 +273,7 @@ mod tests {
         assert!(!change(json!({"ports": [0]})));
         assert!(!change(json!({"portDefinitions": [{"name": "http"}]})));
         assert!(
-            !read(json!({"id": "/a", "cmd": "run", "ports": [0]}))
-                .unwrap()
-                .does_without_port()
+            !read(json!({"id": "/a", "cmd": "run", "ports": [0]})).unwrap().does_without_port()
         );
     }
 
@@ -292,10 +288,7 @@ mod tests {
         let told = crate::view::definition_json(&app, crate::version::Version(1));
         assert_eq!(update_app(&app, told).unwrap(), app);
         let both = json!({"cmd": "run", "args": ["ls"]});
-        assert!(
-            update_app(&app, both).is_err(),
-            "a command is a line or words"
-        );
+        assert!(update_app(&app, both).is_err(), "a command is a line or words");
     }
 
     #[test]
@@ -323,13 +316,10 @@ mod tests {
     #[test]
     fn errors_of_the_present_definition_do_not_prevent_changes() {
         let mut app = read(json!({"id": "/a", "cmd": "run"})).unwrap();
-        app.labels
-            .insert(crate::app::NAMES.to_owned(), "localhost".to_owned());
+        app.labels.insert(crate::app::NAMES.to_owned(), "localhost".to_owned());
         let updated = update_app(&app, json!({"instances": 2})).unwrap();
         assert_eq!((updated.instances, &updated.labels), (2, &app.labels));
-        let flaws = update_app(&app, json!({"backoffFactor": 0.5}))
-            .unwrap_err()
-            .0;
+        let flaws = update_app(&app, json!({"backoffFactor": 0.5})).unwrap_err().0;
         assert_eq!(flaws[0].path, "/backoffFactor");
         assert_eq!(flaws.len(), 1);
     }
@@ -350,10 +340,7 @@ mod tests {
     #[test]
     fn unsupported_old_values_can_be_sent_back() {
         let mut app = read(json!({"id": "/a", "cmd": "run"})).unwrap();
-        let overlay = crate::app::Network {
-            mode: "container".to_owned(),
-            name: None,
-        };
+        let overlay = crate::app::Network { mode: "container".to_owned(), name: None };
         app.networks = vec![overlay];
         let mut again = serde_json::to_value(&app).unwrap();
         again["instances"] = json!(2.0);

@@ -49,10 +49,7 @@ impl App {
             Variable::Secret { secret } => Some((name.clone(), secret)),
             Variable::Text(_) => None,
         });
-        let volumes = self
-            .container
-            .iter()
-            .flat_map(|container| &container.volumes);
+        let volumes = self.container.iter().flat_map(|container| &container.volumes);
         let files = volumes.filter_map(|volume| {
             let path = &volume.container_path;
             let path = match path.contains('/') {
@@ -62,9 +59,7 @@ impl App {
             Some((path, volume.secret.as_ref()?))
         });
         let named = variables.chain(files);
-        named
-            .filter_map(|(place, entry)| Some((place, self.source(entry)?)))
-            .collect()
+        named.filter_map(|(place, entry)| Some((place, self.source(entry)?))).collect()
     }
 
     /// Returns the secret with the credentials for the image.
@@ -107,9 +102,7 @@ impl App {
             Variable::Secret { secret } => Some((format!("/env/{name}"), secret)),
             Variable::Text(_) => None,
         });
-        let volumes = container
-            .into_iter()
-            .flat_map(|container| &container.volumes);
+        let volumes = container.into_iter().flat_map(|container| &container.volumes);
         let volumes = volumes.enumerate().filter_map(|(place, volume)| {
             let path = format!("/container/volumes({place})/secret");
             Some((path, volume.secret.as_ref()?))
@@ -160,10 +153,7 @@ mod tests {
                 json!({"container": {"type": "MESOS", "volumes": [{"containerPath": "/a", "secret": "t"}]}}),
                 "/container/volumes(0)/secret",
             ),
-            (
-                json!({"secrets": {"s": {"source": "/not a name"}}}),
-                "/secrets/s/source",
-            ),
+            (json!({"secrets": {"s": {"source": "/not a name"}}}), "/secrets/s/source"),
         ] {
             let Flaws(flaws) = read(more.clone()).unwrap_err();
             assert_eq!(flaws[0].path, path, "{more}");

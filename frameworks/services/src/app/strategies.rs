@@ -53,10 +53,7 @@ pub enum KillSelection {
 impl Default for UpgradeStrategy {
     /// Returns limits that keep all instances healthy and allow twice as many.
     fn default() -> UpgradeStrategy {
-        UpgradeStrategy {
-            minimum_health_capacity: 1.0,
-            maximum_over_capacity: 1.0,
-        }
+        UpgradeStrategy { minimum_health_capacity: 1.0, maximum_over_capacity: 1.0 }
     }
 }
 

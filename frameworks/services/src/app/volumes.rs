@@ -48,11 +48,7 @@ impl DataVolume {
 impl Persistent {
     fn disk(&self) -> DiskChoice {
         let constraints = self.constraints.iter().map(|words| words.join(":"));
-        DiskChoice {
-            kind: self.kind,
-            max_mib: self.max_size,
-            constraints: constraints.collect(),
-        }
+        DiskChoice { kind: self.kind, max_mib: self.max_size, constraints: constraints.collect() }
     }
 
     /// Returns the name of a field that contradicts the others, with the reason.
@@ -137,10 +133,8 @@ impl App {
             return self;
         }
         if !upgrade {
-            self.upgrade_strategy = UpgradeStrategy {
-                minimum_health_capacity: 0.5,
-                maximum_over_capacity: 0.0,
-            };
+            self.upgrade_strategy =
+                UpgradeStrategy { minimum_health_capacity: 0.5, maximum_over_capacity: 0.0 };
         }
         if !unreachable {
             self.unreachable_strategy = UnreachableStrategy::Disabled(Disabled::Disabled);
@@ -159,25 +153,16 @@ impl App {
                 let is_twice = self.is_mount_of_data(volume)
                     && mounts.any(|it| it.host_path == volume.host_path);
                 if is_twice {
-                    flaw(
-                        at("hostPath"),
-                        "a persistent volume can be mounted at one path only",
-                    );
+                    flaw(at("hostPath"), "a persistent volume can be mounted at one path only");
                 }
                 continue;
             };
             let path = &volume.container_path;
             if path.split('/').any(|part| part == "..") || path.trim_matches('/').is_empty() {
-                flaw(
-                    at("containerPath"),
-                    "expected a path without `..`, such as data",
-                );
+                flaw(at("containerPath"), "expected a path without `..`, such as data");
             }
             if volume.host_path.is_some() || volume.secret.is_some() {
-                flaw(
-                    at("persistent"),
-                    "a persistent volume has neither hostPath nor secret",
-                );
+                flaw(at("persistent"), "a persistent volume has neither hostPath nor secret");
             }
             if volume.mode != "RW" {
                 flaw(at("mode"), "a persistent volume has the mode RW");
@@ -270,9 +255,7 @@ mod tests {
             let app = read_app(app(volumes), &PathId::root()).unwrap();
             app.data_volumes().remove(0)
         };
-        let plain = read(json!([volume(
-            json!({"type": "root", "size": 10, "constraints": []})
-        )]));
+        let plain = read(json!([volume(json!({"type": "root", "size": 10, "constraints": []}))]));
         assert_eq!((plain.size_mib, plain.disk), (10, DiskChoice::default()));
         let constraints = json!([["path", "LIKE", "/mnt/ssd-.+"]]);
         let own = json!({"type": "mount", "size": 500, "maxSize": 900, "constraints": constraints});
@@ -329,11 +312,7 @@ mod tests {
                 json!({"residency": {"taskLostBehavior": "RELAUNCH_AFTER_TIMEOUT"}}),
                 "/residency/taskLostBehavior",
             ),
-            (
-                json!([]),
-                json!({"residency": {"taskLostBehavior": "WAIT_FOREVER"}}),
-                "/residency",
-            ),
+            (json!([]), json!({"residency": {"taskLostBehavior": "WAIT_FOREVER"}}), "/residency"),
         ] {
             let Flaws(flaws) = read(volumes, more).unwrap_err();
             assert_eq!(flaws[0].path, path, "{flaws:?}");

@@ -335,10 +335,7 @@ mod tests {
     use super::*;
 
     fn converted(service: Value) -> Result<Value, String> {
-        let base = Base {
-            directory: Path::new("/project"),
-            home: Some("/home/me"),
-        };
+        let base = Base { directory: Path::new("/project"), home: Some("/home/me") };
         let mut file = json!({"services": {"web": service}});
         let fields = file.as_object_mut().unwrap();
         base.convert(fields).map_err(|flaw| flaw.path)?;
@@ -374,10 +371,7 @@ mod tests {
         assert_eq!(mount("~/data:/a:rw,z").unwrap(), bind("/home/me/data"));
         let volume = json!({"type": "volume", "source": "data", "target": "/a", "read_only": true});
         assert_eq!(mount("data:/a:ro").unwrap(), volume);
-        assert_eq!(
-            mount("/a").unwrap(),
-            json!({"type": "volume", "target": "/a"})
-        );
+        assert_eq!(mount("/a").unwrap(), json!({"type": "volume", "target": "/a"}));
         for wrong in ["", ":/a", "data:", "a:b:c:d", "data:a"] {
             assert!(mount(wrong).is_err(), "{wrong}");
         }
@@ -386,10 +380,7 @@ mod tests {
     #[test]
     fn wrong_forms_are_named() {
         for (service, path) in [
-            (
-                json!({"environment": {"A": {}}}),
-                "/services/web/environment/A",
-            ),
+            (json!({"environment": {"A": {}}}), "/services/web/environment/A"),
             (json!({"command": "it's"}), "/services/web/command"),
             (json!({"ports": ["80", "x"]}), "/services/web/ports(1)"),
             (json!([]), "/services/web"),

@@ -92,10 +92,7 @@ impl Project {
     /// # Errors
     /// Returns all keys that are invalid or not supported.
     pub fn convert(&self, target: Target, files: &dyn Files) -> Result<Converted, Flaws> {
-        let mut findings = Findings {
-            warnings: self.warnings.clone(),
-            ..Findings::default()
-        };
+        let mut findings = Findings { warnings: self.warnings.clone(), ..Findings::default() };
         findings.check(&self.content);
         let mut converter = Converter {
             project: self,
@@ -119,12 +116,7 @@ impl Project {
             match converter.app(name, fields) {
                 Ok(app) => apps.push(app),
                 // The check of the keys may have found it, too.
-                Err(flaw)
-                    if converter
-                        .findings
-                        .errors
-                        .iter()
-                        .any(|it| it.path == flaw.path) => {}
+                Err(flaw) if converter.findings.errors.iter().any(|it| it.path == flaw.path) => {}
                 Err(flaw) => converter.findings.errors.push(flaw),
             }
         }
@@ -242,10 +234,8 @@ impl Converter<'_> {
     fn check_networks(&mut self) {
         let networks = |service: &Value| -> BTreeSet<String> {
             let networks = service.get("networks").and_then(Value::as_object);
-            let names: BTreeSet<String> = networks
-                .into_iter()
-                .flat_map(|it| it.keys().cloned())
-                .collect();
+            let names: BTreeSet<String> =
+                networks.into_iter().flat_map(|it| it.keys().cloned()).collect();
             match names.is_empty() {
                 true => ["default".to_owned()].into(),
                 false => names,
@@ -255,24 +245,17 @@ impl Converter<'_> {
         let all = self.project.services().filter(is_attached);
         let all: Vec<(&String, BTreeSet<String>)> =
             all.map(|(name, it)| (name, networks(it))).collect();
-        let apart = all
-            .iter()
-            .enumerate()
-            .find_map(|(place, (name, networks))| {
-                let mut others = all[place + 1..].iter();
-                let other = others.find(|(_, others)| others.is_disjoint(networks))?;
-                Some((*name, other.0))
-            });
+        let apart = all.iter().enumerate().find_map(|(place, (name, networks))| {
+            let mut others = all[place + 1..].iter();
+            let other = others.find(|(_, others)| others.is_disjoint(networks))?;
+            Some((*name, other.0))
+        });
         if let Some((one, other)) = apart {
             let text =
                 format!("{one} and {other} can connect, too, although they have no common network");
             self.findings.warnings.push(ignored("/networks", &text));
         }
-        let networks = self
-            .project
-            .content
-            .get("networks")
-            .and_then(Value::as_object);
+        let networks = self.project.content.get("networks").and_then(Value::as_object);
         for (name, network) in networks.into_iter().flatten() {
             let driver = network.get("driver").and_then(text_of).unwrap_or_default();
             if !["", "bridge", "overlay", "default"].contains(&driver.as_str()) {
@@ -288,14 +271,9 @@ impl Converter<'_> {
         let mut ports = BTreeSet::new();
         for service in self.project.all.values() {
             let environment = service.get("environment").and_then(Value::as_object);
-            let values = environment
-                .into_iter()
-                .flat_map(Fields::values)
-                .filter_map(text_of);
+            let values = environment.into_iter().flat_map(Fields::values).filter_map(text_of);
             let words = ["command", "entrypoint"].into_iter();
-            let words = words
-                .filter_map(|key| texts(service.get(key)?, "").ok())
-                .flatten();
+            let words = words.filter_map(|key| texts(service.get(key)?, "").ok()).flatten();
             for text in values.chain(words) {
                 ports.extend(names.iter().flat_map(|name| ports_in(&text, name)));
             }
@@ -310,9 +288,7 @@ fn ports_in(text: &str, name: &str) -> Vec<u16> {
     let port = |(place, _): (usize, &str)| {
         let before = text[..place].chars().next_back();
         let rest = text[place + name.len()..].strip_prefix(':')?;
-        let end = rest
-            .find(|c: char| !c.is_ascii_digit())
-            .unwrap_or(rest.len());
+        let end = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
         let port = rest[..end].parse().ok().filter(|port| *port > 0)?;
         (!before.is_some_and(is_name)).then_some(port)
     };

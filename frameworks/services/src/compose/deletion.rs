@@ -42,10 +42,7 @@ impl<'a> Deletion<'a> {
         let keys = own.map(|(key, _)| key).filter(is_active);
         let declared = keys.map(|key| (key.as_str(), project.volume_name(key)));
         let has_files = !project.directory.as_os_str().is_empty();
-        Deletion {
-            project,
-            declared: (has_files && !is_all).then(|| declared.collect()),
-        }
+        Deletion { project, declared: (has_files && !is_all).then(|| declared.collect()) }
     }
 
     /// Returns whether a persistent volume is deleted. `labels`: those of its app, or `None` if they are unknown. Then a

@@ -184,10 +184,7 @@ mod tests {
             ("VAR='$OTHER'", "$OTHER"),
             ("VAR='${OTHER}'", "${OTHER}"),
             ("VAR='Let\\'s go!'", "Let's go!"),
-            (
-                "VAR=\"{\\\"hello\\\": \\\"json\\\"}\"",
-                "{\"hello\": \"json\"}",
-            ),
+            ("VAR=\"{\\\"hello\\\": \\\"json\\\"}\"", "{\"hello\": \"json\"}"),
             ("VAR=\"some\\tvalue\"", "some\tvalue"),
             ("VAR='some\\tvalue'", "some\\tvalue"),
             ("VAR=some\\tvalue", "some\\tvalue"),
@@ -210,13 +207,7 @@ mod tests {
         let text =
             "\u{feff}# head\n\nA=1\nOUTER\nUNSET\nB=\"$A\n2\" # end\nC=${B}\nOUTER=own\nD=$OUTER";
         let values = read(text).unwrap();
-        let expected = [
-            ("A", "1"),
-            ("B", "1\n2"),
-            ("C", "1\n2"),
-            ("D", "outer"),
-            ("OUTER", "own"),
-        ];
+        let expected = [("A", "1"), ("B", "1\n2"), ("C", "1\n2"), ("D", "outer"), ("OUTER", "own")];
         let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
         assert_eq!(values, expected.into());
         for (text, error) in [

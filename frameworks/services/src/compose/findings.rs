@@ -41,8 +41,7 @@ impl Findings {
             }
             (_, Value::Null) => {}
             (Decision::Fields(_) | Each(_), _) => {
-                self.errors
-                    .push(Flaw::new(at, "expected names with values"));
+                self.errors.push(Flaw::new(at, "expected names with values"));
             }
         }
     }
@@ -84,9 +83,7 @@ fn is_default(at: &str, value: &Value) -> bool {
 }
 
 fn unknown(keys: &[Key], name: &str) -> String {
-    let alike = keys
-        .iter()
-        .map(|(key, _)| (strsim::osa_distance(key, name), *key));
+    let alike = keys.iter().map(|(key, _)| (strsim::osa_distance(key, name), *key));
     match alike.min() {
         Some((distance, key)) if distance <= 1 + name.len() / 6 => {
             format!("unknown key: did you mean {key}?")
@@ -125,11 +122,7 @@ mod tests {
             let path: Vec<&str> = key.split('.').collect();
             !is_decided(&FILE, &path)
         });
-        assert_eq!(
-            open.collect::<Vec<_>>(),
-            [&""; 0],
-            "decide what happens to these keys"
-        );
+        assert_eq!(open.collect::<Vec<_>>(), [&""; 0], "decide what happens to these keys");
     }
 
     #[test]
@@ -141,30 +134,16 @@ mod tests {
         let mut findings = Findings::default();
         findings.check(file.as_object().unwrap());
         let shown = |flaws: &[Flaw]| {
-            let shown = flaws
-                .iter()
-                .map(|flaw| format!("{}: {}", flaw.path, flaw.error));
+            let shown = flaws.iter().map(|flaw| format!("{}: {}", flaw.path, flaw.error));
             shown.collect::<Vec<_>>()
         };
         let errors = shown(&findings.errors);
         assert_eq!(errors.len(), 2, "{errors:?}");
-        assert!(
-            errors[0].starts_with("/services/web/devices: not supported"),
-            "{errors:?}"
-        );
-        assert_eq!(
-            errors[1],
-            "/services/web/imgae: unknown key: did you mean image?"
-        );
+        assert!(errors[0].starts_with("/services/web/devices: not supported"), "{errors:?}");
+        assert_eq!(errors[1], "/services/web/imgae: unknown key: did you mean image?");
         let warnings = shown(&findings.warnings);
         assert_eq!(warnings.len(), 2, "{warnings:?}");
-        assert!(
-            warnings[0].contains("limits/pids: ignored. agents"),
-            "{warnings:?}"
-        );
-        assert!(
-            warnings[1].starts_with("/services/web/logging: ignored. `tepui"),
-            "{warnings:?}"
-        );
+        assert!(warnings[0].contains("limits/pids: ignored. agents"), "{warnings:?}");
+        assert!(warnings[1].starts_with("/services/web/logging: ignored. `tepui"), "{warnings:?}");
     }
 }

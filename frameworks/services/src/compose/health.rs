@@ -43,10 +43,9 @@ pub(super) fn check(
 ) -> Result<Option<Check>, Flaw> {
     if is_disabled(fields, at)? {
         return match is_needed {
-            true => Err(Flaw::new(
-                at,
-                "other services wait until this one is healthy: add a `test`",
-            )),
+            true => {
+                Err(Flaw::new(at, "other services wait until this one is healthy: add a `test`"))
+            }
             false => Ok(None),
         };
     }
@@ -95,12 +94,7 @@ fn with_times(times: &Value, is_needed: bool) -> Check {
         true => IMAGE_CHECK,
         false => OPTIONAL_IMAGE_CHECK,
     });
-    let seconds = |name: &str| {
-        times[name]
-            .as_i64()
-            .filter(|it| *it > 0)
-            .map(|it| it as f64 / 1e9)
-    };
+    let seconds = |name: &str| times[name].as_i64().filter(|it| *it > 0).map(|it| it as f64 / 1e9);
     for (field, time) in [
         (&mut check.interval_seconds, seconds("Interval")),
         (&mut check.grace_period_seconds, seconds("StartPeriod")),
@@ -111,10 +105,7 @@ fn with_times(times: &Value, is_needed: bool) -> Check {
     if let Some(retries) = times["Retries"].as_u64().filter(|it| *it > 0) {
         check.max_consecutive_failures = retries as u32;
     }
-    Check {
-        check,
-        variables: Vec::new(),
-    }
+    Check { check, variables: Vec::new() }
 }
 
 #[cfg(test)]
@@ -136,10 +127,7 @@ mod tests {
             (&config["Test"][0], &config["Interval"]),
             (&json!("CMD"), &json!(5_000_000_000_i64))
         );
-        assert_eq!(
-            (&config["Retries"], &config["Timeout"]),
-            (&json!(5), &json!(0))
-        );
+        assert_eq!((&config["Retries"], &config["Timeout"]), (&json!(5), &json!(0)));
         let shell = read(json!({"test": ["CMD-SHELL", "a || exit 1"]}), false);
         assert_eq!(shell.unwrap().unwrap().variables[0].1, "a || exit 1");
     }
@@ -160,17 +148,8 @@ mod tests {
         for disable in [true, false] {
             assert_eq!(read(json!({"disable": disable}), false), Ok(None));
         }
-        assert_eq!(
-            read(json!({"test": ["NONE"]}), true).unwrap_err(),
-            "/healthcheck"
-        );
-        assert_eq!(
-            read(json!({"test": ["curl"]}), false).unwrap_err(),
-            "/healthcheck/test"
-        );
-        assert_eq!(
-            read(json!({"interval": "5"}), false).unwrap_err(),
-            "/healthcheck/interval"
-        );
+        assert_eq!(read(json!({"test": ["NONE"]}), true).unwrap_err(), "/healthcheck");
+        assert_eq!(read(json!({"test": ["curl"]}), false).unwrap_err(), "/healthcheck/test");
+        assert_eq!(read(json!({"interval": "5"}), false).unwrap_err(), "/healthcheck/interval");
     }
 }

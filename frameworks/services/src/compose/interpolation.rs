@@ -96,9 +96,7 @@ fn braced(
 ) -> Result<String, String> {
     let (name, rest) = text.split_at(length_of_name(text));
     if name.is_empty() {
-        return Err(format!(
-            "`${{{text}}}` is not a variable: write $$ for a dollar sign"
-        ));
+        return Err(format!("`${{{text}}}` is not a variable: write $$ for a dollar sign"));
     }
     // With a colon, an empty value counts as missing.
     let (operator, counts_empty) = match rest.strip_prefix(':') {
@@ -171,20 +169,11 @@ mod tests {
         for (text, expected) in [
             ("$FOO-${FOO}", "foo-foo"),
             ("$FOO_X|${NONE}|$NONE", "||"),
-            (
-                "${NONE:-default} ${EMPTY:-default} ${EMPTY-default}",
-                "default default ",
-            ),
+            ("${NONE:-default} ${EMPTY:-default} ${EMPTY-default}", "default default "),
             ("${NONE-default} ${FOO:-default}", "default foo"),
-            (
-                "${FOO:+set} ${EMPTY:+set} ${EMPTY+set} ${NONE+set}",
-                "set  set ",
-            ),
+            ("${FOO:+set} ${EMPTY:+set} ${EMPTY+set} ${NONE+set}", "set  set "),
             ("${FOO:?needed} ${EMPTY?needed}", "foo "),
-            (
-                "${NONE:-${FOO}} ${NONE:-${EMPTY:-deep}} ${NONE-$FOO}",
-                "foo deep foo",
-            ),
+            ("${NONE:-${FOO}} ${NONE:-${EMPTY:-deep}} ${NONE-$FOO}", "foo deep foo"),
             ("${NONE:-{\"a\": {}}}", "{\"a\": {}}"),
             ("${NONE:-a:-b} ${NONE:-http://x?y}", "a:-b http://x?y"),
             ("$$FOO $${FOO} $$$FOO", "$FOO ${FOO} $foo"),
@@ -197,10 +186,7 @@ mod tests {
     #[test]
     fn invalid_and_missing_variables_are_explained() {
         for (text, expected) in [
-            (
-                "${NONE:?set it in .env}",
-                "the variable NONE is not set: set it in .env",
-            ),
+            ("${NONE:?set it in .env}", "the variable NONE is not set: set it in .env"),
             ("${EMPTY:?}", "the variable EMPTY is not set"),
             ("${NONE?$FOO}", "the variable NONE is not set: foo"),
             ("${FOO", "no closing brace"),
@@ -222,10 +208,7 @@ mod tests {
         let known = |name: &str| (name == "FOO").then(|| "foo".to_owned());
         let mut unset = BTreeSet::new();
         interpolate(&mut value, "", &known, &mut unset).unwrap();
-        assert_eq!(
-            value,
-            serde_json::json!({"$FOO": ["foo", {"a": ""}], "n": 1})
-        );
+        assert_eq!(value, serde_json::json!({"$FOO": ["foo", {"a": ""}], "n": 1}));
         assert_eq!(unset, BTreeSet::from(["B".to_owned()]));
         let mut wrong = serde_json::json!({"services": {"web": {"ports": ["80", "${"]}}});
         let (at, _) = interpolate(&mut wrong, "", &known, &mut unset).unwrap_err();

@@ -55,14 +55,8 @@ pub(super) const FILE: Decision = Decision::Fields(&[
 
 const SERVICE: &[Key] = &[
     ("annotations", Used),
-    (
-        "attach",
-        Ignored("`tepui compose logs SERVICE` prints the output of a service"),
-    ),
-    (
-        "blkio_config",
-        Ignored("agents share the disks: see their option --isolation"),
-    ),
+    ("attach", Ignored("`tepui compose logs SERVICE` prints the output of a service")),
+    ("blkio_config", Ignored("agents share the disks: see their option --isolation")),
     ("build", Used),
     ("cap_add", Used),
     ("cap_drop", Used),
@@ -83,10 +77,7 @@ const SERVICE: &[Key] = &[
     ("credential_spec", NOT_SUPPORTED),
     ("depends_on", Each(&Decision::Fields(DEPENDENCY))),
     ("deploy", Decision::Fields(DEPLOY)),
-    (
-        "develop",
-        Ignored("`tepui compose up` applies changes of the file"),
-    ),
+    ("develop", Ignored("`tepui compose up` applies changes of the file")),
     ("device_cgroup_rules", NOT_SUPPORTED),
     ("devices", NOT_SUPPORTED),
     ("dns", DNS),
@@ -94,14 +85,7 @@ const SERVICE: &[Key] = &[
     ("dns_search", DNS),
     ("domainname", Ignored("use `hostname`")),
     ("entrypoint", Used),
-    (
-        "env_file",
-        Each(&Decision::Fields(&[
-            ("path", Used),
-            ("format", Used),
-            ("required", Used),
-        ])),
-    ),
+    ("env_file", Each(&Decision::Fields(&[("path", Used), ("format", Used), ("required", Used)]))),
     ("environment", Used),
     ("expose", Used),
     ("extends", Used),
@@ -114,18 +98,12 @@ const SERVICE: &[Key] = &[
     ("image", Used),
     ("init", Used),
     ("ipc", NOT_SUPPORTED),
-    (
-        "isolation",
-        Ignored("agents decide: see their option --isolation"),
-    ),
+    ("isolation", Ignored("agents decide: see their option --isolation")),
     ("label_file", Used),
     ("labels", Used),
     ("links", Used),
     ("logging", Ignored("`tepui compose logs` prints the output")),
-    (
-        "mac_address",
-        Ignored("addresses are assigned by the cluster"),
-    ),
+    ("mac_address", Ignored("addresses are assigned by the cluster")),
     ("mem_limit", Used),
     ("mem_reservation", Used),
     ("mem_swappiness", MEMORY),
@@ -136,14 +114,8 @@ const SERVICE: &[Key] = &[
     ("oom_kill_disable", MEMORY),
     ("oom_score_adj", MEMORY),
     ("pid", NOT_SUPPORTED),
-    (
-        "pids_limit",
-        Ignored("agents set this for all tasks: see --cgroups_pids_max"),
-    ),
-    (
-        "platform",
-        Ignored("agents choose the image for their processor"),
-    ),
+    ("pids_limit", Ignored("agents set this for all tasks: see --cgroups_pids_max")),
+    ("platform", Ignored("agents choose the image for their processor")),
     ("ports", Each(&Decision::Fields(PORT))),
     ("post_start", HOOK),
     (
@@ -170,10 +142,7 @@ const SERVICE: &[Key] = &[
     ("secrets", Each(&Decision::Fields(REFERENCE))),
     ("security_opt", BY_AGENTS),
     ("shm_size", Used),
-    (
-        "stdin_open",
-        Ignored("`tepui compose exec -it` opens a shell"),
-    ),
+    ("stdin_open", Ignored("`tepui compose exec -it` opens a shell")),
     ("stop_grace_period", Used),
     ("stop_signal", Used),
     ("storage_opt", Ignored("agents store images and containers")),
@@ -202,21 +171,13 @@ const DEPENDENCY: &[Key] = &[
     ),
 ];
 
-const REFERENCE: &[Key] = &[
-    ("source", Used),
-    ("target", Used),
-    ("uid", OWNER),
-    ("gid", OWNER),
-    ("mode", OWNER),
-];
+const REFERENCE: &[Key] =
+    &[("source", Used), ("target", Used), ("uid", OWNER), ("gid", OWNER), ("mode", OWNER)];
 
 const DEVICES: &[Key] = &[
     ("capabilities", Used),
     ("count", Used),
-    (
-        "device_ids",
-        Refused("the cluster chooses the machine and its GPUs: use `count`"),
-    ),
+    ("device_ids", Refused("the cluster chooses the machine and its GPUs: use `count`")),
     ("driver", Ignored("agents know the driver of their GPUs")),
     ("options", Ignored("agents know the driver of their GPUs")),
 ];
@@ -246,10 +207,7 @@ const ADDRESSES: Decision =
     Ignored("addresses are assigned by the cluster: use the name of the service");
 
 const PORT: &[Key] = &[
-    (
-        "app_protocol",
-        Ignored("connections are forwarded as they are"),
-    ),
+    ("app_protocol", Ignored("connections are forwarded as they are")),
     ("host_ip", Used),
     ("mode", Used),
     ("name", Used),
@@ -263,10 +221,7 @@ const MOUNT: &[Key] = &[
         "bind",
         Decision::Fields(&[
             ("create_host_path", Used),
-            (
-                "propagation",
-                Ignored("containers have mounts of their own"),
-            ),
+            ("propagation", Ignored("containers have mounts of their own")),
             ("recursive", Ignored("containers have mounts of their own")),
             ("selinux", Ignored("agents set the labels of SELinux")),
         ]),
@@ -282,10 +237,7 @@ const MOUNT: &[Key] = &[
         "volume",
         Decision::Fields(&[
             ("labels", METADATA),
-            (
-                "nocopy",
-                Ignored("an empty volume gets the files of the image"),
-            ),
+            ("nocopy", Ignored("an empty volume gets the files of the image")),
             ("subpath", Refused("use a volume for each directory")),
         ]),
     ),
@@ -312,10 +264,7 @@ const DEPLOY: &[Key] = &[
                 Decision::Fields(&[
                     ("cpus", Used),
                     ("memory", Used),
-                    (
-                        "pids",
-                        Ignored("agents set this for all tasks: see --cgroups_pids_max"),
-                    ),
+                    ("pids", Ignored("agents set this for all tasks: see --cgroups_pids_max")),
                 ]),
             ),
             (
@@ -324,10 +273,7 @@ const DEPLOY: &[Key] = &[
                     ("cpus", Used),
                     ("memory", Used),
                     ("devices", Each(&Decision::Fields(DEVICES))),
-                    (
-                        "generic_resources",
-                        Refused("select machines by `placement.constraints`"),
-                    ),
+                    ("generic_resources", Refused("select machines by `placement.constraints`")),
                 ]),
             ),
         ]),
@@ -337,27 +283,15 @@ const DEPLOY: &[Key] = &[
         Decision::Fields(&[
             ("condition", Used),
             ("delay", Used),
-            (
-                "max_attempts",
-                Ignored("failed instances are started again, with growing delays"),
-            ),
-            (
-                "window",
-                Ignored("failed instances are started again, with growing delays"),
-            ),
+            ("max_attempts", Ignored("failed instances are started again, with growing delays")),
+            ("window", Ignored("failed instances are started again, with growing delays")),
         ]),
     ),
-    (
-        "rollback_config",
-        Ignored("`tepui services rollback` works as an update"),
-    ),
+    ("rollback_config", Ignored("`tepui services rollback` works as an update")),
     (
         "update_config",
         Decision::Fields(&[
-            (
-                "delay",
-                Ignored("an update goes on when the new instances are ready"),
-            ),
+            ("delay", Ignored("an update goes on when the new instances are ready")),
             (
                 "failure_action",
                 Ignored("a failing update stops: `tepui services rollback` undoes it"),
@@ -366,10 +300,7 @@ const DEPLOY: &[Key] = &[
                 "max_failure_ratio",
                 Ignored("a failing update stops: `tepui services rollback` undoes it"),
             ),
-            (
-                "monitor",
-                Ignored("an update goes on when the new instances are ready"),
-            ),
+            ("monitor", Ignored("an update goes on when the new instances are ready")),
             ("order", Used),
             ("parallelism", Used),
         ]),
@@ -383,10 +314,7 @@ const NETWORK: &[Key] = &[
     ("enable_ipv4", ADDRESSES),
     ("enable_ipv6", ADDRESSES),
     ("external", OTHER_PROJECTS),
-    (
-        "internal",
-        Ignored("containers can reach all networks: block connections in the firewall"),
-    ),
+    ("internal", Ignored("containers can reach all networks: block connections in the firewall")),
     ("ipam", ADDRESSES),
     ("labels", METADATA),
     ("name", OTHER_PROJECTS),

@@ -17,9 +17,7 @@ use crate::app::Flaw;
 /// Maximum depth of included files, and of services that extend others.
 const DEPTH_MAX: usize = 32;
 /// Sections that an included project shares with ours.
-const SECTIONS: [&str; 6] = [
-    "services", "volumes", "networks", "secrets", "configs", "models",
-];
+const SECTIONS: [&str; 6] = ["services", "volumes", "networks", "secrets", "configs", "models"];
 
 /// Key of a secret or config from an included project: the value that its `environment` has in that project.
 pub(super) const VALUE: &str = "x-value";
@@ -84,17 +82,11 @@ impl Part {
     /// Merges the content of this document into earlier content, from which its tags remove values first. Only tags at a
     /// depth of at least `depth_min` count: 1 is that of sections, such as `services`.
     fn over(&self, mut earlier: Fields, own: Fields, depth_min: usize) -> Result<Fields, Flaw> {
-        for place in self
-            .replaced
-            .iter()
-            .filter(|place| place.len() >= depth_min)
-        {
+        for place in self.replaced.iter().filter(|place| place.len() >= depth_min) {
             remove(&mut earlier, place);
         }
         let merged = merge(earlier.into(), own.into(), &mut Vec::new());
-        merged
-            .map(fields_of)
-            .map_err(|flaw| in_file(&self.path, flaw))
+        merged.map(fields_of).map_err(|flaw| in_file(&self.path, flaw))
     }
 }
 
@@ -116,10 +108,7 @@ impl Loader<'_> {
         let mut all = Fields::new();
         for path in paths {
             if including.contains(path) || including.len() > DEPTH_MAX {
-                return Err(in_file(
-                    path,
-                    Flaw::new("/include", "the file includes itself"),
-                ));
+                return Err(in_file(path, Flaw::new("/include", "the file includes itself")));
             }
             for mut part in self.parts(path, context)? {
                 including.push(path.clone());
@@ -182,10 +171,7 @@ impl Loader<'_> {
         let mut variables = ours.variables.clone();
         let added = self.add_variables(&env_files, &mut variables);
         added.map_err(|error| Flaw::new("/include", error))?;
-        Ok(Context {
-            directory,
-            variables,
-        })
+        Ok(Context { directory, variables })
     }
 
     /// Returns the path of the file `.env` in a directory. `None`: there is no such file.
@@ -317,11 +303,7 @@ impl Loader<'_> {
 /// Gives values to the variables that an included project only names, since the including one does not read its `.env`.
 fn resolve_named_variables(project: &mut Fields, variables: &Variables) {
     for (section, items) in project {
-        for item in items
-            .as_object_mut()
-            .into_iter()
-            .flat_map(Fields::values_mut)
-        {
+        for item in items.as_object_mut().into_iter().flat_map(Fields::values_mut) {
             match item.get_mut("environment") {
                 Some(Value::Object(pairs)) => {
                     for (name, value) in pairs.iter_mut().filter(|(_, value)| value.is_null()) {

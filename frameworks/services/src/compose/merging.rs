@@ -84,11 +84,7 @@ fn identity(key: &str, item: &Value) -> String {
         "configs" | "secrets" => {
             let target = Some(text("target")).filter(|target| !target.is_empty());
             let target = target.unwrap_or_else(|| text("source"));
-            let directory = if key == "secrets" {
-                "/run/secrets/"
-            } else {
-                "/"
-            };
+            let directory = if key == "secrets" { "/run/secrets/" } else { "/" };
             target.strip_prefix(directory).unwrap_or(&target).to_owned()
         }
         "ports" => {
@@ -161,18 +157,12 @@ mod tests {
         let mut file =
             json!({"services": {"app": {"ports": [1], "environment": {"FOO": "a", "B": "b"}}}});
         let fields = file.as_object_mut().unwrap();
-        for place in [
-            "services.app.ports",
-            "services.app.environment.FOO",
-            "services.x.y",
-            "volumes",
-        ] {
+        for place in
+            ["services.app.ports", "services.app.environment.FOO", "services.x.y", "volumes"]
+        {
             let place: Vec<String> = place.split('.').map(str::to_owned).collect();
             remove(fields, &place);
         }
-        assert_eq!(
-            file,
-            json!({"services": {"app": {"environment": {"B": "b"}}}})
-        );
+        assert_eq!(file, json!({"services": {"app": {"environment": {"B": "b"}}}}));
     }
 }

@@ -68,10 +68,7 @@ impl Mounts {
     /// Adds a secret of the cluster as a file.
     fn add_file(&mut self, secret: &str, path: &str) {
         let secret = Some(self.app.secret_entry(secret));
-        self.app.container_mut().volumes.push(Volume {
-            secret,
-            ..Volume::at(path, true)
-        });
+        self.app.container_mut().volumes.push(Volume { secret, ..Volume::at(path, true) });
     }
 }
 
@@ -135,19 +132,14 @@ impl Converter<'_> {
                     anonymous.push((place, target));
                 }
                 (Some("bind"), Some(path)) => {
-                    let creates = mount
-                        .get("bind")
-                        .and_then(|bind| bind.get("create_host_path"));
+                    let creates = mount.get("bind").and_then(|bind| bind.get("create_host_path"));
                     let creates = creates.map_or(Ok(true), |value| flag(value, &at))?;
                     let path = PathBuf::from(path);
                     self.bind(&mut mounts, &path, &target, (is_read_only, creates), &at)?;
                 }
                 (Some("tmpfs"), _) => {
                     let options = mount.get("tmpfs").unwrap_or(&Value::Null);
-                    let size = options
-                        .get("size")
-                        .map(|size| mebibytes(size, &at))
-                        .transpose()?;
+                    let size = options.get("size").map(|size| mebibytes(size, &at)).transpose()?;
                     let size = size.map(|size| format!("size={}m", size.ceil()));
                     let mode = options.get("mode").and_then(Value::as_u64);
                     let mode = mode.map(|mode| format!("mode={mode:o}"));
@@ -221,10 +213,7 @@ impl Converter<'_> {
                     let text = "mount the file system on the machines, and use its path in place of the volume";
                     return Err(Flaw::new(at, text));
                 }
-                _ => self
-                    .findings
-                    .warnings
-                    .push(ignored(&at, "volumes only have a `size`")),
+                _ => self.findings.warnings.push(ignored(&at, "volumes only have a `size`")),
             }
         }
         Ok(size)
@@ -246,9 +235,7 @@ impl Converter<'_> {
         let directory = self.project.volumes_directory();
         let directory = directory.map(|directory| directory.join(plain(name)));
         // A volume keeps its directory when the file changes.
-        let exists = directory
-            .as_ref()
-            .is_some_and(|directory| self.files.exists(directory));
+        let exists = directory.as_ref().is_some_and(|directory| self.files.exists(directory));
         if users.len() == 1 && !exists && !(completes && self.target.is_local) {
             return Ok(None);
         }
@@ -335,10 +322,7 @@ impl Converter<'_> {
             mounts.writes_directory |= writes_directory;
             return Ok(());
         }
-        let inner = self
-            .files
-            .list(path)
-            .unwrap_or_else(|| vec![path.to_owned()]);
+        let inner = self.files.list(path).unwrap_or_else(|| vec![path.to_owned()]);
         let files: Option<Vec<(PathBuf, Vec<u8>)>> = match inner.len() <= FILES_MAX {
             true => {
                 let read = |path: PathBuf| {
@@ -365,11 +349,7 @@ impl Converter<'_> {
             let below = file.strip_prefix(path).unwrap_or(Path::new(""));
             let target = Path::new(target).join(below);
             let target = target.display().to_string();
-            let name = file
-                .file_name()
-                .unwrap_or_default()
-                .to_string_lossy()
-                .into_owned();
+            let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
             let secret = self.store(&name, content);
             mounts.add_file(&secret, target.trim_end_matches('/'));
         }
@@ -422,10 +402,7 @@ impl Converter<'_> {
             }
             (None, None, Some(content)) => content.into_bytes(),
             (None, None, None) => {
-                return Err(Flaw::new(
-                    at,
-                    "expected `file`, `environment` or `external: true`",
-                ));
+                return Err(Flaw::new(at, "expected `file`, `environment` or `external: true`"));
             }
         };
         if content.len() > FILE_MAX {
@@ -439,10 +416,7 @@ impl Converter<'_> {
     fn store(&mut self, name: &str, content: Vec<u8>) -> String {
         let name = name_of(&self.project.name, name, &content);
         if !self.stored.iter().any(|file| file.name == name) {
-            self.stored.push(StoredFile {
-                name: name.clone(),
-                content,
-            });
+            self.stored.push(StoredFile { name: name.clone(), content });
         }
         name
     }

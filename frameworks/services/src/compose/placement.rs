@@ -20,27 +20,20 @@ pub(super) fn constraints(
     let said = texts(placement.get("constraints").unwrap_or(&Value::Null), at)?;
     for (place, text) in said.iter().enumerate() {
         let at = format!("{at}/constraints({place})");
-        let parts = text
-            .split_once("!=")
-            .map(|(field, value)| (field, false, value));
+        let parts = text.split_once("!=").map(|(field, value)| (field, false, value));
         let parts = parts.or_else(|| {
             let (field, value) = text.split_once('=')?;
             Some((field, true, value.strip_prefix('=').unwrap_or(value)))
         });
         let Some((field, equals, value)) = parts else {
-            return Err(Flaw::new(
-                at,
-                "expected a constraint such as node.labels.zone==a",
-            ));
+            return Err(Flaw::new(at, "expected a constraint such as node.labels.zone==a"));
         };
         let (field, value) = (field.trim(), value.trim());
         let field = match field {
             "node.hostname" => "@hostname",
             "node.id" => "@agent",
             "node.role" => {
-                findings
-                    .warnings
-                    .push(ignored(&at, "all agents run services"));
+                findings.warnings.push(ignored(&at, "all agents run services"));
                 continue;
             }
             "node.platform.os" if (value == "linux") == equals => continue,
@@ -64,10 +57,7 @@ pub(super) fn constraints(
     }
     let preferences = placement.get("preferences").and_then(Value::as_array);
     for preference in preferences.into_iter().flatten() {
-        let spread = preference
-            .get("spread")
-            .and_then(text_of)
-            .unwrap_or_default();
+        let spread = preference.get("spread").and_then(text_of).unwrap_or_default();
         let field = spread.strip_prefix("node.labels.").unwrap_or(&spread);
         let at = format!("{at}/preferences");
         let constraint = Constraint::new(field, "GROUP_BY", None);
@@ -117,11 +107,7 @@ pub(super) fn update(
         Some(value) => whole(value, &format!("{at}/parallelism"))?,
         None => 1,
     };
-    let batch = if batch == 0 {
-        all
-    } else {
-        f64::from(batch).min(all)
-    };
+    let batch = if batch == 0 { all } else { f64::from(batch).min(all) };
     let (least, more) = match order.as_deref() {
         Some("start-first") => (1.0, batch / all),
         Some("stop-first") | None => ((all - batch) / all, 0.0),
@@ -131,10 +117,7 @@ pub(super) fn update(
         }
     };
     // Not rounded: the scheduler multiplies these fractions by the number of instances again.
-    Ok(Some(UpgradeStrategy {
-        minimum_health_capacity: least,
-        maximum_over_capacity: more,
-    }))
+    Ok(Some(UpgradeStrategy { minimum_health_capacity: least, maximum_over_capacity: more }))
 }
 
 #[cfg(test)]
@@ -174,10 +157,7 @@ mod tests {
             limits(json!({"order": "start-first", "parallelism": 2}), 4),
             expected(1.0, 0.5)
         );
-        assert_eq!(
-            limits(json!({"order": "stop-first", "parallelism": 0}), 3),
-            expected(0.0, 0.0)
-        );
+        assert_eq!(limits(json!({"order": "stop-first", "parallelism": 0}), 3), expected(0.0, 0.0));
         for (order, expected) in [("stop-first", (2, 0)), ("start-first", (3, 1))] {
             let shares = limits(json!({"order": order, "parallelism": 1}), 3);
             let [least, more] = shares.unwrap();

@@ -176,34 +176,17 @@ mod tests {
 
     #[test]
     fn servers_have_their_usual_port() {
-        assert_eq!(
-            usual("ghcr.io/immich-app/postgres:14@sha256:ab"),
-            Some(5432)
-        );
+        assert_eq!(usual("ghcr.io/immich-app/postgres:14@sha256:ab"), Some(5432));
         assert_eq!(usual("redis"), Some(6379));
         assert_eq!(usual("localhost:5000/web"), None);
     }
 
     #[test]
     fn invalid_ports_are_refused() {
-        for wrong in [
-            "",
-            "http",
-            "80:",
-            "0",
-            "70000",
-            "1-2:1-3",
-            "2-1",
-            "127.0.0.1:80",
-            "a:1:2",
-        ] {
+        for wrong in ["", "http", "80:", "0", "70000", "1-2:1-3", "2-1", "127.0.0.1:80", "a:1:2"] {
             assert!(read(json!(wrong)).is_err(), "{wrong}");
         }
-        assert!(
-            read(json!({"published": 80}))
-                .unwrap_err()
-                .contains("in the container")
-        );
+        assert!(read(json!({"published": 80})).unwrap_err().contains("in the container"));
         assert!(read(json!({"target": 80, "published": "x"})).is_err());
     }
 }

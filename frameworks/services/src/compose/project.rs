@@ -17,12 +17,8 @@ use super::yaml;
 use crate::app::Flaw;
 
 /// Names of files, in the order in which they are searched for.
-const NAMES: [&str; 4] = [
-    "compose.yaml",
-    "compose.yml",
-    "docker-compose.yml",
-    "docker-compose.yaml",
-];
+const NAMES: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 /// Names of files that are merged into the one above.
 const OVERRIDES: [&str; 4] = [
     "compose.override.yml",
@@ -74,11 +70,7 @@ impl Project {
     /// # Errors
     /// Fails if a file is missing or invalid.
     pub fn load(request: &Request, files: &dyn Files) -> Result<Project, Flaw> {
-        let mut loader = Loader {
-            files,
-            unset: BTreeSet::new(),
-            warnings: Vec::new(),
-        };
+        let mut loader = Loader { files, unset: BTreeSet::new(), warnings: Vec::new() };
         let mut variables = request.variables.clone();
         let here = |path: &PathBuf| request.here.join(path);
         let named: Vec<PathBuf> = request.files.iter().map(here).collect();
@@ -107,22 +99,14 @@ impl Project {
         }
         let name = name(request, files, &paths, &directory, &variables)?;
         variables.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
-        let context = Context {
-            directory: directory.clone(),
-            variables,
-        };
+        let context = Context { directory: directory.clone(), variables };
         let mut content = loader.load(&paths, &context)?;
         let services = content.get_mut("services").and_then(Value::as_object_mut);
         let services = services.into_iter().flat_map(Fields::values_mut);
-        services
-            .filter_map(Value::as_object_mut)
-            .for_each(add_linked);
+        services.filter_map(Value::as_object_mut).for_each(add_linked);
         let unset = loader.unset.iter();
         let unset = unset.map(|name| {
-            Flaw::new(
-                "/",
-                format!("the variable {name} is not set, and counts as empty"),
-            )
+            Flaw::new("/", format!("the variable {name} is not set, and counts as empty"))
         });
         let profiles = match request.profiles.is_empty() {
             false => request.profiles.clone(),
@@ -150,11 +134,7 @@ impl Project {
     /// # Errors
     /// Fails if the name is invalid.
     pub fn named(name: &str, variables: Variables) -> Result<Project, Flaw> {
-        Ok(Project {
-            name: checked(name)?,
-            variables,
-            ..Project::default()
-        })
+        Ok(Project { name: checked(name)?, variables, ..Project::default() })
     }
 
     /// Returns the directory for volumes that several services have, if all agents run on this machine. `None`: the user
@@ -202,10 +182,7 @@ impl Project {
                 "the Compose file is empty: expected `services:` with their names",
             ));
         }
-        let all: Fields = self
-            .services()
-            .map(|(name, it)| (name.clone(), it.clone()))
-            .collect();
+        let all: Fields = self.services().map(|(name, it)| (name.clone(), it.clone())).collect();
         let profiles_of = |service: &Value| {
             let profiles = service.get("profiles").unwrap_or(&Value::Null);
             texts(profiles, "").unwrap_or_default()
@@ -228,11 +205,9 @@ impl Project {
                 || profiles.iter().any(|profile| active.contains(profile))
         };
         let mut open: Vec<String> = match chosen.is_empty() {
-            true => all
-                .iter()
-                .filter(|(_, it)| is_active(it))
-                .map(|(name, _)| name.clone())
-                .collect(),
+            true => {
+                all.iter().filter(|(_, it)| is_active(it)).map(|(name, _)| name.clone()).collect()
+            }
             false => chosen.to_vec(),
         };
         let mut selected = Fields::new();
@@ -265,8 +240,7 @@ impl Project {
             if let Some(needs) = needs {
                 needs.retain(|need, _| !optional.contains(need));
             }
-            self.warnings
-                .extend(consistency::without_effect(&name, &service));
+            self.warnings.extend(consistency::without_effect(&name, &service));
             selected.insert(name, service);
         }
         consistency::check_order(&selected)?;
@@ -325,19 +299,13 @@ fn env_files(request: &Request) -> Result<Option<Vec<PathBuf>>, Flaw> {
 
 /// Returns the files that a variable names, or the usual ones in the working directory or the next one above with a file.
 fn find(request: &Request, files: &dyn Files, variables: &Variables) -> Result<Vec<PathBuf>, Flaw> {
-    if let Some(paths) = variables
-        .get("COMPOSE_FILE")
-        .filter(|paths| !paths.is_empty())
-    {
+    if let Some(paths) = variables.get("COMPOSE_FILE").filter(|paths| !paths.is_empty()) {
         let separator = variables.get("COMPOSE_PATH_SEPARATOR");
         let separator = separator.map_or(":", String::as_str);
         let paths = paths.split(separator);
         return Ok(paths.map(|path| request.here.join(path)).collect());
     }
-    let start = request
-        .directory
-        .as_ref()
-        .map(|path| request.here.join(path));
+    let start = request.directory.as_ref().map(|path| request.here.join(path));
     let start = start.unwrap_or_else(|| request.here.clone());
     for directory in start.ancestors() {
         let first = |names: &[&str]| {
@@ -345,16 +313,11 @@ fn find(request: &Request, files: &dyn Files, variables: &Variables) -> Result<V
             paths.find(|path| files.read(path).is_ok())
         };
         if let Some(path) = first(&NAMES) {
-            return Ok([Some(path), first(&OVERRIDES)]
-                .into_iter()
-                .flatten()
-                .collect());
+            return Ok([Some(path), first(&OVERRIDES)].into_iter().flatten().collect());
         }
     }
-    let error = format!(
-        "there is no compose.yaml in {} or above: name the file with -f",
-        start.display()
-    );
+    let error =
+        format!("there is no compose.yaml in {} or above: name the file with -f", start.display());
     Err(Flaw::new("/", error))
 }
 
@@ -384,9 +347,7 @@ fn name(
     }
     let known = |name: &str| variables.get(name).cloned();
     let found = found.map(|name| substitute(&name, &known, &mut BTreeSet::new()));
-    let found = found
-        .transpose()
-        .map_err(|error| Flaw::new("/name", error))?;
+    let found = found.transpose().map_err(|error| Flaw::new("/name", error))?;
     let last = directory.file_name().unwrap_or_default().to_string_lossy();
     let name = normalized(found.as_deref().unwrap_or(&last));
     match name.is_empty() {

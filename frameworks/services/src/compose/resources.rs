@@ -21,25 +21,13 @@ pub(super) fn set_resources(app: &mut App, service: Service<'_>) -> Result<(), F
         Ok::<_, Flaw>(found.filter(|limit| *limit > 0.0)) // 0 and -1 mean unlimited
     };
     let limits = [
-        limit(
-            [&["deploy", "resources", "limits", "cpus"], &["cpus"]],
-            number,
-        )?,
-        limit(
-            [&["deploy", "resources", "limits", "memory"], &["mem_limit"]],
-            mebibytes,
-        )?,
+        limit([&["deploy", "resources", "limits", "cpus"], &["cpus"]], number)?,
+        limit([&["deploy", "resources", "limits", "memory"], &["mem_limit"]], mebibytes)?,
     ];
     let reserved = [
+        limit([&["deploy", "resources", "reservations", "cpus"], &[]], number)?,
         limit(
-            [&["deploy", "resources", "reservations", "cpus"], &[]],
-            number,
-        )?,
-        limit(
-            [
-                &["deploy", "resources", "reservations", "memory"],
-                &["mem_reservation"],
-            ],
+            [&["deploy", "resources", "reservations", "memory"], &["mem_reservation"]],
             mebibytes,
         )?,
     ];
@@ -57,10 +45,7 @@ pub(super) fn set_resources(app: &mut App, service: Service<'_>) -> Result<(), F
     let unlimited = Limit::Unlimited(Unlimited::Unlimited);
     let [cpus, mem] = limits.map(|limit| Some(limit.map_or(unlimited, Limit::Amount)));
     app.resource_limits = Some(ResourceLimits { cpus, mem });
-    for keys in [
-        &["gpus"][..],
-        &["deploy", "resources", "reservations", "devices"],
-    ] {
+    for keys in [&["gpus"][..], &["deploy", "resources", "reservations", "devices"]] {
         let at = service.at(&keys.join("/"));
         let devices = service.inner(keys).and_then(Value::as_array);
         for device in devices.into_iter().flatten() {

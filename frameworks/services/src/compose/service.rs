@@ -48,9 +48,7 @@ impl<'a> Service<'a> {
         read: impl Fn(&Value, &str) -> Result<T, Flaw>,
     ) -> Result<Option<T>, Flaw> {
         let value = self.inner(keys);
-        value
-            .map(|value| read(value, &self.at(&keys.join("/"))))
-            .transpose()
+        value.map(|value| read(value, &self.at(&keys.join("/")))).transpose()
     }
 
     fn texts(&self, key: &str) -> Result<Vec<String>, Flaw> {
@@ -95,9 +93,7 @@ impl Converter<'_> {
             health_checks: check.into_iter().map(|check| check.check).collect(),
             dependencies: self.dependencies(service)?,
             constraints: placement::constraints(
-                service
-                    .inner(&["deploy", "placement"])
-                    .unwrap_or(&Value::Null),
+                service.inner(&["deploy", "placement"]).unwrap_or(&Value::Null),
                 &service.at("deploy/placement"),
                 &mut self.findings,
             )?,
@@ -126,16 +122,12 @@ impl Converter<'_> {
             app.unreachable_strategy = UnreachableStrategy::Disabled(Disabled::Disabled);
         }
         if !keeps_data {
-            let config = service
-                .inner(&["deploy", "update_config"])
-                .and_then(Value::as_object);
+            let config = service.inner(&["deploy", "update_config"]).and_then(Value::as_object);
             let at = service.at("deploy/update_config");
             let update = config.map(|config| placement::update(config, instances, &at));
             let one_by_one = || {
                 let one = json!({"parallelism": 1});
-                placement::update(one.as_object()?, instances, &at)
-                    .ok()
-                    .flatten()
+                placement::update(one.as_object()?, instances, &at).ok().flatten()
             };
             let update = update.transpose()?.flatten();
             let update = match mounts.writes_directory {
@@ -167,9 +159,7 @@ impl Converter<'_> {
     /// Returns the image of a service, and whether it is pulled even if the agent has it.
     fn image(&mut self, service: Service<'_>) -> Result<(String, bool), Flaw> {
         let name = service.name;
-        let image = service
-            .read(&["image"], text)?
-            .filter(|image| !image.is_empty());
+        let image = service.read(&["image"], text)?.filter(|image| !image.is_empty());
         let Some(image) = image else {
             return Err(match service.get("build") {
                 Some(_) => Flaw::new(
@@ -178,10 +168,7 @@ impl Converter<'_> {
                         "agents do not build images: add `image: REGISTRY/NAME`, and run `docker compose build --push {name}`"
                     ),
                 ),
-                None => Flaw::new(
-                    service.at("image"),
-                    "is missing: expected the name of an image",
-                ),
+                None => Flaw::new(service.at("image"), "is missing: expected the name of an image"),
             });
         };
         let mut warn = |key: &str, text: &str| {
@@ -210,9 +197,7 @@ impl Converter<'_> {
         service: Service<'_>,
         own_network: bool,
     ) -> Result<BTreeMap<String, String>, Flaw> {
-        let mut labels = self
-            .project
-            .labels_of_files(service.name, service.fields, self.files)?;
+        let mut labels = self.project.labels_of_files(service.name, service.fields, self.files)?;
         for keys in [&["annotations"][..], &["deploy", "labels"], &["labels"]] {
             let own = service.inner(keys).and_then(Value::as_object);
             let own = own.into_iter().flatten();
@@ -234,9 +219,7 @@ impl Converter<'_> {
         let all = [&names[..], &[service.name.to_owned()]].concat();
         if let Some((name, why)) = all.iter().find_map(|name| Some((name, unfindable(name)?))) {
             let text = format!("other services do not find {name}, because {why}");
-            self.findings
-                .warnings
-                .push(Flaw::new(service.at("networks"), text));
+            self.findings.warnings.push(Flaw::new(service.at("networks"), text));
         }
         names.retain(|name| unfindable(name).is_none());
         let mut exposed = BTreeSet::new();
@@ -249,29 +232,18 @@ impl Converter<'_> {
         }
         for port in service.texts("expose")? {
             let (ports, protocol) = port.split_once('/').unwrap_or((&port, "tcp"));
-            let wrong = || {
-                Flaw::new(
-                    service.at("expose"),
-                    "expected a port such as 3000 or 8080-8085",
-                )
-            };
+            let wrong =
+                || Flaw::new(service.at("expose"), "expected a port such as 3000 or 8080-8085");
             let range = ports::range(ports).ok_or_else(wrong)?;
             if protocol != "udp" {
                 exposed.extend(range);
             }
         }
         let own = service.get("ports").and_then(Value::as_array);
-        let own = own
-            .into_iter()
-            .flatten()
-            .filter(|port| port["protocol"] != "udp");
+        let own = own.into_iter().flatten().filter(|port| port["protocol"] != "udp");
         exposed.extend(own.filter_map(|port| Some(port["target"].as_u64()? as u16)));
         exposed.extend(self.mentioned_ports(&all));
-        exposed.extend(
-            service
-                .read(&["image"], text)?
-                .and_then(|it| ports::usual(&it)),
-        );
+        exposed.extend(service.read(&["image"], text)?.and_then(|it| ports::usual(&it)));
         let exposed: Vec<String> = exposed.iter().map(ToString::to_string).collect();
         labels.insert(NAMES.to_owned(), names.join(","));
         if !exposed.is_empty() {
@@ -287,10 +259,7 @@ impl Converter<'_> {
         let networks = service.get("networks").and_then(Value::as_object);
         for (name, network) in networks.into_iter().flatten() {
             let aliases = network.get("aliases").unwrap_or(&Value::Null);
-            names.extend(texts(
-                aliases,
-                &service.at(&format!("networks/{name}/aliases")),
-            )?);
+            names.extend(texts(aliases, &service.at(&format!("networks/{name}/aliases")))?);
         }
         for other in self.project.all.values() {
             let links = texts(other.get("links").unwrap_or(&Value::Null), "/links")?;
@@ -341,18 +310,10 @@ impl Converter<'_> {
     ) -> Result<Vec<PortMapping>, Flaw> {
         let ports = service.get("ports").and_then(Value::as_array);
         let mut mappings = Vec::new();
-        for (place, port) in ports
-            .into_iter()
-            .flatten()
-            .enumerate()
-            .filter(|_| own_network)
-        {
+        for (place, port) in ports.into_iter().flatten().enumerate().filter(|_| own_network) {
             let at = service.at(&format!("ports({place})"));
-            let field = |name: &str| {
-                port.get(name)
-                    .and_then(text_of)
-                    .filter(|text| !text.is_empty())
-            };
+            let field =
+                |name: &str| port.get(name).and_then(text_of).filter(|text| !text.is_empty());
             let published = field("published").map(|text| {
                 let first = text.split('-').next().unwrap_or_default().to_owned();
                 if first != text {
@@ -380,10 +341,7 @@ impl Converter<'_> {
                 }
                 (Some(published), ip) if is_everywhere => {
                     let ip = ip.map(|ip| format!("{ip}:")).unwrap_or_default();
-                    vec![
-                        (PUBLISH, format!("{ip}{published}")),
-                        (TARGET, target.clone()),
-                    ]
+                    vec![(PUBLISH, format!("{ip}{published}")), (TARGET, target.clone())]
                 }
                 (_, ip) => ip.map(|ip| ("host_ip", ip)).into_iter().collect(),
             };
@@ -425,18 +383,13 @@ impl Converter<'_> {
             (None, Some(text)) if text.split(':').next() == Some("on-failure") => {
                 if text.contains(':') {
                     let text = "failed instances are started again, with growing delays";
-                    self.findings
-                        .warnings
-                        .push(ignored(&service.at("restart"), text));
+                    self.findings.warnings.push(ignored(&service.at("restart"), text));
                 }
                 false
             }
             (Some(_), _) => {
                 let text = "expected none, on-failure or any";
-                return Err(Flaw::new(
-                    service.at("deploy/restart_policy/condition"),
-                    text,
-                ));
+                return Err(Flaw::new(service.at("deploy/restart_policy/condition"), text));
             }
             (None, Some(_)) => {
                 let text = "expected \"no\", always, on-failure or unless-stopped";
@@ -473,11 +426,9 @@ impl Converter<'_> {
         if let Some(size) = service.read(&["shm_size"], mebibytes)? {
             all.push(("shm-size", format!("{}m", size.ceil())));
         }
-        for (key, option) in [
-            ("cap_add", "cap-add"),
-            ("cap_drop", "cap-drop"),
-            ("extra_hosts", "add-host"),
-        ] {
+        for (key, option) in
+            [("cap_add", "cap-add"), ("cap_drop", "cap-drop"), ("extra_hosts", "add-host")]
+        {
             all.extend(service.texts(key)?.into_iter().map(|value| (option, value)));
         }
         for mount in service.texts("tmpfs")? {
@@ -486,9 +437,7 @@ impl Converter<'_> {
             let (owner, options): (Vec<&str>, Vec<&str>) = options.split(',').partition(is_owner);
             if !owner.is_empty() {
                 let text = "the directory belongs to the user of the container: uid and gid have no effect";
-                self.findings
-                    .warnings
-                    .push(ignored(&service.at("tmpfs"), text));
+                self.findings.warnings.push(ignored(&service.at("tmpfs"), text));
             }
             let options = options.join(",");
             let colon = if options.is_empty() { "" } else { ":" };

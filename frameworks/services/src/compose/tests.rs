@@ -32,10 +32,7 @@ impl Files for Memory {
     }
 
     fn list(&self, path: &Path) -> Option<Vec<PathBuf>> {
-        let inside = self
-            .0
-            .keys()
-            .filter(|file| *file != path && file.starts_with(path));
+        let inside = self.0.keys().filter(|file| *file != path && file.starts_with(path));
         let inside: Vec<PathBuf> = inside.cloned().collect();
         (!inside.is_empty()).then_some(inside)
     }
@@ -63,11 +60,7 @@ fn read_project(name: &str) -> Memory {
 fn request(directory: &str, variables: &[(&str, &str)]) -> Request {
     let variables = variables.iter();
     let variables = variables.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    Request {
-        here: directory.into(),
-        variables: variables.collect(),
-        ..Request::default()
-    }
+    Request { here: directory.into(), variables: variables.collect(), ..Request::default() }
 }
 
 fn converted(files: &Memory, request: &Request, is_local: bool) -> Result<Converted, Flaws> {
@@ -88,14 +81,11 @@ fn app(converted: &Converted, name: &str) -> App {
     let change = read_any(&scheduler, &converted.group().to_string());
     let change = change.unwrap_or_else(|flaws| panic!("{flaws}: {}", converted.group()));
     let mut apps = change.apps.into_values().flatten();
-    apps.find(|app| app.id.names().next_back() == Some(name))
-        .unwrap()
+    apps.find(|app| app.id.names().next_back() == Some(name)).unwrap()
 }
 
 fn shown(flaws: &[crate::app::Flaw]) -> Vec<String> {
-    let shown = flaws
-        .iter()
-        .map(|flaw| format!("{}: {}", flaw.path, flaw.error));
+    let shown = flaws.iter().map(|flaw| format!("{}: {}", flaw.path, flaw.error));
     shown.collect()
 }
 
@@ -115,23 +105,13 @@ const fn kind(
     services: usize,
     warnings: &'static [&'static str],
 ) -> Kind {
-    Kind {
-        name,
-        is_local,
-        services,
-        warnings,
-    }
+    Kind { name, is_local, services, warnings }
 }
 
 const KINDS: [Kind; 12] = [
     kind("shop", false, 4, &[]),
     kind("queue", false, 3, &[]),
-    kind(
-        "monitoring",
-        false,
-        4,
-        &["/services/machine/volumes(0): / is a path on the machines"],
-    ),
+    kind("monitoring", false, 4, &["/services/machine/volumes(0): / is a path on the machines"]),
     kind("wiki", false, 2, &["/services/db/logging: ignored"]),
     kind("blog", false, 2, &[]),
     kind(
@@ -156,12 +136,7 @@ const KINDS: [Kind; 12] = [
     kind("stream", false, 3, &[]),
     kind("cloud", true, 4, &[]),
     kind("pipeline", true, 5, &[]),
-    kind(
-        "certificates",
-        true,
-        3,
-        &["/networks/inner/internal: ignored. containers can reach"],
-    ),
+    kind("certificates", true, 3, &["/networks/inner/internal: ignored. containers can reach"]),
 ];
 
 impl Kind {
@@ -173,12 +148,7 @@ impl Kind {
 #[test]
 fn projects_of_many_kinds_are_accepted() {
     for kind in KINDS {
-        let Kind {
-            name,
-            services,
-            warnings,
-            ..
-        } = kind;
+        let Kind { name, services, warnings, .. } = kind;
         let converted = converted(&read_project(name), &kind.request(), kind.is_local);
         let converted = converted.unwrap_or_else(|flaws| panic!("{name}: {flaws}"));
         let found = shown(&converted.warnings);
@@ -186,10 +156,7 @@ fn projects_of_many_kinds_are_accepted() {
         for (found, expected) in found.iter().zip(warnings) {
             assert!(found.starts_with(expected), "{name}: {found}");
         }
-        let room = Resources::new()
-            .cpus(64.0)
-            .mem_mib(1 << 20)
-            .ports(31_000..=32_000);
+        let room = Resources::new().cpus(64.0).mem_mib(1 << 20).ports(31_000..=32_000);
         let mut stage = Stage::new(1, || ServiceScheduler::new(Role::any())).agent("agent", room);
         let deployed = stage.visit(|scheduler, calls| {
             let change: Change = read_any(scheduler, &converted.group().to_string())?;
@@ -203,21 +170,11 @@ fn projects_of_many_kinds_are_accepted() {
 #[test]
 fn services_keep_their_meaning() {
     let files = read_project("shop");
-    let converted = converted(
-        &files,
-        &request("/projects/shop", &[("VERSION", "2")]),
-        false,
-    )
-    .unwrap();
+    let converted =
+        converted(&files, &request("/projects/shop", &[("VERSION", "2")]), false).unwrap();
     let web = app(&converted, "web");
     assert_eq!(
-        web.container
-            .as_ref()
-            .unwrap()
-            .docker
-            .as_ref()
-            .unwrap()
-            .image,
+        web.container.as_ref().unwrap().docker.as_ref().unwrap().image,
         "registry.example/shop:2"
     );
     let text = |name: &str| serde_json::to_value(&web.env[name]).unwrap();
@@ -230,18 +187,11 @@ fn services_keep_their_meaning() {
     let db = app(&converted, "db");
     assert_eq!(db.data_volumes()[0].size_mib, 20 << 10);
     assert_eq!(db.completes, None);
-    assert_eq!(
-        db.labels["tepui.ports"], "5432",
-        "named in the URL of others"
-    );
+    assert_eq!(db.labels["tepui.ports"], "5432", "named in the URL of others");
     let unlimited = db.resource_limits.unwrap().mem;
     assert!(matches!(unlimited, Some(Limit::Unlimited(_))));
     assert_eq!(converted.files.len(), 1);
-    assert!(
-        converted.files[0]
-            .name
-            .starts_with("compose.shop.db-password.")
-    );
+    assert!(converted.files[0].name.starts_with("compose.shop.db-password."));
 
     // The base files alone, with a profile.
     let files = read_project("queue");
@@ -260,9 +210,7 @@ fn new_content_of_files_changes_the_apps_that_use_them() {
     let mut files = read_project("proxy");
     let request = request("/projects/proxy", &[]);
     let first = converted(&files, &request, false).unwrap();
-    files
-        .0
-        .insert("/projects/proxy/nginx.conf".into(), "server {}".to_owned());
+    files.0.insert("/projects/proxy/nginx.conf".into(), "server {}".to_owned());
     let second = converted(&files, &request, false).unwrap();
     let runs_like = |name: &str| app(&first, name).runs_like(&app(&second, name));
     assert!(!runs_like("proxy") && runs_like("api") && runs_like("page"));
@@ -288,19 +236,13 @@ fn names_with_dots_are_left_to_the_internet() {
     let converted = one(&text).unwrap();
     assert_eq!(app(&converted, "web").labels["tepui.names"], "api");
     let warnings = shown(&converted.warnings).join("\n");
-    assert!(
-        warnings.contains("do not find api.github.com"),
-        "{warnings}"
-    );
+    assert!(warnings.contains("do not find api.github.com"), "{warnings}");
     // Labels add names and ports.
     let text = "services: {web: {image: a, container_name: localhost, expose: [80], \
                 labels: {tepui.names: 'shop, api', tepui.ports: '9000'}}}";
     let converted = one(text).unwrap();
     let labels = app(&converted, "web").labels;
-    assert_eq!(
-        (&*labels["tepui.names"], &*labels["tepui.ports"]),
-        ("shop,api", "80,9000")
-    );
+    assert_eq!((&*labels["tepui.names"], &*labels["tepui.ports"]), ("shop,api", "80,9000"));
     let warnings = shown(&converted.warnings).join("\n");
     assert!(warnings.contains("do not find localhost"), "{warnings}");
 }
@@ -310,9 +252,7 @@ fn mounted_directories_need_one_machine_or_small_files() {
     let text = |mount: &str| format!("services: {{web: {{image: a, volumes: ['{mount}']}}}}");
     let refused = one(&text("./data:/data")).unwrap_err().to_string();
     assert!(refused.contains("use a named volume"), "{refused}");
-    let refused = one(&text("/var/run/docker.sock:/var/run/docker.sock"))
-        .unwrap_err()
-        .to_string();
+    let refused = one(&text("/var/run/docker.sock:/var/run/docker.sock")).unwrap_err().to_string();
     assert!(refused.contains("needs Docker"), "{refused}");
     let files = Memory([(PathBuf::from("/shop/compose.yaml"), text("./data:/data"))].into());
     let local = converted(&files, &request("/shop", &[]), true).unwrap();
@@ -331,9 +271,7 @@ fn apps_do_not_depend_on_the_selected_services() {
             let service = app.labels[SERVICE].clone();
             for alone in [true, false] {
                 let mut project = Project::load(&request, &files).unwrap();
-                project
-                    .select(std::slice::from_ref(&service), alone)
-                    .unwrap();
+                project.select(std::slice::from_ref(&service), alone).unwrap();
                 let some = project.convert(Target { is_local: true }, &files).unwrap();
                 let apps = some.apps;
                 assert!(apps.contains(app), "{name}, {service}: {apps:#?}");
@@ -360,24 +298,14 @@ fn volumes_of_several_services_are_directories_if_all_agents_are_here() {
     let expected = json!([{"containerPath": "/srv", "hostPath": directory, "mode": "RO"}]);
     assert_eq!(*volumes, expected);
     let refused = converted(&files, &request, false).unwrap_err().to_string();
-    assert!(
-        refused.contains("app uses the volume code, too"),
-        "{refused}"
-    );
+    assert!(refused.contains("app uses the volume code, too"), "{refused}");
 
     // The data stays where it is when the other service is removed from the file.
     let alone = "services: {app: {image: a, volumes: ['code:/app']}}\nvolumes: {code: }";
-    files
-        .0
-        .insert("/shop/compose.yaml".into(), alone.to_owned());
-    files
-        .0
-        .insert(format!("{directory}/file").into(), String::new());
+    files.0.insert("/shop/compose.yaml".into(), alone.to_owned());
+    files.0.insert(format!("{directory}/file").into(), String::new());
     let local = converted(&files, &request, true).unwrap();
-    assert_eq!(
-        local.group()["apps"][0]["container"]["volumes"][0]["hostPath"],
-        directory
-    );
+    assert_eq!(local.group()["apps"][0]["container"]["volumes"][0]["hostPath"], directory);
     let refused = converted(&files, &request, false).unwrap_err().to_string();
     assert!(refused.contains(directory), "{refused}");
 }
@@ -397,11 +325,7 @@ fn different_volumes_never_become_one_and_one_never_becomes_two() {
         ([&*both, &*both], similar, "the same directory"),
         ([&*both, dot], similar, "the same directory"),
         ([&*both, ""], similar, "the same directory"),
-        (
-            [dot, line],
-            "{d.b: {name: x}, d_b: {name: x}}",
-            "the name x",
-        ),
+        ([dot, line], "{d.b: {name: x}, d_b: {name: x}}", "the name x"),
         ([dot, line], "{d.b: {name: shop_d_b}, d_b: }", "one key"),
     ] {
         let refused = convert(mounts, volumes).unwrap_err().to_string();
@@ -451,10 +375,7 @@ fn instances_with_a_directory_of_the_machine_end_before_their_successors_start()
     let local = converted(&files, &request("/shop", &[]), true).unwrap();
     let limits = |name| {
         let strategy = app(&local, name).upgrade_strategy;
-        [
-            strategy.minimum_health_capacity,
-            strategy.maximum_over_capacity,
-        ]
+        [strategy.minimum_health_capacity, strategy.maximum_over_capacity]
     };
     assert_eq!(limits("db"), [0.0, 0.0]);
     assert_eq!([limits("web"), limits("page")], [[1.0, 1.0]; 2]);
@@ -465,43 +386,20 @@ fn unsupported_keys_are_refused_with_the_way_out() {
     for (service, expected) in [
         ("{build: .}", "docker compose build --push web"),
         ("{}", "services/web/image: is missing"),
-        (
-            "{image: a, privileged: true}",
-            "remove it, or run this service outside",
-        ),
-        (
-            "{image: a, deploy: {mode: global}}",
-            "max_replicas_per_node: 1",
-        ),
-        (
-            "{image: a, network_mode: 'service:db'}",
-            "connect to the name",
-        ),
-        (
-            "{image: a, volumes: ['data:/data']}",
-            "there is no volume data",
-        ),
+        ("{image: a, privileged: true}", "remove it, or run this service outside"),
+        ("{image: a, deploy: {mode: global}}", "max_replicas_per_node: 1"),
+        ("{image: a, network_mode: 'service:db'}", "connect to the name"),
+        ("{image: a, volumes: ['data:/data']}", "there is no volume data"),
         ("{image: a, volumes: ['~/data:/data']}", "set HOME"),
         ("{image: a, depends_on: [db]}", "there is no service db"),
-        (
-            "{image: a, ports: ['10.0.0.1:80:80']}",
-            "all machines listen",
-        ),
+        ("{image: a, ports: ['10.0.0.1:80:80']}", "all machines listen"),
         ("{image: a, gpus: all}", "set `count`"),
-        (
-            "{image: a, secrets: [key]}",
-            "there is no entry key in `secrets`",
-        ),
-        (
-            "{image: a, labels: {tepui.names: localhost}}",
-            "each task's own machine",
-        ),
+        ("{image: a, secrets: [key]}", "there is no entry key in `secrets`"),
+        ("{image: a, labels: {tepui.names: localhost}}", "each task's own machine"),
         ("{image: a, restart: maybe}", "expected \"no\", always"),
         ("{image: a, imgae: b}", "did you mean image?"),
     ] {
-        let error = one(&format!("services: {{web: {service}}}"))
-            .unwrap_err()
-            .to_string();
+        let error = one(&format!("services: {{web: {service}}}")).unwrap_err().to_string();
         assert!(error.contains(expected), "{service}: {error}");
     }
     let shared = "services: {a: {image: a, volumes: ['d:/d']}, b: {image: b, volumes: ['d:/d']}}\nvolumes: {d: }";
@@ -529,40 +427,19 @@ fn files_are_found_merged_and_included() {
     assert_eq!((&web["image"], web.get("ports")), (&json!("web:1"), None));
     assert_eq!(web["environment"], json!({"A": null, "B": ""}));
     let db = &project.content["services"]["db"];
-    assert_eq!(
-        (&db["image"], &db["volumes"][0]["source"]),
-        (&json!("db:1-3"), &json!("/b/x"))
-    );
+    assert_eq!((&db["image"], &db["volumes"][0]["source"]), (&json!("db:1-3"), &json!("/b/x")));
     let warnings = shown(&project.warnings);
-    assert_eq!(
-        warnings,
-        ["/: the variable NONE is not set, and counts as empty"]
-    );
-    let web = &project
-        .convert(Target { is_local: true }, &files)
-        .unwrap()
-        .group()["apps"][1];
+    assert_eq!(warnings, ["/: the variable NONE is not set, and counts as empty"]);
+    let web = &project.convert(Target { is_local: true }, &files).unwrap().group()["apps"][1];
     assert_eq!(web["env"], json!({"A": "outer", "B": ""}));
 
     let below = Project::load(&request("/a/deep/er", &[("COMPOSE_FILE", "")]), &files);
-    assert!(
-        below
-            .unwrap_err()
-            .error
-            .contains("there is no compose.yaml")
-    );
-    let from_below = Project::load(
-        &request("/b/deep/er", &[("COMPOSE_PROJECT_NAME", "x_1")]),
-        &files,
-    );
+    assert!(below.unwrap_err().error.contains("there is no compose.yaml"));
+    let from_below =
+        Project::load(&request("/b/deep/er", &[("COMPOSE_PROJECT_NAME", "x_1")]), &files);
     assert_eq!(from_below.unwrap().group(), "/x-1");
     let twice = "services: {a: {extends: b}, b: {extends: {service: a}}}";
-    assert!(
-        one(twice)
-            .unwrap_err()
-            .to_string()
-            .contains("extends itself")
-    );
+    assert!(one(twice).unwrap_err().to_string().contains("extends itself"));
 }
 
 #[test]
@@ -582,10 +459,7 @@ fn profiles_select_services() {
     };
     assert_eq!(names(&[], &[]).as_deref(), Ok("foo"));
     assert_eq!(names(&["test"], &[]).as_deref(), Ok("bar baz foo"));
-    assert_eq!(
-        names(&["debug"], &[]).unwrap_err(),
-        "/services/zot/depends_on"
-    );
+    assert_eq!(names(&["debug"], &[]).unwrap_err(), "/services/zot/depends_on");
     assert_eq!(names(&["*"], &[]).as_deref(), Ok("bar baz foo zot"));
     assert_eq!(names(&[], &["baz"]).as_deref(), Ok("bar baz"));
     assert_eq!(names(&["test"], &["zot"]).as_deref(), Ok("bar zot"));

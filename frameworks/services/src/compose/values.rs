@@ -38,9 +38,7 @@ pub(super) fn texts(value: &Value, at: &str) -> Result<Vec<String>, Flaw> {
         Value::Null => Ok(Vec::new()),
         Value::Array(items) => {
             let items = items.iter().enumerate();
-            items
-                .map(|(place, item)| text(item, &format!("{at}({place})")))
-                .collect()
+            items.map(|(place, item)| text(item, &format!("{at}({place})"))).collect()
         }
         value => Ok(vec![text(value, at)?]),
     }
@@ -51,11 +49,7 @@ pub(super) fn texts(value: &Value, at: &str) -> Result<Vec<String>, Flaw> {
 /// # Errors
 /// Fails if the value has another form.
 pub(super) fn flag(value: &Value, at: &str) -> Result<bool, Flaw> {
-    match text_of(value)
-        .as_deref()
-        .map(str::to_ascii_lowercase)
-        .as_deref()
-    {
+    match text_of(value).as_deref().map(str::to_ascii_lowercase).as_deref() {
         None if value.is_null() => Ok(false),
         Some("true" | "yes" | "y" | "on" | "1") => Ok(true),
         Some("false" | "no" | "n" | "off" | "0" | "") => Ok(false),

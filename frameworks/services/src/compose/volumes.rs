@@ -230,8 +230,7 @@ impl Existing {
             }
         }
         if names.len() > mounted {
-            app.labels
-                .insert(VOLUMES.to_owned(), json!(names).to_string());
+            app.labels.insert(VOLUMES.to_owned(), json!(names).to_string());
         }
     }
 
@@ -276,20 +275,14 @@ impl Existing {
         if let Some(found) = ours.iter().find(is_same).or(persistent) {
             let owner = found.app.clone();
             return Err(match (&wanted.directory, found.recorded.clone()) {
-                (Some(directory), _) => VolumeConflict::BecomesDirectory {
-                    key,
-                    owner,
-                    directory: directory.clone(),
-                },
+                (Some(directory), _) => {
+                    VolumeConflict::BecomesDirectory { key, owner, directory: directory.clone() }
+                }
                 (None, Some((before, name))) if found.plain != own => {
                     VolumeConflict::OtherKey { name, before, key }
                 }
                 (None, _) if !self.can_reattach(&owner, &wanted.service, &app) => {
-                    VolumeConflict::Inseparable {
-                        key,
-                        service: wanted.service.clone(),
-                        owner,
-                    }
+                    VolumeConflict::Inseparable { key, service: wanted.service.clone(), owner }
                 }
                 (None, _) => {
                     let all = ours.iter().filter(is_same).filter(|it| it.app == owner);
@@ -403,18 +396,8 @@ mod tests {
             (&common, ["web", "data", "y"], true, "set `name: x`"),
             (&common, ["web", "files", "x"], true, "has the key data"),
             (&common, ["web", "files", "x"], false, "has the key data"),
-            (
-                &directory("shop/data", None),
-                ["web", "data", "y"],
-                true,
-                "",
-            ),
-            (
-                &directory("blog/a", Some("x")),
-                ["web", "data", "x"],
-                false,
-                "the project blog",
-            ),
+            (&directory("shop/data", None), ["web", "data", "y"], true, ""),
+            (&directory("blog/a", Some("x")), ["web", "data", "x"], false, "the project blog"),
             (&elsewhere, ["web", "data", "x"], true, "/home/b/"),
             (&elsewhere, ["web", "data", "x"], false, "/home/b/"),
         ] {

@@ -63,13 +63,9 @@ fn tagged(text: &str) -> Result<Vec<Tagged<Content>>, String> {
 
 /// Returns the offset of a `#` that directly follows a quote or bracket, if one is at this line and column (from 1).
 fn attached_comment(text: &str, line: u64, column: u64) -> Option<usize> {
-    let earlier = text
-        .split_inclusive('\n')
-        .take(line.checked_sub(1)? as usize);
+    let earlier = text.split_inclusive('\n').take(line.checked_sub(1)? as usize);
     let start: usize = earlier.map(str::len).sum();
-    let (offset, _) = text[start..]
-        .char_indices()
-        .nth(column.checked_sub(1)? as usize)?;
+    let (offset, _) = text[start..].char_indices().nth(column.checked_sub(1)? as usize)?;
     let (before, after) = text.split_at(start + offset);
     (before.ends_with(['"', '\'', ']', '}']) && after.starts_with('#')).then_some(before.len())
 }
@@ -98,9 +94,7 @@ fn plain(
         Content::Plain(value) => value,
         Content::List(items) => {
             let items = items.into_iter().enumerate();
-            items
-                .filter_map(|(number, item)| inner(number.to_string(), item))
-                .collect()
+            items.filter_map(|(number, item)| inner(number.to_string(), item)).collect()
         }
         Content::Fields(fields) => {
             let fields = fields.into_iter();
@@ -239,19 +233,8 @@ services:
     #[test]
     fn scalars_are_read_as_by_docker_compose() {
         let text = "[on, yes, true, 0440, 0o440, 1.10, 22:22, 2024-01-01, ~, '1', 8080:80]";
-        let expected = json!([
-            "on",
-            "yes",
-            true,
-            288,
-            288,
-            1.1,
-            "22:22",
-            "2024-01-01",
-            null,
-            "1",
-            "8080:80"
-        ]);
+        let expected =
+            json!(["on", "yes", true, 288, 288, 1.1, "22:22", "2024-01-01", null, "1", "8080:80"]);
         assert_eq!(one(text), expected);
         let long = "123456789012345678901234";
         assert_eq!(one(&format!("a: {long}")), json!({"a": long}));

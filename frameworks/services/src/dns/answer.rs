@@ -55,12 +55,7 @@ fn look_up<'a>(zone: &'a Zone, asked: &Asked<'a>, reply: &mut Packet<'a>) -> RCO
                 let more = ips.map(|ip| record(&target, address(*ip)));
                 reply.additional_records.extend(more);
             }
-            let service = SRV {
-                priority: 0,
-                weight: 1,
-                port: endpoint.port,
-                target,
-            };
+            let service = SRV { priority: 0, weight: 1, port: endpoint.port, target };
             answers.push(record(name, RData::SRV(service)));
         }
     }
@@ -121,10 +116,7 @@ mod tests {
 
     fn zone() -> Zone {
         let target = "7.web-shop.marathon.mesos".to_owned();
-        let endpoint = Endpoint {
-            target: target.clone(),
-            port: 31_000,
-        };
+        let endpoint = Endpoint { target: target.clone(), port: 31_000 };
         Zone {
             domain: "marathon.mesos".to_owned(),
             serial: 1,
@@ -180,9 +172,7 @@ mod tests {
         let found = [address(ip(2)), address(ip(1))];
         assert_eq!(records(&web), found, "each time another one is the first");
         let srv = ask("_web-shop._tcp.marathon.mesos", TYPE::SRV);
-        let RData::SRV(service) = &records(&srv)[0] else {
-            panic!("{srv:?}")
-        };
+        let RData::SRV(service) = &records(&srv)[0] else { panic!("{srv:?}") };
         assert_eq!(service.port, 31_000);
         assert_eq!(service.target.to_string(), "7.web-shop.marathon.mesos");
         let srv = Packet::parse(&srv).unwrap();
@@ -236,13 +226,7 @@ mod tests {
 
     #[test]
     fn question_is_repeated_as_it_was_sent() {
-        for (kind, class, code) in [
-            (1, 1, 0),
-            (65, 1, 0),
-            (65_400, 1, 0),
-            (16, 3, 5),
-            (1, 77, 5),
-        ] {
+        for (kind, class, code) in [(1, 1, 0), (65, 1, 0), (65_400, 1, 0), (16, 3, 5), (1, 77, 5)] {
             let query = query("wEb-ShOp.mArathon.MESOS", kind, class, &[]);
             let reply = answer(&zone(), &query, Transport::Udp).unwrap();
             assert_eq!(reply[12..query.len()], query[12..]);
@@ -301,10 +285,7 @@ mod tests {
         assert!(length <= 512 && is_truncated);
         assert_eq!(counts, (0, 0));
         let long = format!("{0}.{0}.{0}.marathon.mesos", "x".repeat(60));
-        let endpoint = Endpoint {
-            target: long,
-            port: 1,
-        };
+        let endpoint = Endpoint { target: long, port: 1 };
         zone.services.insert(name.to_owned(), vec![endpoint; 600]);
         let (length, _, counts) = ask(&zone, 1_232, Transport::Tcp);
         assert!(length < 65_536 && counts.0 >= 200, "{counts:?}");

@@ -204,10 +204,6 @@ fn read_record(rest: &mut &[u8]) -> Option<(u16, Edns)> {
         let length = usize::from(data.try_get_u16().ok()?);
         data.split_off(..length)?;
     }
-    let edns = Edns {
-        datagram_max,
-        version,
-        dnssec_ok: flags >> 15 == 1,
-    };
+    let edns = Edns { datagram_max, version, dnssec_ok: flags >> 15 == 1 };
     Some((kind, edns))
 }

@@ -44,11 +44,7 @@ impl Server {
     pub async fn bind(address: SocketAddr, domain: &str) -> io::Result<Server> {
         let tcp = TcpListener::bind(address).await?;
         let (tcp, udp) = with_udp(tcp, address).await?;
-        Ok(Server {
-            udp,
-            tcp,
-            domain: domain.trim_matches('.').to_lowercase(),
-        })
+        Ok(Server { udp, tcp, domain: domain.trim_matches('.').to_lowercase() })
     }
 
     /// Returns the address of the server.
@@ -101,18 +97,13 @@ async fn keep_up(
     domain: String,
     teller: watch::Sender<Arc<Zone>>,
 ) {
-    let Some(mut news) = scheduler
-        .ask(|scheduler, _| scheduler.journal().watch())
-        .await
-    else {
+    let Some(mut news) = scheduler.ask(|scheduler, _| scheduler.journal().watch()).await else {
         return;
     };
     loop {
         news.mark_unchanged();
         let domain = domain.clone();
-        let Some(zone) = scheduler
-            .ask(move |scheduler, _| Zone::of(scheduler, &domain))
-            .await
+        let Some(zone) = scheduler.ask(move |scheduler, _| Zone::of(scheduler, &domain)).await
         else {
             return;
         };

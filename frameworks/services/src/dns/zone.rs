@@ -47,10 +47,7 @@ impl Zone {
         for service in all.filter(|it| it.path.as_str().len() > LABEL_MAX) {
             *long.entry(name_of(&service.path)).or_default() += 1;
         }
-        let ready = scheduler
-            .instances()
-            .iter()
-            .filter(|(_, instance)| instance.is_ready());
+        let ready = scheduler.instances().iter().filter(|(_, instance)| instance.is_ready());
         for (id, instance) in ready {
             let Some(ip) = instance.place.ip() else {
                 continue;
@@ -80,21 +77,13 @@ impl Zone {
         let ports = definition.map(|app| app.needed_ports()).unwrap_or_default();
         let ports = instance.ports.iter().zip(ports);
         for (port, needed) in ports.filter(|(_, needed)| needed.published) {
-            let endpoint = Endpoint {
-                target: own.clone(),
-                port: *port,
-            };
+            let endpoint = Endpoint { target: own.clone(), port: *port };
             for protocol in needed.protocol.split(',') {
                 let all = format!("_{}._{protocol}.{domain}", cut(app, LABEL_MAX - 1));
-                let named = needed
-                    .name
-                    .as_ref()
-                    .map(|name| format!("_{name}.{all}").to_lowercase());
+                let named =
+                    needed.name.as_ref().map(|name| format!("_{name}.{all}").to_lowercase());
                 for name in std::iter::once(all).chain(named) {
-                    self.services
-                        .entry(name)
-                        .or_default()
-                        .push(endpoint.clone());
+                    self.services.entry(name).or_default().push(endpoint.clone());
                 }
             }
         }
@@ -103,9 +92,7 @@ impl Zone {
     /// Returns whether the name exists, with records of any type or as a parent of other names.
     pub fn has(&self, name: &str) -> bool {
         let below = |known: &String| {
-            known
-                .strip_suffix(name)
-                .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+            known.strip_suffix(name).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
         };
         name == self.domain
             || self.addresses.contains_key(name)

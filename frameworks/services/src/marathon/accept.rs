@@ -9,12 +9,7 @@ pub(super) fn prefers_json(headers: &HeaderMap) -> bool {
     let mut best = (0.0, false);
     for range in accepted.flat_map(|value| value.split(',')) {
         let mut parts = range.split(';').map(str::trim);
-        let is_json = match parts
-            .next()
-            .unwrap_or_default()
-            .to_ascii_lowercase()
-            .as_str()
-        {
+        let is_json = match parts.next().unwrap_or_default().to_ascii_lowercase().as_str() {
             "application/json" | "application/*" => true,
             "text/plain" | "text/html" | "text/*" | "*/*" => false,
             _ => continue,
@@ -48,11 +43,7 @@ mod tests {
         ] {
             assert!(prefers(json), "{json}");
         }
-        for text in [
-            "*/*",
-            "text/html,application/json;q=0.9",
-            "application/json;q=0",
-        ] {
+        for text in ["*/*", "text/html,application/json;q=0.9", "application/json;q=0"] {
             assert!(!prefers(text), "{text}");
         }
     }

@@ -66,10 +66,7 @@ impl From<Refused> for Refusal {
 }
 
 pub(super) fn not_allowed() -> Refusal {
-    Refusal::new(
-        StatusCode::METHOD_NOT_ALLOWED,
-        "this path does not support the method",
-    )
+    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "this path does not support the method")
 }
 
 /// Returns the steps that a change would take.

@@ -118,15 +118,9 @@ fn is_chosen(view: &AppView, query: &Query) -> bool {
     let has = |text: Option<&str>, part: &str| {
         text.is_some_and(|text| text.to_lowercase().contains(&part.to_lowercase()))
     };
-    query
-        .get("cmd")
-        .is_none_or(|cmd| has(app.cmd.as_deref(), cmd))
-        && query
-            .get("id")
-            .is_none_or(|id| has(Some(app.id.as_str()), id))
-        && query
-            .get("label")
-            .is_none_or(|label| selects(label, &app.labels))
+    query.get("cmd").is_none_or(|cmd| has(app.cmd.as_deref(), cmd))
+        && query.get("id").is_none_or(|id| has(Some(app.id.as_str()), id))
+        && query.get("label").is_none_or(|label| selects(label, &app.labels))
 }
 
 /// Returns the JSON of an app with the parts that `embed` asks for. With `alone`, tasks and the
@@ -163,11 +157,7 @@ pub(super) fn embedded(view: &AppView, query: &Query, alone: bool) -> Value {
 fn stats(view: &AppView) -> Value {
     let count = |is: &dyn Fn(&crate::view::TaskView) -> bool| {
         let tasks = view.tasks.iter().filter(|task| is(task)).cloned().collect();
-        let [staged, running, healthy, unhealthy] = AppView {
-            tasks,
-            ..view.clone()
-        }
-        .counts();
+        let [staged, running, healthy, unhealthy] = AppView { tasks, ..view.clone() }.counts();
         json!({"stats": {"counts": {
             "staged": staged, "running": running, "healthy": healthy, "unhealthy": unhealthy,
         }}})
@@ -183,9 +173,7 @@ fn stats(view: &AppView) -> Value {
 async fn show(handle: &FrameworkHandle<ServiceScheduler>, app: PathId, query: Query) -> Page {
     let name = app.clone();
     let show = move |scheduler: &mut ServiceScheduler, calls: &mut Calls| {
-        let view = scheduler
-            .service(&app)
-            .and_then(|it| scheduler.view(it, calls))?;
+        let view = scheduler.service(&app).and_then(|it| scheduler.view(it, calls))?;
         Some(embedded(&view, &query, true))
     };
     let app = handle.ask(show).await?;
@@ -203,23 +191,12 @@ async fn create(handle: &FrameworkHandle<ServiceScheduler>, asked: &Asked) -> Pa
             return Err(Refused::Exists(app.id));
         }
         let path = app.id.clone();
-        let done = scheduler.change(
-            Change {
-                force,
-                ..Change::of([app])
-            },
-            calls,
-        )?;
+        let done = scheduler.change(Change { force, ..Change::of([app]) }, calls)?;
         post.tell(scheduler, &path, calls);
-        let view = scheduler
-            .service(&path)
-            .and_then(|it| scheduler.view(it, calls));
+        let view = scheduler.service(&path).and_then(|it| scheduler.view(it, calls));
         let mut json = view.map(|view| view.json()).unwrap_or_default();
         // The app may have been removed since, but the request created it.
-        extend(
-            &mut json,
-            json!({"deployments": [{"id": done.id.to_string()}], "tasks": []}),
-        );
+        extend(&mut json, json!({"deployments": [{"id": done.id.to_string()}], "tasks": []}));
         Ok((json, done))
     };
     let (json, done) = handle.ask(create).await??;
@@ -240,10 +217,7 @@ struct Post {
 
 impl Post {
     fn of(asked: &Asked) -> Post {
-        Post {
-            client: events::client(asked),
-            uri: format!("/{}", asked.path.join("/")),
-        }
+        Post { client: events::client(asked), uri: format!("/{}", asked.path.join("/")) }
     }
 
     /// Adds an `api_post_event` for an app.
@@ -285,9 +259,7 @@ fn updated(
     {
         let version: Version = version.parse().map_err(Refused::InvalidVersion)?;
         let missing = || Refused::NoSuchVersion(id.clone(), version);
-        let former = scheduler
-            .service(id)
-            .and_then(|service| service.history.get(&version));
+        let former = scheduler.service(id).and_then(|service| service.history.get(&version));
         let former = App::clone(former.ok_or_else(missing)?);
         return Ok(scheduler.keep_volume_sizes(former));
     }
@@ -295,31 +267,17 @@ fn updated(
 }
 
 async fn update(handle: &FrameworkHandle<ServiceScheduler>, id: PathId, asked: &Asked) -> Page {
-    let (json, force, kind) = (
-        asked.json()?,
-        asked.query.is_set("force"),
-        Update::of(asked)?,
-    );
+    let (json, force, kind) = (asked.json()?, asked.query.is_set("force"), Update::of(asked)?);
     let post = Post::of(asked);
     let update = move |scheduler: &mut ServiceScheduler, calls: &mut Calls| {
         let is_new = scheduler.service(&id).is_none();
         let app = updated(scheduler, &id, json, kind)?;
-        let done = scheduler.change(
-            Change {
-                force,
-                ..Change::of([app])
-            },
-            calls,
-        )?;
+        let done = scheduler.change(Change { force, ..Change::of([app]) }, calls)?;
         post.tell(scheduler, &id, calls);
         Ok::<_, Refused>((is_new, done))
     };
     let (is_new, done) = handle.ask(update).await??;
-    let status = if is_new {
-        StatusCode::CREATED
-    } else {
-        StatusCode::OK
-    };
+    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
     Ok(deployed(status, done))
 }
 
@@ -342,10 +300,7 @@ async fn update_many(handle: &FrameworkHandle<ServiceScheduler>, asked: &Asked) 
             });
             apps.push(app?);
         }
-        let change = Change {
-            force,
-            ..Change::of(apps)
-        };
+        let change = Change { force, ..Change::of(apps) };
         let ids: Vec<PathId> = change.apps.keys().cloned().collect();
         let done = scheduler.change(change, calls)?;
         for id in ids {
@@ -385,9 +340,7 @@ async fn show_version(
 ) -> Page {
     let version: Version = version.parse().map_err(not_found)?;
     let show = move |scheduler: &mut ServiceScheduler, _: &mut Calls| {
-        let former = scheduler
-            .service(&app)
-            .and_then(|service| service.history.get(&version));
+        let former = scheduler.service(&app).and_then(|service| service.history.get(&version));
         let former = former.map(|app| definition_json(app, version));
         former.ok_or(Refused::NoSuchVersion(app, version))
     };

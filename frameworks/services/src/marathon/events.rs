@@ -19,10 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Returns the event stream of a subscriber.
 pub(super) fn listen(handle: &FrameworkHandle<ServiceScheduler>, asked: &Asked) -> Response {
     let kinds = asked.query.all("event_type").map(str::to_owned);
-    let subscriber = Subscriber {
-        kinds: kinds.collect(),
-        address: client(asked),
-    };
+    let subscriber = Subscriber { kinds: kinds.collect(), address: client(asked) };
     let asks = handle.clone();
     handle.stream("text/event-stream", |listener| async move {
         // An error means that the scheduler or the subscriber has disconnected.

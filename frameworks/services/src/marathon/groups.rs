@@ -106,9 +106,7 @@ async fn show(handle: &FrameworkHandle<ServiceScheduler>, group: PathId, query: 
     let all = query.get("embed").is_none();
     let has = |what: &str| all || query.all("embed").any(|value| value == what);
     let (apps, groups) = (has("group.apps"), has("group.groups"));
-    let tells = query
-        .all("embed")
-        .any(|value| value.starts_with("group.apps."));
+    let tells = query.all("embed").any(|value| value.starts_with("group.apps."));
     let query = query.clone();
     let json = handle.ask(move |scheduler, calls| {
         let mut json = group_json(scheduler, &group)?;
@@ -124,9 +122,7 @@ async fn show(handle: &FrameworkHandle<ServiceScheduler>, group: PathId, query: 
         Some(json)
     });
     let json = json.await?;
-    Ok(ok(
-        &json.ok_or_else(|| not_found(format!("Group '{name}'")))?
-    ))
+    Ok(ok(&json.ok_or_else(|| not_found(format!("Group '{name}'")))?))
 }
 
 /// Removes apps or groups that `embed` does not ask for, and adds details to the remaining apps by
@@ -197,9 +193,7 @@ fn update(
         let factor = factor.as_f64().filter(|factor| *factor >= 0.0);
         let factor = factor.ok_or_else(|| flaw("expected a number, 0 or more"))?;
         if fields(&json) > 1 {
-            return Err(flaw(
-                "scaleBy cannot be combined with other fields: send two requests",
-            ));
+            return Err(flaw("scaleBy cannot be combined with other fields: send two requests"));
         }
         return Ok((scaled(scheduler, group, factor), StatusCode::OK));
     }
@@ -210,19 +204,13 @@ fn update(
     if let Value::Object(fields) = &mut json {
         fields.insert("id".to_owned(), json!(group));
     }
-    let status = if is_new {
-        StatusCode::CREATED
-    } else {
-        StatusCode::OK
-    };
+    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
     Ok((read_group(scheduler, json, group)?, status))
 }
 
 fn fields(json: &Value) -> usize {
     let fields = json.as_object().into_iter().flatten();
-    fields
-        .filter(|(name, value)| !value.is_null() && *name != "id")
-        .count()
+    fields.filter(|(name, value)| !value.is_null() && *name != "id").count()
 }
 
 /// Tolerance for products that would be whole numbers without rounding errors.
@@ -234,9 +222,7 @@ fn scaled(scheduler: &ServiceScheduler, group: &PathId, factor: f64) -> Change {
         instances: (f64::from(app.instances) * factor - NEARLY).ceil().max(0.0) as u32,
         ..app.clone()
     };
-    let apps = scheduler
-        .services_in(group)
-        .filter_map(|service| service.wanted.as_ref());
+    let apps = scheduler.services_in(group).filter_map(|service| service.wanted.as_ref());
     Change::of(apps.map(|wanted| scale(&wanted.app)))
 }
 
@@ -270,15 +256,9 @@ fn bring_back(
 
 async fn versions(handle: &FrameworkHandle<ServiceScheduler>, group: PathId) -> Page {
     let list = move |scheduler: &mut ServiceScheduler, _: &mut Calls| {
-        let histories = scheduler
-            .services_in(&group)
-            .flat_map(|service| service.history.keys());
+        let histories = scheduler.services_in(&group).flat_map(|service| service.history.keys());
         let versions: BTreeSet<Version> = histories.copied().collect();
-        versions
-            .iter()
-            .rev()
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
+        versions.iter().rev().map(ToString::to_string).collect::<Vec<_>>()
     };
     let versions = handle.ask(list).await?;
     Ok(ok(&json!(versions)))

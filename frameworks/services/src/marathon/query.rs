@@ -18,9 +18,7 @@ pub(super) fn flag(query: &Query, name: &str) -> Result<Option<bool>, Refusal> {
         None | Some("") => Ok(None),
         Some("true") => Ok(Some(true)),
         Some("false") => Ok(Some(false)),
-        Some(other) => Err(Refusal::bad(format!(
-            "{name} must be true or false, not {other}"
-        ))),
+        Some(other) => Err(Refusal::bad(format!("{name} must be true or false, not {other}"))),
     }
 }
 
@@ -81,10 +79,7 @@ pub(super) fn selects(selector: &str, labels: &std::collections::BTreeMap<String
             value(part).is_some()
         }
     };
-    parts
-        .map(str::trim)
-        .filter(|part| !part.is_empty())
-        .all(holds)
+    parts.map(str::trim).filter(|part| !part.is_empty()).all(holds)
 }
 
 #[cfg(test)]
@@ -95,22 +90,10 @@ mod tests {
     fn label_selectors_match_labels() {
         let labels = [("tier", "web"), ("zone", "eu")].map(|(k, v)| (k.to_owned(), v.to_owned()));
         let labels = labels.into();
-        for yes in [
-            "",
-            "tier",
-            "tier==web",
-            "tier!=db,zone==eu",
-            "tier in (db, web), zone",
-        ] {
+        for yes in ["", "tier", "tier==web", "tier!=db,zone==eu", "tier in (db, web), zone"] {
             assert!(selects(yes, &labels), "{yes}");
         }
-        for no in [
-            "rack",
-            "tier==db",
-            "zone!=eu",
-            "tier notin (db,web)",
-            "zone in (us)",
-        ] {
+        for no in ["rack", "tier==db", "zone!=eu", "tier notin (db,web)", "zone in (us)"] {
             assert!(!selects(no, &labels), "{no}");
         }
     }

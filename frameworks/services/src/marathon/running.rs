@@ -109,9 +109,7 @@ pub(super) async fn queue(
 
 fn item(service: &Service, summary: Value, steady_ms: u64) -> Option<Value> {
     let wanted = service.wanted.as_ref()?;
-    let wait_ms = service
-        .delayed_until(steady_ms)
-        .map_or(0, |until_ms| until_ms - steady_ms);
+    let wait_ms = service.delayed_until(steady_ms).map_or(0, |until_ms| until_ms - steady_ms);
     Some(json!({
         "app": definition_json(&wanted.app, wanted.version),
         "count": service.missing,

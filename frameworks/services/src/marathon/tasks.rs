@@ -41,9 +41,7 @@ async fn list(handle: &FrameworkHandle<ServiceScheduler>, asked: &Asked) -> Page
     let state = |state: &str| match state.to_lowercase().as_str() {
         "running" => Ok("TASK_RUNNING"),
         "staging" => Ok("TASK_STAGING"),
-        _ => Err(Refusal::bad(format!(
-            "status must be running or staging, not {state}"
-        ))),
+        _ => Err(Refusal::bad(format!("status must be running or staging, not {state}"))),
     };
     let states = said.map(state).collect::<Result<Vec<&str>, Refusal>>()?;
     let list = move |scheduler: &mut ServiceScheduler, _: &mut Calls| {
@@ -59,18 +57,11 @@ async fn list(handle: &FrameworkHandle<ServiceScheduler>, asked: &Asked) -> Page
 
 async fn delete(handle: &FrameworkHandle<ServiceScheduler>, asked: &Asked) -> Page {
     let body = checked(&IDS, asked.json()?)?;
-    let ids = body
-        .get("ids")
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten();
+    let ids = body.get("ids").and_then(Value::as_array).into_iter().flatten();
     let ids: Vec<String> = ids.filter_map(Value::as_str).map(str::to_owned).collect();
     let ending = Ending::of(&asked.query)?;
     let end = move |scheduler: &mut ServiceScheduler, calls: &mut Calls| {
-        let ids = ids
-            .iter()
-            .filter_map(|id| Some(scheduler.of_task(id)?.0))
-            .collect();
+        let ids = ids.iter().filter_map(|id| Some(scheduler.of_task(id)?.0)).collect();
         end(scheduler, ids, ending, calls)
     };
     match handle.ask(end).await?? {
@@ -96,9 +87,8 @@ fn end(
         let done = scheduler.end_and_scale(&ids, ending.force, calls);
         return done.map(Ended::Scaled);
     }
-    let views = ids
-        .iter()
-        .filter_map(|id| Some(scheduler.task_view(*id, scheduler.instance(*id)?)));
+    let views =
+        ids.iter().filter_map(|id| Some(scheduler.task_view(*id, scheduler.instance(*id)?)));
     let views = views.map(|view| view.json()).collect();
     if ending.wipe {
         scheduler.wipe(&ids, calls);
@@ -118,14 +108,10 @@ pub(super) async fn of_app(
     let is_one = task.is_some();
     let is_wanted = move |view: &TaskView| {
         task.as_ref().is_none_or(|task| *task == view.id)
-            && host
-                .as_ref()
-                .is_none_or(|host| *host == view.host || host == "*")
+            && host.as_ref().is_none_or(|host| *host == view.host || host == "*")
     };
     let chosen = move |scheduler: &ServiceScheduler| {
-        let service = scheduler
-            .service(&app)
-            .ok_or_else(|| Refused::NoSuchApp(app.clone()))?;
+        let service = scheduler.service(&app).ok_or_else(|| Refused::NoSuchApp(app.clone()))?;
         let members = service.members.iter();
         let views = members
             .filter_map(|id| Some((*id, scheduler.task_view(*id, scheduler.instance(*id)?))));

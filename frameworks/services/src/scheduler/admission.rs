@@ -22,9 +22,7 @@ impl ServiceScheduler {
     ) -> Result<(), Refused> {
         calls.check_access()?;
         for app in apps {
-            let wanted = self
-                .service(app)
-                .and_then(|service| service.wanted.as_ref());
+            let wanted = self.service(app).and_then(|service| service.wanted.as_ref());
             if let Some(definition) = wanted {
                 calls.check_owner(definition.app.user.as_deref())?;
             }
@@ -79,10 +77,7 @@ impl ServiceScheduler {
                 return Err(Refused::NoDependency { app, missing });
             }
         }
-        let more = apps
-            .iter()
-            .filter(|(path, _)| !self.services.contains_key(*path))
-            .count();
+        let more = apps.iter().filter(|(path, _)| !self.services.contains_key(*path)).count();
         match self.services.len() + more > APPS_MAX {
             true => Err(Refused::Full),
             false => Ok(()),
@@ -113,10 +108,7 @@ impl ServiceScheduler {
         }
         match self.impossible(app) {
             None => Ok(()),
-            Some(why) => Err(Refused::Impossible {
-                app: app.id.clone(),
-                why,
-            }),
+            Some(why) => Err(Refused::Impossible { app: app.id.clone(), why }),
         }
     }
 

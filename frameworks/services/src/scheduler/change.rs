@@ -109,10 +109,7 @@ impl ServiceScheduler {
                 && held.app.instances > 0
             {
                 let instances = new.app.instances;
-                held.app = Arc::new(App {
-                    instances,
-                    ..App::clone(&held.app)
-                });
+                held.app = Arc::new(App { instances, ..App::clone(&held.app) });
             }
             Some((app.clone(), held))
         });
@@ -129,9 +126,7 @@ impl ServiceScheduler {
             && let Some(wanted) = &service.wanted
         {
             service.stopped.insert(wanted.version);
-            service
-                .stopped
-                .retain(|version| service.history.contains_key(version));
+            service.stopped.retain(|version| service.history.contains_key(version));
             calls.store(variable::stopped(app), &(app, &service.stopped));
         }
     }
@@ -150,10 +145,8 @@ impl ServiceScheduler {
 
     /// Returns the deployment in progress that already does everything the change asks for.
     fn already_deploying(&self, change: &Change, plan: &Plan) -> Option<&Deployment> {
-        let changes_groups = change
-            .groups
-            .iter()
-            .any(|(path, group)| self.groups.get(path) != group.as_ref());
+        let changes_groups =
+            change.groups.iter().any(|(path, group)| self.groups.get(path) != group.as_ref());
         if !plan.apps.is_empty() || changes_groups {
             return None;
         }
@@ -227,13 +220,7 @@ impl ServiceScheduler {
         groups: BTreeMap<PathId, Option<Group>>,
         calls: &mut Calls,
     ) -> Deployed {
-        let Plan {
-            apps,
-            unfinished,
-            steps,
-            version,
-            layers: _,
-        } = plan;
+        let Plan { apps, unfinished, steps, version, layers: _ } = plan;
         self.counters.deployment += 1;
         let id = DeploymentId(self.counters.deployment);
         calls.store("counters", &self.counters);
@@ -251,15 +238,7 @@ impl ServiceScheduler {
             before.insert(path, wanted);
         }
         self.journal.group_changed(version, calls.now_ms());
-        let deployment = Deployment {
-            id,
-            version,
-            before,
-            held,
-            groups_before,
-            steps,
-            current: 0,
-        };
+        let deployment = Deployment { id, version, before, held, groups_before, steps, current: 0 };
         self.begin(deployment, calls);
         Deployed { id, version }
     }

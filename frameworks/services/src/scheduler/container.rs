@@ -48,10 +48,7 @@ pub(super) fn describe(app: &App, ports: &[u16]) -> Option<ContainerInfo> {
 }
 
 fn named(name: &str) -> NetworkInfo {
-    NetworkInfo {
-        name: Some(name.to_owned()),
-        ..NetworkInfo::default()
-    }
+    NetworkInfo { name: Some(name.to_owned()), ..NetworkInfo::default() }
 }
 
 /// Returns the network of an instance, with its published ports. `None`: it uses that of its agent.
@@ -80,9 +77,7 @@ fn network(app: &App, ports: &[u16]) -> Option<NetworkInfo> {
     let labels: Vec<Vec<Label>> = published.clone().filter_map(label).collect();
     Some(NetworkInfo {
         port_mappings: published.map(mapping).collect(),
-        labels: (!labels.is_empty()).then(|| Labels {
-            labels: labels.concat(),
-        }),
+        labels: (!labels.is_empty()).then(|| Labels { labels: labels.concat() }),
         ..named(name)
     })
 }
@@ -151,16 +146,10 @@ mod tests {
         };
         let mesos = container("MESOS");
         let image = mesos.mesos.unwrap().image.unwrap();
-        assert_eq!(
-            (image.docker.unwrap().name.as_str(), image.cached),
-            ("redis", false)
-        );
+        assert_eq!((image.docker.unwrap().name.as_str(), image.cached), ("redis", false));
         assert!(mesos.docker.is_none() && mesos.network_infos.is_empty());
         let docker = container("DOCKER").docker.unwrap();
-        assert_eq!(
-            (docker.image.as_str(), docker.network),
-            ("redis", DockerNetwork::Host)
-        );
+        assert_eq!((docker.image.as_str(), docker.network), ("redis", DockerNetwork::Host));
         assert!(docker.port_mappings.is_empty());
     }
 
@@ -171,10 +160,7 @@ mod tests {
         let container = |kind: &str| {
             let container =
                 json!({"type": kind, "docker": {"image": "nginx"}, "portMappings": mappings});
-            described(
-                json!({"container": container, "networks": networks}),
-                &[80, 31_000],
-            )
+            described(json!({"container": container, "networks": networks}), &[80, 31_000])
         };
         let mesos = container("MESOS").network_infos.remove(0);
         assert_eq!(mesos.name.as_deref(), Some("overlay"));
@@ -210,9 +196,7 @@ mod tests {
         assert_eq!(docker.port_mappings[0].container_port, 80);
         let old = json!({"type": "DOCKER", "docker": {"image": "redis", "network": "BRIDGE",
                          "portMappings": [{"containerPort": 6379, "hostPort": 0}]}});
-        let old = described(json!({"container": old}), &[31_000])
-            .docker
-            .unwrap();
+        let old = described(json!({"container": old}), &[31_000]).docker.unwrap();
         assert_eq!(old.port_mappings[0].container_port, 6379);
     }
 }

@@ -20,8 +20,7 @@ impl ServiceScheduler {
             }
         }
         calls.store(variable::deployment(id), &deployment);
-        self.journal
-            .deployment("deployment_info", &deployment, calls.now_ms());
+        self.journal.deployment("deployment_info", &deployment, calls.now_ms());
         let apps: Vec<PathId> = deployment.before.keys().cloned().collect();
         self.deployments.insert(id, deployment);
         self.refresh_machines(apps.iter(), calls);
@@ -53,19 +52,16 @@ impl ServiceScheduler {
             };
             let now_ms = calls.now_ms();
             if deployment.current < deployment.steps.len() {
-                self.journal
-                    .deployment("deployment_step_success", deployment, now_ms);
+                self.journal.deployment("deployment_step_success", deployment, now_ms);
             }
             deployment.current += 1;
             if deployment.current >= deployment.steps.len() {
-                self.journal
-                    .deployment_ended("deployment_success", deployment, now_ms);
+                self.journal.deployment_ended("deployment_success", deployment, now_ms);
                 self.ended_deployments.succeeded += 1;
                 return self.release(id, calls);
             }
             calls.store(variable::deployment(id), &*deployment);
-            self.journal
-                .deployment("deployment_info", deployment, now_ms);
+            self.journal.deployment("deployment_info", deployment, now_ms);
             let actions = deployment.actions().to_vec();
             for action in actions {
                 self.reconcile(&action.app, calls);
@@ -185,8 +181,7 @@ impl ServiceScheduler {
         calls: &mut Calls,
     ) {
         if let Some(deployment) = self.deployments.get(&id) {
-            self.journal
-                .deployment_ended("deployment_failed", deployment, calls.now_ms());
+            self.journal.deployment_ended("deployment_failed", deployment, calls.now_ms());
             self.ended_deployments.stopped += 1;
         }
         self.release_and_reconcile(id, reconciles, calls);

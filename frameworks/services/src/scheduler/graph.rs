@@ -14,16 +14,9 @@ pub(super) type Graph = BTreeMap<PathId, BTreeSet<PathId>>;
 pub(super) fn layers(graph: &Graph) -> Result<Vec<Vec<PathId>>, Vec<PathId>> {
     let apps: Vec<&PathId> = graph.keys().collect();
     let place = |app: &PathId| apps.binary_search(&app).ok();
-    let needs = graph
-        .values()
-        .map(|needs| needs.iter().filter_map(place).collect());
+    let needs = graph.values().map(|needs| needs.iter().filter_map(place).collect());
     let needs: Vec<BTreeSet<usize>> = needs.collect();
-    let named = |places: Vec<usize>| {
-        places
-            .into_iter()
-            .map(|place| apps[place].clone())
-            .collect()
-    };
+    let named = |places: Vec<usize>| places.into_iter().map(|place| apps[place].clone()).collect();
     let order = sdk::in_order(&needs).map_err(named)?;
     let mut depths = vec![0; apps.len()];
     let mut layers: Vec<Vec<usize>> = Vec::new();
@@ -47,8 +40,7 @@ mod tests {
     fn graph(edges: &[(&str, &[&str])]) -> Graph {
         let path = |text: &&str| text.parse().unwrap();
         let all = edges.iter();
-        all.map(|(app, needs)| (path(app), needs.iter().map(path).collect()))
-            .collect()
+        all.map(|(app, needs)| (path(app), needs.iter().map(path).collect())).collect()
     }
 
     fn shown(paths: &[PathId]) -> String {
@@ -57,12 +49,7 @@ mod tests {
 
     #[test]
     fn layers_depend_on_earlier_layers_only() {
-        let graph = graph(&[
-            ("/a", &["/b", "/c"]),
-            ("/b", &["/c"]),
-            ("/c", &[]),
-            ("/d", &[]),
-        ]);
+        let graph = graph(&[("/a", &["/b", "/c"]), ("/b", &["/c"]), ("/c", &[]), ("/d", &[])]);
         let layers = layers(&graph).unwrap();
         let layers: Vec<_> = layers.iter().map(|layer| shown(layer)).collect();
         assert_eq!(layers, ["/c/d", "/b", "/a"]);
@@ -70,12 +57,7 @@ mod tests {
 
     #[test]
     fn cycle_contains_only_its_own_apps() {
-        let graph = graph(&[
-            ("/a", &["/b"]),
-            ("/b", &["/c"]),
-            ("/c", &["/b"]),
-            ("/d", &[]),
-        ]);
+        let graph = graph(&[("/a", &["/b"]), ("/b", &["/c"]), ("/c", &["/b"]), ("/d", &[])]);
         assert_eq!(shown(&layers(&graph).unwrap_err()), "/b/c");
     }
 }

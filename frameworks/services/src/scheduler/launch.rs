@@ -61,12 +61,7 @@ impl Batch {
 impl ServiceScheduler {
     /// Launches as many instances as fit into the offers.
     pub(super) fn fill(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
-        let room = |offer| Room {
-            offer,
-            operations: Vec::new(),
-            tasks: Vec::new(),
-            bytes: 0,
-        };
+        let room = |offer| Room { offer, operations: Vec::new(), tasks: Vec::new(), bytes: 0 };
         let mut rooms: Vec<Room> = offers.into_iter().map(room).collect();
         self.release_homes(&mut rooms);
         let before = self.counters;
@@ -127,9 +122,7 @@ impl ServiceScheduler {
             .iter()
             .filter_map(|id| Some((id, self.instances.get(id).filter(|it| !it.complete)?)))
         {
-            *instances_by_agent
-                .entry(instance.place.agent_id.clone())
-                .or_insert(0) += 1;
+            *instances_by_agent.entry(instance.place.agent_id.clone()).or_insert(0) += 1;
             // The machine of an unreachable agent may have returned with another agent, which has to take the replacement.
             let is_away = instance.unseen_ms.is_some() || self.is_missing(instance);
             let is_given_up = instance.killing && is_away;
@@ -214,10 +207,7 @@ impl ServiceScheduler {
             task = task.env(peers::VARIABLE, peers);
         }
         room.tasks.push(task);
-        *batch
-            .instances_by_agent
-            .entry(offer.agent_id.clone())
-            .or_insert(0) += 1;
+        *batch.instances_by_agent.entry(offer.agent_id.clone()).or_insert(0) += 1;
         if batch.spec.has_siblings() {
             batch.fleet.add(id.0.to_string(), offer);
         }
@@ -240,9 +230,8 @@ fn choose(batch: &Batch, rooms: &[Room], role: &Role) -> Option<(usize, Resource
     // Offers of the role for slots have no other use.
     let open = rooms.iter().enumerate();
     let open = open.filter(|(_, room)| !room.is_full() && room.offer.role == *role);
-    let mut open: Vec<_> = open
-        .map(|(place, room)| (batch.count_on(&room.offer.agent_id), place))
-        .collect();
+    let mut open: Vec<_> =
+        open.map(|(place, room)| (batch.count_on(&room.offer.agent_id), place)).collect();
     open.sort_unstable();
     let fits = |(_, place): (_, usize)| Some((place, fits(batch, &rooms[place].offer).ok()?));
     open.into_iter().find_map(fits)

@@ -27,17 +27,8 @@ impl ServiceScheduler {
         calls: &mut Calls,
     ) -> Result<Deployed, Refused> {
         let force = force || instances == 0 && self.changes_only(&[app].into());
-        let app = App {
-            instances,
-            ..self.wanted(app)?
-        };
-        self.change(
-            Change {
-                force,
-                ..Change::of([app])
-            },
-            calls,
-        )
+        let app = App { instances, ..self.wanted(app)? };
+        self.change(Change { force, ..Change::of([app]) }, calls)
     }
 
     /// Replaces all instances of apps, and of the apps in groups, in the order of their dependencies.
@@ -57,11 +48,7 @@ impl ServiceScheduler {
         let services = paths.iter().flat_map(|path| self.services_in(path));
         let wanted = services.filter_map(|it| it.wanted.as_ref());
         let change = Change::of(wanted.map(|wanted| App::clone(&wanted.app)));
-        let change = Change {
-            restart: change.apps.keys().cloned().collect(),
-            force,
-            ..change
-        };
+        let change = Change { restart: change.apps.keys().cloned().collect(), force, ..change };
         self.change(change, calls)
     }
 
@@ -101,13 +88,7 @@ impl ServiceScheduler {
             None => Refused::NoEarlierVersion(app.clone()),
         };
         let app = self.keep_volume_sizes(App::clone(found.ok_or_else(missing)?));
-        self.change(
-            Change {
-                force,
-                ..Change::of([app])
-            },
-            calls,
-        )
+        self.change(Change { force, ..Change::of([app]) }, calls)
     }
 
     /// Stops the deployments of a group, and restores the definitions from before them. If the update before has failed, too,
@@ -125,12 +106,7 @@ impl ServiceScheduler {
         });
         let change = Change::of(in_service);
         back.retain(|path, _| !change.apps.contains_key(path));
-        let change = Change {
-            back,
-            groups,
-            force: true,
-            ..change
-        };
+        let change = Change { back, groups, force: true, ..change };
         self.change(change, calls)
     }
 
@@ -176,22 +152,15 @@ impl ServiceScheduler {
         force: bool,
         calls: &mut Calls,
     ) -> Result<Deployed, Refused> {
-        let apps: BTreeMap<_, _> = self
-            .services_in(path)
-            .map(|service| (service.path.clone(), None))
-            .collect();
+        let apps: BTreeMap<_, _> =
+            self.services_in(path).map(|service| (service.path.clone(), None)).collect();
         let groups = self.groups().keys().filter(|group| group.is_in(path));
         let groups: BTreeMap<_, _> = groups.map(|group| (group.clone(), None)).collect();
         if apps.is_empty() && groups.is_empty() && !path.is_root() {
             return Err(Refused::NoSuchApp(path.clone()));
         }
         let force = force || self.changes_only(&apps.keys().collect());
-        let change = Change {
-            apps,
-            groups,
-            force,
-            ..Change::default()
-        };
+        let change = Change { apps, groups, force, ..Change::default() };
         self.change(change, calls)
     }
 
@@ -209,9 +178,7 @@ impl ServiceScheduler {
         for id in ids {
             self.end(*id, calls);
         }
-        let apps = ids
-            .iter()
-            .filter_map(|id| Some(self.instance(*id)?.app.clone()));
+        let apps = ids.iter().filter_map(|id| Some(self.instance(*id)?.app.clone()));
         for app in apps.collect::<BTreeSet<_>>() {
             self.touch(&app, calls);
         }
@@ -242,13 +209,7 @@ impl ServiceScheduler {
         for id in ids {
             self.end(*id, calls);
         }
-        self.change(
-            Change {
-                force,
-                ..Change::of(apps.into_values())
-            },
-            calls,
-        )
+        self.change(Change { force, ..Change::of(apps.into_values()) }, calls)
     }
 
     /// Ends the delay before failed instances of an app are started again.
@@ -277,9 +238,7 @@ impl ServiceScheduler {
     /// # Errors
     /// Fails if the app does not exist.
     pub fn wanted(&self, app: &PathId) -> Result<App, Refused> {
-        let wanted = self
-            .service(app)
-            .and_then(|service| service.wanted.as_ref());
+        let wanted = self.service(app).and_then(|service| service.wanted.as_ref());
         let wanted = wanted.ok_or_else(|| Refused::NoSuchApp(app.clone()))?;
         Ok(App::clone(&wanted.app))
     }
@@ -289,10 +248,7 @@ impl Change {
     /// Creates a change of these apps only.
     pub fn of(apps: impl IntoIterator<Item = App>) -> Change {
         Change {
-            apps: apps
-                .into_iter()
-                .map(|app| (app.id.clone(), Some(app)))
-                .collect(),
+            apps: apps.into_iter().map(|app| (app.id.clone(), Some(app))).collect(),
             ..Change::default()
         }
     }

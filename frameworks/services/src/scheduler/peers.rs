@@ -26,10 +26,7 @@ impl ServiceScheduler {
         let members = lasting.into_iter().chain(others).flat_map(|(_, ids)| ids);
         let addresses = members.filter_map(|id| {
             let instance = self.instances.get(id).filter(|it| !it.complete)?;
-            Some(SocketAddr::new(
-                instance.place.ip()?,
-                *instance.ports.first()?,
-            ))
+            Some(SocketAddr::new(instance.place.ip()?, *instance.ports.first()?))
         });
         addresses.take(PEERS_MAX).collect()
     }

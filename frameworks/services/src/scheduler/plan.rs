@@ -79,9 +79,7 @@ impl ServiceScheduler {
             }
             needs
         };
-        let graph = all
-            .iter()
-            .map(|(path, app)| (path.clone(), needs(path, app)));
+        let graph = all.iter().map(|(path, app)| (path.clone(), needs(path, app)));
         graph.collect()
     }
 
@@ -98,9 +96,7 @@ impl ServiceScheduler {
                 changed.insert(path, restore(earlier.as_ref(), app, version));
                 continue;
             }
-            let before = self
-                .service(&path)
-                .and_then(|service| service.wanted.as_ref());
+            let before = self.service(&path).and_then(|service| service.wanted.as_ref());
             let restart = change.restart.contains(&path);
             let planned = match (before, app) {
                 (None, None) => continue,
@@ -135,20 +131,10 @@ impl ServiceScheduler {
         };
         let stops = changed.iter().filter(|(_, (wanted, _))| wanted.is_none());
         let stops: Vec<Action> = stops.filter_map(|(app, _)| action(app)).collect();
-        let changes = layers
-            .iter()
-            .map(|layer| layer.iter().filter_map(action).collect());
+        let changes = layers.iter().map(|layer| layer.iter().filter_map(action).collect());
         let steps = std::iter::once(stops).chain(changes);
-        let steps = steps
-            .filter(|step: &Vec<Action>| !step.is_empty())
-            .collect();
-        Plan {
-            apps: changed,
-            unfinished,
-            steps,
-            layers,
-            version,
-        }
+        let steps = steps.filter(|step: &Vec<Action>| !step.is_empty()).collect();
+        Plan { apps: changed, unfinished, steps, layers, version }
     }
 
     /// Returns apps that keep their definitions, but that the new deployment finishes in place of earlier ones, in the order
@@ -174,9 +160,7 @@ impl ServiceScheduler {
         let repeated = repeated.map(|(app, _)| app);
         let mut taken: BTreeSet<&PathId> = repeated.filter(|app| is_stopped(app)).collect();
         taken.retain(|app| !changed.contains_key(*app));
-        let waiting = changed
-            .iter()
-            .filter(|(app, new)| self.waits_still(app, new));
+        let waiting = changed.iter().filter(|(app, new)| self.waits_still(app, new));
         let mut open: Vec<&PathId> = waiting.map(|(app, _)| app).collect();
         open.extend(taken.iter().filter(|app| self.waiting(app).is_some()));
         let mut seen = BTreeSet::new();
@@ -252,10 +236,7 @@ impl ServiceScheduler {
     /// replaced.
     fn running_config(&self, path: &PathId, app: &App) -> Option<Version> {
         let service = self.services.get(path)?;
-        let members = service
-            .members
-            .iter()
-            .filter_map(|id| self.instances.get(id));
+        let members = service.members.iter().filter_map(|id| self.instances.get(id));
         let configs = members.filter(|it| !it.killing).map(|it| it.config);
         let configs: BTreeSet<Version> = configs.collect();
         let is_it = |config: &Version| {
@@ -276,11 +257,7 @@ fn restore(
     let Some((earlier, app)) = earlier.zip(app) else {
         return (None, ActionKind::Stop);
     };
-    let definition = Definition {
-        app: Arc::new(app),
-        version,
-        ..earlier.clone()
-    };
+    let definition = Definition { app: Arc::new(app), version, ..earlier.clone() };
     (Some(definition), ActionKind::Restart)
 }
 
@@ -311,12 +288,8 @@ fn define(
     Changed { version, running }: Changed,
 ) -> Option<(Definition, ActionKind)> {
     let Some(before) = before else {
-        let definition = Definition {
-            app: Arc::new(app),
-            version,
-            config: version,
-            scaled: version,
-        };
+        let definition =
+            Definition { app: Arc::new(app), version, config: version, scaled: version };
         return Some((definition, ActionKind::Start));
     };
     let scales = before.app.instances != app.instances;

@@ -26,11 +26,7 @@ impl ServiceScheduler {
         let named: BTreeSet<u16> = apps.values().flatten().flat_map(ports).collect();
         let there = self.services.values().filter_map(|it| it.wanted.as_ref());
         let taken = there.flat_map(|definition| ports(&definition.app));
-        FreePorts {
-            taken: taken.chain(named.iter().copied()).collect(),
-            named,
-            rest: CHOSEN,
-        }
+        FreePorts { taken: taken.chain(named.iter().copied()).collect(), named, rest: CHOSEN }
     }
 
     /// Assigns the service ports that an app leaves open: its previous ones, or else the lowest
@@ -39,12 +35,8 @@ impl ServiceScheduler {
         if app.require_ports {
             return; // these are ports on the agents, not service ports
         }
-        let had = self
-            .service(&app.id)
-            .and_then(|service| service.wanted.as_ref());
-        let had = had
-            .map(|definition| definition.app.needed_ports())
-            .unwrap_or_default();
+        let had = self.service(&app.id).and_then(|service| service.wanted.as_ref());
+        let had = had.map(|definition| definition.app.needed_ports()).unwrap_or_default();
         for (place, port) in app.service_ports_mut().into_iter().enumerate() {
             if *port > 0 {
                 continue;

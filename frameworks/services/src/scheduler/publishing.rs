@@ -70,9 +70,7 @@ impl PublishedApps {
     /// Records the reports of the master.
     pub(super) fn reported(&mut self, services: Vec<ServiceSummary>) {
         let services = services.into_iter();
-        self.summaries = services
-            .map(|it| (it.service.info.id.clone(), it))
-            .collect();
+        self.summaries = services.map(|it| (it.service.info.id.clone(), it)).collect();
     }
 
     /// Returns the published ports of an app, and which machines listen on them, as far as the master has reported it.

@@ -174,8 +174,7 @@ impl ServiceScheduler {
         instance.killing = true;
         calls.store(variable::instance(id), &*instance);
         calls.kill(&id.task_id(&instance.app));
-        self.journal
-            .instance(id, instance, "Killing", calls.now_ms());
+        self.journal.instance(id, instance, "Killing", calls.now_ms());
         let again_ms = calls.steady_ms() + KILL_AGAIN.as_millis() as u64;
         self.reminders.insert(id, again_ms);
         true
@@ -217,10 +216,7 @@ impl ServiceScheduler {
         let mut given_up = Vec::new();
         let mut wake_ms = None;
         for id in &service.members {
-            let since_ms = self
-                .instances
-                .get(id)
-                .and_then(|instance| instance.unseen_ms);
+            let since_ms = self.instances.get(id).and_then(|instance| instance.unseen_ms);
             let Some(since_ms) = since_ms else { continue };
             let inactive_ms = since_ms.saturating_add(absence.inactive_ms);
             let expunge_ms = since_ms.saturating_add(absence.expunge_ms);
@@ -228,11 +224,7 @@ impl ServiceScheduler {
                 given_up.push(*id);
                 continue;
             }
-            let next_ms = if now_ms < inactive_ms {
-                inactive_ms
-            } else {
-                expunge_ms
-            };
+            let next_ms = if now_ms < inactive_ms { inactive_ms } else { expunge_ms };
             wake_ms = Some(wake_ms.map_or(next_ms, |wake_ms: u64| wake_ms.min(next_ms)));
         }
         if let Some(wake_ms) = wake_ms.filter(|wake_ms| *wake_ms < u64::MAX) {
@@ -279,10 +271,7 @@ impl ServiceScheduler {
 /// Returns the target of an app. `replace`: its outdated instances are replaced.
 fn target(app: &App, replace: bool) -> Target {
     let strategy = app.upgrade_strategy;
-    let (healthy, over) = (
-        strategy.minimum_health_capacity,
-        strategy.maximum_over_capacity,
-    );
+    let (healthy, over) = (strategy.minimum_health_capacity, strategy.maximum_over_capacity);
     Target {
         instances: app.instances,
         replace,
@@ -305,9 +294,6 @@ fn absence(strategy: &UnreachableStrategy) -> Absence {
             inactive_ms: (patience.inactive_after_seconds * 1e3) as u64,
             expunge_ms: (patience.expunge_after_seconds * 1e3) as u64,
         },
-        UnreachableStrategy::Disabled(_) => Absence {
-            inactive_ms: u64::MAX,
-            expunge_ms: u64::MAX,
-        },
+        UnreachableStrategy::Disabled(_) => Absence { inactive_ms: u64::MAX, expunge_ms: u64::MAX },
     }
 }

@@ -38,17 +38,13 @@ impl ServiceScheduler {
         let removed: BTreeMap<PathId, Version> = removed.into_iter().map(|(_, it)| it).collect();
         for (name, app) in kept.take_all::<Arc<App>>("version/")? {
             let version = last_number(&name).map(Version);
-            let removed_at = removed
-                .get(&app.id)
-                .filter(|_| self.service(&app.id).is_none());
+            let removed_at = removed.get(&app.id).filter(|_| self.service(&app.id).is_none());
             if let (Some(at), Some(last)) = (removed_at, version) {
                 self.removed.insert(*at, last, app);
                 continue;
             }
             let service = self.service_mut(&app.id.clone());
-            service
-                .history
-                .extend(version.map(|version| (version, app)));
+            service.history.extend(version.map(|version| (version, app)));
         }
         for (_, (path, versions)) in kept.take_all::<(PathId, BTreeSet<Version>)>("stopped/")? {
             if let Some(service) = self.services.get_mut(&path) {

@@ -220,10 +220,7 @@ fn others(slots: &[String]) -> String {
 }
 
 fn list(ids: &[DeploymentId]) -> String {
-    ids.iter()
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(", ")
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
 /// Explains a missing dependency that was written as a relative path without `..`.

@@ -85,9 +85,8 @@ impl ServiceScheduler {
         calls.store(variable::removed(&app.id), &(&app.id, at));
         self.removed.insert(at, last, app);
         // The labels of an app tell whose volumes it has left.
-        while let Some(path) = self
-            .removed
-            .surplus(at, |app| self.slots.of_app(app).next().is_some())
+        while let Some(path) =
+            self.removed.surplus(at, |app| self.slots.of_app(app).next().is_some())
         {
             self.forget_removed(&path, calls);
         }
@@ -140,9 +139,7 @@ impl ServiceScheduler {
         let groups = self.removed.groups.iter();
         let groups = groups
             .filter(|(path, (at, _))| *at >= since && apps.clone().any(|app| app.is_in(path)));
-        groups
-            .map(|(path, (_, group))| (path.clone(), Some(group.clone())))
-            .collect()
+        groups.map(|(path, (_, group))| (path.clone(), Some(group.clone()))).collect()
     }
 
     /// Returns the apps of a group that existed at a version and were removed later. Apps that changed in between are left
@@ -196,11 +193,7 @@ pub(super) fn take_last(history: &mut BTreeMap<Version, Arc<App>>) -> Option<(Ve
     let (last, app) = history.last_key_value()?;
     let is_same = |earlier: &App| {
         let instances = app.instances;
-        **app
-            == App {
-                instances,
-                ..earlier.clone()
-            }
+        **app == App { instances, ..earlier.clone() }
     };
     let mut earlier = history.iter().rev();
     let ran = earlier.find(|(_, earlier)| earlier.instances > 0 && is_same(earlier));
@@ -213,10 +206,7 @@ mod tests {
     use super::*;
 
     fn app(id: &str) -> Arc<App> {
-        Arc::new(App {
-            id: id.parse().unwrap(),
-            ..App::default()
-        })
+        Arc::new(App { id: id.parse().unwrap(), ..App::default() })
     }
 
     #[test]
@@ -245,10 +235,7 @@ mod tests {
             removed.insert(Version(2), Version(1), app(&format!("/a{number}")));
         }
         let old = removed.surplus(Version(2), |_| false).unwrap();
-        assert_eq!(
-            (old.as_str(), removed.take(&old)),
-            ("/old", Some(Version(1)))
-        );
+        assert_eq!((old.as_str(), removed.take(&old)), ("/old", Some(Version(1))));
         removed.insert(Version(2), Version(1), app("/one-more"));
         assert_eq!(removed.surplus(Version(2), |_| false), None);
         assert!(removed.surplus(Version(3), |_| false).is_some());

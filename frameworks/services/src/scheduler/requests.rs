@@ -18,10 +18,7 @@ pub(crate) fn request_name(app: &PathId) -> String {
 impl ServiceScheduler {
     /// Returns the instances to launch as requests, those that have waited longest first.
     pub(super) fn requests(&self) -> Vec<TaskRequest> {
-        let due = self
-            .pending
-            .iter()
-            .filter_map(|path| self.services.get(path));
+        let due = self.pending.iter().filter_map(|path| self.services.get(path));
         let mut due: Vec<_> = due.filter(|service| service.due > 0).collect();
         due.sort_by_key(|service| service.due_since_ms);
         let requests = due.into_iter().take(MAX_REQUESTS).filter_map(|service| {

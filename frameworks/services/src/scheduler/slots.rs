@@ -120,9 +120,9 @@ impl Slots {
             same.any(|(_, it)| it.name() == name || it.origin.as_ref() == Some(&name))
         };
         // An FNV-1a hash, so that two schedulers choose different marks in the same second.
-        let offset = scheduler.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
-            (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
-        });
+        let offset = scheduler
+            .bytes()
+            .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
         let marks = (now_ms / 1_000..).map(|seconds| offset.wrapping_add(seconds as u32));
         let mut marks = marks.map(|mark| format!("{mark:08x}"));
         marks.find(|mark| !is_taken(mark)).unwrap_or_default()
@@ -131,9 +131,7 @@ impl Slots {
     /// Returns what the agent of a home has reserved for it, and its volumes.
     fn held_by(&self, home: &Home) -> Resources {
         let machine = self.machines.get(&home.agent_id);
-        machine.map_or_else(Resources::new, |it| {
-            it.holdings.filter(|resource| home.has(resource))
-        })
+        machine.map_or_else(Resources::new, |it| it.holdings.filter(|resource| home.has(resource)))
     }
 
     /// Returns the size of a volume in MiB. `None`: its agent does not have it, or is not listed.
@@ -167,10 +165,7 @@ impl Slots {
         });
         let is_used = |name: &str| used.iter().any(|it| home.volume_of(it) == Some(name));
         let is_replaced = |it: &Resource| home.has(it) && home.volume_of(it).is_none_or(is_used);
-        let (before, now) = (
-            machine.holdings.filter(is_replaced),
-            used.filter(|it| home.has(it)),
-        );
+        let (before, now) = (machine.holdings.filter(is_replaced), used.filter(|it| home.has(it)));
         machine.free += before.as_configured();
         machine.free -= now.as_configured();
         machine.holdings = machine.holdings.filter(|it| !is_replaced(it)) + now;
@@ -252,14 +247,8 @@ impl ServiceScheduler {
             let Some(found) = self.find(&batch, slot, rooms, calls.now_ms()) else {
                 continue;
             };
-            let Found {
-                room,
-                home,
-                start,
-                ports,
-            } = found;
-            self.slots
-                .started(&home, &rooms[room].offer, &start.used, calls.steady_ms());
+            let Found { room, home, start, ports } = found;
+            self.slots.started(&home, &rooms[room].offer, &start.used, calls.steady_ms());
             let known = self.slots.home(&path, slot);
             if known.is_some_and(|known| known.mark != home.mark) {
                 // The earlier home has never had a task.
@@ -288,10 +277,7 @@ impl ServiceScheduler {
         let (known, role) = (self.slots.home(&batch.app.id, slot), self.slot_role());
         let is_home = |room: &Room| known.is_some_and(|it| it.agent_id == room.offer.agent_id);
         let is_bound = known.is_some_and(|home| home.has_data);
-        let needs = Needs {
-            plain: &batch.spec.need,
-            volumes: &batch.app.data_volumes(),
-        };
+        let needs = Needs { plain: &batch.spec.need, volumes: &batch.app.data_volumes() };
         // Resources that are guaranteed to other roles cannot be reserved.
         let is_lent = |room: &Room| {
             let tasks = room.offer.request.as_ref();
@@ -324,12 +310,7 @@ impl ServiceScheduler {
                 true => Resources::new(),
                 false => task::take_ports(&batch.app, &start.left, &offer.role)?,
             };
-            Some(Found {
-                room: index,
-                home,
-                start,
-                ports,
-            })
+            Some(Found { room: index, home, start, ports })
         })
     }
 

@@ -12,9 +12,7 @@ impl ServiceScheduler {
     /// Returns what needs attention. Apps that are merely being deployed come last, because long lists are cut off.
     pub(super) fn needing_attention(&self, calls: &Calls) -> Vec<WorkStatus> {
         let (root, absent) = (PathId::root(), self.absent_slots());
-        let views = self
-            .services_in(&root)
-            .filter_map(|it| self.view(it, calls));
+        let views = self.services_in(&root).filter_map(|it| self.view(it, calls));
         let apps = views.filter_map(|view| {
             let mut status = view.status();
             status.store = self.store(&view, &absent);
@@ -30,13 +28,7 @@ impl ServiceScheduler {
             WorkStatus::of_volume(&it.id, it.app.as_str(), &it.hostname, is_orphaned)
         });
         let mut all: Vec<WorkStatus> = undecided.chain(apps).collect();
-        all.sort_by_key(|it| {
-            (
-                it.ready > 0,
-                it.ready >= it.wanted,
-                it.state == state::DEPLOYING,
-            )
-        });
+        all.sort_by_key(|it| (it.ready > 0, it.ready >= it.wanted, it.state == state::DEPLOYING));
         all
     }
 
@@ -47,11 +39,7 @@ impl ServiceScheduler {
         store.replicas = labels.get(REPLICAS_LABEL)?.parse().ok()?;
         store.program.clone_from(labels.get(LABEL)?);
         self.service(&PathId::parse(HOSTS, &id.parent()).ok()?)?;
-        store.tasks = view
-            .tasks
-            .iter()
-            .filter_map(|it| it.id.parse().ok())
-            .collect();
+        store.tasks = view.tasks.iter().filter_map(|it| it.id.parse().ok()).collect();
         let absent = absent.iter().filter(|it| it.app == *id);
         store.absent = absent.map(|it| (it.slot, it.hostname.clone())).collect();
         Some(store)

@@ -45,9 +45,7 @@ pub(super) fn take_ports(app: &App, left: &Resources, role: &Role) -> Option<Res
             None => return None,
         }
     }
-    let any = needed
-        .iter()
-        .filter(|port| port.published && port.host.is_none());
+    let any = needed.iter().filter(|port| port.published && port.host.is_none());
     let any = any.count() as u64;
     if any > 0 {
         taken += (left - &taken).take_ports(any)?;
@@ -58,11 +56,7 @@ pub(super) fn take_ports(app: &App, left: &Resources, role: &Role) -> Option<Res
 /// Returns the ports among the resources of an instance, in the order of the app's definition.
 pub(super) fn ports(app: &App, used: &Resources) -> Vec<u16> {
     let needed = app.needed_ports();
-    let said = |number: u64| {
-        needed
-            .iter()
-            .any(|port| port.host.map(u64::from) == Some(number))
-    };
+    let said = |number: u64| needed.iter().any(|port| port.host.map(u64::from) == Some(number));
     let given = used.total_ports();
     let mut rest = given.numbers().filter(|number| !said(*number));
     let port = |port: &NeededPort| match port.host {
@@ -93,11 +87,7 @@ pub(super) fn describe(app: &App, id: InstanceId, instance: &Instance, used: &Re
         true => Vec::new(),
         false => marathon_variables(app, task_id.as_str(), instance, spec.image.as_ref()),
     };
-    given.extend(
-        instance
-            .slot
-            .map(|slot| ("TEPUI_INSTANCE".to_owned(), slot.to_string())),
-    );
+    given.extend(instance.slot.map(|slot| ("TEPUI_INSTANCE".to_owned(), slot.to_string())));
     let own = std::mem::replace(&mut spec.env, given.into_iter().collect());
     spec.env.extend(own);
     let mut task = match is_in_project {
@@ -121,9 +111,11 @@ pub(super) fn describe(app: &App, id: InstanceId, instance: &Instance, used: &Re
     if let Some(container) = container::describe(app, &instance.ports) {
         task = task.container(container);
     }
-    task.limits(app.task_limits())
-        .labels(task_labels(app))
-        .discovery(discovery(app, name, &instance.ports))
+    task.limits(app.task_limits()).labels(task_labels(app)).discovery(discovery(
+        app,
+        name,
+        &instance.ports,
+    ))
 }
 
 /// Returns the variables that Marathon sets for an instance.
@@ -185,9 +177,8 @@ fn label_variables(app: &App) -> Vec<(String, String)> {
     let named: Vec<_> = named.map(|(name, value)| (variable(name), value)).collect();
     let names: Vec<&str> = named.iter().map(|(name, _)| name.as_str()).collect();
     let all = ("MARATHON_APP_LABELS".to_owned(), names.join(" "));
-    let each = named
-        .iter()
-        .map(|(name, value)| (format!("MARATHON_APP_LABEL_{name}"), (*value).clone()));
+    let each =
+        named.iter().map(|(name, value)| (format!("MARATHON_APP_LABEL_{name}"), (*value).clone()));
     std::iter::once(all).chain(each).collect()
 }
 
@@ -225,19 +216,13 @@ fn health(check: &HealthCheck, app: &App, ports: &[u16]) -> Checked {
             HealthCheckType::Http
         }
         HealthProtocol::Tcp | HealthProtocol::MesosTcp => {
-            tcp = Some(TcpHealthCheck {
-                port: port.into(),
-                ..TcpHealthCheck::default()
-            });
+            tcp = Some(TcpHealthCheck { port: port.into(), ..TcpHealthCheck::default() });
             HealthCheckType::Tcp
         }
         HealthProtocol::Command => {
             let line = check.command.as_ref().map(|command| command.value.clone());
-            command = Some(CommandInfo {
-                value: line,
-                user: app.user.clone(),
-                ..CommandInfo::default()
-            });
+            command =
+                Some(CommandInfo { value: line, user: app.user.clone(), ..CommandInfo::default() });
             HealthCheckType::Command
         }
     };
@@ -267,16 +252,11 @@ fn port_inside(app: &App, ports: &[u16], place: usize) -> u16 {
 
 fn readiness(check: &ReadinessCheck, app: &App, ports: &[u16]) -> CheckInfo {
     let needed = app.needed_ports();
-    let place = needed
-        .iter()
-        .position(|port| port.name.as_ref() == Some(&check.port_name));
+    let place = needed.iter().position(|port| port.name.as_ref() == Some(&check.port_name));
     let port = place.map_or(0, |place| port_inside(app, ports, place));
     CheckInfo {
         kind: Some(CheckType::Http),
-        http: Some(HttpCheck {
-            port: port.into(),
-            path: Some(check.path.clone()),
-        }),
+        http: Some(HttpCheck { port: port.into(), path: Some(check.path.clone()) }),
         delay_seconds: 0.0,
         interval_seconds: check.interval_seconds,
         timeout_seconds: check.timeout_seconds,
@@ -294,9 +274,7 @@ fn task_labels(app: &App) -> Labels {
 }
 
 fn labels(words: &std::collections::BTreeMap<String, String>) -> Labels {
-    words.iter().fold(Labels::new(), |labels, (key, value)| {
-        labels.with(key, value)
-    })
+    words.iter().fold(Labels::new(), |labels, (key, value)| labels.with(key, value))
 }
 
 /// Returns the ports of an instance for service discovery.
@@ -333,12 +311,7 @@ fn discovery(app: &App, name: String, ports: &[u16]) -> DiscoveryInfo {
         environment: None,
         location: None,
         version: None,
-        ports: app
-            .needed_ports()
-            .into_iter()
-            .zip(ports)
-            .map(port)
-            .collect(),
+        ports: app.needed_ports().into_iter().zip(ports).map(port).collect(),
         labels: own,
     }
 }
@@ -402,10 +375,7 @@ mod tests {
             let container = json!({"type": kind, "docker": docker});
             let task = described(json!({"container": container, "args": args}));
             let container = mesos_api::convert::container_of_task(&task.opaque).unwrap();
-            (
-                container.kind,
-                container.docker.and_then(|it| it.force_pull_image),
-            )
+            (container.kind, container.docker.and_then(|it| it.force_pull_image))
         };
         // Containers of this type combine commands as `docker run` does.
         let by_docker = (mesos_api::ContainerType::Docker, Some(true));
@@ -427,15 +397,9 @@ mod tests {
         assert_eq!(runs(json!({})), (false, String::new(), words(&[])));
         let args = runs(json!({"args": ["--port", "1"]}));
         assert_eq!(args, (false, String::new(), words(&["--port", "1"])));
-        assert_eq!(
-            runs(json!({"cmd": "ls"})),
-            (true, "ls".to_owned(), words(&[]))
-        );
+        assert_eq!(runs(json!({"cmd": "ls"})), (true, "ls".to_owned(), words(&[])));
         let plain = command(json!({"args": ["ls", "/"]}));
-        assert_eq!(
-            (plain.value.as_str(), plain.arguments),
-            ("ls", words(&["ls", "/"]))
-        );
+        assert_eq!((plain.value.as_str(), plain.arguments), ("ls", words(&["ls", "/"])));
     }
 
     #[test]
@@ -457,16 +421,10 @@ mod tests {
         let checked = health(&app.health_checks[0], &app, &[8080]);
         assert_eq!(checked.http.unwrap().port, 80);
         let variables: BTreeMap<_, _> = port_variables(&app, &[8080]).into_iter().collect();
-        assert_eq!(
-            (&*variables["PORT0"], &*variables["PORT_80"]),
-            ("8080", "8080")
-        );
+        assert_eq!((&*variables["PORT0"], &*variables["PORT_80"]), ("8080", "8080"));
         let taken = |ports| take_ports(&app, &Resources::new().ports(ports), &Role::any());
         assert_eq!(taken(31_000..=32_000), Some(Resources::new()));
-        assert_eq!(
-            taken(8_000..=9_000),
-            Some(Resources::new().ports(8080..=8080))
-        );
+        assert_eq!(taken(8_000..=9_000), Some(Resources::new().ports(8080..=8080)));
     }
 
     #[test]

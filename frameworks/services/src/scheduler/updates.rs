@@ -87,8 +87,7 @@ impl ServiceScheduler {
             let service = self.services.get(&app);
             let ran = service.and_then(|service| service.history.get(&after.config));
             let check = ran.and_then(|app| app.spelled_out().health_checks.pop());
-            self.journal
-                .failed_check(id, &after, check.as_ref(), now_ms);
+            self.journal.failed_check(id, &after, check.as_ref(), now_ms);
         }
         if after.healthy != before.healthy {
             self.journal.health(id, &after, now_ms);
@@ -180,10 +179,7 @@ impl ServiceScheduler {
             _ => false,
         };
         if !instance.killing {
-            let before = self
-                .services
-                .get(&instance.app)
-                .and_then(|it| it.failure.as_ref());
+            let before = self.services.get(&instance.app).and_then(|it| it.failure.as_ref());
             let before = before
                 .filter(|it| it.config == instance.config && calls.now_ms() < it.at_ms + STABLE_MS);
             let failure = Failure {
@@ -209,10 +205,7 @@ impl ServiceScheduler {
             if let Some(service) = self.services.get_mut(&instance.app) {
                 service.failure = Some(failure);
                 service.failures += 1;
-                let app = service
-                    .wanted
-                    .as_ref()
-                    .map(|definition| definition.app.clone());
+                let app = service.wanted.as_ref().map(|definition| definition.app.clone());
                 if let Some(app) = app.filter(|_| failed) {
                     service.backoff.failed(&app, calls.steady_ms());
                 }
@@ -235,14 +228,9 @@ fn runs(instance: &mut Instance, update: &TaskUpdate, now_ms: u64) {
     if let Some(healthy) = update.healthy.filter(|_| instance.is_checked) {
         let at_ms = update.timestamp_ms;
         let is_result = update.reason == Some(Reason::TaskHealthCheckStatusUpdated)
-            && instance
-                .health
-                .last_ms()
-                .is_none_or(|last_ms| last_ms < at_ms);
+            && instance.health.last_ms().is_none_or(|last_ms| last_ms < at_ms);
         if is_result || instance.healthy != Some(healthy) {
-            instance
-                .health
-                .add(healthy, at_ms, update.message.as_deref());
+            instance.health.add(healthy, at_ms, update.message.as_deref());
         }
         instance.healthy = Some(healthy);
     }

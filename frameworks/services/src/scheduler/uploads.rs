@@ -74,10 +74,8 @@ mod tests {
                 0 => app["fetch"] = json!([{"uri": uri}, {"uri": "http://files/a"}]),
                 _ => app["uris"] = json!([uri]),
             }
-            let change = Change {
-                force: true,
-                ..Change::of([serde_json::from_value(app).unwrap()])
-            };
+            let change =
+                Change { force: true, ..Change::of([serde_json::from_value(app).unwrap()]) };
             scheduler.change(change, &mut calls).unwrap();
         }
         let needed = scheduler.uploads().unwrap();

@@ -42,16 +42,10 @@ impl Missing {
         let since = |id: &AgentId| (id.clone(), *self.since_ms.get(id).unwrap_or(&now_ms));
         self.since_ms = away.map(since).collect();
         let is_long = |since_ms: &u64| now_ms >= since_ms.saturating_add(MISSING_MS);
-        let missing = self
-            .since_ms
-            .iter()
-            .filter(|(_, since_ms)| is_long(since_ms));
+        let missing = self.since_ms.iter().filter(|(_, since_ms)| is_long(since_ms));
         let missing = missing.map(|(id, _)| id.clone()).collect();
         let before = std::mem::replace(&mut self.missing, missing);
-        before
-            .symmetric_difference(&self.missing)
-            .cloned()
-            .collect()
+        before.symmetric_difference(&self.missing).cloned().collect()
     }
 
     /// Returns whether an agent has not been connected for too long.
@@ -139,8 +133,7 @@ impl ServiceScheduler {
             };
             let mut waits = Vec::new();
             waits.extend(
-                self.replacements(service)
-                    .map(|it| Wait::new(Wait::DRAINING, it.to_string())),
+                self.replacements(service).map(|it| Wait::new(Wait::DRAINING, it.to_string())),
             );
             waits.extend(self.waits_for_room(service));
             let ending = service.members.iter().filter(|id| is_ending(id)).count();
@@ -199,9 +192,7 @@ impl ServiceScheduler {
         let members = service.members.iter();
         let members = members.filter_map(|id| self.instances.get(id).filter(|it| !it.killing));
         let (leaving, others): (Vec<&Instance>, Vec<_>) = members.partition(|it| it.leaving);
-        let ready = others
-            .iter()
-            .filter(|it| it.is_ready() && !self.is_missing(it));
+        let ready = others.iter().filter(|it| it.is_ready() && !self.is_missing(it));
         let ready = ready.count();
         count(wanted, leaving.len(), ready)
     }
@@ -211,10 +202,7 @@ impl ServiceScheduler {
 fn count(wanted: usize, leaving: usize, ready_elsewhere: usize) -> Option<Replacements> {
     let needed = leaving.min(wanted);
     let ready = ready_elsewhere.saturating_sub(wanted - needed);
-    (needed > 0).then_some(Replacements {
-        needed,
-        ready: ready.min(needed),
-    })
+    (needed > 0).then_some(Replacements { needed, ready: ready.min(needed) })
 }
 
 impl std::fmt::Display for Replacements {
@@ -237,16 +225,8 @@ mod tests {
         assert_eq!(text(3, 1, 2), "0 of 1 replacements healthy");
         assert_eq!(text(3, 1, 3), "1 of 1 replacements healthy");
         assert_eq!(text(3, 0, 3), "");
-        assert_eq!(
-            text(0, 2, 0),
-            "",
-            "the app is suspended: nothing replaces them"
-        );
-        assert_eq!(
-            text(3, 1, 1),
-            "0 of 1 replacements healthy",
-            "another one is not ready"
-        );
+        assert_eq!(text(0, 2, 0), "", "the app is suspended: nothing replaces them");
+        assert_eq!(text(3, 1, 1), "0 of 1 replacements healthy", "another one is not ready");
     }
 
     #[test]

@@ -28,10 +28,8 @@ pub(crate) async fn explain(
         // Apps with persistent volumes have a request for each machine: see `slots/requests.rs`.
         let of_slot = || {
             let mut all = explained.iter();
-            let is_its = |name: &str| {
-                name.strip_prefix(&request)
-                    .is_some_and(|it| it.starts_with(' '))
-            };
+            let is_its =
+                |name: &str| name.strip_prefix(&request).is_some_and(|it| it.starts_with(' '));
             all.find(|(name, _)| is_its(name)).map(|(_, why)| why)
         };
         if let Some(why) = explained.get(&request).or_else(of_slot) {
@@ -50,9 +48,7 @@ pub(crate) fn lines_of_apps(
     apps: &[(PathId, Vec<Wait>)],
     now_ms: u64,
 ) -> Vec<(PathId, Vec<String>)> {
-    apps.iter()
-        .map(|(app, reasons)| (app.clone(), lines(reasons, now_ms)))
-        .collect()
+    apps.iter().map(|(app, reasons)| (app.clone(), lines(reasons, now_ms))).collect()
 }
 
 impl ServiceScheduler {
@@ -81,10 +77,7 @@ impl ServiceScheduler {
             return reasons;
         };
         if let Some(until_ms) = service.delayed_until(calls.steady_ms()) {
-            let last = service
-                .failure
-                .as_ref()
-                .map(|failure| failure.message.as_str());
+            let last = service.failure.as_ref().map(|failure| failure.message.as_str());
             let last = last.unwrap_or("reason unknown");
             let mut retry = Wait::new(Wait::RETRY, format!("failed ({last})"));
             retry.until_ms = Some(calls.now_ms() + (until_ms - calls.steady_ms()));
@@ -94,14 +87,8 @@ impl ServiceScheduler {
             waits if waits.is_empty() => reasons.extend(self.waits_for_room(service)),
             waits => reasons.extend(waits.into_iter().map(|it| Wait::new(Wait::VOLUME, it))),
         }
-        reasons.extend(
-            self.replacing(service)
-                .map(|it| Wait::new(Wait::DRAINING, it)),
-        );
-        let all = service
-            .members
-            .iter()
-            .filter_map(|id| self.instances.get(id));
+        reasons.extend(self.replacing(service).map(|it| Wait::new(Wait::DRAINING, it)));
+        let all = service.members.iter().filter_map(|id| self.instances.get(id));
         let (mut counts, mut cause) = ([0; 4], None);
         for instance in all {
             let is_away = instance.unseen_ms.is_some() || self.is_in_doubt(instance);
@@ -145,10 +132,8 @@ impl ServiceScheduler {
         }));
         let outdated = self.outdated(service).count();
         if outdated > 0 && service.lock.is_none() {
-            let (instances, verb) = (
-                some(outdated, "instance"),
-                if outdated == 1 { "runs" } else { "run" },
-            );
+            let (instances, verb) =
+                (some(outdated, "instance"), if outdated == 1 { "runs" } else { "run" });
             let text = format!(
                 "{instances} still {verb} an earlier version, because a deployment was stopped: restart the app \
                  to replace them"
@@ -163,10 +148,7 @@ impl ServiceScheduler {
                 Some(Completes::Must) => "complete",
                 Some(Completes::May) | None => "run",
             };
-            reasons.push(Wait::new(
-                Wait::OTHER,
-                format!("waits for {instances} to {end}"),
-            ));
+            reasons.push(Wait::new(Wait::OTHER, format!("waits for {instances} to {end}")));
         }
         let wanted = service.wanted.iter();
         let unmet = wanted.flat_map(|it| self.unmet_constraints(&it.app));

@@ -30,9 +30,7 @@ pub(crate) fn expand(location: Location) -> Result<Vec<Location>, FileError> {
                 Err(FileError::Missing | FileError::NotDirectory) => continue,
                 list => list?,
             };
-            let matching = list
-                .into_iter()
-                .filter(|(_, status)| pattern.is_match(&status.name));
+            let matching = list.into_iter().filter(|(_, status)| pattern.is_match(&status.name));
             next.extend(matching.map(|(location, _)| location));
         }
         found = next;
@@ -77,10 +75,7 @@ fn pattern(part: &str) -> Option<Regex> {
                     Some(set) => ("^", set.to_owned()),
                     None => ("", set),
                 };
-                let set = set
-                    .replace('\\', r"\\")
-                    .replace('[', r"\[")
-                    .replace('&', r"\&");
+                let set = set.replace('\\', r"\\").replace('[', r"\[").replace('&', r"\&");
                 expression.push_str(&format!("[{not}{set}]"));
             }
             '\\' => expression.push_str(&regex::escape(&chars.next()?.to_string())),
@@ -125,9 +120,7 @@ mod tests {
         let find = |pattern: &str| {
             let root = directory.path().display().to_string();
             let found = expand(sites.locate(&format!("{root}/{pattern}")).unwrap()).unwrap();
-            let names = found
-                .iter()
-                .map(|location| location.uri.path[root.len()..].to_owned());
+            let names = found.iter().map(|location| location.uri.path[root.len()..].to_owned());
             names.collect::<Vec<_>>()
         };
         assert_eq!(find("*/*.txt"), ["/a/1.txt", "/b/2.txt"]);

@@ -30,9 +30,10 @@ impl Conf {
         let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
         if let Some(inherited) = variable(INHERITED) {
             let inherited = serde_json::from_str(&inherited);
-            return Ok(Conf(inherited.with_context(|| {
-                format!("{INHERITED} does not contain valid settings")
-            })?));
+            return Ok(Conf(
+                inherited
+                    .with_context(|| format!("{INHERITED} does not contain valid settings"))?,
+            ));
         }
         let mut conf = Conf::default();
         let home = variable("HADOOP_HOME").map(|home| PathBuf::from(home).join("etc/hadoop"));
@@ -57,20 +58,14 @@ impl Conf {
         let text = decode(&bytes).with_context(|| format!("could not read {}", file.display()))?;
         let settings = settings(&text);
         let settings = settings.with_context(|| {
-            format!(
-                "{} is not a valid Hadoop configuration file",
-                file.display()
-            )
+            format!("{} is not a valid Hadoop configuration file", file.display())
         })?;
         self.0.extend(settings);
         Ok(())
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
-        self.0
-            .get(name)
-            .map(String::as_str)
-            .filter(|value| !value.is_empty())
+        self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
     pub(crate) fn set(&mut self, name: &str, value: &str) {
@@ -79,19 +74,13 @@ impl Conf {
 
     /// Returns all settings, sorted by name.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str()))
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     /// Returns the environment variable that gives the programs of a task access to the same file
     /// systems.
     pub(crate) fn inherited(&self) -> (&'static str, String) {
-        let files = |name: &&String| {
-            ["fs.", "dfs.", "tepui."]
-                .iter()
-                .any(|p| name.starts_with(p))
-        };
+        let files = |name: &&String| ["fs.", "dfs.", "tepui."].iter().any(|p| name.starts_with(p));
         let files: BTreeMap<_, _> = self.0.iter().filter(|(name, _)| files(name)).collect();
         let text = serde_json::to_string(&files).expect("strings can be serialized");
         (INHERITED, text)
@@ -127,9 +116,7 @@ fn decode(bytes: &[u8]) -> anyhow::Result<Cow<'_, str>> {
 
 fn settings(text: &str) -> Result<BTreeMap<String, String>, roxmltree::Error> {
     let document = roxmltree::Document::parse(text)?;
-    let properties = document
-        .descendants()
-        .filter(|node| node.has_tag_name("property"));
+    let properties = document.descendants().filter(|node| node.has_tag_name("property"));
     let setting = |property: roxmltree::Node<'_, '_>| {
         let text = |tag: &str| {
             let node = property.children().find(|node| node.has_tag_name(tag))?;
@@ -153,14 +140,8 @@ mod tests {
               <property><name>no value</name></property>
             </configuration>"#;
         let settings = settings(text).unwrap();
-        let settings: Vec<_> = settings
-            .iter()
-            .map(|(n, v)| (n.as_str(), v.as_str()))
-            .collect();
-        assert_eq!(
-            settings,
-            [("empty", ""), ("fs.defaultFS", "hdfs://node:9000")]
-        );
+        let settings: Vec<_> = settings.iter().map(|(n, v)| (n.as_str(), v.as_str())).collect();
+        assert_eq!(settings, [("empty", ""), ("fs.defaultFS", "hdfs://node:9000")]);
     }
 
     #[test]

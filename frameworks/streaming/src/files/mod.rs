@@ -98,10 +98,7 @@ impl Location {
 
     /// Returns another path on the same file system.
     pub(crate) fn at(&self, uri: Uri) -> Location {
-        Location {
-            uri,
-            ..self.clone()
-        }
+        Location { uri, ..self.clone() }
     }
 
     pub(crate) fn child(&self, name: &str) -> Location {

@@ -29,10 +29,7 @@ enum Site {
 
 impl Sites {
     pub(crate) fn new(conf: Conf) -> Sites {
-        Sites {
-            conf,
-            open: RefCell::default(),
-        }
+        Sites { conf, open: RefCell::default() }
     }
 
     /// Returns the path on its file system.
@@ -57,11 +54,7 @@ impl Sites {
             Site::Directory(root) => Arc::new(Local { root: root.into() }),
             Site::Hdfs(nodes) => Arc::new(WebHdfs::new(nodes.clone(), user.to_owned())),
         });
-        Ok(Location {
-            uri,
-            system: system.clone(),
-            base,
-        })
+        Ok(Location { uri, system: system.clone(), base })
     }
 
     /// Returns the path in a form that is valid on all machines: absolute and with a scheme.
@@ -77,10 +70,7 @@ impl Sites {
         };
         let absolute = location.path();
         let uri = location.uri.with_path(&absolute);
-        Ok(location.at(Uri {
-            scheme: Some(scheme.to_owned()),
-            ..uri
-        }))
+        Ok(location.at(Uri { scheme: Some(scheme.to_owned()), ..uri }))
     }
 }
 
@@ -130,10 +120,7 @@ fn hdfs(conf: &Conf, said: &str) -> Result<Site, FileError> {
             let address = |key: &str| conf.get(key).map(str::to_owned);
             let several = nodes.into_iter().flat_map(|nodes| nodes.split(','));
             let several = several.filter_map(|node| {
-                address(&format!(
-                    "dfs.namenode.http-address.{authority}.{}",
-                    node.trim()
-                ))
+                address(&format!("dfs.namenode.http-address.{authority}.{}", node.trim()))
             });
             let mut nodes: Vec<String> = several.collect();
             if nodes.is_empty() {
@@ -157,17 +144,13 @@ mod tests {
 
     fn found(settings: &[(&str, &str)], path: &str) -> Result<Site, String> {
         let mut conf = Conf::default();
-        settings
-            .iter()
-            .for_each(|(name, value)| conf.set(name, value));
+        settings.iter().for_each(|(name, value)| conf.set(name, value));
         let uri = path.parse().unwrap_or_else(|never| match never {});
         site(&conf, &uri).map_err(|error| error.to_string())
     }
 
     fn hdfs_at(nodes: &[&str]) -> Result<Site, String> {
-        Ok(Site::Hdfs(
-            nodes.iter().map(|node| (*node).to_owned()).collect(),
-        ))
+        Ok(Site::Hdfs(nodes.iter().map(|node| (*node).to_owned()).collect()))
     }
 
     #[test]
@@ -186,15 +169,8 @@ mod tests {
         assert!(why.contains("set TEPUI_HDFS"), "{why}");
         let directory = Ok(Site::Directory("/srv/shared".to_owned()));
         assert_eq!(found(&[(HDFS, "/srv/shared")], "hdfs:///x"), directory);
-        assert_eq!(
-            found(&[(HDFS, "webhdfs://n:50070")], "hdfs:///x"),
-            hdfs_at(&["n:50070"])
-        );
-        assert!(
-            found(&[(HDFS, "shared")], "hdfs:///x")
-                .unwrap_err()
-                .contains("`shared`")
-        );
+        assert_eq!(found(&[(HDFS, "webhdfs://n:50070")], "hdfs:///x"), hdfs_at(&["n:50070"]));
+        assert!(found(&[(HDFS, "shared")], "hdfs:///x").unwrap_err().contains("`shared`"));
     }
 
     #[test]
@@ -204,15 +180,9 @@ mod tests {
             ("dfs.namenode.http-address.ns.a", "one:9870"),
             ("dfs.namenode.http-address.ns.b", "two:9870"),
         ];
-        assert_eq!(
-            found(&settings, "hdfs://ns/x"),
-            hdfs_at(&["one:9870", "two:9870"])
-        );
+        assert_eq!(found(&settings, "hdfs://ns/x"), hdfs_at(&["one:9870", "two:9870"]));
         let settings = [("dfs.namenode.http-address", "node:50070")];
-        assert_eq!(
-            found(&settings, "hdfs://node:9000/x"),
-            hdfs_at(&["node:50070"])
-        );
+        assert_eq!(found(&settings, "hdfs://node:9000/x"), hdfs_at(&["node:50070"]));
         assert!(found(&[], "s3://bucket/x").unwrap_err().contains("`s3://`"));
     }
 }

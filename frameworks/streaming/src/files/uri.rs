@@ -27,11 +27,7 @@ impl FromStr for Uri {
         });
         let Some((scheme, rest)) = scheme else {
             let (scheme, authority, path) = (None, String::new(), normalized(text));
-            return Ok(Uri {
-                scheme,
-                authority,
-                path,
-            });
+            return Ok(Uri { scheme, authority, path });
         };
         let (authority, path) = match rest.strip_prefix("//") {
             Some(rest) => rest.split_at(rest.find('/').unwrap_or(rest.len())),
@@ -50,21 +46,14 @@ impl fmt::Display for Uri {
         if let Some(scheme) = &self.scheme {
             write!(f, "{scheme}://{}", self.authority)?;
         }
-        f.write_str(if self.path.is_empty() {
-            "."
-        } else {
-            &self.path
-        })
+        f.write_str(if self.path.is_empty() { "." } else { &self.path })
     }
 }
 
 impl Uri {
     /// Returns another path on the same file system.
     pub(crate) fn with_path(&self, path: &str) -> Uri {
-        Uri {
-            path: normalized(path),
-            ..self.clone()
-        }
+        Uri { path: normalized(path), ..self.clone() }
     }
 
     /// Returns the path of an entry of this directory.

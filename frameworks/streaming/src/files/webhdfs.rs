@@ -22,12 +22,8 @@ const ANSWER_MAX: u64 = 1 << 30;
 /// Maximum number of redirects: from a name node to a data node, and one of a proxy.
 const REDIRECTIONS_MAX: u32 = 3;
 /// Characters to escape in paths.
-const PATH: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'/')
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.')
-    .remove(b'~');
+const PATH: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 /// An HDFS. With several name nodes, the active one is used.
 pub(crate) struct WebHdfs {
@@ -55,11 +51,7 @@ impl WebHdfs {
             .timeout_recv_response(Some(ANSWER))
             .http_status_as_error(false);
         let client = Agent::new_with_config(config.build());
-        WebHdfs {
-            name_nodes,
-            user,
-            client,
-        }
+        WebHdfs { name_nodes, user, client }
     }
 
     /// Sends a request to the active name node.
@@ -227,11 +219,7 @@ fn unreachable(error: ureq::Error) -> FileError {
 /// Returns the error in a response.
 fn explain(answer: Response<Body>) -> FileError {
     let status = answer.status();
-    let body = answer
-        .into_body()
-        .into_with_config()
-        .limit(1 << 20)
-        .read_to_string();
+    let body = answer.into_body().into_with_config().limit(1 << 20).read_to_string();
     let told: Option<RefusalAnswer> = body.ok().and_then(|text| serde_json::from_str(&text).ok());
     let Some(RefusalAnswer { refusal }) = told else {
         return match status {

@@ -21,11 +21,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) enum FileRequest {
     /// Reads the report of an attempt. `failure` is the reason if the attempt failed.
-    Report {
-        index: usize,
-        attempt: String,
-        failure: Option<String>,
-    },
+    Report { index: usize, attempt: String, failure: Option<String> },
     /// Writes the list of map outputs.
     Publish { name: String, outputs: Vec<String> },
 }
@@ -39,11 +35,7 @@ pub(super) fn run(
     let reports = staging.child(Report::DIRECTORY);
     for request in requests {
         match request {
-            FileRequest::Report {
-                index,
-                attempt,
-                failure,
-            } => {
+            FileRequest::Report { index, attempt, failure } => {
                 let location = reports.child(&attempt);
                 let report = match failure.is_some() {
                     // A failed attempt may not have written a report.

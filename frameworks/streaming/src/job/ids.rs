@@ -21,10 +21,7 @@ pub(crate) enum Kind {
 
 impl JobId {
     pub(crate) fn new(submitted_ms: u64, process: u32) -> JobId {
-        JobId {
-            submitted_ms,
-            process: process % 10_000,
-        }
+        JobId { submitted_ms, process: process % 10_000 }
     }
 
     /// Returns the id of an attempt.
@@ -33,10 +30,7 @@ impl JobId {
             Kind::Map => 'm',
             Kind::Reduce => 'r',
         };
-        let JobId {
-            submitted_ms,
-            process,
-        } = self;
+        let JobId { submitted_ms, process } = self;
         format!("attempt_{submitted_ms}_{process:04}_{letter}_{number:06}_{attempt}")
     }
 }

@@ -33,23 +33,11 @@ Job options:
 const REFUSED: [(&str, &str); 10] = [
     ("-libjars", "Java classes are not supported"),
     ("-jt", "set the address of the master in TEPUI_MASTER"),
-    (
-        "-io",
-        "programs read and write lines; typed bytes and raw bytes are not supported",
-    ),
+    ("-io", "programs read and write lines; typed bytes and raw bytes are not supported"),
     ("-inputreader", "programs read their input as lines"),
-    (
-        "-mapdebug",
-        "the standard error of failed tasks is always logged",
-    ),
-    (
-        "-reducedebug",
-        "the standard error of failed tasks is always logged",
-    ),
-    (
-        "-background",
-        "the job ends with this command; run it in the background with `&`",
-    ),
+    ("-mapdebug", "the standard error of failed tasks is always logged"),
+    ("-reducedebug", "the standard error of failed tasks is always logged"),
+    ("-background", "the job ends with this command; run it in the background with `&`"),
     ("-additionalconfspec", "use -conf"),
     ("-cacheFile", "use -files"),
     ("-cacheArchive", "use -archives"),
@@ -87,17 +75,12 @@ impl Options {
     /// # Errors
     /// Fails if an option is unknown or not supported.
     pub(crate) fn parse(words: &[String], conf: Conf) -> anyhow::Result<Options> {
-        let mut options = Options {
-            conf,
-            ..Options::default()
-        };
+        let mut options = Options { conf, ..Options::default() };
         let mut words = words.iter().map(String::as_str);
         while let Some(word) = words.next() {
             // Hadoop also accepts two dashes.
-            let option = word
-                .strip_prefix('-')
-                .filter(|rest| rest.starts_with('-'))
-                .unwrap_or(word);
+            let option =
+                word.strip_prefix('-').filter(|rest| rest.starts_with('-')).unwrap_or(word);
             match option {
                 "-verbose" | "-debug" => continue,
                 "-lazyOutput" => {
@@ -109,18 +92,11 @@ impl Options {
             if let Some((_, why)) = REFUSED.iter().find(|(refused, _)| *refused == option) {
                 bail!("{option} is not supported: {why}");
             }
-            if let Some(setting) = option
-                .strip_prefix("-D")
-                .filter(|setting| !setting.is_empty())
-            {
+            if let Some(setting) = option.strip_prefix("-D").filter(|setting| !setting.is_empty()) {
                 options.set(setting)?;
                 continue;
             }
-            let mut value = || {
-                words
-                    .next()
-                    .with_context(|| format!("{option} needs a value"))
-            };
+            let mut value = || words.next().with_context(|| format!("{option} needs a value"));
             let text = |value: &str| Some(value.to_owned());
             match option {
                 "-D" | "-jobconf" => options.set(value()?)?,
@@ -145,9 +121,7 @@ impl Options {
                     let pair = said.split_once('=');
                     let (name, value) =
                         pair.with_context(|| format!("-cmdenv {said}: expected NAME=VALUE"))?;
-                    options
-                        .environment
-                        .push((name.to_owned(), value.to_owned()));
+                    options.environment.push((name.to_owned(), value.to_owned()));
                 }
                 other => bail!("unknown option {other}:\n{HELP}"),
             }
@@ -166,23 +140,13 @@ impl Options {
         for said in list.split(',').filter(|said| !said.is_empty()) {
             let (path, name) = match said.rsplit_once('#') {
                 Some((path, name)) => (path, name),
-                None => (
-                    said,
-                    said.trim_end_matches('/')
-                        .rsplit('/')
-                        .next()
-                        .unwrap_or_default(),
-                ),
+                None => (said, said.trim_end_matches('/').rsplit('/').next().unwrap_or_default()),
             };
             if name.is_empty() || name.contains('/') || name == ".." || name == "." {
                 bail!("`{said}` has no valid file name: add one with `#NAME`");
             }
             let (path, name) = (path.to_owned(), name.to_owned());
-            self.shipped.push(Shipped {
-                path,
-                name,
-                is_archive,
-            });
+            self.shipped.push(Shipped { path, name, is_archive });
         }
         Ok(())
     }
@@ -210,60 +174,27 @@ pub(crate) const FORMER: [(&str, &str); 22] = [
     ("mapred.task.is.map", "mapreduce.task.ismap"),
     ("mapred.task.partition", "mapreduce.task.partition"),
     ("mapred.work.output.dir", "mapreduce.task.output.dir"),
-    (
-        "mapred.output.dir",
-        "mapreduce.output.fileoutputformat.outputdir",
-    ),
-    (
-        "mapred.input.dir",
-        "mapreduce.input.fileinputformat.inputdir",
-    ),
+    ("mapred.output.dir", "mapreduce.output.fileoutputformat.outputdir"),
+    ("mapred.input.dir", "mapreduce.input.fileinputformat.inputdir"),
     ("map.input.file", "mapreduce.map.input.file"),
     ("map.input.start", "mapreduce.map.input.start"),
     ("map.input.length", "mapreduce.map.input.length"),
     ("mapred.map.max.attempts", "mapreduce.map.maxattempts"),
     ("mapred.reduce.max.attempts", "mapreduce.reduce.maxattempts"),
-    (
-        "mapred.min.split.size",
-        "mapreduce.input.fileinputformat.split.minsize",
-    ),
-    (
-        "mapred.output.compress",
-        "mapreduce.output.fileoutputformat.compress",
-    ),
-    (
-        "mapred.output.compression.codec",
-        "mapreduce.output.fileoutputformat.compress.codec",
-    ),
-    (
-        "mapred.text.key.partitioner.options",
-        "mapreduce.partition.keypartitioner.options",
-    ),
-    (
-        "mapred.text.key.comparator.options",
-        "mapreduce.partition.keycomparator.options",
-    ),
-    (
-        "mapred.output.key.comparator.class",
-        "mapreduce.job.output.key.comparator.class",
-    ),
+    ("mapred.min.split.size", "mapreduce.input.fileinputformat.split.minsize"),
+    ("mapred.output.compress", "mapreduce.output.fileoutputformat.compress"),
+    ("mapred.output.compression.codec", "mapreduce.output.fileoutputformat.compress.codec"),
+    ("mapred.text.key.partitioner.options", "mapreduce.partition.keypartitioner.options"),
+    ("mapred.text.key.comparator.options", "mapreduce.partition.keycomparator.options"),
+    ("mapred.output.key.comparator.class", "mapreduce.job.output.key.comparator.class"),
 ];
 
 /// Returns the current name of a setting.
 fn current(name: &str) -> &str {
     let more = [
-        (
-            "map.output.key.field.separator",
-            "mapreduce.map.output.key.field.separator",
-        ),
-        (
-            "mapred.line.input.format.linespermap",
-            "mapreduce.input.lineinputformat.linespermap",
-        ),
-        (
-            "mapred.textoutputformat.separator",
-            "mapreduce.output.textoutputformat.separator",
-        ),
+        ("map.output.key.field.separator", "mapreduce.map.output.key.field.separator"),
+        ("mapred.line.input.format.linespermap", "mapreduce.input.lineinputformat.linespermap"),
+        ("mapred.textoutputformat.separator", "mapreduce.output.textoutputformat.separator"),
         (
             "key.value.separator.in.input.line",
             "mapreduce.input.keyvaluelinerecordreader.key.value.separator",
@@ -271,10 +202,7 @@ fn current(name: &str) -> &str {
         ("io.sort.mb", "mapreduce.task.io.sort.mb"),
         ("fs.default.name", "fs.defaultFS"),
     ];
-    let found = FORMER
-        .iter()
-        .chain(&more)
-        .find(|(former, _)| *former == name);
+    let found = FORMER.iter().chain(&more).find(|(former, _)| *former == name);
     found.map_or(name, |(_, current)| current)
 }
 
@@ -313,19 +241,8 @@ mod tests {
         .unwrap();
         assert_eq!(options.conf.get("mapreduce.job.reduces"), Some("3"));
         assert_eq!(options.conf.get("x"), Some("y=z"));
-        let names: Vec<_> = options
-            .shipped
-            .iter()
-            .map(|file| (&*file.path, &*file.name))
-            .collect();
-        assert_eq!(
-            names,
-            [
-                ("hdfs:///a/b.py", "c.py"),
-                ("d.txt", "d.txt"),
-                ("lib.zip", "lib.zip")
-            ]
-        );
+        let names: Vec<_> = options.shipped.iter().map(|file| (&*file.path, &*file.name)).collect();
+        assert_eq!(names, [("hdfs:///a/b.py", "c.py"), ("d.txt", "d.txt"), ("lib.zip", "lib.zip")]);
         assert!(options.shipped[2].is_archive);
         assert_eq!(options.inputs, ["one", "two", "th{r,R}ee"]);
         assert_eq!(options.reducer.as_deref(), Some("uniq -c"));

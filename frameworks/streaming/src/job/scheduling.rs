@@ -59,15 +59,7 @@ impl Scheduler {
         outcome: Sender<Outcome>,
     ) -> Scheduler {
         let (running, told) = (BTreeMap::new(), [usize::MAX; 2]);
-        Scheduler {
-            steps,
-            launch,
-            running,
-            files,
-            outcome,
-            told,
-            failed: [0; 2],
-        }
+        Scheduler { steps, launch, running, files, outcome, told, failed: [0; 2] }
     }
 
     /// Creates the task for the next attempt.
@@ -76,37 +68,18 @@ impl Scheduler {
         let step = &self.steps.list[index];
         let (kind, number) = (step.kind, step.number);
         let work = match &step.split {
-            Some(split) => TaskKind::Map {
-                number,
-                split: split.clone(),
-            },
-            None => TaskKind::Reduce {
-                number,
-                maps: self.steps.published()?.to_owned(),
-            },
+            Some(split) => TaskKind::Map { number, split: split.clone() },
+            None => TaskKind::Reduce { number, maps: self.steps.published()?.to_owned() },
         };
-        let (staging, attempt) = (
-            self.launch.staging.clone(),
-            self.launch.id.attempt(kind, number, attempt),
-        );
+        let (staging, attempt) =
+            (self.launch.staging.clone(), self.launch.id.attempt(kind, number, attempt));
         let id = TaskId::new(attempt.clone()).ok()?;
-        let assignment = serde_json::to_string(&Assignment {
-            staging,
-            attempt,
-            work,
-        })
-        .ok()?;
+        let assignment = serde_json::to_string(&Assignment { staging, attempt, work }).ok()?;
         let words = self.launch.program.iter().cloned().chain([assignment]);
         let (name, value) = &self.launch.variable;
         self.running.insert(id.clone(), index);
         let need = &self.launch.needs[kind as usize];
-        Some(
-            Task::new(need)
-                .argv(words)
-                .env(*name, value)
-                .id(id)
-                .name(format!("{kind} {number}")),
-        )
+        Some(Task::new(need).argv(words).env(*name, value).id(id).name(format!("{kind} {number}")))
     }
 
     /// Called with the report of an attempt. `failure` is the reason from the cluster if the
@@ -127,11 +100,7 @@ impl Scheduler {
                     Err(why) if failure.is_none() => (vec![], Some(why)),
                     Err(_) => (vec![], None), // it ended before it wrote a report
                 };
-                let why = [failure, said]
-                    .into_iter()
-                    .flatten()
-                    .collect::<Vec<_>>()
-                    .join("\n");
+                let why = [failure, said].into_iter().flatten().collect::<Vec<_>>().join("\n");
                 self.steps.fail(index, lost, why)
             }
         };
@@ -224,22 +193,13 @@ impl Framework for Scheduler {
 
     fn on_offers(&mut self, offers: Vec<Offer>, calls: &mut Calls) {
         for offer in offers {
-            let kind = self
-                .steps
-                .ready()
-                .next()
-                .map(|index| self.steps.list[index].kind);
-            let count = kind.map_or(0, |kind| {
-                offer.resources.count(&self.launch.needs[kind as usize])
-            });
-            let ready = self
-                .steps
-                .ready()
-                .filter(|index| Some(self.steps.list[*index].kind) == kind);
+            let kind = self.steps.ready().next().map(|index| self.steps.list[index].kind);
+            let count =
+                kind.map_or(0, |kind| offer.resources.count(&self.launch.needs[kind as usize]));
+            let ready =
+                self.steps.ready().filter(|index| Some(self.steps.list[*index].kind) == kind);
             let ready: Vec<usize> = ready.take(count as usize).collect();
-            let tasks = ready
-                .into_iter()
-                .filter_map(|index| self.task(index, &offer.agent_id));
+            let tasks = ready.into_iter().filter_map(|index| self.task(index, &offer.agent_id));
             let tasks: Vec<Task> = tasks.collect();
             calls.accept(&offer, tasks);
         }
@@ -258,11 +218,7 @@ impl Framework for Scheduler {
             Some(Ending::Succeeded) => None,
             Some(Ending::Failed | Ending::TimedOut) => Some(sdk::reason(&update)),
             Some(Ending::Invalid) => {
-                log::error(format_args!(
-                    "{} cannot run: {}",
-                    update.task_id,
-                    sdk::reason(&update)
-                ));
+                log::error(format_args!("{} cannot run: {}", update.task_id, sdk::reason(&update)));
                 self.tell_outcome();
                 return calls.fail("a task cannot run");
             }
@@ -282,11 +238,7 @@ impl Framework for Scheduler {
         };
         let attempt = update.task_id.to_string();
         // The file thread outlives this framework.
-        let _ = self.files.send(FileRequest::Report {
-            index,
-            attempt,
-            failure,
-        });
+        let _ = self.files.send(FileRequest::Report { index, attempt, failure });
     }
 
     fn on_failure(&mut self, failure: Failure, _: &mut Calls) {
@@ -307,12 +259,7 @@ impl Framework for Scheduler {
     }
 
     fn on_timer(&mut self, _: u64, calls: &mut Calls) {
-        if let Some(index) = self
-            .steps
-            .ready()
-            .next()
-            .filter(|_| self.running.is_empty())
-        {
+        if let Some(index) = self.steps.ready().next().filter(|_| self.running.is_empty()) {
             let kind = self.steps.list[index].kind;
             log::warn(format_args!(
                 "no agent has offered what a {kind} needs ({}) for a while: is the cluster busy? \
@@ -341,11 +288,7 @@ mod tests {
     }
 
     fn play(maps: usize, reduces: u32) -> Played {
-        let split = Split {
-            file: "file:///f".to_owned(),
-            start: 0,
-            length: 1,
-        };
+        let split = Split { file: "file:///f".to_owned(), start: 0, length: 1 };
         let launch = Launch {
             id: JobId::new(1, 2),
             program: vec!["hadoop".to_owned(), "task".to_owned()],
@@ -357,44 +300,27 @@ mod tests {
         let (tell, outcome) = mpsc::channel();
         let steps = Steps::new(vec![split; maps], reduces, [2, 2]);
         let scheduler = Scheduler::new(steps, launch, files, tell);
-        Played {
-            scheduler,
-            calls: Calls::default(),
-            requests,
-            outcome,
-        }
+        Played { scheduler, calls: Calls::default(), requests, outcome }
     }
 
     impl Played {
         /// Offers an agent with this many CPUs. Returns the ids of the launched tasks.
         fn offer(&mut self, cpus: f64) -> Vec<TaskId> {
-            self.scheduler.on_offers(
-                vec![offer("a", Resources::new().cpus(cpus))],
-                &mut self.calls,
-            );
+            self.scheduler
+                .on_offers(vec![offer("a", Resources::new().cpus(cpus))], &mut self.calls);
             let calls = self.calls.take();
-            calls
-                .iter()
-                .flat_map(Call::tasks)
-                .map(|task| task.task_id.clone())
-                .collect()
+            calls.iter().flat_map(Call::tasks).map(|task| task.task_id.clone()).collect()
         }
 
         /// Ends a task, and does the work of the file thread.
         fn end(&mut self, task_id: &TaskId, state: TaskState, report: Report) {
-            self.scheduler
-                .on_update(update(task_id, state), &mut self.calls);
+            self.scheduler.on_update(update(task_id, state), &mut self.calls);
             let mut report = Some(report);
             while let Ok(request) = self.requests.try_recv() {
                 match request {
-                    FileRequest::Report {
-                        index,
-                        attempt,
-                        failure,
-                    } => {
+                    FileRequest::Report { index, attempt, failure } => {
                         let report = Ok(report.take().unwrap());
-                        self.scheduler
-                            .reported(index, &attempt, failure, report, &mut self.calls);
+                        self.scheduler.reported(index, &attempt, failure, report, &mut self.calls);
                     }
                     FileRequest::Publish { name, .. } => self.scheduler.published(name),
                 }
@@ -416,18 +342,10 @@ mod tests {
         let reduces = played.offer(8.0);
         assert_eq!(reduces.len(), 1);
         played.end(&reduces[0], TaskState::Finished, Report::default());
-        assert_eq!(
-            played.calls.take(),
-            [Call::Stop(Stop::Done(ExitCode::SUCCESS))]
-        );
+        assert_eq!(played.calls.take(), [Call::Stop(Stop::Done(ExitCode::SUCCESS))]);
         let outcome = played.outcome.try_recv().unwrap();
         assert_eq!(outcome.attempts, [reduces[0].as_str()]);
-        assert!(
-            outcome
-                .counters
-                .to_string()
-                .contains("Launched map tasks=3")
-        );
+        assert!(outcome.counters.to_string().contains("Launched map tasks=3"));
     }
 
     #[test]
@@ -435,17 +353,11 @@ mod tests {
         let mut played = play(1, 0);
         for attempt in 0..2 {
             let error = Some("subprocess failed".to_owned());
-            let report = Report {
-                error,
-                ..Report::default()
-            };
+            let report = Report { error, ..Report::default() };
             let map = played.offer(1.0).remove(0);
             assert!(map.as_str().ends_with(&format!("_{attempt}")));
             played.end(&map, TaskState::Failed, report);
         }
-        assert!(matches!(
-            played.calls.take()[..],
-            [Call::Stop(Stop::Failed(_))]
-        ));
+        assert!(matches!(played.calls.take()[..], [Call::Stop(Stop::Failed(_))]));
     }
 }

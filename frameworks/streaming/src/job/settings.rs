@@ -37,43 +37,19 @@ const ALL: [(&str, Support); 29] = [
     ("stream.map.output", Only(&["text"], LINES)),
     ("stream.reduce.input", Only(&["text"], LINES)),
     ("stream.reduce.output", Only(&["text"], LINES)),
-    (
-        "stream.map.input.writer.class",
-        Only(&["TextInputWriter"], LINES),
-    ),
-    (
-        "stream.map.output.reader.class",
-        Only(&["TextOutputReader"], LINES),
-    ),
-    (
-        "stream.reduce.input.writer.class",
-        Only(&["TextInputWriter"], LINES),
-    ),
-    (
-        "stream.reduce.output.reader.class",
-        Only(&["TextOutputReader"], LINES),
-    ),
-    (
-        "stream.io.identifier.resolver.class",
-        Only(&["IdentifierResolver"], LINES),
-    ),
+    ("stream.map.input.writer.class", Only(&["TextInputWriter"], LINES)),
+    ("stream.map.output.reader.class", Only(&["TextOutputReader"], LINES)),
+    ("stream.reduce.input.writer.class", Only(&["TextInputWriter"], LINES)),
+    ("stream.reduce.output.reader.class", Only(&["TextOutputReader"], LINES)),
+    ("stream.io.identifier.resolver.class", Only(&["IdentifierResolver"], LINES)),
     ("stream.recordreader.class", Only(&[], LINES)),
-    (
-        "stream.minRecWrittenToEnableSkip_",
-        Only(&[], "a program that fails makes its task fail"),
-    ),
+    ("stream.minRecWrittenToEnableSkip_", Only(&[], "a program that fails makes its task fail")),
     ("stream.addenvironment", NotNeeded("say -cmdenv NAME=VALUE")),
     ("stream.map.streamprocessor", NotNeeded(OPTIONS)),
     ("stream.combine.streamprocessor", NotNeeded(OPTIONS)),
     ("stream.reduce.streamprocessor", NotNeeded(OPTIONS)),
-    (
-        "stream.joindelay.milli",
-        NotNeeded("tasks always wait for all output of their programs"),
-    ),
-    (
-        "stream.shipped.hadoopstreaming",
-        NotNeeded("no jar is sent to tasks"),
-    ),
+    ("stream.joindelay.milli", NotNeeded("tasks always wait for all output of their programs")),
+    ("stream.shipped.hadoopstreaming", NotNeeded("no jar is sent to tasks")),
     ("stream.tmpdir", NotNeeded("no jar is packed")),
     ("stream.numinputspecs", NotNeeded(OPTIONS)),
 ];
@@ -128,18 +104,10 @@ mod tests {
 
     #[test]
     fn settings_are_supported_rejected_or_named_in_a_warning() {
-        assert!(
-            checked("stream.map.input.ignoreKey", "true")
-                .unwrap()
-                .is_empty()
-        );
+        assert!(checked("stream.map.input.ignoreKey", "true").unwrap().is_empty());
         assert!(checked("mapreduce.job.maps", "3").unwrap().is_empty());
         let class = "org.apache.hadoop.streaming.io.TextInputWriter";
-        assert!(
-            checked("stream.map.input.writer.class", class)
-                .unwrap()
-                .is_empty()
-        );
+        assert!(checked("stream.map.input.writer.class", class).unwrap().is_empty());
         for (name, value) in [
             ("stream.map.output", "typedbytes"),
             ("stream.reduce.input.writer.class", "my.Writer"),
@@ -151,12 +119,7 @@ mod tests {
         }
         let warning = checked("stream.tmpdir", "/tmp").unwrap().remove(0);
         assert_eq!(warning, "stream.tmpdir has no effect: no jar is packed");
-        let typo = checked("stream.map.ouput.field.separator", ",")
-            .unwrap()
-            .remove(0);
-        assert!(
-            typo.ends_with("Did you mean stream.map.output.field.separator?"),
-            "{typo}"
-        );
+        let typo = checked("stream.map.ouput.field.separator", ",").unwrap().remove(0);
+        assert!(typo.ends_with("Did you mean stream.map.output.field.separator?"), "{typo}");
     }
 }

@@ -80,10 +80,7 @@ impl Default for MapInput {
         MapInput {
             has_key: false,
             separator: "\t".to_owned(),
-            key: KeyEnd {
-                separator: "\t".to_owned(),
-                fields: 1,
-            },
+            key: KeyEnd { separator: "\t".to_owned(), fields: 1 },
         }
     }
 }
@@ -119,11 +116,7 @@ impl Spec {
             bail!("{reduces} reduces are too many: the maximum is {REDUCES_MAX}");
         }
         let key = |prefix: &str| -> anyhow::Result<KeyEnd> {
-            let separator = text(
-                conf,
-                &format!("stream.{prefix}.output.field.separator"),
-                "\t",
-            );
+            let separator = text(conf, &format!("stream.{prefix}.output.field.separator"), "\t");
             let fields = number(conf, &format!("stream.num.{prefix}.output.key.fields"), 1)?;
             Ok(KeyEnd { separator, fields })
         };
@@ -133,21 +126,12 @@ impl Spec {
             first.map_or_else(|| "\t".to_owned(), String::from)
         };
         let map_input = MapInput {
-            has_key: !flag(
-                conf,
-                "stream.map.input.ignoreKey",
-                input == InputFormat::Text,
-            ),
+            has_key: !flag(conf, "stream.map.input.ignoreKey", input == InputFormat::Text),
             separator: text(conf, "stream.map.input.field.separator", "\t"),
-            key: KeyEnd {
-                separator: first(text(conf, KEY_SEPARATOR, "\t")),
-                fields: 1,
-            },
+            key: KeyEnd { separator: first(text(conf, KEY_SEPARATOR, "\t")), fields: 1 },
         };
         let environment_max = number(conf, "stream.jobconf.truncate.limit", -1_i64)?;
-        let settings = conf
-            .iter()
-            .map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let settings = conf.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
         Ok(Spec {
             mapper: mapper.to_owned(),
             combiner: options.combiner.clone().filter(|_| reduces > 0),
@@ -177,10 +161,7 @@ impl Spec {
 
     /// Returns the name of the output file of a task.
     pub(crate) fn part(&self, number: u32) -> String {
-        format!(
-            "part-{number:05}{}",
-            if self.is_output_packed { ".gz" } else { "" }
-        )
+        format!("part-{number:05}{}", if self.is_output_packed { ".gz" } else { "" })
     }
 }
 
@@ -194,11 +175,7 @@ pub(crate) struct Shipment {
 
 impl Shipment {
     pub(crate) fn new(file: &Shipped, uri: String) -> Shipment {
-        Shipment {
-            uri,
-            name: file.name.clone(),
-            is_archive: file.is_archive,
-        }
+        Shipment { uri, name: file.name.clone(), is_archive: file.is_archive }
     }
 }
 
@@ -214,8 +191,7 @@ pub(crate) fn number<T: std::str::FromStr>(conf: &Conf, name: &str, usual: T) ->
 }
 
 fn flag(conf: &Conf, name: &str, usual: bool) -> bool {
-    conf.get(name)
-        .map_or(usual, |value| value.trim().eq_ignore_ascii_case("true"))
+    conf.get(name).map_or(usual, |value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 /// Returns a text setting. `\\t` means a tab, because it is hard to type in a shell. Can be empty.
@@ -249,11 +225,7 @@ fn input_format(options: &Options) -> anyhow::Result<InputFormat> {
         "TextInputFormat" => InputFormat::Text,
         "KeyValueTextInputFormat" => InputFormat::KeyValue,
         "NLineInputFormat" => {
-            let lines = number(
-                &options.conf,
-                "mapreduce.input.lineinputformat.linespermap",
-                1,
-            )?;
+            let lines = number(&options.conf, "mapreduce.input.lineinputformat.linespermap", 1)?;
             InputFormat::Lines(std::cmp::max(lines, 1))
         }
         _ => bail!(
@@ -264,18 +236,12 @@ fn input_format(options: &Options) -> anyhow::Result<InputFormat> {
 }
 
 fn output_codec(options: &Options) -> anyhow::Result<Codec> {
-    if let Some(said) = options
-        .output_format
-        .as_deref()
-        .filter(|said| class(said) != "TextOutputFormat")
+    if let Some(said) =
+        options.output_format.as_deref().filter(|said| class(said) != "TextOutputFormat")
     {
         bail!("-outputformat {said} is not supported: use TextOutputFormat");
     }
-    if !flag(
-        &options.conf,
-        "mapreduce.output.fileoutputformat.compress",
-        false,
-    ) {
+    if !flag(&options.conf, "mapreduce.output.fileoutputformat.compress", false) {
         return Ok(Codec::Plain);
     }
     let name = "mapreduce.output.fileoutputformat.compress.codec";
@@ -294,12 +260,9 @@ fn partitioner(options: &Options) -> anyhow::Result<Partitioner> {
     match class(said) {
         "HashPartitioner" => Ok(Partitioner::Hash),
         "KeyFieldBasedPartitioner" => {
-            let fields = conf
-                .get("num.key.fields.for.partition")
-                .map(|fields| format!("-k1,{fields}"));
-            let said = conf
-                .get("mapreduce.partition.keypartitioner.options")
-                .map(str::to_owned);
+            let fields =
+                conf.get("num.key.fields.for.partition").map(|fields| format!("-k1,{fields}"));
+            let said = conf.get("mapreduce.partition.keypartitioner.options").map(str::to_owned);
             let Some(said) = said.or(fields) else {
                 return Ok(Partitioner::Hash);
             };
@@ -317,9 +280,7 @@ fn order(conf: &Conf) -> anyhow::Result<Order> {
     match conf.get(name) {
         None => Ok(Order::Bytes),
         Some(said) if class(said) == "KeyFieldBasedComparator" => {
-            let said = conf
-                .get("mapreduce.partition.keycomparator.options")
-                .unwrap_or_default();
+            let said = conf.get("mapreduce.partition.keycomparator.options").unwrap_or_default();
             let parts = KeyParts::parse(said, &key_separator(conf)).map_err(anyhow::Error::msg)?;
             Ok(Order::Parts(parts))
         }
@@ -343,21 +304,13 @@ mod tests {
     #[test]
     fn jobs_without_reduces_have_no_reducer() {
         assert_eq!(spec("-mapper cat -reducer uniq").unwrap().reduces, 1);
-        for line in [
-            "-mapper cat -reducer NONE",
-            "-mapper cat -numReduceTasks 0 -reducer uniq",
-        ] {
+        for line in ["-mapper cat -reducer NONE", "-mapper cat -numReduceTasks 0 -reducer uniq"] {
             let spec = spec(line).unwrap();
             assert_eq!((spec.reduces, spec.reducer), (0, None), "{line}");
         }
         assert!(spec("-D mapred.reduce.tasks=0 -mapper cat").is_ok());
         assert_eq!(spec("-mapper cat").unwrap().reducer.as_deref(), Some("cat"));
-        assert!(
-            spec("-reducer cat")
-                .unwrap_err()
-                .to_string()
-                .starts_with("-mapper is missing")
-        );
+        assert!(spec("-reducer cat").unwrap_err().to_string().starts_with("-mapper is missing"));
     }
 
     #[test]
@@ -384,27 +337,17 @@ mod tests {
 
     #[test]
     fn format_and_settings_decide_whether_mappers_read_keys() {
-        let has_key = |line: &str| {
-            spec(&format!("-mapper cat {line}"))
-                .unwrap()
-                .map_input
-                .has_key
-        };
+        let has_key = |line: &str| spec(&format!("-mapper cat {line}")).unwrap().map_input.has_key;
         assert!(!has_key("-inputformat TextInputFormat"));
         assert!(has_key("-inputformat NLineInputFormat"));
-        assert!(!has_key(
-            "-inputformat NLineInputFormat -D stream.map.input.ignoreKey=true"
-        ));
+        assert!(!has_key("-inputformat NLineInputFormat -D stream.map.input.ignoreKey=true"));
         assert!(has_key("-D stream.map.input.ignoreKey=false"));
     }
 
     #[test]
     fn java_classes_are_rejected_with_alternatives() {
-        let why = |line: &str| {
-            spec(&format!("{line} -mapper cat -reducer cat"))
-                .unwrap_err()
-                .to_string()
-        };
+        let why =
+            |line: &str| spec(&format!("{line} -mapper cat -reducer cat")).unwrap_err().to_string();
         assert!(
             why("-inputformat my.Own").contains("my.Own is not supported: use TextInputFormat")
         );

@@ -32,10 +32,8 @@ pub(super) fn find(options: &Options, sites: &Sites) -> anyhow::Result<Vec<(Loca
     if options.inputs.is_empty() {
         bail!("-input is missing: set the files to read");
     }
-    let deep = options
-        .conf
-        .get("mapreduce.input.fileinputformat.input.dir.recursive")
-        == Some("true");
+    let deep =
+        options.conf.get("mapreduce.input.fileinputformat.input.dir.recursive") == Some("true");
     let mut files = Vec::new();
     for input in &options.inputs {
         let locations =
@@ -44,9 +42,8 @@ pub(super) fn find(options: &Options, sites: &Sites) -> anyhow::Result<Vec<(Loca
             bail!("Input Pattern {input} matches 0 files");
         }
         for location in locations {
-            let status = location
-                .find()
-                .with_context(|| format!("could not read {}", location.uri))?;
+            let status =
+                location.find().with_context(|| format!("could not read {}", location.uri))?;
             let status =
                 status.with_context(|| format!("Input path does not exist: {}", location.uri))?;
             match status.is_directory {
@@ -63,9 +60,7 @@ fn add_all(
     deep: bool,
     files: &mut Vec<(Location, Status)>,
 ) -> anyhow::Result<()> {
-    let list = directory
-        .list()
-        .with_context(|| format!("could not read {}", directory.uri))?;
+    let list = directory.list().with_context(|| format!("could not read {}", directory.uri))?;
     for (location, status) in list {
         match (status.name.starts_with(['_', '.']), status.is_directory) {
             (true, _) => {}
@@ -94,11 +89,7 @@ pub(super) fn cut(
     let total: u64 = files.iter().map(|(_, status)| status.length).sum();
     let goal = total / number(conf, "mapreduce.job.maps", 2_u64)?.max(1);
     let least: u64 = number(conf, "mapreduce.input.fileinputformat.split.minsize", 1)?;
-    let most: u64 = number(
-        conf,
-        "mapreduce.input.fileinputformat.split.maxsize",
-        u64::MAX,
-    )?;
+    let most: u64 = number(conf, "mapreduce.input.fileinputformat.split.maxsize", u64::MAX)?;
     let mut splits = Vec::new();
     for (location, status) in files {
         let file = location.uri.to_string();
@@ -107,11 +98,7 @@ pub(super) fn cut(
         let ranges = match (format, codec) {
             (InputFormat::Lines(count), Codec::Plain) => lines(location, count)?,
             (_, Codec::Plain) => {
-                let size = goal
-                    .min(status.block_size.max(1))
-                    .min(most)
-                    .max(least)
-                    .max(1);
+                let size = goal.min(status.block_size.max(1)).min(most).max(least).max(1);
                 ranges(status.length, size)
             }
             // Compressed files cannot be read from the middle.
@@ -119,11 +106,7 @@ pub(super) fn cut(
         };
         splits.extend(ranges.into_iter().map(|(start, length)| {
             let file = file.clone();
-            Split {
-                file,
-                start,
-                length,
-            }
+            Split { file, start, length }
         }));
         if splits.len() > MAPS_MAX {
             bail!(
@@ -186,10 +169,7 @@ mod tests {
         let found = find(&options, &Sites::new(Conf::default())).unwrap();
         let splits = cut(&options, format, &found).unwrap();
         let name = |split: &Split| split.file.rsplit('/').next().unwrap().to_owned();
-        splits
-            .iter()
-            .map(|split| (name(split), split.start, split.length))
-            .collect()
+        splits.iter().map(|split| (name(split), split.start, split.length)).collect()
     }
 
     #[test]
@@ -198,18 +178,9 @@ mod tests {
         let text = "x".repeat(100);
         let files = [("a", &*text), ("b.gz", &*text), ("_SUCCESS", ""), ("c", "")];
         let splits = split(InputFormat::Text, "mapreduce.job.maps=4", &files);
-        let expected = [
-            part("a", 0, 50),
-            part("a", 50, 50),
-            part("b.gz", 0, 100),
-            part("c", 0, 0),
-        ];
+        let expected = [part("a", 0, 50), part("a", 50, 50), part("b.gz", 0, 100), part("c", 0, 0)];
         assert_eq!(splits, expected);
-        assert_eq!(
-            ranges(109, 100),
-            [(0, 109)],
-            "a small rest is not a split of its own"
-        );
+        assert_eq!(ranges(109, 100), [(0, 109)], "a small rest is not a split of its own");
         assert_eq!(ranges(111, 100), [(0, 100), (100, 11)]);
     }
 
@@ -229,14 +200,8 @@ mod tests {
             let options = Options::parse(&words, Conf::default()).unwrap();
             find(&options, &sites).unwrap_err().to_string()
         };
-        assert_eq!(
-            why(&["-input", "/no/such"]),
-            "Input path does not exist: file:///no/such"
-        );
-        assert_eq!(
-            why(&["-input", "/no/such*"]),
-            "Input Pattern /no/such* matches 0 files"
-        );
+        assert_eq!(why(&["-input", "/no/such"]), "Input path does not exist: file:///no/such");
+        assert_eq!(why(&["-input", "/no/such*"]), "Input Pattern /no/such* matches 0 files");
         assert!(why(&[]).starts_with("-input is missing"));
     }
 }

@@ -79,17 +79,10 @@ impl Steps {
             failures: 0,
             failed_fetches: 0,
         };
-        let maps = (0..)
-            .zip(splits)
-            .map(|(number, split)| step(Kind::Map, number, Some(split)));
+        let maps = (0..).zip(splits).map(|(number, split)| step(Kind::Map, number, Some(split)));
         let reduces = (0..reduces).map(|number| step(Kind::Reduce, number, None));
         let list = maps.chain(reduces).collect();
-        Steps {
-            list,
-            attempts_max,
-            published: None,
-            editions: 0,
-        }
+        Steps { list, attempts_max, published: None, editions: 0 }
     }
 
     fn of(&self, kind: Kind) -> impl Iterator<Item = &Step> {
@@ -101,11 +94,7 @@ impl Steps {
         let ready = |step: &Step| {
             step.state == State::Waiting && (step.kind == Kind::Map || self.published.is_some())
         };
-        self.list
-            .iter()
-            .enumerate()
-            .filter(move |(_, step)| ready(step))
-            .map(|(index, _)| index)
+        self.list.iter().enumerate().filter(move |(_, step)| ready(step)).map(|(index, _)| index)
     }
 
     /// Returns the name of the file with the locations of the map output.
@@ -137,11 +126,7 @@ impl Steps {
         let step = &mut self.list[index];
         if let State::Running { attempt, agent_id } = &step.state {
             let (attempt, agent_id) = (*attempt, agent_id.clone());
-            step.state = State::Done {
-                attempt,
-                agent_id,
-                report,
-            };
+            step.state = State::Done { attempt, agent_id, report };
         }
         self.look()
     }
@@ -153,10 +138,7 @@ impl Steps {
         if !lost.is_empty() && step.failed_fetches < FETCHES_MAX {
             step.failed_fetches += 1;
             // Another reduce may have reported some of them already.
-            let lost = lost
-                .into_iter()
-                .filter(|map| self.forget(*map as usize))
-                .collect();
+            let lost = lost.into_iter().filter(|map| self.forget(*map as usize)).collect();
             return Next::Refetch(lost);
         }
         step.failures += 1;
@@ -170,9 +152,7 @@ impl Steps {
     /// Called when the file with this name has been written.
     pub(super) fn publish(&mut self, name: String) {
         let is_last = name == edition(self.editions);
-        let mapped = self
-            .of(Kind::Map)
-            .all(|map| matches!(map.state, State::Done { .. }));
+        let mapped = self.of(Kind::Map).all(|map| matches!(map.state, State::Done { .. }));
         if is_last && mapped {
             self.published = Some(name);
         }
@@ -181,19 +161,15 @@ impl Steps {
     /// Marks the maps on a lost agent as waiting, if reduces need their output. Returns their
     /// number.
     pub(super) fn lose_agent(&mut self, lost: &AgentId) -> usize {
-        if self
-            .of(Kind::Reduce)
-            .all(|reduce| matches!(reduce.state, State::Done { .. }))
-        {
+        if self.of(Kind::Reduce).all(|reduce| matches!(reduce.state, State::Done { .. })) {
             return 0;
         }
         let there = |step: &Step| match &step.state {
             State::Done { agent_id, .. } => step.kind == Kind::Map && agent_id == lost,
             State::Waiting | State::Running { .. } => false,
         };
-        let maps: Vec<usize> = (0..self.list.len())
-            .filter(|index| there(&self.list[*index]))
-            .collect();
+        let maps: Vec<usize> =
+            (0..self.list.len()).filter(|index| there(&self.list[*index])).collect();
         maps.into_iter().filter(|map| self.forget(*map)).count()
     }
 
@@ -220,22 +196,13 @@ impl Steps {
             State::Done { report, .. } => report.output.clone(),
             State::Waiting | State::Running { .. } => None,
         };
-        let outputs = self
-            .of(Kind::Map)
-            .map(|map| output(map).unwrap_or_default())
-            .collect();
-        Next::Publish {
-            name: edition(self.editions),
-            outputs,
-        }
+        let outputs = self.of(Kind::Map).map(|map| output(map).unwrap_or_default()).collect();
+        Next::Publish { name: edition(self.editions), outputs }
     }
 
     /// Returns the percentage of finished tasks of a kind.
     pub(super) fn percent(&self, kind: Kind) -> usize {
-        let done = self
-            .of(kind)
-            .filter(|step| matches!(step.state, State::Done { .. }))
-            .count();
+        let done = self.of(kind).filter(|step| matches!(step.state, State::Done { .. })).count();
         match self.of(kind).count() {
             0 => 100,
             all => done * 100 / all,
@@ -280,11 +247,7 @@ mod tests {
     use super::*;
 
     fn steps(maps: usize, reduces: u32) -> Steps {
-        let split = Split {
-            file: "f".to_owned(),
-            start: 0,
-            length: 1,
-        };
+        let split = Split { file: "f".to_owned(), start: 0, length: 1 };
         Steps::new(vec![split; maps], reduces, [2, 2])
     }
 
@@ -293,10 +256,7 @@ mod tests {
     }
 
     fn report(output: &str) -> Report {
-        Report {
-            output: Some(output.to_owned()),
-            ..Report::default()
-        }
+        Report { output: Some(output.to_owned()), ..Report::default() }
     }
 
     /// Runs each map on its own agent, and publishes their output.
@@ -317,17 +277,8 @@ mod tests {
         steps.launch(0, agent("a"));
         steps.launch(1, agent("a"));
         assert_eq!(steps.finish(1, report("one")), Next::Wait);
-        let (name, outputs) = (
-            "maps-1.json".to_owned(),
-            vec!["zero".to_owned(), "one".to_owned()],
-        );
-        assert_eq!(
-            steps.finish(0, report("zero")),
-            Next::Publish {
-                name: name.clone(),
-                outputs
-            }
-        );
+        let (name, outputs) = ("maps-1.json".to_owned(), vec!["zero".to_owned(), "one".to_owned()]);
+        assert_eq!(steps.finish(0, report("zero")), Next::Publish { name: name.clone(), outputs });
         assert_eq!(steps.ready().count(), 0);
         steps.publish(name);
         assert_eq!(steps.ready().collect::<Vec<_>>(), [2]);
@@ -340,10 +291,7 @@ mod tests {
         let mut steps = steps(2, 1);
         mapped(&mut steps);
         steps.launch(2, agent("b"));
-        assert_eq!(
-            steps.fail(2, vec![1], "gone".to_owned()),
-            Next::Refetch(vec![1])
-        );
+        assert_eq!(steps.fail(2, vec![1], "gone".to_owned()), Next::Refetch(vec![1]));
         assert_eq!(steps.ready().collect::<Vec<_>>(), [1]);
         mapped(&mut steps);
         assert_eq!(steps.published(), Some("maps-2.json"));
@@ -370,24 +318,16 @@ mod tests {
             steps.lose(0);
         }
         steps.launch(0, agent("a"));
-        assert_eq!(
-            steps.fail(0, vec![], "one".to_owned()),
-            Next::Again("one".to_owned())
-        );
+        assert_eq!(steps.fail(0, vec![], "one".to_owned()), Next::Again("one".to_owned()));
         steps.launch(0, agent("a"));
-        assert_eq!(
-            steps.fail(0, vec![], "two".to_owned()),
-            Next::Fail("two".to_owned())
-        );
+        assert_eq!(steps.fail(0, vec![], "two".to_owned()), Next::Fail("two".to_owned()));
         assert_eq!(steps.launched(Kind::Map), 11);
     }
 
     #[test]
     fn reduces_without_maps_have_empty_input() {
         let mut steps = steps(0, 1);
-        let Next::Publish { name, outputs } = steps.begin() else {
-            panic!("nothing to publish")
-        };
+        let Next::Publish { name, outputs } = steps.begin() else { panic!("nothing to publish") };
         assert!(outputs.is_empty());
         steps.publish(name);
         assert_eq!(steps.ready().count(), 1);

@@ -49,18 +49,11 @@ fn submit(words: &[String], program: Vec<String>) -> anyhow::Result<ExitCode> {
         .as_deref()
         .context("-output is missing: set the directory for the results")?;
     let output = sites.qualified(output)?;
-    if output
-        .find()
-        .with_context(|| format!("could not access {}", output.uri))?
-        .is_some()
-    {
+    if output.find().with_context(|| format!("could not access {}", output.uri))?.is_some() {
         bail!("Output directory {} already exists", output.uri);
     }
     let files = splits::find(&options, &sites)?;
-    log::job(format_args!(
-        "Total input files to process : {}",
-        files.len()
-    ));
+    log::job(format_args!("Total input files to process : {}", files.len()));
     let splits = splits::cut(&options, spec.input, &files)?;
     log::job(format_args!("number of splits:{}", splits.len()));
     let security = SecurityFiles::from_env().load()?;
@@ -71,10 +64,7 @@ fn submit(words: &[String], program: Vec<String>) -> anyhow::Result<ExitCode> {
         None if security.is_none() => Shuffle::Agents,
         None => Shuffle::Shared,
     };
-    let id = JobId::new(
-        Timestamp::now().as_millisecond().cast_unsigned(),
-        std::process::id(),
-    );
+    let id = JobId::new(Timestamp::now().as_millisecond().cast_unsigned(), std::process::id());
     let staging = output.child(TEMPORARY).child(&id.to_string());
     let plan = Plan {
         id,
@@ -114,9 +104,7 @@ fn submit(words: &[String], program: Vec<String>) -> anyhow::Result<ExitCode> {
         }
         Err(error) => {
             clear(&output);
-            log::job(format_args!(
-                "Job {id} failed with state FAILED due to: {error:#}"
-            ));
+            log::job(format_args!("Job {id} failed with state FAILED due to: {error:#}"));
             log::job(counters);
             bail!("Job not successful!")
         }
@@ -131,9 +119,7 @@ fn ship(options: &Options, sites: &Sites, staging: &Location) -> anyhow::Result<
         let local = local.or((!file.path.contains("://")).then_some(&file.path));
         let Some(local) = local else {
             let location = sites.qualified(&file.path)?;
-            location
-                .status()
-                .with_context(|| format!("could not ship {}", file.path))?;
+            location.status().with_context(|| format!("could not ship {}", file.path))?;
             shipments.push(Shipment::new(file, location.uri.to_string()));
             continue;
         };
@@ -145,12 +131,8 @@ fn ship(options: &Options, sites: &Sites, staging: &Location) -> anyhow::Result<
             );
         }
         let name = local.rsplit('/').next().unwrap_or(&file.name);
-        let to = staging
-            .child(Plan::FILES)
-            .child(&number.to_string())
-            .child(name);
-        to.write(opened)
-            .with_context(|| format!("could not write {}", to.uri))?;
+        let to = staging.child(Plan::FILES).child(&number.to_string()).child(name);
+        to.write(opened).with_context(|| format!("could not write {}", to.uri))?;
         shipments.push(Shipment::new(file, to.uri.to_string()));
     }
     Ok(shipments)

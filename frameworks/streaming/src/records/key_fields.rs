@@ -47,11 +47,7 @@ impl Order {
                 true => compare_numbers(a, b),
                 false => a.cmp(b),
             };
-            let order = if part.is_reversed {
-                order.reverse()
-            } else {
-                order
-            };
+            let order = if part.is_reversed { order.reverse() } else { order };
             if order.is_ne() {
                 return order;
             }
@@ -88,25 +84,14 @@ impl KeyParts {
             }
         }
         if parts.is_empty() {
-            let whole = KeyPart {
-                from: (0, 0),
-                to: None,
-                is_number: false,
-                is_reversed: false,
-            };
+            let whole = KeyPart { from: (0, 0), to: None, is_number: false, is_reversed: false };
             parts.push(whole);
         }
-        for part in parts
-            .iter_mut()
-            .filter(|part| !part.is_number && !part.is_reversed)
-        {
+        for part in parts.iter_mut().filter(|part| !part.is_number && !part.is_reversed) {
             part.is_number = flags.contains('n');
             part.is_reversed = flags.contains('r');
         }
-        Ok(KeyParts {
-            separator: separator.to_owned(),
-            parts,
-        })
+        Ok(KeyParts { separator: separator.to_owned(), parts })
     }
 
     /// Returns a part of a key. Empty if the key has too few fields.
@@ -115,9 +100,7 @@ impl KeyParts {
             return &[];
         };
         let start = (start + part.from.1).min(end);
-        let last = part
-            .to
-            .map(|(field, character)| (self.field(key, field), character));
+        let last = part.to.map(|(field, character)| (self.field(key, field), character));
         let end = match last {
             None | Some((None, _)) => key.len(),
             Some((Some((_, end)), None)) => end,
@@ -194,17 +177,10 @@ impl<'a> Number<'a> {
         let fraction = rest.strip_prefix(b".").unwrap_or_default();
         let fraction = &fraction[..digits(fraction)];
         let zeros = whole.iter().take_while(|byte| **byte == b'0').count();
-        let last = fraction
-            .iter()
-            .rposition(|byte| *byte != b'0')
-            .map_or(0, |last| last + 1);
+        let last = fraction.iter().rposition(|byte| *byte != b'0').map_or(0, |last| last + 1);
         let (whole, fraction) = (&whole[zeros..], &fraction[..last]);
         let is_zero = whole.is_empty() && fraction.is_empty();
-        Number {
-            is_negative: is_negative && !is_zero,
-            whole,
-            fraction,
-        }
+        Number { is_negative: is_negative && !is_zero, whole, fraction }
     }
 
     fn compare_size(&self, other: &Number<'_>) -> Ordering {
@@ -231,10 +207,7 @@ mod tests {
         assert_eq!(sorted("-k1,1", &keys), first, "the sort is stable");
         let all = ["a,10", "a,9", "b,10", "b,-1.25", "b,-1.5"];
         assert_eq!(sorted("-k1,1 -k2,2nr", &keys), all);
-        assert_eq!(
-            sorted("-nr -k 2", &["x,1", "x,100", "x,20"]),
-            ["x,100", "x,20", "x,1"]
-        );
+        assert_eq!(sorted("-nr -k 2", &["x,1", "x,100", "x,20"]), ["x,100", "x,20", "x,1"]);
         assert_eq!(sorted("-k1.2,1.2", &["ab", "ba"]), ["ba", "ab"]);
         assert_eq!(sorted("", &["b", "a"]), ["a", "b"]);
     }
@@ -242,10 +215,7 @@ mod tests {
     #[test]
     fn numbers_have_any_length() {
         let compare = |a: &str, b: &str| compare_numbers(a.as_bytes(), b.as_bytes());
-        assert_eq!(
-            compare("9007199254740993", "9007199254740992"),
-            Ordering::Greater
-        );
+        assert_eq!(compare("9007199254740993", "9007199254740992"), Ordering::Greater);
         assert_eq!(compare("007.50", "7.5"), Ordering::Equal);
         assert_eq!(compare("-0", "x"), Ordering::Equal);
         assert_eq!(compare("-10", "-9"), Ordering::Less);

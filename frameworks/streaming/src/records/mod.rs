@@ -62,15 +62,9 @@ mod tests {
     #[test]
     fn keys_have_the_configured_number_of_fields() {
         let split = |separator: &str, fields, line: &'static str| {
-            let end = KeyEnd {
-                separator: separator.to_owned(),
-                fields,
-            };
+            let end = KeyEnd { separator: separator.to_owned(), fields };
             let (key, value) = end.split(line.as_bytes());
-            (
-                String::from_utf8(key.to_vec()).unwrap(),
-                String::from_utf8(value.to_vec()).unwrap(),
-            )
+            (String::from_utf8(key.to_vec()).unwrap(), String::from_utf8(value.to_vec()).unwrap())
         };
         let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
         assert_eq!(split("\t", 1, "a\tb\tc"), pair("a", "b\tc"));

@@ -30,10 +30,8 @@ impl Partitioner {
 
 /// Java's hash of a byte array, whose bytes are signed.
 fn hash(first: i32, bytes: &[u8]) -> i32 {
-    let step = |hash: i32, byte: &u8| {
-        hash.wrapping_mul(31)
-            .wrapping_add(i32::from(byte.cast_signed()))
-    };
+    let step =
+        |hash: i32, byte: &u8| hash.wrapping_mul(31).wrapping_add(i32::from(byte.cast_signed()));
     bytes.iter().fold(first, step)
 }
 

@@ -50,11 +50,7 @@ impl Buffer {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &[u8], &[u8])> {
         self.entries.iter().map(|entry| {
             let [start, value, end] = entry.at;
-            (
-                entry.partition,
-                &self.bytes[start..value],
-                &self.bytes[value..end],
-            )
+            (entry.partition, &self.bytes[start..value], &self.bytes[value..end])
         })
     }
 
@@ -83,14 +79,7 @@ impl Sorter {
         directory: &Path,
     ) -> Sorter {
         let (directory, buffer) = (directory.to_owned(), Buffer::default());
-        Sorter {
-            order,
-            partitions,
-            memory_bytes,
-            directory,
-            buffer,
-            spills: 0,
-        }
+        Sorter { order, partitions, memory_bytes, directory, buffer, spills: 0 }
     }
 
     pub(crate) fn push(&mut self, partition: u32, key: &[u8], value: &[u8]) -> io::Result<()> {
@@ -115,9 +104,7 @@ impl Sorter {
     pub(crate) fn finish(mut self, into: &Path) -> io::Result<()> {
         if self.spills == 0 {
             self.buffer.sort(&self.order);
-            return write_parts(&self.buffer, self.partitions, |part| {
-                into.join(part.to_string())
-            });
+            return write_parts(&self.buffer, self.partitions, |part| into.join(part.to_string()));
         }
         self.spill()?;
         for partition in 0..self.partitions {

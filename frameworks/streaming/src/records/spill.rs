@@ -22,10 +22,7 @@ pub(crate) struct PartWriter<W: Write>(W);
 
 impl PartWriter<BufWriter<File>> {
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
-        Ok(PartWriter(BufWriter::with_capacity(
-            BUFFER_BYTES,
-            File::create(path)?,
-        )))
+        Ok(PartWriter(BufWriter::with_capacity(BUFFER_BYTES, File::create(path)?)))
     }
 }
 
@@ -53,10 +50,7 @@ pub(crate) struct PartReader<R>(R);
 
 impl PartReader<BufReader<File>> {
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
-        Ok(PartReader(BufReader::with_capacity(
-            BUFFER_BYTES,
-            File::open(path)?,
-        )))
+        Ok(PartReader(BufReader::with_capacity(BUFFER_BYTES, File::open(path)?)))
     }
 }
 
@@ -84,10 +78,7 @@ impl<R: Read> PartReader<R> {
             self.0.read_exact(&mut bytes)?;
             Ok::<_, io::Error>(bytes)
         };
-        Ok(Some(Record {
-            key: take(key)?,
-            value: take(value)?,
-        }))
+        Ok(Some(Record { key: take(key)?, value: take(value)? }))
     }
 }
 
@@ -136,9 +127,7 @@ pub(crate) fn merge(
         // The number of files shrinks in each round, so the names are unique.
         let path = directory.join(format!("merged-{}-{number}", files.len()));
         let mut writer = PartWriter::create(&path)?;
-        merge_all(some, order, &mut |record| {
-            writer.write(&record.key, &record.value)
-        })?;
+        merge_all(some, order, &mut |record| writer.write(&record.key, &record.value))?;
         writer.finish()?;
         fewer.push(path);
     }
@@ -156,11 +145,7 @@ fn merge_all(
     for (file, path) in files.iter().enumerate() {
         let mut reader = PartReader::open(path)?;
         let first = reader.next()?;
-        heads.extend(first.map(|record| Head {
-            record,
-            file,
-            order,
-        }));
+        heads.extend(first.map(|record| Head { record, file, order }));
         readers.push(reader);
     }
     while let Some(mut head) = heads.pop() {
@@ -185,9 +170,7 @@ mod tests {
             let path = directory.path().join(file.to_string());
             let mut writer = PartWriter::create(&path).unwrap();
             for key in ["a", "b"] {
-                writer
-                    .write(key.as_bytes(), file.to_string().as_bytes())
-                    .unwrap();
+                writer.write(key.as_bytes(), file.to_string().as_bytes()).unwrap();
             }
             writer.finish().unwrap();
             files.push(path);
@@ -200,12 +183,7 @@ mod tests {
         };
         merge(&files, &Order::Bytes, directory.path(), &mut sink).unwrap();
         let numbers = 0..OPEN_MAX + 5;
-        let of = |key: &str| {
-            numbers
-                .clone()
-                .map(move |n| (key.as_bytes().to_vec(), n))
-                .collect()
-        };
+        let of = |key: &str| numbers.clone().map(move |n| (key.as_bytes().to_vec(), n)).collect();
         let expected: Vec<Vec<_>> = vec![of("a"), of("b")];
         assert_eq!(seen, expected.concat());
     }

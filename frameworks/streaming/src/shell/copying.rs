@@ -43,12 +43,7 @@ impl Command<'_> {
             [] => return Ok(()),
         };
         if to == "-" {
-            let command = Command {
-                name: "cat",
-                flags: vec![],
-                paths: from,
-                sites: self.sites,
-            };
+            let command = Command { name: "cat", flags: vec![], paths: from, sites: self.sites };
             return command.print(&mut io::stdout().lock()).map(drop);
         }
         let to = self.local(to)?;
@@ -95,10 +90,7 @@ impl Command<'_> {
         let mut all: Box<dyn Read> = Box::new(io::empty());
         for (location, _) in files {
             let newline: &[u8] = if self.has("nl") { b"\n" } else { b"" };
-            let file = Later {
-                location,
-                open: None,
-            };
+            let file = Later { location, open: None };
             all = Box::new(all.chain(file).chain(newline));
         }
         let to = self.local(to)?;
@@ -192,9 +184,7 @@ fn copy_to(mut file: impl Read, output: &mut dyn Write, location: &Location) -> 
     loop {
         match file.read(&mut buffer) {
             Ok(0) => return Ok(()),
-            Ok(count) => output
-                .write_all(&buffer[..count])
-                .map_err(Failure::Output)?,
+            Ok(count) => output.write_all(&buffer[..count]).map_err(Failure::Output)?,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(FileError::Io(error)).at(&location.uri),
         }

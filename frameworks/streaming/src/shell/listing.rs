@@ -120,12 +120,8 @@ impl Command<'_> {
             true => (self.paths[0], &self.paths[1..]),
             false => ("%y", &self.paths[..]),
         };
-        let command = Command {
-            name: self.name,
-            flags: vec![],
-            paths: paths.to_vec(),
-            sites: self.sites,
-        };
+        let command =
+            Command { name: self.name, flags: vec![], paths: paths.to_vec(), sites: self.sites };
         command.each(|location| {
             let status = location.status().at(&location.uri)?;
             writeln!(output, "{}", formatted(format, &status))?;
@@ -177,12 +173,7 @@ fn permissions(status: &Status) -> String {
         _ => '-',
     };
     let mut text = String::from(if status.is_directory { "d" } else { "-" });
-    text.extend(
-        "rwxrwxrwx"
-            .chars()
-            .zip(0..)
-            .map(|(letter, index)| bit(index, letter)),
-    );
+    text.extend("rwxrwxrwx".chars().zip(0..).map(|(letter, index)| bit(index, letter)));
     if status.mode & 0o1000 != 0 {
         let last = text.pop();
         text.push(if last == Some('x') { 't' } else { 'T' });
@@ -193,10 +184,7 @@ fn permissions(status: &Status) -> String {
 /// Formats a time in milliseconds since 1970, in the time zone of the machine.
 pub(crate) fn time(ms: i64, format: &str) -> String {
     let moment = Timestamp::from_millisecond(ms).unwrap_or_default();
-    moment
-        .to_zoned_datetime(TimeZone::system())
-        .strftime(format)
-        .to_string()
+    moment.to_zoned_datetime(TimeZone::system()).strftime(format).to_string()
 }
 
 fn formatted(format: &str, status: &Status) -> String {
@@ -207,11 +195,7 @@ fn formatted(format: &str, status: &Status) -> String {
             text.push(c);
             continue;
         }
-        let kind = if status.is_directory {
-            "directory"
-        } else {
-            "regular file"
-        };
+        let kind = if status.is_directory { "directory" } else { "regular file" };
         let moment = Timestamp::from_millisecond(status.modified_ms).unwrap_or_default();
         match chars.next() {
             Some('a') => text.push_str(&format!("{:o}", status.mode)),
@@ -250,10 +234,7 @@ mod tests {
             block_size: 0,
         };
         assert_eq!(permissions(&status), "drwxr-xr-t");
-        assert_eq!(
-            formatted("%n: %F %a 100%% %Y", &status),
-            "x: directory 1755 100% 1500"
-        );
+        assert_eq!(formatted("%n: %F %a 100%% %Y", &status), "x: directory 1755 100% 1500");
         assert_eq!(formatted("%y", &status), "1970-01-01 00:00:01");
     }
 }

@@ -69,9 +69,7 @@ impl<T> At<T> for Result<T, FileError> {
 pub(crate) fn run(arguments: &[String], sites: &Sites) -> ExitCode {
     let mut words = arguments.iter().map(String::as_str);
     let Some(name) = words.next().and_then(|word| word.strip_prefix('-')) else {
-        print::error_line(format_args!(
-            "Usage: hadoop fs COMMAND, with one of\n{HELP}"
-        ));
+        print::error_line(format_args!("Usage: hadoop fs COMMAND, with one of\n{HELP}"));
         return ExitCode::from(255);
     };
     // Deprecated commands and their replacements.
@@ -83,9 +81,7 @@ pub(crate) fn run(arguments: &[String], sites: &Sites) -> ExitCode {
     let rest: Vec<&str> = words.collect();
     let is_flag = |word: &&&str| word.len() > 1 && word.starts_with('-');
     let count = rest.iter().take_while(is_flag).count();
-    let flags = rest[..count]
-        .iter()
-        .map(|flag| flag.trim_start_matches('-'));
+    let flags = rest[..count].iter().map(|flag| flag.trim_start_matches('-'));
     let command = Command {
         name,
         flags: flags.chain(implied).collect(),
@@ -120,9 +116,7 @@ impl Command<'_> {
             "cp" => self.copy().map(done),
             "mv" => self.rename().map(done),
             "rm" => self.remove(output),
-            _ => Err(Failure::Usage(format!(
-                "Unknown command. Use one of\n{HELP}"
-            ))),
+            _ => Err(Failure::Usage(format!("Unknown command. Use one of\n{HELP}"))),
         }
     }
 
@@ -165,9 +159,7 @@ impl Command<'_> {
 
     fn needs(&self, least: usize) -> Done {
         match self.paths.len() < least {
-            true => Err(Failure::Usage(
-                "Not enough arguments: paths are missing".to_owned(),
-            )),
+            true => Err(Failure::Usage("Not enough arguments: paths are missing".to_owned())),
             false => Ok(()),
         }
     }
@@ -181,9 +173,7 @@ impl Command<'_> {
         if path.contains("://") {
             return self.locate(path);
         }
-        let absolute = std::path::absolute(path)
-            .map_err(FileError::from)
-            .at(&path)?;
+        let absolute = std::path::absolute(path).map_err(FileError::from).at(&path)?;
         self.locate(&format!("file://{}", absolute.display()))
     }
 
@@ -192,9 +182,7 @@ impl Command<'_> {
         self.needs(1)?;
         let mut all = true;
         for path in &self.paths {
-            let locations = self
-                .locate(path)
-                .and_then(|location| expand(location).at(path));
+            let locations = self.locate(path).and_then(|location| expand(location).at(path));
             let locations = locations.and_then(|locations| match locations.is_empty() {
                 true => Err(Failure::Path((*path).to_owned(), FileError::Missing)),
                 false => Ok(locations),
@@ -232,10 +220,7 @@ mod tests {
         conf.set("tepui.hdfs", &directory.path().display().to_string());
         let sites = Sites::new(conf);
         let words: Vec<&str> = line.split(' ').collect();
-        let count = words[1..]
-            .iter()
-            .take_while(|word| word.starts_with('-'))
-            .count();
+        let count = words[1..].iter().take_while(|word| word.starts_with('-')).count();
         let command = Command {
             name: words[0],
             flags: words[1..=count].iter().map(|flag| &flag[1..]).collect(),
@@ -269,10 +254,7 @@ mod tests {
         assert_eq!(run("cat hdfs:///a/b/local").0, "text");
         let (listed, _) = run("ls -R hdfs:///a");
         let lines: Vec<&str> = listed.lines().collect();
-        assert!(
-            lines[0].starts_with("drwx") && lines[0].ends_with(" hdfs:///a/b"),
-            "{listed}"
-        );
+        assert!(lines[0].starts_with("drwx") && lines[0].ends_with(" hdfs:///a/b"), "{listed}");
         assert!(lines[1].ends_with(" hdfs:///a/b/local"), "{listed}");
         assert_eq!(lines[1].split_whitespace().count(), 8, "{listed}");
         assert!(run("ls hdfs:///a").0.starts_with("Found 1 items\n"));

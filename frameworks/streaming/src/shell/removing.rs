@@ -49,11 +49,7 @@ impl Command<'_> {
         }
         self.each(|location| {
             let Some(status) = location.find().at(&location.uri)? else {
-                return if forced {
-                    Ok(())
-                } else {
-                    Err(FileError::Missing).at(&location.uri)
-                };
+                return if forced { Ok(()) } else { Err(FileError::Missing).at(&location.uri) };
             };
             if status.is_directory && !whole {
                 return Err(FileError::IsDirectory).at(&location.uri);

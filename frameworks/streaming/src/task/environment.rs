@@ -26,14 +26,8 @@ pub(super) fn variables(plan: &Plan, assignment: &Assignment) -> Vec<(String, St
             "mapreduce.task.output.dir",
             format!("{}/{}/{attempt}", assignment.staging, Plan::ATTEMPTS),
         ),
-        (
-            "mapreduce.output.fileoutputformat.outputdir",
-            plan.output.clone(),
-        ),
-        (
-            "mapreduce.input.fileinputformat.inputdir",
-            plan.inputs.join(","),
-        ),
+        ("mapreduce.output.fileoutputformat.outputdir", plan.output.clone()),
+        ("mapreduce.input.fileinputformat.inputdir", plan.inputs.join(",")),
     ];
     if let TaskKind::Map { split, .. } = &assignment.work {
         own.extend([
@@ -42,10 +36,7 @@ pub(super) fn variables(plan: &Plan, assignment: &Assignment) -> Vec<(String, St
             ("mapreduce.map.input.length", split.length.to_string()),
         ]);
     }
-    settings.extend(
-        own.into_iter()
-            .map(|(name, value)| (name.to_owned(), value)),
-    );
+    settings.extend(own.into_iter().map(|(name, value)| (name.to_owned(), value)));
     let former = settings.iter().filter_map(|(name, value)| {
         let (former, _) = FORMER.iter().find(|(_, current)| current == name)?;
         Some(((*former).to_owned(), value.clone()))

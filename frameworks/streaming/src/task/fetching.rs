@@ -42,18 +42,11 @@ pub(super) fn fetch_all(
     let directory = attempt.directory("fetched")?;
     let source = |output: &String| match output.starts_with("http://") {
         true => Ok(Source::Agent(format!("{output}/{reduce}"))),
-        false => attempt
-            .sites
-            .locate(&format!("{output}/{reduce}"))
-            .map(Source::Shared),
+        false => attempt.sites.locate(&format!("{output}/{reduce}")).map(Source::Shared),
     };
-    let sources = maps
-        .iter()
-        .map(source)
-        .collect::<Result<Vec<Source>, _>>()?;
-    let files: Vec<PathBuf> = (0..sources.len())
-        .map(|map| directory.join(map.to_string()))
-        .collect();
+    let sources = maps.iter().map(source).collect::<Result<Vec<Source>, _>>()?;
+    let files: Vec<PathBuf> =
+        (0..sources.len()).map(|map| directory.join(map.to_string())).collect();
     let (client, reporter) = (client(), &attempt.reporter);
     let (next, failed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     thread::scope(|scope| {

@@ -24,12 +24,7 @@ pub(super) fn feed(
         codec => {
             let from = file.read(0).map_err(io::Error::other)?;
             let from = Box::new(BufReader::with_capacity(BUFFER_BYTES, codec.reader(from)));
-            Lines {
-                from,
-                at: 0,
-                end: u64::MAX,
-                may_begin_at_end: false,
-            }
+            Lines { from, at: 0, end: u64::MAX, may_begin_at_end: false }
         }
     };
     let (mut line, mut count, begin) = (Vec::new(), 0, lines.at);
@@ -94,12 +89,7 @@ impl Lines {
         let from = Box::new(BufReader::with_capacity(BUFFER_BYTES, from));
         let end = split.start + split.length;
         let is_cut_at_lines = matches!(format, InputFormat::Lines(_));
-        let mut lines = Lines {
-            from,
-            at: split.start,
-            end,
-            may_begin_at_end: !is_cut_at_lines,
-        };
+        let mut lines = Lines { from, at: split.start, end, may_begin_at_end: !is_cut_at_lines };
         if split.start > 0 && !is_cut_at_lines {
             lines.skip()?;
         }
@@ -168,23 +158,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("text");
         std::fs::write(&path, "one\r\ntwo\t2\nsix\n").unwrap();
-        let file = Sites::new(Conf::default())
-            .locate(path.to_str().unwrap())
-            .unwrap();
+        let file = Sites::new(Conf::default()).locate(path.to_str().unwrap()).unwrap();
         let read = |format, has_key, start, length| {
-            let input = MapInput {
-                has_key,
-                separator: "|".to_owned(),
-                ..MapInput::default()
-            };
-            let (split, mut read) = (
-                Split {
-                    file: String::new(),
-                    start,
-                    length,
-                },
-                Vec::new(),
-            );
+            let input = MapInput { has_key, separator: "|".to_owned(), ..MapInput::default() };
+            let (split, mut read) = (Split { file: String::new(), start, length }, Vec::new());
             let reporter = Reporter::default();
             feed(&split, &file, (format, &input), &reporter, &mut read).unwrap();
             String::from_utf8(read).unwrap()
@@ -193,9 +170,6 @@ mod tests {
         assert_eq!(pairs(true), "one|\ntwo|2\nsix|\n");
         assert_eq!(pairs(false), "\n2\n\n");
         let lines = |has_key| read(InputFormat::Lines(1), has_key, 5, 6);
-        assert_eq!(
-            (lines(true), lines(false)),
-            ("5|two\t2\n".into(), "two\t2\n".into())
-        );
+        assert_eq!((lines(true), lines(false)), ("5|two\t2\n".into(), "two\t2\n".into()));
     }
 }

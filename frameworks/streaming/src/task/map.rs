@@ -52,19 +52,8 @@ impl Sorting<'_> {
     fn new(attempt: &Attempt) -> anyhow::Result<Sorting<'_>> {
         let spec = &attempt.plan.spec;
         let directory = attempt.directory("spills")?;
-        let sorter = Sorter::new(
-            spec.order.clone(),
-            spec.reduces,
-            spec.sort_bytes,
-            &directory,
-        );
-        Ok(Sorting {
-            attempt,
-            sorter,
-            waiting: Buffer::default(),
-            records: 0,
-            bytes: 0,
-        })
+        let sorter = Sorter::new(spec.order.clone(), spec.reduces, spec.sort_bytes, &directory);
+        Ok(Sorting { attempt, sorter, waiting: Buffer::default(), records: 0, bytes: 0 })
     }
 
     fn take(&mut self, line: &[u8]) -> io::Result<()> {
@@ -94,9 +83,7 @@ impl Sorting<'_> {
         let separator = spec.reduce_input_separator.as_bytes();
         let feed = |to: &mut dyn io::Write| {
             waiting.iter().try_for_each(|(_, key, value)| {
-                [key, separator, value, b"\n"]
-                    .iter()
-                    .try_for_each(|part| to.write_all(part))
+                [key, separator, value, b"\n"].iter().try_for_each(|part| to.write_all(part))
             })
         };
         let take = |line: &[u8]| {
@@ -104,16 +91,9 @@ impl Sorting<'_> {
             let (key, value) = spec.map_output.split(line);
             sorter.push(spec.partitioner.partition(key, spec.reduces), key, value)
         };
-        self.attempt
-            .program(combiner)
-            .run(feed, take)
-            .context("the combiner failed")?;
+        self.attempt.program(combiner).run(feed, take).context("the combiner failed")?;
         let reporter = &self.attempt.reporter;
-        reporter.count(
-            FRAMEWORK,
-            "Combine input records",
-            self.waiting.len() as u64,
-        );
+        reporter.count(FRAMEWORK, "Combine input records", self.waiting.len() as u64);
         reporter.count(FRAMEWORK, "Combine output records", records);
         self.waiting.clear();
         Ok(())
@@ -127,9 +107,7 @@ impl Sorting<'_> {
 
     fn finish(mut self, into: &Path) -> anyhow::Result<()> {
         self.combine()?;
-        self.sorter
-            .finish(into)
-            .context("could not sort the output of the mapper")
+        self.sorter.finish(into).context("could not sort the output of the mapper")
     }
 }
 
@@ -150,10 +128,7 @@ fn publish(attempt: &Attempt, sorted: &Path) -> anyhow::Result<String> {
             ))
         }
         Shuffle::Shared => {
-            let shared = attempt
-                .staging
-                .child(Plan::SHUFFLE)
-                .child(&attempt.assignment.attempt);
+            let shared = attempt.staging.child(Plan::SHUFFLE).child(&attempt.assignment.attempt);
             for reduce in 0..attempt.plan.spec.reduces {
                 let name = reduce.to_string();
                 upload(&sorted.join(&name), &shared.child(&name))?;

@@ -109,53 +109,26 @@ fn run(assignment: &str) -> anyhow::Result<ExitCode> {
     fs::create_dir_all(&work)?;
     let variables = environment::variables(&plan, &assignment);
     let reporter = Reporter::new(&plan.spec.reporter_prefix);
-    let attempt = Attempt {
-        assignment,
-        plan,
-        sites,
-        staging,
-        work,
-        reporter,
-        variables,
-    };
+    let attempt = Attempt { assignment, plan, sites, staging, work, reporter, variables };
     let result = shipping::unpack_all(&attempt).and_then(|()| match &attempt.assignment.work {
         TaskKind::Map { split, .. } => map::run(&attempt, split),
         TaskKind::Reduce { number, maps } => reduce::run(&attempt, *number, maps).map(|()| None),
     });
     let counters = attempt.reporter.counters();
     let report = match &result {
-        Ok(output) => Report {
-            counters,
-            output: output.clone(),
-            ..Report::default()
-        },
+        Ok(output) => Report { counters, output: output.clone(), ..Report::default() },
         Err(error) => {
             print::error_line(format_args!("hadoop: {error:#}"));
             let lost = error.downcast_ref::<Lost>().map(|lost| lost.maps.clone());
-            let lines = [format!("{error:#}")]
-                .into_iter()
-                .chain(attempt.reporter.tail());
+            let lines = [format!("{error:#}")].into_iter().chain(attempt.reporter.tail());
             let error = Some(lines.collect::<Vec<_>>().join("\n"));
-            Report {
-                counters,
-                error,
-                lost: lost.unwrap_or_default(),
-                ..Report::default()
-            }
+            Report { counters, error, lost: lost.unwrap_or_default(), ..Report::default() }
         }
     };
-    let file = attempt
-        .staging
-        .child(Report::DIRECTORY)
-        .child(&attempt.assignment.attempt);
+    let file = attempt.staging.child(Report::DIRECTORY).child(&attempt.assignment.attempt);
     let text = serde_json::to_vec(&report)?;
-    file.write(&text[..])
-        .with_context(|| format!("could not write {}", file.uri))?;
-    Ok(if result.is_ok() {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    file.write(&text[..]).with_context(|| format!("could not write {}", file.uri))?;
+    Ok(if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 impl Report {
@@ -184,9 +157,7 @@ impl Attempt {
     /// Returns the directory for the output of this attempt. If the attempt succeeds, its files are
     /// moved to the output of the job.
     fn output(&self) -> Location {
-        self.staging
-            .child(Plan::ATTEMPTS)
-            .child(&self.assignment.attempt)
+        self.staging.child(Plan::ATTEMPTS).child(&self.assignment.attempt)
     }
 }
 
@@ -207,7 +178,6 @@ pub(crate) fn read_json<T: DeserializeOwned>(location: &Location) -> anyhow::Res
 fn upload(from: &Path, to: &Location) -> anyhow::Result<u64> {
     let file = fs::File::open(from)?;
     let length = file.metadata()?.len();
-    to.write(file)
-        .with_context(|| format!("could not write {}", to.uri))?;
+    to.write(file).with_context(|| format!("could not write {}", to.uri))?;
     Ok(length)
 }

@@ -22,20 +22,10 @@ impl<'a> Output<'a> {
     pub(super) fn create(attempt: &'a Attempt, key: &'a KeyEnd) -> io::Result<Output<'a>> {
         let spec = &attempt.plan.spec;
         let path = attempt.work.join("output");
-        let codec = if spec.is_output_packed {
-            Codec::Gzip
-        } else {
-            Codec::Plain
-        };
+        let codec = if spec.is_output_packed { Codec::Gzip } else { Codec::Plain };
         let file = Packer::new(codec, BufWriter::new(File::create(&path)?));
         let separator = spec.output_separator.as_bytes();
-        Ok(Output {
-            path,
-            file,
-            key,
-            separator,
-            lines: 0,
-        })
+        Ok(Output { path, file, key, separator, lines: 0 })
     }
 
     /// Writes a line. Without a value, the line ends with the separator, like in Hadoop's
@@ -43,9 +33,7 @@ impl<'a> Output<'a> {
     pub(super) fn write(&mut self, line: &[u8]) -> io::Result<()> {
         let (key, value) = self.key.split(line);
         self.lines += 1;
-        [key, self.separator, value, b"\n"]
-            .iter()
-            .try_for_each(|part| self.file.write_all(part))
+        [key, self.separator, value, b"\n"].iter().try_for_each(|part| self.file.write_all(part))
     }
 
     /// Uploads the file to the output directory of the attempt.

@@ -37,10 +37,7 @@ struct Reported {
 
 impl Reporter {
     pub(crate) fn new(prefix: &str) -> Reporter {
-        Reporter {
-            prefix: prefix.to_owned(),
-            reported: Mutex::default(),
-        }
+        Reporter { prefix: prefix.to_owned(), reported: Mutex::default() }
     }
 
     fn with<R>(&self, change: impl FnOnce(&mut Reported) -> R) -> R {
@@ -148,10 +145,7 @@ impl Program<'_> {
     fn command(&self) -> anyhow::Result<Command> {
         let words = shlex::split(self.command).filter(|words| !words.is_empty());
         let words = words.with_context(|| {
-            format!(
-                "`{}` is not a valid command: check its quotes",
-                self.command
-            )
+            format!("`{}` is not a valid command: check its quotes", self.command)
         })?;
         let here = env::current_dir()?;
         let shipped = here.join(&words[0]);
@@ -166,10 +160,7 @@ impl Program<'_> {
         let path = env::join_paths(env::split_paths(&path).chain([here]))?;
         command.args(&words[1..]).env("PATH", path);
         command.envs(self.variables.iter().map(|(name, value)| (name, value)));
-        command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         Ok(command)
     }
 }
@@ -211,12 +202,7 @@ mod tests {
 
     fn run(command: &str, input: &str) -> (anyhow::Result<()>, Vec<String>, Reporter) {
         let reporter = Reporter::new("reporter:");
-        let program = Program {
-            command,
-            must_succeed: true,
-            reporter: &reporter,
-            variables: &[],
-        };
+        let program = Program { command, must_succeed: true, reporter: &reporter, variables: &[] };
         let mut lines = Vec::new();
         let take = |line: &[u8]| {
             lines.push(String::from_utf8(line.to_vec()).unwrap());
@@ -244,12 +230,7 @@ mod tests {
     fn counters_are_read_from_standard_error_and_other_lines_explain_failures() {
         let script = "sh -c 'echo reporter:counter:g,n,2 >&2; echo alas >&2; exit 3'";
         let (result, _, reporter) = run(script, "");
-        assert!(
-            result
-                .unwrap_err()
-                .to_string()
-                .starts_with("subprocess failed with code 3")
-        );
+        assert!(result.unwrap_err().to_string().starts_with("subprocess failed with code 3"));
         assert_eq!(reporter.tail(), ["alas"]);
         assert_eq!(reporter.counters().to_string(), "Counters: 1\n\tg\n\t\tn=2");
         let (result, _, _) = run("'open", "");

@@ -29,13 +29,8 @@ pub(super) fn run(attempt: &Attempt, number: u32, maps: &str) -> anyhow::Result<
         fed
     };
     let mut output = Output::create(attempt, &spec.reduce_output)?;
-    let reducer = spec
-        .reducer
-        .as_deref()
-        .context("the job has reduces but no reducer")?;
-    let reduced = attempt
-        .program(reducer)
-        .run(feed, |line| output.write(line));
+    let reducer = spec.reducer.as_deref().context("the job has reduces but no reducer")?;
+    let reduced = attempt.program(reducer).run(feed, |line| output.write(line));
     reporter.count(FRAMEWORK, "Reduce output records", output.lines);
     reduced?;
     output.finish(attempt)

@@ -23,10 +23,9 @@ pub(super) fn unpack_all(attempt: &Attempt) -> anyhow::Result<()> {
                     .and_then(|()| unpack(&packed, location.uri.name(), into))
                     .and_then(|()| Ok(fs::remove_file(&packed)?))
             }
-            false => location
-                .read(0)
-                .map_err(anyhow::Error::from)
-                .and_then(|from| Ok(copy(from, into)?)),
+            false => {
+                location.read(0).map_err(anyhow::Error::from).and_then(|from| Ok(copy(from, into)?))
+            }
         };
         fetched.with_context(|| format!("could not ship {} as {}", file.uri, file.name))?;
     }
@@ -73,9 +72,7 @@ mod tests {
         let mut header = tar::Header::new_gnu();
         header.set_size(4);
         header.set_mode(0o644);
-        archive
-            .append_data(&mut header, "a/b", &b"text"[..])
-            .unwrap();
+        archive.append_data(&mut header, "a/b", &b"text"[..]).unwrap();
         archive.into_inner().unwrap().finish().unwrap();
         let into = directory.path().join("into");
         unpack(&packed, "x.tar.gz", &into).unwrap();

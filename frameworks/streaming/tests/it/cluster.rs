@@ -13,10 +13,7 @@ use crate::{HADOOP, clean, said, webhdfs};
 fn tepui() -> Option<PathBuf> {
     let tepui = Path::new(HADOOP).with_file_name("tepui");
     if !tepui.exists() {
-        not_tried(&format!(
-            "{} is missing; build it with `cargo build -p tepui`",
-            tepui.display()
-        ));
+        not_tried(&format!("{} is missing; build it with `cargo build -p tepui`", tepui.display()));
     }
     Some(tepui).filter(|tepui| tepui.exists())
 }
@@ -31,13 +28,7 @@ fn run(tepui: &Path, directory: &Path, hdfs: &str, script: &str) -> Output {
     let path = std::env::var("PATH").unwrap();
     let mut command: Command = clean(tepui);
     command
-        .args([
-            "up",
-            "--port=0",
-            "--agents=2",
-            "--agent-resources=cpus:2;mem:4096;disk:4096",
-            "--",
-        ])
+        .args(["up", "--port=0", "--agents=2", "--agent-resources=cpus:2;mem:4096;disk:4096", "--"])
         .args(["sh", "-ec", script])
         .env("PATH", format!("{}:{path}", home.join("bin").display()))
         .env("HADOOP_HOME", home)
@@ -56,11 +47,7 @@ fn words_are_counted_across_agents() {
     for file in 0..3 {
         fs::write(input.join(file.to_string()), "b a\nc b\n".repeat(1_000)).unwrap();
     }
-    fs::write(
-        directory.path().join("words.sh"),
-        "#!/bin/sh\nexec tr ' ' '\\n'\n",
-    )
-    .unwrap();
+    fs::write(directory.path().join("words.sh"), "#!/bin/sh\nexec tr ' ' '\\n'\n").unwrap();
     let script = "hadoop jar $HADOOP_HOME/hadoop-streaming-tepui.jar -D mapreduce.job.reduces=2 \
          -files words.sh -input input -output output -mapper words.sh -combiner 'uniq -c' \
          -reducer 'uniq -c'; cat output/part-*; ls -A output";
@@ -68,16 +55,10 @@ fn words_are_counted_across_agents() {
     let output = run(&tepui, directory.path(), "", script);
     let said = said(&output);
     assert!(output.status.success(), "{said}");
-    let counted = said
-        .lines()
-        .filter(|line| line.trim_start().starts_with("3 "))
-        .count();
+    let counted = said.lines().filter(|line| line.trim_start().starts_with("3 ")).count();
     assert_eq!(counted, 3, "each word was counted by three maps: {said}");
-    for line in [
-        "Map input records=6000",
-        "Combine input records=12000",
-        "Launched reduce tasks=2",
-    ] {
+    for line in ["Map input records=6000", "Combine input records=12000", "Launched reduce tasks=2"]
+    {
         assert!(said.contains(line), "{line}: {said}");
     }
     assert_contains!(said, "\n_SUCCESS\npart-00000\npart-00001\n");
@@ -135,12 +116,7 @@ if __name__ == '__main__':
 #[test]
 fn mrjob_runs_with_a_directory_and_with_an_hdfs() {
     let Some(tepui) = tepui() else { return };
-    if !Command::new("python3")
-        .args(["-c", "import mrjob"])
-        .status()
-        .unwrap()
-        .success()
-    {
+    if !Command::new("python3").args(["-c", "import mrjob"]).status().unwrap().success() {
         return not_tried("Python has no module mrjob; install it with `pip install mrjob`");
     }
     for is_hdfs in [false, true] {
@@ -153,12 +129,7 @@ fn mrjob_runs_with_a_directory_and_with_an_hdfs() {
         };
         fs::write(directory.path().join("job.py"), JOB).unwrap();
         fs::write(directory.path().join("text"), "b a\nc b\n".repeat(100)).unwrap();
-        let output = run(
-            &tepui,
-            directory.path(),
-            &hdfs,
-            "python3 job.py -r hadoop text",
-        );
+        let output = run(&tepui, directory.path(), &hdfs, "python3 job.py -r hadoop text");
         let said = said(&output);
         assert!(output.status.success(), "{said}");
         assert!(said.contains("\"most\"\t[200, \"b\"]"), "{said}");

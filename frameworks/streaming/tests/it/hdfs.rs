@@ -25,30 +25,15 @@ fn files_in_hdfs_are_managed() {
     assert_eq!(run(&["-mkdir", "-p", "hdfs:///user/x"]), silent);
     assert_eq!(run(&["-put", local, "hdfs:///user/x/a b%"]), silent);
     let (code, why) = run(&["-put", local, "hdfs:///user/x/a b%"]);
-    assert_eq!(
-        (code, &*why),
-        (1, "put: `hdfs:///user/x/a b%': File exists\n")
-    );
-    assert_eq!(
-        run(&["-cat", "hdfs:///user/x/a*"]),
-        (0, "some\ntext\n".to_owned())
-    );
+    assert_eq!((code, &*why), (1, "put: `hdfs:///user/x/a b%': File exists\n"));
+    assert_eq!(run(&["-cat", "hdfs:///user/x/a*"]), (0, "some\ntext\n".to_owned()));
     let (_, listed) = run(&["-ls", "hdfs:///user/x"]);
     let line = "-rw-r--r--   1 someone supergroup         10 2011-11-01 ";
-    assert!(
-        listed.starts_with(&format!("Found 1 items\n{line}")),
-        "{listed}"
-    );
+    assert!(listed.starts_with(&format!("Found 1 items\n{line}")), "{listed}");
     assert!(listed.ends_with(" hdfs:///user/x/a b%\n"), "{listed}");
-    assert_eq!(
-        run(&["-mv", "hdfs:///user/x/a b%", "hdfs:///user/x/c"]),
-        silent
-    );
+    assert_eq!(run(&["-mv", "hdfs:///user/x/a b%", "hdfs:///user/x/c"]), silent);
     let (code, why) = run(&["-ls", "hdfs:///user/x/a b%"]);
-    assert_eq!(
-        (code, &*why),
-        (1, "ls: `hdfs:///user/x/a b%': No such file or directory\n")
-    );
+    assert_eq!((code, &*why), (1, "ls: `hdfs:///user/x/a b%': No such file or directory\n"));
     let whole = format!("webhdfs://{address}/user");
     let (code, told) = run(&["-rm", "-R", "-f", "-skipTrash", &whole]);
     assert_eq!((code, told), (0, format!("Deleted {whole}\n")));

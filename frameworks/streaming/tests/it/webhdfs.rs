@@ -12,19 +12,13 @@ use test_rig::http::Message;
 use test_rig::server;
 
 /// Characters of a path to escape in a URL.
-const PATH: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'/')
-    .remove(b'.')
-    .remove(b'-')
-    .remove(b'_');
+const PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_');
 
 /// Serves a directory until the tests end. Returns the address.
 pub(crate) fn serve(root: &Path) -> String {
     let (listener, address) = server::listen();
     let (root, own) = (root.to_owned(), address.clone());
-    server::serve(listener, move |request| {
-        answer(&decode(request), &root, &own)
-    });
+    server::serve(listener, move |request| answer(&decode(request), &root, &own));
     address
 }
 
@@ -56,15 +50,8 @@ fn decode(request: Message) -> Request {
     let (method, target) = request.target();
     let (path, query) = target.split_once('?').unwrap();
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-    let query = pairs
-        .map(|(name, value)| (name.to_owned(), decode(value)))
-        .collect();
-    Request {
-        method: method.to_owned(),
-        path: decode(path),
-        query,
-        body: request.body,
-    }
+    let query = pairs.map(|(name, value)| (name.to_owned(), decode(value))).collect();
+    Request { method: method.to_owned(), path: decode(path), query, body: request.body }
 }
 
 fn act(request: &Request, root: &Path, own: &str) -> io::Result<Answer> {
@@ -75,13 +62,9 @@ fn act(request: &Request, root: &Path, own: &str) -> io::Result<Answer> {
     let operation = request.query["op"].as_str();
     match (request.method.as_str(), operation) {
         ("GET", "OPEN") | ("PUT", "CREATE") if !data => {
-            fs::metadata(&file).map(drop).or_else(|e| {
-                if operation == "CREATE" {
-                    Ok(())
-                } else {
-                    Err(e)
-                }
-            })?;
+            fs::metadata(&file)
+                .map(drop)
+                .or_else(|e| if operation == "CREATE" { Ok(()) } else { Err(e) })?;
             let offset = request.query.get("offset").map_or("0", String::as_str);
             let to = format!(
                 "http://{own}{}?op={operation}&offset={offset}&data=x",
@@ -113,11 +96,8 @@ fn act(request: &Request, root: &Path, own: &str) -> io::Result<Answer> {
             ok(json!({"boolean": !to.exists() && fs::rename(file, to).is_ok()}))
         }
         ("DELETE", "DELETE") => {
-            let removed = if file.is_dir() {
-                fs::remove_dir_all(file)
-            } else {
-                fs::remove_file(file)
-            };
+            let removed =
+                if file.is_dir() { fs::remove_dir_all(file) } else { fs::remove_file(file) };
             ok(json!({"boolean": removed.is_ok()}))
         }
         other => panic!("{other:?} is not asked for"),

@@ -106,12 +106,7 @@ fn actions() -> PossibleValuesParser {
 pub(super) async fn run(args: Args, client: &Client) -> Result<ExitCode> {
     match args.what.unwrap_or(What::List { json: false }) {
         What::List { json } => list(&client.ask(GetAccess {}).await?, json)?,
-        What::Grant {
-            who,
-            role,
-            may,
-            users,
-        } => {
+        What::Grant { who, role, may, users } => {
             let grant = Grant {
                 who,
                 role: role.unwrap_or_default(),
@@ -132,21 +127,8 @@ pub(super) async fn run(args: Args, client: &Client) -> Result<ExitCode> {
             change(client, AccessChange::Revoke { who, role }).await?;
             output::line(&said)?;
         }
-        What::Check {
-            who,
-            action,
-            what,
-            user,
-            groups,
-            json,
-        } => {
-            let question = AccessQuestion {
-                who,
-                action,
-                what,
-                user,
-                groups,
-            };
+        What::Check { who, action, what, user, groups, json } => {
+            let question = AccessQuestion { who, action, what, user, groups };
             return exit::of_comparison(check(question, client, json).await);
         }
         What::Enforce { off } => {
@@ -198,12 +180,7 @@ fn list(summary: &AccessSummary, json: bool) -> Result<()> {
             [] if runs => "its own user".to_owned(),
             _ => users.join(", "),
         };
-        let row = [
-            grant.who.clone(),
-            grant.role.to_string(),
-            grant.level.to_string(),
-            users,
-        ];
+        let row = [grant.who.clone(), grant.role.to_string(), grant.level.to_string(), users];
         table.add_row(row.to_vec());
     }
     output::line(&table::text(&table))?;

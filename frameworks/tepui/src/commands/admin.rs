@@ -143,13 +143,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
             }
             What::Down { agent } => take_down(&operator, &find(&client, &agent).await?).await?,
             What::Up { machine } => bring_up(&operator, &machine).await?,
-            What::Quota {
-                role: Some(role),
-                guarantee,
-                limit,
-                force,
-                ..
-            } => {
+            What::Quota { role: Some(role), guarantee, limit, force, .. } => {
                 let is_removed = guarantee.is_none() && limit.is_none();
                 let before = match is_removed {
                     true => quotas(&operator.ask("GET_QUOTA").await?),
@@ -171,9 +165,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
                     ),
                 }
             }
-            What::Quota {
-                role: None, json, ..
-            } => {
+            What::Quota { role: None, json, .. } => {
                 let quotas = quotas(&operator.ask("GET_QUOTA").await?);
                 if json {
                     output::json(&quotas)?;
@@ -181,10 +173,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
                 }
                 quotas_listed(&quotas)
             }
-            What::Weights {
-                weights: None,
-                json,
-            } => {
+            What::Weights { weights: None, json } => {
                 let weights = weights(&operator.ask("GET_WEIGHTS").await?);
                 if json {
                     output::json(&weights)?;
@@ -192,10 +181,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
                 }
                 weights_listed(&weights)
             }
-            What::Weights {
-                weights: Some(Weights(weights)),
-                ..
-            } => {
+            What::Weights { weights: Some(Weights(weights)), .. } => {
                 let infos = weights.iter().map(|(role, weight)| {
                     json!({"role": role.as_str(), "weight": weight.thousandths() as f64 / 1_000.0})
                 });
@@ -214,10 +200,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
 pub(super) async fn find(client: &Client, text: &str) -> Result<AgentSummary> {
     let agents = client.agents().await?;
     on_host(&agents, text)
-        .map_or_else(
-            || ids::find("agent", text, &agents, |agent| agent.agent_id.as_str()),
-            Ok,
-        )
+        .map_or_else(|| ids::find("agent", text, &agents, |agent| agent.agent_id.as_str()), Ok)
         .cloned()
 }
 
@@ -226,10 +209,7 @@ pub(super) async fn find(client: &Client, text: &str) -> Result<AgentSummary> {
 fn on_host<'a>(agents: &'a [AgentSummary], hostname: &str) -> Option<&'a AgentSummary> {
     let here = agents.iter().filter(|agent| agent.hostname == hostname);
     let is_lost = |agent: &AgentSummary| {
-        matches!(
-            agent.state,
-            AgentState::Disconnected | AgentState::Unreachable
-        )
+        matches!(agent.state, AgentState::Disconnected | AgentState::Unreachable)
     };
     let (lost, connected): (Vec<&AgentSummary>, Vec<_>) = here.partition(|agent| is_lost(agent));
     match (&connected[..], &lost[..]) {

@@ -274,10 +274,8 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
             (Recover::Reconnect, true) => Store::open(work_dir)?,
             (Recover::Cleanup, _) | (_, false) => Store::open_or_begin(work_dir)?,
         };
-        let survival = Survival {
-            directory: work_dir.join(LAUNCHERS),
-            patience: options.recovery_timeout,
-        };
+        let survival =
+            Survival { directory: work_dir.join(LAUNCHERS), patience: options.recovery_timeout };
         let started = Launcher::start_surviving(&executable(), &["zygote"], &survival);
         let (launcher, events, survivors) =
             started.context("could not start the process that launches tasks")?;
@@ -454,12 +452,7 @@ mod tests {
     fn flag_defaults_equal_agent_defaults() {
         let directory = tempfile::tempdir().unwrap();
         let work_dir = format!("--work-dir={}", directory.path().display());
-        let words = [
-            "agent",
-            "--master=127.0.0.1:5050",
-            "--containerizer=posix",
-            &work_dir,
-        ];
+        let words = ["agent", "--master=127.0.0.1:5050", "--containerizer=posix", &work_dir];
         let master = "127.0.0.1:5050".parse().unwrap();
         let flags = options(Wrapped::parse_from(words).args, master).unwrap();
         let defaults = agent::Options::new(flags.master.clone(), &flags.work_dir);

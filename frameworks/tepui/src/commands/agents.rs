@@ -107,17 +107,8 @@ fn gpu_table(gpus: &[GpuView]) -> String {
 }
 
 fn listed(agents: &[AgentSummary], now_ms: u64) -> String {
-    let headings = [
-        "AGENT",
-        "HOST",
-        "ADDRESS",
-        "STATE",
-        "TASKS",
-        "CPUS",
-        "MEM MB",
-        "DISK MB",
-        "REGISTERED",
-    ];
+    let headings =
+        ["AGENT", "HOST", "ADDRESS", "STATE", "TASKS", "CPUS", "MEM MB", "DISK MB", "REGISTERED"];
     let mut table = table::new(&headings);
     for agent in agents {
         let share = |name| format::share(&agent.used, &agent.total, name).into();
@@ -178,11 +169,8 @@ mod tests {
         let table = gpu_table(&gpus);
         let rows = table.lines().map(|line| line.split_whitespace());
         let rows: Vec<Vec<&str>> = rows.map(Iterator::collect).collect();
-        let expected = [
-            ["HOST", "MODEL", "GPUS", "FREE"],
-            ["n4", "H200", "8", "3"],
-            ["n5", "-", "4", "4"],
-        ];
+        let expected =
+            [["HOST", "MODEL", "GPUS", "FREE"], ["n4", "H200", "8", "3"], ["n5", "-", "4", "4"]];
         assert_eq!(rows, expected);
         let json = serde_json::to_value(&gpus).unwrap();
         let expected = serde_json::json!({"hostname": "n4", "model": "H200", "gpus": 8, "free": 3});

@@ -62,11 +62,7 @@ enum What {
 #[command(disable_help_flag = true)]
 pub(crate) struct LogArgs {
     /// Options of the benchmark
-    #[arg(
-        value_name = "ARGUMENT",
-        trailing_var_arg = true,
-        allow_hyphen_values = true
-    )]
+    #[arg(value_name = "ARGUMENT", trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<OsString>,
 }
 
@@ -146,11 +142,7 @@ pub(crate) fn hand_over(arguments: impl IntoIterator<Item = OsString>) -> Result
 /// Searches beside this program, in the library directory of packages, and on the PATH.
 fn find(this: &Path) -> Option<PathBuf> {
     let beside = this.with_file_name(NAME);
-    let packaged = this
-        .parent()?
-        .with_file_name("lib")
-        .join("tepui")
-        .join(NAME);
+    let packaged = this.parent()?.with_file_name("lib").join("tepui").join(NAME);
     let path = env::var_os("PATH").unwrap_or_default();
     let on_path = env::split_paths(&path).map(|folder| folder.join(NAME));
     let mut places = [beside, packaged].into_iter().chain(on_path);

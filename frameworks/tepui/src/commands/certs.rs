@@ -42,12 +42,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DIRECTORY")]
     dir: PathBuf,
     /// Machines, each as an address, a name, or name=address
-    #[arg(
-        long,
-        value_name = "HOSTS",
-        value_delimiter = ',',
-        required_unless_present = "roaming"
-    )]
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', required_unless_present = "roaming")]
     hosts: Vec<String>,
     /// Names of operators whose machines have no fixed address. They can connect from anywhere, and
     /// may do everything that other members may
@@ -86,10 +81,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             true => "any address".to_owned(),
             false => named.join(", "),
         };
-        output::line(&format!(
-            "{}: {named}",
-            args.dir.join(certificate).display()
-        ))?;
+        output::line(&format!("{}: {named}", args.dir.join(certificate).display()))?;
     }
     let dir = args.dir.display();
     let (ca, ca_key) = CA;
@@ -121,13 +113,8 @@ impl Machine {
                 found.map(|address| address.ip()).collect()
             }
         };
-        let loopback = [
-            IpAddr::V4(Ipv4Addr::LOCALHOST),
-            IpAddr::V6(Ipv6Addr::LOCALHOST),
-        ];
-        let hosts = [name, "localhost"]
-            .into_iter()
-            .filter(|name| name.parse::<IpAddr>().is_err());
+        let loopback = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
+        let hosts = [name, "localhost"].into_iter().filter(|name| name.parse::<IpAddr>().is_err());
         let hosts: BTreeSet<String> = hosts.map(str::to_owned).collect();
         Ok(Machine {
             file: file_of(name)?,
@@ -148,11 +135,7 @@ impl Machine {
     fn roaming(name: &str) -> Result<Machine> {
         Ok(Machine {
             file: file_of(name)?,
-            names: Names {
-                common_name: name.to_owned(),
-                roaming: true,
-                ..Names::default()
-            },
+            names: Names { common_name: name.to_owned(), roaming: true, ..Names::default() },
         })
     }
 }
@@ -196,18 +179,11 @@ mod tests {
         let machine = Machine::find("a=10.0.0.2").unwrap();
         assert_eq!(machine.file, "a");
         assert_eq!(machine.names.hosts, ["a", "localhost"]);
-        let addresses: Vec<String> = machine
-            .names
-            .addresses
-            .iter()
-            .map(ToString::to_string)
-            .collect();
+        let addresses: Vec<String> =
+            machine.names.addresses.iter().map(ToString::to_string).collect();
         assert_eq!(addresses, ["10.0.0.2", "127.0.0.1", "::1"]);
         let machine = Machine::find("fe80::1").unwrap();
-        assert_eq!(
-            (machine.file.as_str(), machine.names.hosts.len()),
-            ("fe80--1", 1)
-        );
+        assert_eq!((machine.file.as_str(), machine.names.hosts.len()), ("fe80--1", 1));
         for bad in ["", "ca", "../x=10.0.0.1", ".x=10.0.0.1", "a b=10.0.0.1"] {
             assert!(Machine::find(bad).is_err(), "{bad}");
         }

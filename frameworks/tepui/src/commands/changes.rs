@@ -89,9 +89,7 @@ impl Args {
         };
         let name = self.name.as_deref().unwrap_or_default().to_lowercase();
         let label = entry.label.as_deref().unwrap_or_default();
-        let is_named = [&*entry.on, label]
-            .iter()
-            .any(|it| it.to_lowercase().contains(&name));
+        let is_named = [&*entry.on, label].iter().any(|it| it.to_lowercase().contains(&name));
         let user = self.user.as_deref();
         entry.at_ms >= since_ms && is_named && (user.is_none() || user == entry.by.name.as_deref())
     }
@@ -157,14 +155,7 @@ fn listed(changes: &[HistoryEntry], now_ms: u64) -> String {
     for HistoryEntry { entry, .. } in changes {
         let [who, change, object, details] = words(entry);
         let time = format::ago(now_ms, entry.at_ms);
-        table.add_row(vec![
-            time,
-            who,
-            change,
-            object,
-            details,
-            entry.program.clone(),
-        ]);
+        table.add_row(vec![time, who, change, object, details, entry.program.clone()]);
     }
     table::text(&table)
 }
@@ -205,10 +196,7 @@ mod tests {
     }
 
     fn change(name: &str, at_ms: u64) -> HistoryEntry {
-        let by = Identity {
-            name: Some(name.to_owned()),
-            ..Identity::default()
-        };
+        let by = Identity { name: Some(name.to_owned()), ..Identity::default() };
         let action = Action::change("drain_agent", "1b9d-S3").labelled("n2");
         let entry = Entry::new(by, "master", action, Ok(()));
         let entry = Entry { at_ms, ..entry };
@@ -243,10 +231,7 @@ mod tests {
         let row: Vec<&str> = text.lines().nth(1).unwrap().split("  ").collect();
         assert_eq!(row[..2], ["2m ago", "alice"], "{text}");
         assert!(text.contains("drain agent  n2"), "{text}");
-        assert_eq!(
-            line(&changes[0].entry),
-            "1970-01-01T00:00:00.000Z  alice  drain agent  n2"
-        );
+        assert_eq!(line(&changes[0].entry), "1970-01-01T00:00:00.000Z  alice  drain agent  n2");
         assert_eq!(json_of(&changes[0])["number"], 7);
         assert_eq!(json_of(&changes[0])["on"], "1b9d-S3");
     }

@@ -78,11 +78,7 @@ impl End {
         text.push(path);
         let text = text.as_bytes();
         let rest = |id: &str| text.strip_prefix(id.as_bytes())?.strip_prefix(b":");
-        if let Some(id) = ids
-            .iter()
-            .filter(|id| rest(id).is_some())
-            .max_by_key(|id| id.len())
-        {
+        if let Some(id) = ids.iter().filter(|id| rest(id).is_some()).max_by_key(|id| id.len()) {
             let path = rest(id).unwrap_or_default();
             *self = End::Task((*id).to_owned(), OsStr::from_bytes(path).to_owned());
         }

@@ -30,9 +30,7 @@ impl Listen {
         allow_many_connections();
         let address = SocketAddr::new(self.ip, self.port);
         let builder = Node::builder().security(security).local_users();
-        let mut builder = builder
-            .peer_buffer(master::PEER_BUFFER)
-            .connections(master::CONNECTIONS);
+        let mut builder = builder.peer_buffer(master::PEER_BUFFER).connections(master::CONNECTIONS);
         if let Some(workers) = worker_threads() {
             builder = builder.workers(workers);
         }
@@ -91,10 +89,7 @@ fn advice(kind: ErrorKind, address: SocketAddr) -> Option<String> {
              or choose another port with --port"
         ),
         ErrorKind::AddrNotAvailable => {
-            format!(
-                "this machine does not have {}; choose another with --ip",
-                address.ip()
-            )
+            format!("this machine does not have {}; choose another with --ip", address.ip())
         }
         ErrorKind::PermissionDenied => {
             format!("only root can use port {port}; choose one above 1023 with --port")

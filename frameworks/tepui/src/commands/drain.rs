@@ -196,18 +196,13 @@ async fn left(client: &Client, agent_id: &AgentId) -> Result<Vec<String>> {
     let message = GetTasks {
         framework_id: None,
         ended: false,
-        select: TaskSelection {
-            agent_id: Some(agent_id.clone()),
-            ..TaskSelection::default()
-        },
+        select: TaskSelection { agent_id: Some(agent_id.clone()), ..TaskSelection::default() },
     };
     let tasks = repeat(async || client.ask(message.clone()).await).await?;
     let frameworks = repeat(async || client.frameworks().await).await?;
     let mut left = Vec::new();
     for (id, tasks) in by_framework(&tasks, agent_id) {
-        let framework = frameworks
-            .iter()
-            .find(|one| one.info.id.as_ref() == Some(id));
+        let framework = frameworks.iter().find(|one| one.info.id.as_ref() == Some(id));
         let apps = match framework {
             Some(framework) => apps(client, framework, agent_id).await,
             None => None,

@@ -34,11 +34,7 @@ pub(crate) struct Args {
     #[arg(value_name = "TASK")]
     task: String,
     /// Command to run, with its arguments [default with -t: sh]
-    #[arg(
-        value_name = "COMMAND",
-        required_unless_present = "tty",
-        trailing_var_arg = true
-    )]
+    #[arg(value_name = "COMMAND", required_unless_present = "tty", trailing_var_arg = true)]
     command: Vec<String>,
     /// Connect the standard input of the command to this one
     #[arg(long, short)]

@@ -58,11 +58,8 @@ pub(crate) struct Told {
 
 impl Told {
     fn explanation(self) -> Explanation {
-        let reason = |text: String| Reason {
-            code: "SCHEDULER".to_owned(),
-            text,
-            ..Reason::default()
-        };
+        let reason =
+            |text: String| Reason { code: "SCHEDULER".to_owned(), text, ..Reason::default() };
         Explanation {
             name: self.name,
             summary: match self.reasons.first() {
@@ -143,11 +140,7 @@ async fn ask(
         Some(name) => Box::pin(own_queue(client, master, name)).await,
         None => None,
     };
-    let query = ExplainQuery {
-        name,
-        framework_id,
-        ..ExplainQuery::default()
-    };
+    let query = ExplainQuery { name, framework_id, ..ExplainQuery::default() };
     match client.ask(Explain { query }).await {
         Ok(found) => Ok(found),
         Err(error) if error.is_unsupported() => Err(anyhow!(
@@ -161,9 +154,7 @@ async fn ask(
 async fn ask_schedulers(client: &Client, master: &MasterFlag, name: &str) -> Option<Told> {
     let frameworks = client.frameworks().await.ok()?;
     let has = |id: &str| {
-        let active = frameworks
-            .iter()
-            .filter(|it| it.state == FrameworkState::Active);
+        let active = frameworks.iter().filter(|it| it.state == FrameworkState::Active);
         let mut labels = active.filter_map(|it| it.info.labels.get(LABEL));
         labels.any(|label| label == id)
     };
@@ -237,10 +228,7 @@ mod tests {
             shared("cron backup", "cron tick"),
             format!("Cron tick: waits together with cron backup, which needs the same. {waiting}")
         );
-        assert_eq!(
-            shared("app /db 1", "app /db"),
-            format!("App /db 1: {waiting}")
-        );
+        assert_eq!(shared("app /db 1", "app /db"), format!("App /db 1: {waiting}"));
         assert_eq!(shared("job 42", "job 42"), format!("Job 42: {waiting}"));
     }
 

@@ -28,11 +28,7 @@ Examples:
 )]
 pub(crate) struct Args {
     /// Hadoop command with its arguments
-    #[arg(
-        value_name = "ARGUMENT",
-        trailing_var_arg = true,
-        allow_hyphen_values = true
-    )]
+    #[arg(value_name = "ARGUMENT", trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<OsString>,
 }
 
@@ -46,9 +42,8 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
 pub(crate) fn called() -> Option<ExitCode> {
     let mut words = env::args_os();
     let name = words.next()?;
-    let is_named = Path::new(&name)
-        .file_name()
-        .is_some_and(|name| NAMES.iter().any(|known| name == *known));
+    let is_named =
+        Path::new(&name).file_name().is_some_and(|name| NAMES.iter().any(|known| name == *known));
     (is_named || words.next()? == "hadoop").then(|| main(words))
 }
 

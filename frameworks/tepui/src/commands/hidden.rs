@@ -46,18 +46,9 @@ pub(crate) fn child_of(args: ChildOf) -> Result<ExitCode> {
     if getppid() != Pid::from_raw(args.parent) {
         bail!("the program that started this one has ended");
     }
-    let [program, words @ ..] = &args.command[..] else {
-        bail!("no command was given")
-    };
+    let [program, words @ ..] = &args.command[..] else { bail!("no command was given") };
     let error = Command::new(program).args(words).exec();
     // Exit codes of shells for a command that does not exist, or cannot be run.
-    let code = if error.kind() == std::io::ErrorKind::NotFound {
-        127
-    } else {
-        126
-    };
-    Err(crate::exit::error(
-        code,
-        format!("could not run `{program}`: {error}"),
-    ))
+    let code = if error.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 };
+    Err(crate::exit::error(code, format!("could not run `{program}`: {error}")))
 }

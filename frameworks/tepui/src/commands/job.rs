@@ -32,9 +32,7 @@ impl Job {
     ) -> Result<Job> {
         let executable = executable();
         let mut job = Command::new(&executable);
-        job.arg("child-of")
-            .arg(std::process::id().to_string())
-            .arg("--");
+        job.arg("child-of").arg(std::process::id().to_string()).arg("--");
         match command {
             [script] => job.args(["sh", "-c", script]),
             words => job.args(words),
@@ -51,9 +49,7 @@ impl Job {
             job.env("PATH", path);
         }
         let child = job.spawn().context("could not start the command")?;
-        Ok(Job {
-            pid: child.id().cast_signed(),
-        })
+        Ok(Job { pid: child.id().cast_signed() })
     }
 
     /// Returns its process id.

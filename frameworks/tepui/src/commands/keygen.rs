@@ -65,10 +65,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (link, file) = (directory.path().join("link"), directory.path().join("key"));
         symlink("key", &link).unwrap();
-        let args = |file: &PathBuf| Args {
-            file: file.clone(),
-            http_token: false,
-        };
+        let args = |file: &PathBuf| Args { file: file.clone(), http_token: false };
         run(&args(&link)).unwrap();
         let secret = std::fs::read(&file).unwrap();
         assert!(link.is_symlink() && secret.len() == 65);

@@ -54,12 +54,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         for found in meant {
             let task_id = found.task.task_id.clone();
             let framework_id = Some(found.task.framework_id.clone());
-            let answer = client
-                .ask(KillTask {
-                    task_id: task_id.clone(),
-                    framework_id,
-                })
-                .await?;
+            let answer = client.ask(KillTask { task_id: task_id.clone(), framework_id }).await?;
             answer.map_err(|why| anyhow!("could not kill {task_id}: {why}"))?;
             if !args.json {
                 output::line(&format!("killing {task_id}"))?;
@@ -150,11 +145,7 @@ pub(crate) fn began(one: &TaskSummary) -> Option<u64> {
 /// Describes the end of a task in one line.
 pub(crate) fn why(task: &Task) -> String {
     let state = format::state(task.state);
-    match task
-        .statuses
-        .last()
-        .filter(|_| task.state != TaskState::Finished)
-    {
+    match task.statuses.last().filter(|_| task.state != TaskState::Finished) {
         Some(last) => format!("{state}, {}", sdk::reason(last)),
         None => state,
     }
@@ -190,11 +181,7 @@ mod tests {
         let info = TaskInfo::command(task_id, agent_id, command, Resources::new().cpus(0.5));
         let task = Task::staging(&info, FrameworkId::new("f").unwrap(), Role::any(), None);
         TaskSummary {
-            task: Task {
-                name: name.to_owned(),
-                state,
-                ..task
-            },
+            task: Task { name: name.to_owned(), state, ..task },
             framework: "run".to_owned(),
             hostname: "box".to_owned(),
             agent: None,
@@ -220,12 +207,7 @@ mod tests {
         assert_eq!(found("sleep").unwrap(), "sleep-1f3a6c sleep-98c0de");
         assert_eq!(found("web.shop").unwrap(), "web.1");
         assert!(found("").is_err() && found("make").unwrap_err().contains("no task"));
-        let error = super::running("sleep-", &tasks)
-            .map_err(advise_all)
-            .unwrap_err();
-        assert!(
-            error.to_string().ends_with("use --all to end all of them"),
-            "{error}"
-        );
+        let error = super::running("sleep-", &tasks).map_err(advise_all).unwrap_err();
+        assert!(error.to_string().ends_with("use --all to end all of them"), "{error}");
     }
 }

@@ -27,9 +27,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     all.build();
     let mut left = vec![all];
     while let Some(command) = left.pop() {
-        let inner = command
-            .get_subcommands()
-            .filter(|inner| !inner.is_hide_set());
+        let inner = command.get_subcommands().filter(|inner| !inner.is_hide_set());
         left.extend(inner.cloned());
         let (page, mut text) = (Man::new(command), Vec::new());
         page.render(&mut text)?;

@@ -102,32 +102,15 @@ fn listed(
     usage: Option<&TaskUsage>,
     now_ms: u64,
 ) -> String {
-    let mut headings = vec![
-        "TASK",
-        "NAME",
-        "FRAMEWORK",
-        "STATE",
-        "SINCE",
-        "CPUS",
-        "MEM MB",
-        "HOST",
-        "WHY",
-    ];
+    let mut headings =
+        vec!["TASK", "NAME", "FRAMEWORK", "STATE", "SINCE", "CPUS", "MEM MB", "HOST", "WHY"];
     if usage.is_some() {
         headings.insert(USED_PLACE, "USED MB");
     }
     let mut table = table::new(&headings);
     for one in tasks {
-        let TaskSummary {
-            task,
-            framework,
-            hostname,
-            ..
-        } = one;
-        let since = task
-            .statuses
-            .last()
-            .map(|status| format::ago(now_ms, status.timestamp_ms));
+        let TaskSummary { task, framework, hostname, .. } = one;
+        let since = task.statuses.last().map(|status| format::ago(now_ms, status.timestamp_ms));
         let amount = |name| format::amount(task.resources.scalar(name)).into();
         let mut row: Vec<comfy_table::Cell> = vec![
             task.task_id.as_str().into(),
@@ -141,9 +124,7 @@ fn listed(
             words.added_to(failure_reason(task), one).into(),
         ];
         if let Some(usage) = usage {
-            let used = usage
-                .memory(one)
-                .map(|bytes| format!("{:.1}", bytes as f64 / MB));
+            let used = usage.memory(one).map(|bytes| format!("{:.1}", bytes as f64 / MB));
             let used = used.unwrap_or_else(|| format::NOTHING.to_owned());
             row.insert(USED_PLACE, used.into());
         }
@@ -207,15 +188,11 @@ mod tests {
             sequence: 1,
         };
         let lines = listed(&[summary], &LastWords::default(), None, 61_000);
-        let lines: Vec<Vec<&str>> = lines
-            .lines()
-            .map(|line| line.split_whitespace().collect())
-            .collect();
+        let lines: Vec<Vec<&str>> =
+            lines.lines().map(|line| line.split_whitespace().collect()).collect();
         assert_eq!(
             lines[1],
-            [
-                "sleep-1", "sleep", "60", "run", "running", "1m", "ago", "0.5", "-", "box"
-            ]
+            ["sleep-1", "sleep", "60", "run", "running", "1m", "ago", "0.5", "-", "box"]
         );
     }
 

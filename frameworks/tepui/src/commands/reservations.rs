@@ -70,10 +70,7 @@ pub(super) async fn run(args: &Args, client: &Client, operator: &Operator) -> Re
     client.settled().await?;
     let mut agents = client.holdings().await?;
     for agent in &mut agents {
-        let is_elsewhere = args
-            .host
-            .as_ref()
-            .is_some_and(|host| *host != agent.hostname);
+        let is_elsewhere = args.host.as_ref().is_some_and(|host| *host != agent.hostname);
         agent
             .holdings
             .retain(|held| !is_elsewhere && is_selected(&held.holding, args.role.as_ref()));
@@ -115,9 +112,7 @@ impl ReservationView {
             away_since_ms: agent.away_since_ms,
             resources: views::resources(&holding.resources),
             principal: reservation.and_then(|it| it.principal.clone()),
-            labels: labels
-                .map(|it| (it.key.clone(), it.value.clone()))
-                .collect(),
+            labels: labels.map(|it| (it.key.clone(), it.value.clone())).collect(),
             framework: held.framework.clone(),
             framework_id: holding.framework_id.as_ref().map(ToString::to_string),
             framework_ended: held.framework_ended,
@@ -139,14 +134,7 @@ pub(super) fn framework(held: &HeldResources) -> String {
 }
 
 fn listed(agents: &[AgentHoldings], now_ms: u64) -> String {
-    let headings = [
-        "ROLE",
-        "HOST",
-        "RESOURCES",
-        "FRAMEWORK",
-        "TASKS",
-        "LAST USED",
-    ];
+    let headings = ["ROLE", "HOST", "RESOURCES", "FRAMEWORK", "TASKS", "LAST USED"];
     let mut table = table::new(&headings);
     for agent in agents {
         for held in &agent.holdings {
@@ -224,10 +212,7 @@ mod tests {
         let total = plain.push_reservation(&reservation).unwrap();
         let framework = FrameworkId::new("f").unwrap();
         let mut holdings = Holding::update(&[], &total, Some(&framework), Some(1));
-        let holding = Holding {
-            used_ms,
-            ..holdings.remove(0)
-        };
+        let holding = Holding { used_ms, ..holdings.remove(0) };
         HeldResources {
             holding,
             framework: Some("shop".to_owned()),
@@ -257,9 +242,6 @@ mod tests {
         assert!(is_selected(&agent.holdings[1].holding, Some(&role)));
         assert!(!is_selected(&agent.holdings[0].holding, Some(&role)));
         let view = serde_json::to_value(ReservationView::of(&agent, &agent.holdings[0])).unwrap();
-        assert_eq!(
-            (&view["role"], &view["resources"]["cpus"]),
-            (&json!("eng"), &json!(2))
-        );
+        assert_eq!((&view["role"], &view["resources"]["cpus"]), (&json!("eng"), &json!(2)));
     }
 }

@@ -118,12 +118,7 @@ pub(crate) struct Args {
     #[arg(long)]
     http: bool,
     /// User of the command: of the image, as a name or UID[:GID], or of the agents, if this machine knows the name
-    #[arg(
-        long,
-        short,
-        value_name = "USER[:GROUP]",
-        conflicts_with = "container_user"
-    )]
+    #[arg(long, short, value_name = "USER[:GROUP]", conflicts_with = "container_user")]
     user: Option<String>,
     /// Accepted because containers are always removed.
     #[arg(long, hide = true)]
@@ -160,9 +155,7 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
     let style = match (args.json, args.instances) {
         (true, _) => Style::Json,
         (false, 1) => Style::Plain,
-        (false, _) => Style::Marked {
-            colours: output::has_colours(),
-        },
+        (false, _) => Style::Marked { colours: output::has_colours() },
     };
     let mut info = FrameworkInfo::new(format!("run {}", work.name));
     let is_own_program =
@@ -268,11 +261,7 @@ fn check_feeding(args: &Args) -> Result<()> {
         }
     }
     let named = files.iter().map(|it| (it.as_path(), archives::name_of(it)));
-    let checked = file_names::check(
-        &named.collect::<Vec<_>>(),
-        &args.task.mounts(),
-        Writer::Task,
-    );
+    let checked = file_names::check(&named.collect::<Vec<_>>(), &args.task.mounts(), Writer::Task);
     checked.or_else(|error| refuse(&error.to_string()))
 }
 
@@ -347,11 +336,7 @@ fn work(args: &Args) -> Result<RunSpec> {
     spec.timeout = args.max_completion_time;
     spec.validate(&command)?;
     let urls = args.task.files.iter().filter(|file| is_url(file));
-    let file = |url: &String| Uri {
-        value: url.clone(),
-        extract: true,
-        ..Uri::default()
-    };
+    let file = |url: &String| Uri { value: url.clone(), extract: true, ..Uri::default() };
     Ok(RunSpec {
         name,
         spec,
@@ -368,14 +353,9 @@ fn work(args: &Args) -> Result<RunSpec> {
 
 /// Derives a task name from the program of a command.
 pub(super) fn default_name(command: &[String]) -> String {
-    let mut words = command
-        .first()
-        .map_or("", String::as_str)
-        .split([' ', '\t', '\n', ';']);
+    let mut words = command.first().map_or("", String::as_str).split([' ', '\t', '\n', ';']);
     // Skip variables that are set before the program.
-    let word = words
-        .find(|word| !word.is_empty() && !word.contains('='))
-        .unwrap_or("");
+    let word = words.find(|word| !word.is_empty() && !word.contains('=')).unwrap_or("");
     let program = word.rsplit('/').next().unwrap_or(word);
     let plain = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     let name: String = program.chars().filter(plain).take(NAME_MAX).collect();
@@ -422,10 +402,7 @@ mod tests {
         assert_eq!(command(&[pipe]), Command::Shell(pipe.to_owned()));
         let named = command(&["--", "echo", "--name"]);
         assert_eq!(named, Command::Argv(words(&["echo", "--name"])));
-        assert_eq!(
-            command(&["--argv", "true"]),
-            Command::Argv(words(&["true"]))
-        );
+        assert_eq!(command(&["--argv", "true"]), Command::Argv(words(&["true"])));
         let started = work_of(&["--image=10.0.0.1:5000/a/redis:8"]).unwrap();
         assert_eq!(started.name, "redis");
         let port = command(&["--image=redis", "--", "--port", "1"]);

@@ -53,11 +53,7 @@ pub(crate) fn command_in_shared_directory(task: &TaskFlags, words: &[String]) ->
 /// Makes a [`line`] write its script to the sandbox, wherever it starts.
 fn in_sandbox(line: &str) -> String {
     let run = "&& exec ./.script";
-    let moved = line.replacen(
-        run,
-        r#"&& cd "$OLDPWD" && exec "$MESOS_SANDBOX/.script""#,
-        1,
-    );
+    let moved = line.replacen(run, r#"&& cd "$OLDPWD" && exec "$MESOS_SANDBOX/.script""#, 1);
     format!("{ENTER_SANDBOX}{moved}")
 }
 
@@ -144,10 +140,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let script = line("#!/bin/cat\nEND_OF_SCRIPT\n$HOME");
         let mut shell = std::process::Command::new("sh");
-        let ran = shell
-            .args(["-c", &script])
-            .current_dir(directory.path())
-            .output();
+        let ran = shell.args(["-c", &script]).current_dir(directory.path()).output();
         let printed = String::from_utf8(ran.unwrap().stdout).unwrap();
         assert_eq!(printed, "#!/bin/cat\nEND_OF_SCRIPT\n$HOME\n");
     }

@@ -115,20 +115,11 @@ enum What {
 pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     match &args.what {
         None => list(args)?,
-        Some(What::Set {
-            name,
-            file,
-            role,
-            master,
-        }) => {
+        Some(What::Set { name, file, role, master }) => {
             let name = set(name, role, value(file.as_deref())?, master)?;
             tell(args, &[name.as_str()], &format!("{name} is set"))?;
         }
-        Some(What::Remove {
-            names,
-            role,
-            master,
-        }) => {
+        Some(What::Remove { names, role, master }) => {
             let mut removed = Vec::new();
             super::alone(async {
                 let client = Client::new(master).await?;
@@ -354,15 +345,10 @@ mod tests {
             by: "alice".to_owned(),
             used_by: users.iter().map(|id| id.parse().unwrap()).collect(),
         };
-        let secrets = [
-            secret("db", &[]),
-            secret("shop/api-key", &["sync-1", "sync-2"]),
-        ];
+        let secrets = [secret("db", &[]), secret("shop/api-key", &["sync-1", "sync-2"])];
         let text = listed(&secrets, 60_000);
-        let lines: Vec<Vec<&str>> = text
-            .lines()
-            .map(|line| line.split_whitespace().collect())
-            .collect();
+        let lines: Vec<Vec<&str>> =
+            text.lines().map(|line| line.split_whitespace().collect()).collect();
         assert_eq!(lines[0], ["SECRET", "CHANGED", "BY", "USED", "BY"]);
         assert_eq!(lines[1], ["db", "1m", "ago", "alice", "-"]);
         assert_eq!(lines[2][4..], ["sync-1,", "sync-2"]);
@@ -371,10 +357,7 @@ mod tests {
     #[test]
     fn value_has_no_final_newline() {
         for (typed, value) in [("a\n", "a"), ("a\r\n", "a"), ("a\n\n", "a\n"), ("a", "a")] {
-            assert_eq!(
-                without_newline(SecretValue::new(typed)),
-                SecretValue::new(value)
-            );
+            assert_eq!(without_newline(SecretValue::new(typed)), SecretValue::new(value));
         }
         let mut long = vec![b'x'; MAX_SECRET_BYTES + 1];
         assert!(read_value(&*long).is_err());

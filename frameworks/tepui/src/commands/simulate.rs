@@ -120,15 +120,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
 
 /// Returns the results by role.
 fn table_of(outcome: &Outcome) -> String {
-    let headings = [
-        "role",
-        "started",
-        "median wait",
-        "longest wait",
-        "cpus",
-        "stopped",
-        "never started",
-    ];
+    let headings =
+        ["role", "started", "median wait", "longest wait", "cpus", "stopped", "never started"];
     let mut rows = table::new(&headings);
     let time = |ms: u64| match ms.div_ceil(1_000) {
         0 => "0secs".to_owned(),
@@ -172,10 +165,7 @@ async fn remembered(master: &MasterFlag) -> Result<Vec<Record>> {
     let mut records = simulation::recorded(&agents, &tasks, unix_ms());
     let roles = quotas_of(&quotas).chain(weights_of(&weights));
     records.extend(roles.map(Record::Role));
-    if !records
-        .iter()
-        .any(|record| matches!(record, Record::Tasks(_)))
-    {
+    if !records.iter().any(|record| matches!(record, Record::Tasks(_))) {
         bail!(
             "the master remembers no tasks: name a file with a trace, see `tepui simulate --help`"
         );
@@ -226,11 +216,7 @@ impl Args {
             }
         }
         if self.remove_agents > 0 && self.remove_agents >= names.len() {
-            bail!(
-                "--remove-agents={}: there are only {} agents",
-                self.remove_agents,
-                names.len()
-            );
+            bail!("--remove-agents={}: there are only {} agents", self.remove_agents, names.len());
         }
         let removed = names.split_off(names.len() - self.remove_agents);
         let removed: BTreeSet<&str> = removed.into_iter().collect();
@@ -324,10 +310,7 @@ mod tests {
         let records: Vec<Record> = records.map(Record::Role).collect();
         let text = simulation::text(&records).unwrap();
         assert_eq!(simulation::parse(&text).unwrap(), records);
-        assert!(
-            text.contains("cpus:2.0;mem:64.0") && text.contains("2.5"),
-            "{text}"
-        );
+        assert!(text.contains("cpus:2.0;mem:64.0") && text.contains("2.5"), "{text}");
     }
 
     #[test]
@@ -337,17 +320,10 @@ mod tests {
         assert_eq!(longest_wait(&["--add-agents=4"]), 20);
         assert_eq!(longest_wait(&["--weight=a=100"]), 30);
         assert_eq!(longest_wait(&["--limit=a=cpus:1"]), 110);
-        for wrong in [
-            "--weight=a",
-            "--weight=a=0",
-            "--limit=a=many",
-            "--limit=a=cpu:1",
-            "--limit=a=gpu:0",
-        ] {
-            assert!(
-                Wrapped::try_parse_from(["simulate", wrong]).is_err(),
-                "{wrong}"
-            );
+        for wrong in
+            ["--weight=a", "--weight=a=0", "--limit=a=many", "--limit=a=cpu:1", "--limit=a=gpu:0"]
+        {
+            assert!(Wrapped::try_parse_from(["simulate", wrong]).is_err(), "{wrong}");
         }
     }
 }

@@ -86,9 +86,7 @@ fn described(master: &MasterSummary, masters: &[MasterState], now_ms: u64) -> St
 
 /// Describes all masters in one line, with the required majority.
 fn described_masters(masters: &[MasterState]) -> String {
-    let each = masters
-        .iter()
-        .map(|master| format!("{} {}", master.name(), master.role.word()));
+    let each = masters.iter().map(|master| format!("{} {}", master.name(), master.role.word()));
     let each: Vec<String> = each.collect();
     let (count, quorum) = (masters.len(), masters.len() / 2 + 1);
     format!("{}; {quorum} of {count} are required", each.join(", "))
@@ -122,10 +120,7 @@ mod tests {
             is_settling: false,
         };
         let text = described(&master, &[], 5_000);
-        assert!(
-            text.starts_with("master      127.0.0.1:5050 on box\n"),
-            "{text}"
-        );
+        assert!(text.starts_with("master      127.0.0.1:5050 on box\n"), "{text}");
         assert!(text.contains("\nstarted     5s ago\n"), "{text}");
         assert!(text.contains("\ncpus        0.2/6 used\n"), "{text}");
     }
@@ -134,11 +129,8 @@ mod tests {
     fn masters_are_described_with_their_quorum() {
         use election::MasterRole;
         let one = |port, role| MasterState::new(([127, 0, 0, 1], port).into(), role);
-        let masters = [
-            one(1, MasterRole::Follows),
-            one(2, MasterRole::Leads),
-            one(3, MasterRole::Missing),
-        ];
+        let masters =
+            [one(1, MasterRole::Follows), one(2, MasterRole::Leads), one(3, MasterRole::Missing)];
         assert_eq!(
             described_masters(&masters),
             "127.0.0.1:1 follows, 127.0.0.1:2 leads, 127.0.0.1:3 does not answer; \

@@ -36,9 +36,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         let client = Client::new(&args.master).await?;
         let framework_id = find(&client, &args.framework).await?;
         let frameworks = client.frameworks().await?;
-        let framework = frameworks
-            .iter()
-            .find(|it| it.info.id.as_ref() == Some(&framework_id));
+        let framework = frameworks.iter().find(|it| it.info.id.as_ref() == Some(&framework_id));
         if let Some(framework) = framework.filter(|it| it.tasks > 0) {
             let tasks = match framework.tasks {
                 1 => "its task".to_owned(),
@@ -49,9 +47,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
                 bail!("nothing was changed");
             }
         }
-        let message = TeardownFramework {
-            framework_id: framework_id.clone(),
-        };
+        let message = TeardownFramework { framework_id: framework_id.clone() };
         let answer = client.ask(message).await?;
         answer.map_err(|why| anyhow!("could not tear down {framework_id}: {why}"))?;
         if args.json {
@@ -82,9 +78,7 @@ pub(crate) async fn find(client: &Client, text: &str) -> Result<FrameworkId> {
             named.len()
         );
     }
-    let frameworks: Vec<FrameworkId> = frameworks
-        .iter()
-        .filter_map(|framework| framework.info.id.clone())
-        .collect();
+    let frameworks: Vec<FrameworkId> =
+        frameworks.iter().filter_map(|framework| framework.info.id.clone()).collect();
     Ok(ids::find("framework", text, &frameworks, |id| id.as_str())?.clone())
 }

@@ -43,11 +43,7 @@ pub(super) struct Args {
 /// # Errors
 /// Fails if the master does not answer, or refuses.
 pub(super) async fn run(args: Args, client: &Client) -> Result<()> {
-    let Args {
-        who,
-        lifetime,
-        revoke,
-    } = args;
+    let Args { who, lifetime, revoke } = args;
     if revoke {
         let said = format!("The tokens of {who} are invalid.");
         let change = AccessChange::RevokeTokens { who: who.clone() };

@@ -34,12 +34,7 @@ pub(crate) struct Args {
     #[arg(long, short, value_enum, default_value = "busy", value_name = "WHAT")]
     sort: Sort,
     /// Show only processes whose id begins with this text
-    #[arg(
-        long,
-        value_name = "BEGINNING",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, value_name = "BEGINNING", default_value = "", hide_default_value = true)]
     prefix: String,
     /// Maximum number of processes to print
     #[arg(long, short = 'n', default_value_t = 20, value_name = "PROCESSES",
@@ -70,10 +65,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     }
     super::alone(async {
         let mut feed = NodePages::named((&args.master).into(), args.address.as_deref()).await?;
-        let wanted = Wanted {
-            sort: args.sort,
-            prefix: args.prefix.clone(),
-        };
+        let wanted = Wanted { sort: args.sort, prefix: args.prefix.clone() };
         let eyes = output::is_terminal() && std::io::stdin().is_terminal();
         if eyes && !args.once && !args.json {
             live(feed, wanted, args.interval).await?;

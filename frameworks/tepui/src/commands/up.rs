@@ -120,8 +120,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
 pub(crate) fn plan(agents: u16, security: &DaemonSecurityFlags) -> Plan {
     let mut plan = Plan::new(os::executable(), agents);
     plan.security = security.security.files();
-    plan.variables
-        .extend(logging::audit_log().map(|(name, path)| (name, path.into())));
+    plan.variables.extend(logging::audit_log().map(|(name, path)| (name, path.into())));
     (plan.flags, plan.scheduler_variables) = (security.flags(), security.grants_variable());
     let key_file = std::env::var_os(SECRETS_KEY_FILE).filter(|file| !file.is_empty());
     plan.key_file = key_file.map(PathBuf::from);
@@ -249,12 +248,7 @@ async fn live(
     match command {
         Some(command) => {
             output::note(&summary(cluster, since.elapsed()));
-            let job = Job::start(
-                &command,
-                master,
-                &cluster.plan().security,
-                cluster.variables(),
-            )?;
+            let job = Job::start(&command, master, &cluster.plan().security, cluster.variables())?;
             attend(cluster, reaper, signals, Some(job)).await
         }
         None => {
@@ -337,30 +331,20 @@ fn summary(cluster: &Cluster, took: Duration) -> String {
         1 => "the master",
         _ => "the masters",
     };
-    format!(
-        "{agents} agents of {masters} at {master} registered in {:.2} s",
-        took.as_secs_f64()
-    )
+    format!("{agents} agents of {masters} at {master} registered in {:.2} s", took.as_secs_f64())
 }
 
 /// Describes the cluster, with commands to try.
 fn described(cluster: &Cluster, agents: &[AgentSummary], took: Duration) -> String {
     let mut members = table::new(&["NAME", "ADDRESS", "PID", "RESOURCES"]);
     for member in cluster.processes() {
-        let address = member
-            .known_address()
-            .map(|address| address.to_string())
-            .unwrap_or_default();
-        let agent = agents
-            .iter()
-            .find(|agent| agent.pid.upid().address().to_string() == address);
+        let address = member.known_address().map(|address| address.to_string()).unwrap_or_default();
+        let agent = agents.iter().find(|agent| agent.pid.upid().address().to_string() == address);
         members.add_row(vec![
             member.name().to_owned(),
             address,
             member.pid().to_string(),
-            agent
-                .map(|agent| agent.total.to_string())
-                .unwrap_or_default(),
+            agent.map(|agent| agent.total.to_string()).unwrap_or_default(),
         ]);
     }
     let master = cluster.master().unwrap_or_default();
@@ -408,13 +392,7 @@ fn described(cluster: &Cluster, agents: &[AgentSummary], took: Duration) -> Stri
 
 /// Returns whether commands find the master, and by it the schedulers, without variables.
 fn is_default(master: &str, security: &[(&'static str, String)]) -> bool {
-    let others = [
-        "TEPUI_MASTER",
-        "MESOS_MASTER",
-        "TEPUI_JOBS",
-        "TEPUI_CRON",
-        "TEPUI_SERVICES",
-    ];
+    let others = ["TEPUI_MASTER", "MESOS_MASTER", "TEPUI_JOBS", "TEPUI_CRON", "TEPUI_SERVICES"];
     let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     security.is_empty() && master == client::master_text(None) && !others.iter().any(is_set)
 }

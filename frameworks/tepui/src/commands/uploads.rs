@@ -80,16 +80,12 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     super::alone(async {
         match &args.what {
             None => list(args).await,
-            Some(What::Add {
-                files,
-                role,
-                master,
-            }) => add(files, role.as_ref(), master, args.json).await,
-            Some(What::Remove {
-                digests,
-                role,
-                master,
-            }) => remove(digests, role.as_ref(), master, args.json).await,
+            Some(What::Add { files, role, master }) => {
+                add(files, role.as_ref(), master, args.json).await
+            }
+            Some(What::Remove { digests, role, master }) => {
+                remove(digests, role.as_ref(), master, args.json).await
+            }
         }
     })?;
     Ok(ExitCode::SUCCESS)
@@ -132,15 +128,7 @@ fn as_json(summary: &UploadSummary) -> serde_json::Value {
 }
 
 fn listed(list: &UploadList, now_ms: u64) -> String {
-    let mut table = table::new(&[
-        "UPLOAD",
-        "NAME",
-        "ROLE",
-        "SIZE",
-        "COPIES",
-        "USED",
-        "NEEDED BY",
-    ]);
+    let mut table = table::new(&["UPLOAD", "NAME", "ROLE", "SIZE", "COPIES", "USED", "NEEDED BY"]);
     let mut all: Vec<&UploadSummary> = list.uploads.iter().collect();
     all.sort_by_key(|summary| std::cmp::Reverse(summary.used_ms));
     for summary in &all {
@@ -180,11 +168,7 @@ async fn add(
         send(&uploads, &role, content).await.map_err(explained)?;
     }
     let uris: Vec<String> = contents.iter().map(Content::uri).collect();
-    if json {
-        output::json(&uris)
-    } else {
-        output::line(&uris.join("\n"))
-    }
+    if json { output::json(&uris) } else { output::line(&uris.join("\n")) }
 }
 
 async fn remove(
@@ -252,8 +236,7 @@ mod tests {
         for (byte, role) in [(0xa1, "ads"), (0xa1, "shop"), (0xa2, "shop")] {
             let (role, digest) = (role.parse().unwrap(), UploadDigest::new([byte; 32]));
             let upload = UploadInfo::new(role, digest, 1, "file".to_owned());
-            list.uploads
-                .push(UploadSummary::new(upload, String::new(), 0));
+            list.uploads.push(UploadSummary::new(upload, String::new(), 0));
         }
         let error = |text| find(&list, text, None).unwrap_err().to_string();
         assert!(error("a").ends_with("give more digits"));

@@ -139,9 +139,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             output::json(&all.collect::<Vec<_>>())?;
         } else {
             output::line(&listed(&agents, &apps, unix_ms()))?;
-            left_behind(&agents, &apps)
-                .iter()
-                .for_each(|it| output::note(it));
+            left_behind(&agents, &apps).iter().for_each(|it| output::note(it));
         }
         Ok(ExitCode::SUCCESS)
     })
@@ -329,9 +327,8 @@ fn used(agent: &AgentHoldings, holding: &Holding) -> String {
 }
 
 fn listed(agents: &[AgentHoldings], apps: &Apps, now_ms: u64) -> String {
-    let mut table = table::new(&[
-        "VOLUME", "ROLE", "OWNER", "HOST", "SIZE", "USED", "TASK", "SINCE",
-    ]);
+    let mut table =
+        table::new(&["VOLUME", "ROLE", "OWNER", "HOST", "SIZE", "USED", "TASK", "SINCE"]);
     for agent in agents {
         for held in &agent.holdings {
             let Some(volume) = held.holding.volume() else {
@@ -343,10 +340,7 @@ fn listed(agents: &[AgentHoldings], apps: &Apps, now_ms: u64) -> String {
             };
             let role = volume.reservation_role().map(Role::to_string);
             let task = held.tasks.first().map(ToString::to_string);
-            let since = held
-                .holding
-                .since_ms
-                .map(|at_ms| format::ago(now_ms, at_ms));
+            let since = held.holding.since_ms.map(|at_ms| format::ago(now_ms, at_ms));
             let or_nothing = |text: Option<String>| text.unwrap_or(format::NOTHING.to_owned());
             table.add_row(vec![
                 volume.persistence_id().unwrap_or_default().to_owned(),
@@ -398,18 +392,12 @@ fn only<'a>(
             format!("--host={} --role={role}", agent.hostname)
         };
         let all: Vec<_> = all.iter().map(of).collect();
-        bail!(
-            "there are several such volumes: add one of these\n  {}",
-            all.join("\n  ")
-        );
+        bail!("there are several such volumes: add one of these\n  {}", all.join("\n  "));
     };
     if let Some(task) = held.tasks.first() {
         let id = volume.persistence_id().unwrap_or_default();
         let step = next_step(apps.get(volume, &agent.agent_id), mib_of(volume), size);
-        bail!(
-            "the volume {id} on {} is in use by {task}: {step}",
-            agent.hostname
-        );
+        bail!("the volume {id} on {} is in use by {task}: {step}", agent.hostname);
     }
     Ok((agent, volume))
 }
@@ -477,10 +465,7 @@ mod tests {
         let volume = Resource::persistent_volume("data", 10_240, "data", reservation).unwrap();
         let total = Resources::try_from(vec![volume]).unwrap();
         let held = |files, tasks: &[&str]| HeldResources {
-            holding: Holding {
-                files,
-                ..Holding::update(&[], &total, None, Some(1_000)).remove(0)
-            },
+            holding: Holding { files, ..Holding::update(&[], &total, None, Some(1_000)).remove(0) },
             framework: None,
             framework_ended: false,
             tasks: tasks.iter().map(|id| TaskId::new(*id).unwrap()).collect(),
@@ -503,14 +488,8 @@ mod tests {
             .lines()
             .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))
             .collect();
-        assert_eq!(
-            rows[1],
-            "data shop/db /shop of ann n2 10 GiB 214 MiB db.1 2m ago"
-        );
-        assert_eq!(
-            rows[2],
-            "data shop/db /shop of ann n2 10 GiB missing - 2m ago"
-        );
+        assert_eq!(rows[1], "data shop/db /shop of ann n2 10 GiB 214 MiB db.1 2m ago");
+        assert_eq!(rows[2], "data shop/db /shop of ann n2 10 GiB missing - 2m ago");
         let view = serde_json::to_value(VolumeView::of(
             &agent,
             &agent.holdings[0],
@@ -541,10 +520,7 @@ mod tests {
         assert!(step("data", large, Some(small)).contains("services scale /shop 0"));
         assert!(step("data", large, None).contains("services scale /shop 0"));
         assert_eq!(step("other", small, Some(large)), "end the task first");
-        let away = AgentHoldings {
-            away_since_ms: Some(1),
-            ..agent.clone()
-        };
+        let away = AgentHoldings { away_since_ms: Some(1), ..agent.clone() };
         let shown = |agent, files| used(agent, &held(files, &[]).holding);
         assert_eq!(shown(&agent, VolumeFiles::Unused), "no files");
         assert_eq!(shown(&away, VolumeFiles::Unused), "unknown");

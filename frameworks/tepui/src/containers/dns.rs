@@ -52,23 +52,12 @@ pub(super) fn parse(value: &str) -> Result<Servers, String> {
 
 fn container_dns(entry: Entry) -> ContainerDns {
     let bridge = (entry.network_mode == "BRIDGE").then(|| "bridge".to_owned());
-    let Dns {
-        nameservers,
-        search,
-        options,
-    } = entry.dns;
+    let Dns { nameservers, search, options } = entry.dns;
     let mut lines: Vec<String> = Vec::new();
     lines.extend((!search.is_empty()).then(|| format!("search {}", search.join(" "))));
     lines.extend((!options.is_empty()).then(|| format!("options {}", options.join(" "))));
-    lines.extend(
-        nameservers
-            .iter()
-            .map(|server| format!("nameserver {server}")),
-    );
-    ContainerDns {
-        network: bridge.or(entry.network_name),
-        resolv_conf: lines.join("\n") + "\n",
-    }
+    lines.extend(nameservers.iter().map(|server| format!("nameserver {server}")));
+    ContainerDns { network: bridge.or(entry.network_name), resolv_conf: lines.join("\n") + "\n" }
 }
 
 #[cfg(test)]

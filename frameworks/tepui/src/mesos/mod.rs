@@ -31,15 +31,9 @@ enum Becomes {
     Guard,
     /// Has no effect. Logs a warning with the reason, unless the value is one of `usual`, which are
     /// separated by `|`.
-    Nothing {
-        usual: &'static str,
-        why: &'static str,
-    },
+    Nothing { usual: &'static str, why: &'static str },
     /// The program does not start, unless the value is the `usual` one.
-    Refusal {
-        usual: &'static str,
-        why: &'static str,
-    },
+    Refusal { usual: &'static str, why: &'static str },
     /// Contains a command that prints the IP address to use.
     Address,
 }
@@ -61,19 +55,12 @@ const fn refusal(names: &'static str, usual: &'static str, why: &'static str) ->
 }
 
 const fn flag(names: &'static str, becomes: Becomes) -> Flag {
-    Flag {
-        names,
-        switch: false,
-        becomes,
-    }
+    Flag { names, switch: false, becomes }
 }
 
 /// Marks an option as boolean.
 const fn switch(flag: Flag) -> Flag {
-    Flag {
-        switch: true,
-        ..flag
-    }
+    Flag { switch: true, ..flag }
 }
 
 /// Logging options of masters and agents.
@@ -82,11 +69,7 @@ const LOGS: &[Flag] = &[
     ours("logging_level"),
     nothing("log_dir", "", LOG),
     nothing("logbufsecs", "0", "log lines are never buffered"),
-    switch(nothing(
-        "initialize_driver_logging",
-        "true",
-        "there is no native driver",
-    )),
+    switch(nothing("initialize_driver_logging", "true", "there is no native driver")),
 ];
 
 const LOG: &str = "the log is written to standard error: redirect it with `2>>FILE`, or use the journal of systemd";
@@ -124,17 +107,11 @@ pub(crate) fn translate(
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     let mut arguments = early_options::moved(program, &arguments);
     let Some((place, table)) = daemon(&arguments) else {
-        return Ok(Translated {
-            arguments,
-            warnings: Vec::new(),
-        });
+        return Ok(Translated { arguments, warnings: Vec::new() });
     };
     let mut flags = arguments.split_off(place + 1).into_iter().peekable();
     let mut translator = Translator {
-        translated: Translated {
-            arguments,
-            warnings: Vec::new(),
-        },
+        translated: Translated { arguments, warnings: Vec::new() },
         given: Vec::new(),
     };
     while let Some(argument) = flags.next() {
@@ -206,11 +183,7 @@ fn find<'a>(
     value: Option<String>,
 ) -> Option<(&'a Flag, Option<String>)> {
     let name = name.replace('-', "_");
-    let named = |name: &str| {
-        table
-            .iter()
-            .find(|flag| flag.names().any(|own| own == name))
-    };
+    let named = |name: &str| table.iter().find(|flag| flag.names().any(|own| own == name));
     if let Some(flag) = named(&name) {
         let value = value.or_else(|| flag.switch.then(|| "true".to_owned()));
         return Some((flag, value));
@@ -292,18 +265,13 @@ impl Translator {
 
 /// Runs a command, and returns the address that it prints.
 fn printed(said: &str, command: &str) -> Result<String> {
-    let ran = std::process::Command::new("sh")
-        .args(["-c", command])
-        .output();
+    let ran = std::process::Command::new("sh").args(["-c", command]).output();
     let ran = ran.map_err(|error| anyhow!("{said}: could not run `{command}`: {error}"))?;
     let text = String::from_utf8_lossy(&ran.stdout).trim().to_owned();
     if !ran.status.success() || text.is_empty() {
         let complaint = String::from_utf8_lossy(&ran.stderr);
         let status = ran.status;
-        bail!(
-            "{said}: `{command}` did not print an address ({status}) {}",
-            complaint.trim()
-        );
+        bail!("{said}: `{command}` did not print an address ({status}) {}", complaint.trim());
     }
     Ok(text)
 }

@@ -96,16 +96,9 @@ fn value(name: &str) -> &'static str {
         "resources" => "cpus:4;mem(role):1024;ports:[31000-32000]",
         "weights" => "role=2",
         name if name.ends_with("_size") => "1GB",
-        name if [
-            "_timeout",
-            "_delay",
-            "_interval",
-            "_factor",
-            "_age",
-            "_period",
-        ]
-        .iter()
-        .any(|end| name.ends_with(end)) =>
+        name if ["_timeout", "_delay", "_interval", "_factor", "_age", "_period"]
+            .iter()
+            .any(|end| name.ends_with(end)) =>
         {
             "5mins"
         }
@@ -116,8 +109,7 @@ fn value(name: &str) -> &'static str {
 fn translated(line: &[&str], set: &[(&str, &str)]) -> Result<Translated> {
     let variable = |asked: &str| {
         let mut set = set.iter();
-        set.find(|(name, _)| *name == asked)
-            .map(|(_, value)| (*value).to_owned())
+        set.find(|(name, _)| *name == asked).map(|(_, value)| (*value).to_owned())
     };
     translate(&Cli::command(), line.iter().map(OsString::from), variable)
 }
@@ -141,11 +133,7 @@ fn each_is_taken(program: &'static str, names: &str, table: &[Flag]) {
             needed.push("--master=127.0.0.1");
         }
         let forms = match flag.switch {
-            true => vec![
-                format!("--{name}"),
-                format!("--no-{name}"),
-                format!("--{name}=false"),
-            ],
+            true => vec![format!("--{name}"), format!("--no-{name}"), format!("--{name}=false")],
             false => vec![format!("--{name}={}", value(name))],
         };
         let variable = format!("MESOS_{}", name.to_uppercase());
@@ -168,10 +156,7 @@ fn each_is_taken(program: &'static str, names: &str, table: &[Flag]) {
         }
     }
     let all: usize = table.iter().map(|flag| flag.names().count()).sum();
-    assert_eq!(
-        all, known,
-        "{program} has flags in its table that are not Mesos's"
-    );
+    assert_eq!(all, known, "{program} has flags in its table that are not Mesos's");
 }
 
 #[test]
@@ -188,45 +173,12 @@ fn every_mesos_flag_is_accepted_or_refused_by_name() {
 #[test]
 fn flags_may_be_spelled_with_underscores_and_switched_off_with_no() {
     assert_eq!(
-        words(
-            &[
-                "tepui",
-                "agent",
-                "--work_dir=/a_b",
-                "--no-switch_user",
-                "--no-strict"
-            ],
-            &[]
-        ),
-        [
-            "tepui",
-            "agent",
-            "--work-dir=/a_b",
-            "--switch-user=false",
-            "--strict=false"
-        ]
+        words(&["tepui", "agent", "--work_dir=/a_b", "--no-switch_user", "--no-strict"], &[]),
+        ["tepui", "agent", "--work-dir=/a_b", "--switch-user=false", "--strict=false"]
     );
     assert_eq!(
-        words(
-            &[
-                "tepui",
-                "--log-level",
-                "info",
-                "master",
-                "--port",
-                "0",
-                "--secret_file=a_b"
-            ],
-            &[]
-        ),
-        [
-            "tepui",
-            "--log-level",
-            "info",
-            "master",
-            "--port=0",
-            "--secret-file=a_b"
-        ]
+        words(&["tepui", "--log-level", "info", "master", "--port", "0", "--secret_file=a_b"], &[]),
+        ["tepui", "--log-level", "info", "master", "--port=0", "--secret-file=a_b"]
     );
     let others = ["tepui", "run", "agent", "--a_b", "--quorum"];
     assert_eq!(words(&others, &[("MESOS_PORT", "1")]), others);
@@ -234,11 +186,7 @@ fn flags_may_be_spelled_with_underscores_and_switched_off_with_no() {
 
 #[test]
 fn flag_without_effect_is_reported_unless_it_has_the_default() {
-    let warnings = |flag: &str| {
-        translated(&["tepui", "master", flag], &[])
-            .unwrap()
-            .warnings
-    };
+    let warnings = |flag: &str| translated(&["tepui", "master", flag], &[]).unwrap().warnings;
     assert_eq!(warnings("--log_auto_initialize"), Vec::<String>::new());
     let warned = warnings("--no-log_auto_initialize");
     assert!(
@@ -246,22 +194,13 @@ fn flag_without_effect_is_reported_unless_it_has_the_default() {
         "{warned:?}"
     );
     let set = [("MESOS_QUORUM", "2")];
-    assert_eq!(
-        translated(&["tepui", "master"], &set)
-            .unwrap()
-            .warnings
-            .len(),
-        1
-    );
+    assert_eq!(translated(&["tepui", "master"], &set).unwrap().warnings.len(), 1);
 }
 
 #[test]
 fn variable_applies_without_the_flag() {
     let set = [("MESOS_SLAVE_PING_TIMEOUT", "3secs")];
-    assert_eq!(
-        words(&["tepui", "master"], &set)[2..],
-        ["--agent-ping-timeout=3secs"]
-    );
+    assert_eq!(words(&["tepui", "master"], &set)[2..], ["--agent-ping-timeout=3secs"]);
     assert_eq!(
         words(&["tepui", "--ip", "10.0.0.1", "master"], &set)[2..],
         ["--ip=10.0.0.1", "--agent-ping-timeout=3secs"]
@@ -273,10 +212,7 @@ fn variable_applies_without_the_flag() {
 #[test]
 fn unsupported_guard_prevents_start() {
     let refused = translated(&["tepui", "agent", "--seccomp_profile_name=x"], &[]).unwrap_err();
-    assert!(
-        refused.to_string().contains("--seccomp_profile_name"),
-        "{refused}"
-    );
+    assert!(refused.to_string().contains("--seccomp_profile_name"), "{refused}");
     let refused = translated(&["tepui", "master", "--quorum"], &[]).unwrap_err();
     assert!(refused.to_string().contains("needs a value"), "{refused}");
     assert!(translated(&["tepui", "master", "--ip_discovery_command=false"], &[]).is_err());
@@ -287,11 +223,7 @@ fn unsupported_guard_prevents_start() {
 fn manual_lists_every_flag_without_effect() {
     let manual = include_str!("../../../../docs/MESOS-FLAGS.md");
     let mut missing = String::new();
-    for (program, table) in [
-        ("master", master::FLAGS),
-        ("agent", agent::FLAGS),
-        ("both", LOGS),
-    ] {
+    for (program, table) in [("master", master::FLAGS), ("agent", agent::FLAGS), ("both", LOGS)] {
         let mut reasons: Vec<(&str, Vec<String>)> = Vec::new();
         for flag in table {
             let (mark, why) = match flag.becomes {

@@ -96,18 +96,9 @@ fn collect<'a>(
         let is_built_in = matches!(arg.get_action(), ArgAction::Help | ArgAction::Version);
         !arg.is_hide_set() && !is_built_in && !is_inherited(arg)
     });
-    sections.push(Section {
-        name: name.clone(),
-        command,
-        rows: own.map(row).collect(),
-    });
+    sections.push(Section { name: name.clone(), command, rows: own.map(row).collect() });
     for inner in command.get_subcommands().filter(|it| !it.is_hide_set()) {
-        collect(
-            inner,
-            format!("{name} {}", inner.get_name()),
-            Some(command),
-            sections,
-        );
+        collect(inner, format!("{name} {}", inner.get_name()), Some(command), sections);
     }
 }
 
@@ -115,9 +106,8 @@ fn collect<'a>(
 fn shared<'a>(sections: &'a [Section<'_>]) -> Vec<&'a Row> {
     let all = || sections.iter().flat_map(|section| &section.rows);
     let count = |row: &Row| all().filter(|it| *it == row).count();
-    let mut frequent: Vec<&Row> = all()
-        .filter(|row| row.name.starts_with("--") && count(row) >= SHARED_MIN)
-        .collect();
+    let mut frequent: Vec<&Row> =
+        all().filter(|row| row.name.starts_with("--") && count(row) >= SHARED_MIN).collect();
     frequent.sort_by_cached_key(|row| (row.name.clone(), Reverse(count(row))));
     frequent.dedup_by(|later, first| later.name == first.name);
     frequent
@@ -126,11 +116,7 @@ fn shared<'a>(sections: &'a [Section<'_>]) -> Vec<&'a Row> {
 /// Returns the heading, the usage and the description of a command.
 fn introduce(section: &Section<'_>) -> String {
     let (name, command) = (&section.name, section.command);
-    let level = if name.split(' ').count() == 2 {
-        "##"
-    } else {
-        "###"
-    };
+    let level = if name.split(' ').count() == 2 { "##" } else { "###" };
     let mut text = format!("\n{level} {name}\n");
     let usage = command.clone().render_usage().to_string();
     let usage = usage.trim_start_matches("Usage:").lines();
@@ -140,11 +126,7 @@ fn introduce(section: &Section<'_>) -> String {
     }
     text.push('\n');
     let about = command.get_long_about().or(command.get_about());
-    for paragraph in about
-        .map(ToString::to_string)
-        .unwrap_or_default()
-        .split("\n\n")
-    {
+    for paragraph in about.map(ToString::to_string).unwrap_or_default().split("\n\n") {
         text += &format!("\n{}\n", markdown(paragraph));
     }
     text
@@ -152,19 +134,10 @@ fn introduce(section: &Section<'_>) -> String {
 
 /// Returns a table of the commands directly below one.
 fn subcommands(section: &Section<'_>) -> String {
-    let visible = section
-        .command
-        .get_subcommands()
-        .filter(|it| !it.is_hide_set());
+    let visible = section.command.get_subcommands().filter(|it| !it.is_hide_set());
     let rows = visible.map(|inner| {
-        let about = inner
-            .get_about()
-            .map(ToString::to_string)
-            .unwrap_or_default();
-        [
-            link(&format!("{} {}", section.name, inner.get_name())),
-            markdown(&about),
-        ]
+        let about = inner.get_about().map(ToString::to_string).unwrap_or_default();
+        [link(&format!("{} {}", section.name, inner.get_name())), markdown(&about)]
     });
     table(["command", "purpose"], rows)
 }
@@ -185,24 +158,15 @@ fn row(arg: &Arg) -> Row {
         None => format!("`{}`", value.get_name()),
     }));
     if !values.is_empty() {
-        meaning = format!(
-            "{}. Values: {}",
-            meaning.trim_end_matches('.'),
-            values.join(", ")
-        );
+        meaning = format!("{}. Values: {}", meaning.trim_end_matches('.'), values.join(", "));
     }
     let has_default = arg.get_action().takes_values() && !arg.is_hide_default_value_set();
-    let defaults = arg
-        .get_default_values()
-        .iter()
-        .filter(|it| has_default && !it.is_empty());
+    let defaults = arg.get_default_values().iter().filter(|it| has_default && !it.is_empty());
     let default = Vec::from_iter(defaults.map(|it| format!("`{}`", it.display()))).join(", ");
     let variable = arg.get_env().filter(|_| !arg.is_hide_env_set());
     let variable = variable.map_or_else(String::new, |name| format!("`{}`", name.display()));
     Row {
-        name: arg
-            .get_long()
-            .map_or_else(|| arg.to_string(), |long| format!("--{long}")),
+        name: arg.get_long().map_or_else(|| arg.to_string(), |long| format!("--{long}")),
         is_global: arg.is_global_set(),
         cells: [spelling, meaning, default, variable],
     }
@@ -222,9 +186,7 @@ fn markdown(text: &str) -> String {
     let words = text.split_whitespace().map(|word| {
         let was_in_code = is_in_code;
         is_in_code ^= word.matches('`').count() % 2 == 1;
-        let core = word
-            .trim_start_matches('(')
-            .trim_end_matches([',', '.', ';', ':', ')', ']']);
+        let core = word.trim_start_matches('(').trim_end_matches([',', '.', ';', ':', ')', ']']);
         let is_special = core.starts_with("--")
             || core.contains("://")
             || core.contains(['<', '*', '\\', '~', '@']);
@@ -239,8 +201,5 @@ fn markdown(text: &str) -> String {
 #[test]
 fn markup_in_help_texts_becomes_code() {
     let text = "As --zk,\n or `tepui up --port=1 <a>` (file:///path). All: *";
-    assert_eq!(
-        markdown(text),
-        "As `--zk`, or `tepui up --port=1 <a>` (`file:///path`). All: `*`"
-    );
+    assert_eq!(markdown(text), "As `--zk`, or `tepui up --port=1 <a>` (`file:///path`). All: `*`");
 }

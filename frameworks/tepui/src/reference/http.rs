@@ -19,11 +19,7 @@ pub(super) fn page(document: &Value) -> String {
     let errors = text(&document["components"]["responses"]["Error"]["description"]);
     let mut page = format!("{INTRODUCTION}\n{errors}\n");
     for tag in items(&document["tags"]) {
-        page += &format!(
-            "\n## {}\n{}\n",
-            text(&tag["name"]),
-            text(&tag["description"])
-        );
+        page += &format!("\n## {}\n{}\n", text(&tag["name"]), text(&tag["description"]));
         for (path, operations) in entries(&document["paths"]) {
             let operations = entries(operations).filter(|(_, it)| it["tags"][0] == tag["name"]);
             // Methods with the same summary share a section.
@@ -32,28 +28,18 @@ pub(super) fn page(document: &Value) -> String {
                 operations.chunk_by(|(_, one), (_, other)| one["summary"] == other["summary"])
             {
                 let methods = Vec::from_iter(same.iter().map(|(method, _)| method.to_uppercase()));
-                page += &format!(
-                    "\n### `{} {path}`\n{}",
-                    methods.join(", "),
-                    operation(same[0].1)
-                );
+                page += &format!("\n### `{} {path}`\n{}", methods.join(", "), operation(same[0].1));
             }
         }
     }
     page += "\n## Schemas\n";
     for (name, schema) in entries(&document["components"]["schemas"]) {
-        let description = schema
-            .get("description")
-            .map_or_else(|| type_of(schema), text);
+        let description = schema.get("description").map_or_else(|| type_of(schema), text);
         page += &format!("\n### {name}\n{description}.\n");
         let fields = entries(&schema["properties"]).map(|(field, it)| {
             let is_required = items(&schema["required"]).any(|it| it == field);
             let optional = if is_required { "" } else { ", optional" };
-            [
-                format!("`{field}`"),
-                type_of(it) + optional,
-                text(&it["description"]),
-            ]
+            [format!("`{field}`"), type_of(it) + optional, text(&it["description"])]
         });
         page += &table(["field", "type", "meaning"], fields);
     }
@@ -68,8 +54,7 @@ fn operation(operation: &Value) -> String {
     for (status, response) in entries(&operation["responses"]) {
         let content = entries(&response["content"]);
         let content = content.map(|(media_type, it)| {
-            it.get("schema")
-                .map_or_else(|| format!("`{media_type}`"), type_of)
+            it.get("schema").map_or_else(|| format!("`{media_type}`"), type_of)
         });
         section += &match (status, Vec::from_iter(content).join(" or ")) {
             ("default", _) => continue,
@@ -80,11 +65,7 @@ fn operation(operation: &Value) -> String {
         };
     }
     let parameters = items(&operation["parameters"]).map(|it| {
-        let required = if it["required"] == true {
-            ", required"
-        } else {
-            ""
-        };
+        let required = if it["required"] == true { ", required" } else { "" };
         [
             format!("`{}`", text(&it["name"])),
             type_of(&it["schema"]) + required,
@@ -99,9 +80,8 @@ fn type_of(schema: &Value) -> String {
         format!("[{name}](#{})", name.to_lowercase())
     } else if let Some(item) = schema.get("items") {
         format!("array of {}", type_of(item))
-    } else if let Some(value) = schema
-        .get("additionalProperties")
-        .filter(|it| it.get("type").is_some())
+    } else if let Some(value) =
+        schema.get("additionalProperties").filter(|it| it.get("type").is_some())
     {
         format!("object of {}", type_of(value))
     } else if let Some(values) = schema.get("enum") {

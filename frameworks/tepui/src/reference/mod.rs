@@ -18,15 +18,9 @@ fn compare(name: &str, text: &str) {
         std::fs::write(&path, &text).unwrap();
     }
     let stored = std::fs::read_to_string(&path).unwrap_or_default();
-    let first = stored
-        .lines()
-        .zip(text.lines())
-        .find(|(old, new)| old != new);
+    let first = stored.lines().zip(text.lines()).find(|(old, new)| old != new);
     let difference = first.map_or_else(String::new, |(old, new)| format!("\n- {old}\n+ {new}"));
-    assert!(
-        stored == text,
-        "docs/{name} differs from the program. Run `{RECORD}`.{difference}"
-    );
+    assert!(stored == text, "docs/{name} differs from the program. Run `{RECORD}`.{difference}");
 }
 
 #[test]
@@ -36,27 +30,17 @@ fn page_of_commands_matches_the_program() {
 
 #[test]
 fn page_of_endpoints_matches_the_program() {
-    compare(
-        "HTTP.md",
-        &http::page(&serde_json::from_str(master::openapi()).unwrap()),
-    );
+    compare("HTTP.md", &http::page(&serde_json::from_str(master::openapi()).unwrap()));
 }
 
 /// Returns a table, or nothing if there are no rows. The result begins with an empty line.
 fn table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
     let row = |cells: [String; N]| {
-        format!(
-            "| {} |\n",
-            cells.map(|it| it.replace('|', "\\|")).join(" | ")
-        )
+        format!("| {} |\n", cells.map(|it| it.replace('|', "\\|")).join(" | "))
     };
     let rows: String = rows.into_iter().map(row).collect();
     match rows.is_empty() {
         true => rows,
-        false => format!(
-            "\n| {} |\n|{}\n{rows}",
-            head.join(" | "),
-            " --- |".repeat(N)
-        ),
+        false => format!("\n| {} |\n|{}\n{rows}", head.join(" | "), " --- |".repeat(N)),
     }
 }

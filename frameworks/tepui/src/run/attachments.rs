@@ -92,13 +92,7 @@ impl Attachments {
         if self.input {
             let mut typed = terminal_session::read();
             while let Some(data) = typed.recv().await {
-                if sandbox
-                    .client
-                    .node
-                    .ask(&session, Input { data })
-                    .await
-                    .is_err()
-                {
+                if sandbox.client.node.ask(&session, Input { data }).await.is_err() {
                     return Ok(None); // the command has exited, or has closed its standard input
                 }
             }
@@ -131,11 +125,9 @@ impl Attachments {
         }
         let mut command = match &command {
             Command::Shell(_) | Command::Argv(_) => CommandInfo::argv(words_of(&command)),
-            Command::Image(arguments) => CommandInfo {
-                shell: false,
-                arguments: arguments.clone(),
-                ..CommandInfo::default()
-            },
+            Command::Image(arguments) => {
+                CommandInfo { shell: false, arguments: arguments.clone(), ..CommandInfo::default() }
+            }
         };
         if let (true, Ok(term)) = (self.terminal, std::env::var("TERM")) {
             command = command.env("TERM", term);
@@ -191,21 +183,11 @@ mod tests {
     #[test]
     fn command_with_input_keeps_its_arguments() {
         let directory = tempfile::tempdir().unwrap();
-        let attachments = Attachments {
-            input: true,
-            ..Attachments::default()
-        };
+        let attachments = Attachments { input: true, ..Attachments::default() };
         for (command, expected) in [
+            (Command::Shell("echo \"$(cat)\" 'a  b'".to_owned()), "typed a  b\n"),
             (
-                Command::Shell("echo \"$(cat)\" 'a  b'".to_owned()),
-                "typed a  b\n",
-            ),
-            (
-                Command::Argv(
-                    ["printf", "%s|", "a  b", "$HOME"]
-                        .map(str::to_owned)
-                        .to_vec(),
-                ),
+                Command::Argv(["printf", "%s|", "a  b", "$HOME"].map(str::to_owned).to_vec()),
                 "a  b|$HOME|",
             ),
         ] {

@@ -27,19 +27,14 @@ impl Outcome {
 
     /// Returns the outcome for a terminal status.
     pub(crate) fn of(status: &TaskStatus) -> Outcome {
-        let ended = status
-            .signal
-            .map(|signal| exit::SIGNAL.saturating_add(signal as u8));
+        let ended = status.signal.map(|signal| exit::SIGNAL.saturating_add(signal as u8));
         let ended = ended.or(status.exit_code.map(|code| code as u8));
         let told = || {
             let message = status.message.as_deref().unwrap_or("no reason was given");
             Some(format!("{}: {message}", plain(status.state)))
         };
         if status.reason == Some(Reason::MaxCompletionTimeReached) {
-            return Outcome {
-                code: TIME_UP,
-                words: Some("it reached its time limit".to_owned()),
-            };
+            return Outcome { code: TIME_UP, words: Some("it reached its time limit".to_owned()) };
         }
         match status.state {
             // The disk was full, so output may be missing.
@@ -53,15 +48,11 @@ impl Outcome {
                     let words = status.reason.filter(is_limit).and_then(|_| told());
                     Outcome { code, words }
                 }
-                Some(_) | None => Outcome {
-                    code: exit::NOT_RUN,
-                    words: told(),
-                },
+                Some(_) | None => Outcome { code: exit::NOT_RUN, words: told() },
             },
-            TaskState::Killed => Outcome {
-                code: ended.filter(|code| *code != 0).unwrap_or(143),
-                words: told(),
-            },
+            TaskState::Killed => {
+                Outcome { code: ended.filter(|code| *code != 0).unwrap_or(143), words: told() }
+            }
             TaskState::Lost
             | TaskState::Error
             | TaskState::Dropped
@@ -72,10 +63,7 @@ impl Outcome {
             | TaskState::Running
             | TaskState::Killing
             | TaskState::Unreachable
-            | TaskState::Unknown => Outcome {
-                code: exit::NOT_RUN,
-                words: told(),
-            },
+            | TaskState::Unknown => Outcome { code: exit::NOT_RUN, words: told() },
         }
     }
 }
@@ -111,31 +99,13 @@ mod tests {
     #[test]
     fn exit_code_of_command_is_passed_on() {
         let finished = status(TaskState::Finished);
-        assert_eq!(
-            Outcome::of(&finished),
-            Outcome {
-                code: 0,
-                words: None
-            }
-        );
+        assert_eq!(Outcome::of(&finished), Outcome { code: 0, words: None });
         let lossy = finished.because(Reason::ContainerLimitationDisk, "the disk was full");
         let words = Some("finished: the disk was full".to_owned());
         assert_eq!(Outcome::of(&lossy), Outcome { code: 0, words });
-        let failed = TaskStatus {
-            exit_code: Some(3),
-            ..status(TaskState::Failed)
-        };
-        assert_eq!(
-            Outcome::of(&failed),
-            Outcome {
-                code: 3,
-                words: None
-            }
-        );
-        let segfault = TaskStatus {
-            signal: Some(11),
-            ..status(TaskState::Failed)
-        };
+        let failed = TaskStatus { exit_code: Some(3), ..status(TaskState::Failed) };
+        assert_eq!(Outcome::of(&failed), Outcome { code: 3, words: None });
+        let segfault = TaskStatus { signal: Some(11), ..status(TaskState::Failed) };
         assert_eq!(code(&segfault), 139);
     }
 
@@ -151,22 +121,13 @@ mod tests {
 
     #[test]
     fn killed_task_is_reported_as_killed() {
-        let killed = TaskStatus {
-            signal: Some(9),
-            ..status(TaskState::Killed)
-        };
+        let killed = TaskStatus { signal: Some(9), ..status(TaskState::Killed) };
         assert_eq!(code(&killed), 137);
         assert_eq!(code(&status(TaskState::Killed)), 143);
         let late = status(TaskState::Failed).because(Reason::MaxCompletionTimeReached, "late");
         assert_eq!(code(&late), TIME_UP);
-        let memory = TaskStatus {
-            signal: Some(9),
-            ..status(TaskState::Failed)
-        };
+        let memory = TaskStatus { signal: Some(9), ..status(TaskState::Failed) };
         let memory = memory.because(Reason::ContainerLimitationMemory, "memory limit exceeded");
-        assert_eq!(
-            Outcome::of(&memory).words.as_deref(),
-            Some("failed: memory limit exceeded")
-        );
+        assert_eq!(Outcome::of(&memory).words.as_deref(), Some("failed: memory limit exceeded"));
     }
 }

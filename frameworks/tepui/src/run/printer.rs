@@ -66,12 +66,7 @@ const ERRORS_MAX: usize = 4 << 10;
 impl Printer {
     /// Creates a printer for tasks of this name.
     pub(crate) fn new(style: Style, name: String) -> Printer {
-        Printer {
-            style,
-            name,
-            open: BTreeMap::new(),
-            errors: Vec::new(),
-        }
+        Printer { style, name, open: BTreeMap::new(), errors: Vec::new() }
     }
 
     /// Returns the end of the standard errors of all instances.
@@ -85,8 +80,7 @@ impl Printer {
     /// Fails if our stdout is closed.
     pub(crate) fn write(&mut self, instance: usize, stream: Stream, bytes: &[u8]) -> Result<()> {
         if stream == Stream::Stderr {
-            self.errors
-                .extend(&bytes[bytes.len().saturating_sub(ERRORS_MAX)..]);
+            self.errors.extend(&bytes[bytes.len().saturating_sub(ERRORS_MAX)..]);
             let surplus = self.errors.len().saturating_sub(ERRORS_MAX);
             self.errors.drain(..surplus);
         }
@@ -113,10 +107,7 @@ impl Printer {
     /// # Errors
     /// Fails if our stdout is closed.
     pub(crate) fn finish(&mut self, instance: usize, stream: Stream) -> Result<()> {
-        let Some(mut line) = self
-            .open
-            .remove(&(instance, stream))
-            .filter(|line| !line.is_empty())
+        let Some(mut line) = self.open.remove(&(instance, stream)).filter(|line| !line.is_empty())
         else {
             return Ok(());
         };
@@ -182,10 +173,7 @@ impl Printer {
                 output::note(&format!("tepui: {}: {words}", self.task(instance)));
             }
             (Style::Marked { .. }, None) if *code != 0 => {
-                output::note(&format!(
-                    "tepui: {}: exited with {code}",
-                    self.task(instance)
-                ));
+                output::note(&format!("tepui: {}: exited with {code}", self.task(instance)));
             }
             (Style::Plain | Style::Lines | Style::Marked { .. }, None) => {}
         }
@@ -255,10 +243,7 @@ fn coloured(mark: &str, number: usize, colours: bool) -> String {
 
 /// Removes the complete lines from a buffer. A line longer than [`LINE_MAX`] counts as complete.
 fn whole_lines(open: &mut Vec<u8>) -> Vec<u8> {
-    let end = open
-        .iter()
-        .rposition(|byte| *byte == b'\n')
-        .map_or(0, |last| last + 1);
+    let end = open.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
     if open.len() - end <= LINE_MAX {
         return open.drain(..end).collect();
     }

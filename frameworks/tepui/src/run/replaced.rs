@@ -23,15 +23,11 @@ pub(crate) async fn lost_tasks(
 }
 
 fn lost(master: &str, tasks: Vec<(TaskId, AgentId)>, known: &BTreeSet<AgentId>) -> Vec<TaskUpdate> {
-    let lost = tasks
-        .into_iter()
-        .filter(|(_, agent_id)| !known.contains(agent_id));
+    let lost = tasks.into_iter().filter(|(_, agent_id)| !known.contains(agent_id));
     let update = |(task_id, agent_id)| TaskStatus {
         agent_id: Some(agent_id),
         reason: Some(Reason::AgentRemoved),
-        message: Some(format!(
-            "its cluster no longer exists: another one runs at {master}"
-        )),
+        message: Some(format!("its cluster no longer exists: another one runs at {master}")),
         ..TaskStatus::new(task_id, TaskState::Gone, Source::Master, env::unix_ms())
     };
     lost.map(update).collect()
@@ -51,16 +47,7 @@ mod tests {
         let [update] = &lost[..] else {
             panic!("{lost:?}");
         };
-        assert_eq!(
-            (update.task_id.as_str(), update.state),
-            ("a", TaskState::Gone)
-        );
-        assert!(
-            update
-                .message
-                .as_ref()
-                .unwrap()
-                .contains("at 127.0.0.1:5050")
-        );
+        assert_eq!((update.task_id.as_str(), update.state), ("a", TaskState::Gone));
+        assert!(update.message.as_ref().unwrap().contains("at 127.0.0.1:5050"));
     }
 }

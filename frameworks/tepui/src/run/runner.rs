@@ -54,17 +54,10 @@ impl RunSpec {
 
     /// Returns the instance with a task id.
     fn instance(&self, task_id: &TaskId) -> Option<usize> {
-        let rest = task_id
-            .as_str()
-            .strip_prefix(&self.name)?
-            .strip_prefix('-')?;
+        let rest = task_id.as_str().strip_prefix(&self.name)?.strip_prefix('-')?;
         match rest.strip_prefix(&self.mark)? {
             "" => Some(0),
-            number => number
-                .strip_prefix('-')?
-                .parse::<usize>()
-                .ok()?
-                .checked_sub(1),
+            number => number.strip_prefix('-')?.parse::<usize>().ok()?.checked_sub(1),
         }
     }
 }
@@ -86,10 +79,7 @@ pub(crate) enum Event {
         agent_id: AgentId,
     },
     /// The status of an instance has changed.
-    Updated {
-        instance: usize,
-        status: Box<TaskUpdate>,
-    },
+    Updated { instance: usize, status: Box<TaskUpdate> },
 }
 
 /// The framework of `tepui run`.
@@ -183,11 +173,7 @@ impl Runner {
             if self.work.spec.has_siblings() {
                 self.fleet.add(self.work.task_id(instance).as_str(), offer);
             }
-            addresses.push(addresses_of(
-                &self.work.spec.publish,
-                &offer.hostname,
-                &found,
-            ));
+            addresses.push(addresses_of(&self.work.spec.publish, &offer.hostname, &found));
             tasks.push(self.task(instance, &found));
         }
         let (framework_id, agent) = (self.framework_id.clone(), offer.agent_address.parse());
@@ -264,10 +250,7 @@ impl Framework for Runner {
     }
 
     fn on_update(&mut self, update: TaskUpdate, _: &mut Calls) {
-        let known = self
-            .work
-            .instance(&update.task_id)
-            .filter(|one| *one < self.launched);
+        let known = self.work.instance(&update.task_id).filter(|one| *one < self.launched);
         let Some(instance) = known else { return };
         if update.state.is_terminal() {
             self.fleet.remove(update.task_id.as_str());
@@ -286,10 +269,7 @@ impl Framework for Runner {
         } else {
             self.reported.insert(instance);
         }
-        self.tell(Event::Updated {
-            instance,
-            status: Box::new(update),
-        });
+        self.tell(Event::Updated { instance, status: Box::new(update) });
     }
 
     fn on_disconnected(&mut self, _: &mut Calls) {
@@ -313,10 +293,7 @@ mod tests {
         let (sender, receiver) = mpsc::unbounded_channel();
         let work = RunSpec {
             name: "job".into(),
-            spec: TaskSpec {
-                need: Resources::new().cpus(1.0),
-                ..TaskSpec::default()
-            },
+            spec: TaskSpec { need: Resources::new().cpus(1.0), ..TaskSpec::default() },
             command: Command::Shell("true".into()),
             wanted: Command::Shell("true".into()),
             typed: (Vec::new(), Vec::new()),
@@ -487,10 +464,7 @@ mod tests {
         for instances in [1, 20] {
             let (Runner { work, .. }, _events) = runner(instances);
             let found = (0..instances).map(|one| work.instance(&work.task_id(one)));
-            assert_eq!(
-                found.collect::<Option<Vec<_>>>(),
-                Some((0..instances).collect())
-            );
+            assert_eq!(found.collect::<Option<Vec<_>>>(), Some((0..instances).collect()));
             assert_eq!(work.instance(&TaskId::new("job-2").unwrap()), None);
         }
     }

@@ -211,22 +211,12 @@ impl CommandRun {
             Event::Subscribed => {}
             Event::Disconnected => {
                 client::note_master_lost();
-                self.deadline
-                    .get_or_insert_with(|| Instant::now() + MASTER_LOST);
+                self.deadline.get_or_insert_with(|| Instant::now() + MASTER_LOST);
             }
-            Event::Launched {
-                instances,
-                addresses,
-                framework_id,
-                agent,
-                agent_id,
-            } => {
-                let on = instances
-                    .iter()
-                    .map(|instance| (*instance, agent_id.clone()));
+            Event::Launched { instances, addresses, framework_id, agent, agent_id } => {
+                let on = instances.iter().map(|instance| (*instance, agent_id.clone()));
                 self.agents.extend(on);
-                self.addresses
-                    .extend(instances.iter().copied().zip(addresses));
+                self.addresses.extend(instances.iter().copied().zip(addresses));
                 for instance in instances {
                     let task_id = self.work.task_id(instance);
                     let sandbox = self.client.sandbox(agent, framework_id.clone(), task_id);
@@ -256,20 +246,13 @@ impl CommandRun {
         }
         let (attachments, work) = (self.attachments.clone(), self.work.clone());
         self.feeders.spawn_local(async move {
-            match stage
-                .wait_for(|stage| *stage > Stage::Launched)
-                .await
-                .map(|stage| *stage)
-            {
+            match stage.wait_for(|stage| *stage > Stage::Launched).await.map(|stage| *stage) {
                 Ok(Stage::Running) => {}
                 // The task has ended before it started. The reason is printed elsewhere.
                 Ok(Stage::Launched | Stage::Ended) | Err(_) => return Ok(None),
             }
             let fed = attachments.feed(&work, sandbox).await;
-            let refusal = fed
-                .as_ref()
-                .err()
-                .and_then(|error| error.downcast_ref::<SessionError>());
+            let refusal = fed.as_ref().err().and_then(|error| error.downcast_ref::<SessionError>());
             if refusal == Some(&SessionError::NotRunning) {
                 // A short command has already ended. Its status update follows.
                 let ended = stage.wait_for(|stage| *stage == Stage::Ended);
@@ -309,9 +292,7 @@ impl CommandRun {
         }
         self.reach(instance, stage);
         if stage == Stage::Ended {
-            self.outcomes
-                .entry(instance)
-                .or_insert_with(|| Outcome::of(status));
+            self.outcomes.entry(instance).or_insert_with(|| Outcome::of(status));
         }
         Ok(())
     }
@@ -337,9 +318,7 @@ impl CommandRun {
         self.check_agents_at = lost.is_err().then(|| Instant::now() + PATIENCE);
         for update in lost.unwrap_or_default() {
             // Fails only if the framework has ended, which is noticed elsewhere.
-            self.handle
-                .remote()
-                .visit(|runner, calls| runner.on_update(update, calls));
+            self.handle.remote().visit(|runner, calls| runner.on_update(update, calls));
         }
     }
 
@@ -348,9 +327,7 @@ impl CommandRun {
         let late = self.unreachable.extract_if(.., |_, until| *until <= now);
         let late: Vec<usize> = late.map(|(instance, _)| instance).collect();
         for instance in late {
-            self.outcomes
-                .entry(instance)
-                .or_insert_with(Outcome::unreachable);
+            self.outcomes.entry(instance).or_insert_with(Outcome::unreachable);
             self.reach(instance, Stage::Ended);
         }
     }
@@ -361,9 +338,7 @@ impl CommandRun {
         self.deadline = Some(Instant::now() + CANCEL + stop_timeout);
         self.give_up(Instant::now() + UNREACHABLE);
         // Fails only if the framework has ended, which is noticed elsewhere.
-        self.handle
-            .remote()
-            .visit(|runner, calls| runner.cancel(calls));
+        self.handle.remote().visit(|runner, calls| runner.cancel(calls));
     }
 
     /// Prints why tasks wait, if the reason has changed.
@@ -405,11 +380,7 @@ impl CommandRun {
     }
 
     async fn end(mut self) -> Result<ExitCode> {
-        let first_bad = self
-            .outcomes
-            .values()
-            .map(|outcome| outcome.code)
-            .find(|code| *code != 0);
+        let first_bad = self.outcomes.values().map(|outcome| outcome.code).find(|code| *code != 0);
         let code = match self.interrupted {
             Some(asked) => exit::SIGNAL + asked.number(),
             None => first_bad.unwrap_or(0),

@@ -50,21 +50,14 @@ pub(crate) async fn follow(
     stage: watch::Receiver<Stage>,
     printer: Rc<RefCell<Printer>>,
 ) -> Result<()> {
-    let follower = |stream| Follower {
-        sandbox: &sandbox,
-        instance,
-        stream,
-        printer: &printer,
-        offset: 0,
-    };
+    let follower =
+        |stream| Follower { sandbox: &sandbox, instance, stream, printer: &printer, offset: 0 };
     let mut stdout = follower(Stream::Stdout);
     let mut stderr = follower(Stream::Stderr);
     let followed = follow_both(&sandbox, &mut stdout, &mut stderr, many, stage).await;
     if let Err(Stopped::Agent(error)) = &followed {
         let task = &sandbox.task_id;
-        output::note(&format!(
-            "tepui: could not read the rest of the output of {task}: {error:#}"
-        ));
+        output::note(&format!("tepui: could not read the rest of the output of {task}: {error:#}"));
     }
     stdout.finish()?;
     stderr.finish()?;
@@ -102,12 +95,7 @@ async fn follow_both(
     let connect = sandbox.read(Stream::Stdout.file(), 0, 0);
     // The result of `wait_for` holds a lock on the stage, so it must be dropped before the next
     // await.
-    let started = async {
-        stage
-            .wait_for(|stage| *stage > Stage::Launched)
-            .await
-            .is_ok()
-    };
+    let started = async { stage.wait_for(|stage| *stage > Stage::Launched).await.is_ok() };
     let (_, started) = tokio::join!(connect, started);
     if !started {
         return Ok(()); // the session has ended
@@ -125,18 +113,12 @@ async fn follow_both(
             Err(Stopped::Agent(error)) if error.is_transient() => {
                 if !std::mem::replace(&mut missed, true) {
                     let task = &sandbox.task_id;
-                    output::note(&format!(
-                        "tepui: {task} is unreachable, trying again: {error:#}"
-                    ));
+                    output::note(&format!("tepui: {task} is unreachable, trying again: {error:#}"));
                 }
             }
             judged => missed &= judged?.is_none(),
         }
-        wait = if before == (stdout.offset, stderr.offset) {
-            wait
-        } else {
-            LOOK_MIN
-        };
+        wait = if before == (stdout.offset, stderr.offset) { wait } else { LOOK_MIN };
         // Wait for the pause, or for the next stage.
         let _ = tokio::time::timeout(wait, stage.changed()).await;
         wait = (wait * 2).min(longest);
@@ -250,11 +232,7 @@ mod tests {
         let sandbox = client.sandbox(here, ids.0.unwrap(), ids.1.unwrap());
         let printer = Rc::new(RefCell::new(Printer::new(Style::Plain, "t".into())));
         let followed = tokio::task::spawn_local(follow(sandbox, (0, 1), receiver, printer));
-        Played {
-            agent,
-            stage,
-            followed,
-        }
+        Played { agent, stage, followed }
     }
 
     /// Answers the next read request, which must be for `file` at `offset`.
@@ -266,17 +244,9 @@ mod tests {
         ended: bool,
     ) {
         let asked = agent.await_one::<ReadFile>().await;
-        assert_eq!(
-            (asked.message.path.as_str(), asked.message.offset),
-            (file, offset)
-        );
+        assert_eq!((asked.message.path.as_str(), asked.message.offset), (file, offset));
         let size = offset + data.len() as u64;
-        asked.answer(Ok(Chunk {
-            data: data.to_vec(),
-            offset,
-            size,
-            ended,
-        }));
+        asked.answer(Ok(Chunk { data: data.to_vec(), offset, size, ended }));
     }
 
     fn run(test: impl Future<Output = ()>) {
@@ -290,11 +260,7 @@ mod tests {
     #[test]
     fn output_is_read_if_task_ends_while_connecting() {
         run(async {
-            let Played {
-                mut agent,
-                stage,
-                followed,
-            } = played().await;
+            let Played { mut agent, stage, followed } = played().await;
             let connecting = agent.await_one::<ReadFile>().await;
             stage.send_replace(Stage::Running);
             tokio::task::yield_now().await;
@@ -309,11 +275,7 @@ mod tests {
     #[test]
     fn output_is_read_to_its_end() {
         run(async {
-            let Played {
-                mut agent,
-                stage,
-                followed,
-            } = played().await;
+            let Played { mut agent, stage, followed } = played().await;
             answer(&mut agent, "stdout", 0, b"", false).await;
             stage.send_replace(Stage::Ended);
             answer(&mut agent, "stdout", 0, b"", false).await;

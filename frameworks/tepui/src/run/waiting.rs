@@ -18,10 +18,7 @@ pub(crate) async fn why<F: Framework>(
     let id = framework.ask(|_, calls| calls.framework_id()).await;
     let framework_id = id.flatten();
     let is_known = framework_id.is_some();
-    let query = ExplainQuery {
-        framework_id,
-        ..ExplainQuery::default()
-    };
+    let query = ExplainQuery { framework_id, ..ExplainQuery::default() };
     let found = match client.ask(Explain { query }).await {
         Ok(found) => found.unwrap_or_default(),
         Err(error) if error.is_unsupported() => Vec::new(),

@@ -47,10 +47,7 @@ pub(crate) struct Kept<'a> {
 fn earlier_states(state: &KeptIn) -> Vec<KeptIn> {
     let directory = std::env::var_os("STATE_DIRECTORY").map(PathBuf::from);
     let file = directory.map(|directory| KeptIn::File(directory.join("state")));
-    let masters = KeptIn::Masters {
-        masters: None,
-        name: None,
-    };
+    let masters = KeptIn::Masters { masters: None, name: None };
     match state {
         KeptIn::Memory => Vec::new(),
         KeptIn::Masters { .. } => file.into_iter().collect(),

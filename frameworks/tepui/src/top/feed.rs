@@ -69,12 +69,7 @@ impl Wanted {
                 text.retain(|c| !c.is_control());
             }
         }
-        Ok(NodeState {
-            name: node.name().to_owned(),
-            at,
-            numbers,
-            processes,
-        })
+        Ok(NodeState { name: node.name().to_owned(), at, numbers, processes })
     }
 }
 

@@ -323,10 +323,7 @@ mod tests {
     use crate::top::view::tests::states;
 
     fn model() -> Model {
-        let wanted = Wanted {
-            sort: Sort::Busy,
-            prefix: String::new(),
-        };
+        let wanted = Wanted { sort: Sort::Busy, prefix: String::new() };
         let [before, now] = states();
         let mut model = Model::new(wanted.clone(), before);
         model.refreshed((wanted, Ok(now)));
@@ -363,17 +360,11 @@ mod tests {
         assert!(texts(&mut model, 24)[4].starts_with("a "));
         press(&mut model, KeyCode::PageDown);
         let lines = texts(&mut model, 6);
-        assert!(
-            lines[4].starts_with("b "),
-            "there is one row, and it shows the last: {lines:#?}"
-        );
+        assert!(lines[4].starts_with("b "), "there is one row, and it shows the last: {lines:#?}");
         press(&mut model, KeyCode::Char('p'));
         model.refreshed((model.wanted.clone(), Ok(states()[0].clone())));
         let lines = texts(&mut model, 24);
-        assert!(
-            lines[23].starts_with("PAUSED") && lines[1].starts_with("500 "),
-            "{lines:#?}"
-        );
+        assert!(lines[23].starts_with("PAUSED") && lines[1].starts_with("500 "), "{lines:#?}");
         model.refreshed((model.wanted.clone(), Err(anyhow::anyhow!("it has gone"))));
         assert_eq!(texts(&mut model, 24)[23], "it has gone");
         assert!(!press(&mut model, KeyCode::Char('q')) && !press(&mut model, KeyCode::Esc));
@@ -384,11 +375,7 @@ mod tests {
     fn states_for_an_old_filter_are_not_shown() {
         let mut model = model();
         for key in "/xq\u{8}".chars() {
-            let code = if key == '\u{8}' {
-                KeyCode::Backspace
-            } else {
-                KeyCode::Char(key)
-            };
+            let code = if key == '\u{8}' { KeyCode::Backspace } else { KeyCode::Char(key) };
             assert!(press(&mut model, code));
         }
         assert!(texts(&mut model, 24)[23].ends_with("x█"));

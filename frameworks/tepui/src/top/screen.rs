@@ -45,12 +45,7 @@ pub(crate) fn report(view: &View, name: &str, sort: Sort) -> String {
 
 /// Formats the node in two lines.
 pub(super) fn node_lines(node: &NodeView, name: &str) -> Vec<Line> {
-    let NodeView {
-        processes,
-        workers,
-        peers_connected,
-        ..
-    } = node;
+    let NodeView { processes, workers, peers_connected, .. } = node;
     let uptime = age(node.uptime_s as u64);
     let memory = node.memory_resident_bytes;
     let memory = memory.map_or(NOTHING.to_owned(), |bytes| amount(bytes as f64));
@@ -67,11 +62,7 @@ pub(super) fn node_lines(node: &NodeView, name: &str) -> Vec<Line> {
     );
     let dying = node.dead_letters_per_s.is_some_and(|dead| dead > 0.0);
     let style = if dying { Style::Bad } else { Style::Plain };
-    vec![
-        Line::new(Style::Plain, first),
-        Line::new(style, second),
-        Line::new(Style::Plain, ""),
-    ]
+    vec![Line::new(Style::Plain, first), Line::new(style, second), Line::new(Style::Plain, "")]
 }
 
 /// Formats a heading and a line for each process, with a maximum of `width` columns.
@@ -105,11 +96,7 @@ pub(super) fn table(processes: &[ProcessView], sort: Sort, width: usize) -> Vec<
             let cell = cut(cell, widths[column]);
             let room = " ".repeat(widths[column].saturating_sub(cell.width()));
             // Text is aligned to the left, numbers to the right.
-            line.push_str(&if column < 3 {
-                cell + &room
-            } else {
-                room + &cell
-            });
+            line.push_str(&if column < 3 { cell + &room } else { room + &cell });
             if column + 1 < row.len() {
                 line.push_str(&" ".repeat(GAP));
             }
@@ -122,9 +109,7 @@ pub(super) fn table(processes: &[ProcessView], sort: Sort, width: usize) -> Vec<
         _ => Style::Plain,
     });
     let heading = Line::new(Style::Heading, line(&heading));
-    let rows = styles
-        .zip(&rows)
-        .map(|(style, row)| Line::new(style, line(row)));
+    let rows = styles.zip(&rows).map(|(style, row)| Line::new(style, line(row)));
     std::iter::once(heading).chain(rows).collect()
 }
 
@@ -138,9 +123,7 @@ fn cells(process: &ProcessView) -> [String; 10] {
         rate(process.handled_per_s),
         amount(process.handled as f64),
         amount(process.mailbox as f64),
-        process
-            .links
-            .map_or(NOTHING.to_owned(), |links| links.to_string()),
+        process.links.map_or(NOTHING.to_owned(), |links| links.to_string()),
         process.watchers.to_string(),
         age(process.age_s),
     ]
@@ -151,9 +134,7 @@ fn shrink(widths: &mut [usize; 10], width: usize) {
     for column in [1, 0] {
         let whole: usize = widths.iter().sum::<usize>() + GAP * (widths.len() - 1);
         let over = whole.saturating_sub(width);
-        widths[column] = widths[column]
-            .saturating_sub(over)
-            .max(TEXT_MIN.min(widths[column]));
+        widths[column] = widths[column].saturating_sub(over).max(TEXT_MIN.min(widths[column]));
     }
 }
 
@@ -222,23 +203,12 @@ mod tests {
     fn report_has_all_columns() {
         let text = report(&view(Sort::Handled), "box:5050", Sort::Handled);
         let lines: Vec<&str> = text.lines().collect();
-        assert_eq!(
-            lines[0],
-            "box:5050  up 1m  3 processes  2 workers 25.0% busy  -B resident"
-        );
-        assert_eq!(
-            lines[1],
-            "500 messages/s  1 dead letters/s  -B/s in  -B/s out  0 peers"
-        );
+        assert_eq!(lines[0], "box:5050  up 1m  3 processes  2 workers 25.0% busy  -B resident");
+        assert_eq!(lines[1], "500 messages/s  1 dead letters/s  -B/s in  -B/s out  0 peers");
         let words: Vec<&str> = lines[3].split_whitespace().collect();
         assert_eq!(words[3..6], ["BUSY", "HANDLED/S▼", "HANDLED"]);
         let words: Vec<&str> = lines[4].split_whitespace().collect();
-        assert_eq!(
-            words,
-            [
-                "b", "Shop", "idle", "5.0%", "50", "110", "0", "1", "2", "1m"
-            ]
-        );
+        assert_eq!(words, ["b", "Shop", "idle", "5.0%", "50", "110", "0", "1", "2", "1m"]);
         assert_eq!(lines[6].split_whitespace().nth(4), Some("-"), "{text}");
     }
 
@@ -254,40 +224,15 @@ mod tests {
             }
         }
         let lines = table(&view.processes, Sort::Busy, 90);
-        assert!(
-            lines[1].text.contains('…') && lines[1].text.ends_with("1m"),
-            "{}",
-            lines[1].text
-        );
+        assert!(lines[1].text.contains('…') && lines[1].text.ends_with("1m"), "{}", lines[1].text);
         let styles: Vec<Style> = lines.iter().map(|line| line.style).collect();
-        assert_eq!(
-            styles,
-            [Style::Heading, Style::Plain, Style::Bad, Style::Plain]
-        );
+        assert_eq!(styles, [Style::Heading, Style::Plain, Style::Bad, Style::Plain]);
     }
 
     #[test]
     fn amounts_are_short() {
-        let amounts = [
-            0.0,
-            0.25,
-            9.96,
-            1234.4,
-            12_345.0,
-            999_999.0,
-            1_500_000.0,
-            1e20,
-        ];
-        let expected = [
-            "0",
-            "0.2",
-            "10.0",
-            "1234",
-            "12.3k",
-            "1.0M",
-            "1.5M",
-            "100000000T",
-        ];
+        let amounts = [0.0, 0.25, 9.96, 1234.4, 12_345.0, 999_999.0, 1_500_000.0, 1e20];
+        let expected = ["0", "0.2", "10.0", "1234", "12.3k", "1.0M", "1.5M", "100000000T"];
         for (amount, expected) in amounts.map(super::amount).iter().zip(expected) {
             assert_eq!(amount, expected);
         }

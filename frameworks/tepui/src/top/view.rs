@@ -75,11 +75,8 @@ pub(crate) struct ProcessView {
 /// Computes the rates between two states.
 pub(crate) fn measured(before: &NodeState, now: &NodeState, sort: Sort) -> View {
     let seconds = now.at.duration_since(before.at).as_secs_f64();
-    let earlier: HashMap<&str, &Process> = before
-        .processes
-        .iter()
-        .map(|process| (process.id.as_str(), process))
-        .collect();
+    let earlier: HashMap<&str, &Process> =
+        before.processes.iter().map(|process| (process.id.as_str(), process)).collect();
     let view = |process: &Process| {
         let earlier = earlier.get(process.id.as_str()).filter(|earlier| {
             // A new process may have the same id.
@@ -101,10 +98,7 @@ pub(crate) fn measured(before: &NodeState, now: &NodeState, sort: Sort) -> View 
         let by_both = by_key.then(other_second.total_cmp(&one_second));
         by_both.then_with(|| one.id.cmp(&other.id))
     });
-    View {
-        node: node_view(before, now, seconds),
-        processes,
-    }
+    View { node: node_view(before, now, seconds), processes }
 }
 
 fn process_view(process: &Process, earlier: Option<&Process>, seconds: f64) -> ProcessView {
@@ -112,9 +106,7 @@ fn process_view(process: &Process, earlier: Option<&Process>, seconds: f64) -> P
         let earlier = earlier.filter(|_| seconds > 0.0)?;
         Some(count(process).saturating_sub(count(earlier)) as f64 / seconds)
     };
-    let Process {
-        id, kind, state, ..
-    } = process.clone();
+    let Process { id, kind, state, .. } = process.clone();
     ProcessView {
         id,
         kind,
@@ -143,9 +135,7 @@ fn node_view(before: &NodeState, now: &NodeState, seconds: f64) -> NodeView {
         (seconds > 0.0).then_some(grown / seconds)
     };
     let queues = now.numbers.keys();
-    let workers = queues
-        .filter(|name| name.starts_with("libproc/workers/queue/"))
-        .count();
+    let workers = queues.filter(|name| name.starts_with("libproc/workers/queue/")).count();
     let busy = rate("libproc/workers/busy_seconds/");
     NodeView {
         uptime_s: number("libproc/uptime_seconds").unwrap_or(0.0),
@@ -196,9 +186,7 @@ pub(super) mod tests {
                 ("libproc/processes", 3.0),
                 ("libproc/uptime_seconds", 61.0),
             ];
-            numbers
-                .map(|(name, number)| (name.to_owned(), number))
-                .into()
+            numbers.map(|(name, number)| (name.to_owned(), number)).into()
         };
         let state = |at, numbers: BTreeMap<String, f64>, processes| NodeState {
             name: "box:5050".to_owned(),
@@ -207,53 +195,26 @@ pub(super) mod tests {
             processes,
         };
         let start = tokio::time::Instant::now();
-        let before = vec![
-            process("a", 10, 0),
-            process("b", 10, 0),
-            process("c", 500, 0),
-        ];
-        let after = vec![
-            process("a", 30, 9),
-            process("b", 110, 0),
-            process("c", 5, 1),
-        ];
+        let before = vec![process("a", 10, 0), process("b", 10, 0), process("c", 500, 0)];
+        let after = vec![process("a", 30, 9), process("b", 110, 0), process("c", 5, 1)];
         [
             state(start, numbers(100.0, 5.0, 1.0), before),
-            state(
-                start + Duration::from_secs(2),
-                numbers(1100.0, 7.0, 2.0),
-                after,
-            ),
+            state(start + Duration::from_secs(2), numbers(1100.0, 7.0, 2.0), after),
         ]
     }
 
     fn ids(view: &View) -> Vec<&str> {
-        view.processes
-            .iter()
-            .map(|process| process.id.as_str())
-            .collect()
+        view.processes.iter().map(|process| process.id.as_str()).collect()
     }
 
     #[test]
     fn rates_are_differences_between_two_states() {
         let [before, now] = states();
         let view = measured(&before, &now, Sort::Busy);
-        let NodeView {
-            letters_per_s,
-            busy_ratio,
-            dead_letters_per_s,
-            workers,
-            ..
-        } = view.node;
-        assert_eq!(
-            (letters_per_s, dead_letters_per_s),
-            (Some(500.0), Some(1.0))
-        );
+        let NodeView { letters_per_s, busy_ratio, dead_letters_per_s, workers, .. } = view.node;
+        assert_eq!((letters_per_s, dead_letters_per_s), (Some(500.0), Some(1.0)));
         assert_eq!((busy_ratio, workers), (Some(0.25), 2));
-        assert_eq!(
-            (view.node.bytes_sent_per_s, view.node.memory_resident_bytes),
-            (None, None)
-        );
+        assert_eq!((view.node.bytes_sent_per_s, view.node.memory_resident_bytes), (None, None));
         assert_eq!(ids(&view), ["b", "a", "c"]);
         let rates = |index: usize| {
             let process: &ProcessView = &view.processes[index];
@@ -266,14 +227,8 @@ pub(super) mod tests {
     #[test]
     fn processes_are_sorted_by_the_requested_column() {
         let [before, now] = states();
-        assert_eq!(
-            ids(&measured(&before, &now, Sort::Mailbox)),
-            ["a", "c", "b"]
-        );
-        assert_eq!(
-            ids(&measured(&before, &now, Sort::Handled)),
-            ["b", "a", "c"]
-        );
+        assert_eq!(ids(&measured(&before, &now, Sort::Mailbox)), ["a", "c", "b"]);
+        assert_eq!(ids(&measured(&before, &now, Sort::Handled)), ["b", "a", "c"]);
         assert_eq!(measured(&now, &now, Sort::Handled).node.letters_per_s, None);
     }
 }

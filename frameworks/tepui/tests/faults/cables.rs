@@ -51,44 +51,22 @@ impl Cluster {
             ];
             words.extend(flags.iter().map(|flag| (*flag).to_owned()));
             let log = place.path().join(format!("{name}.log"));
-            Daemon::start(Plan {
-                before: hosts.on(host),
-                words,
-                log,
-            })
+            Daemon::start(Plan { before: hosts.on(host), words, log })
         };
-        let flags = [
-            "--ip=10.0.0.1",
-            "--agent-ping-timeout=1secs",
-            "--max-agent-ping-timeouts=6",
-        ];
+        let flags = ["--ip=10.0.0.1", "--agent-ping-timeout=1secs", "--max-agent-ping-timeouts=6"];
         let master = start(MASTER, "master", &flags);
         // Each agent detects by itself under which address the master can reach it.
-        let flags = [
-            "--master=10.0.0.1",
-            "--resources=cpus:1;mem:1024;disk:1024;ports:[]",
-        ];
+        let flags = ["--master=10.0.0.1", "--resources=cpus:1;mem:1024;disk:1024;ports:[]"];
         let agents = AGENTS.map(|host| start(host, "agent", &flags)).into();
-        let cluster = Cluster {
-            agents,
-            master,
-            hosts,
-            place,
-        };
-        cluster
-            .await_states(&AGENTS.map(|host| (host, "active")))
-            .await;
+        let cluster = Cluster { agents, master, hosts, place };
+        cluster.await_states(&AGENTS.map(|host| (host, "active"))).await;
         Some(cluster)
     }
 
     fn command(&self, host: u8, words: &[&str]) -> Command {
         let mut on = self.hosts.on(host).into_iter();
         let mut command = Command::new(on.next().unwrap());
-        command
-            .args(on)
-            .arg(TEPUI)
-            .args(words)
-            .env("TEPUI_MASTER", "10.0.0.1");
+        command.args(on).arg(TEPUI).args(words).env("TEPUI_MASTER", "10.0.0.1");
         command.env("RUST_BACKTRACE", "0").stdin(Stdio::null());
         command
     }
@@ -98,8 +76,7 @@ impl Cluster {
         let mut command = self.command(host, words);
         let run = tokio::task::spawn_blocking(move || command.output().unwrap());
         let run = tokio::time::timeout(PATIENCE, run).await;
-        run.unwrap_or_else(|_| panic!("tepui {words:?} does not end"))
-            .unwrap()
+        run.unwrap_or_else(|_| panic!("tepui {words:?} does not end")).unwrap()
     }
 
     /// Returns the agents as listed by the master.
@@ -116,18 +93,14 @@ impl Cluster {
         let wanted: BTreeMap<String, String> = wanted
             .iter()
             .map(|(host, state)| {
-                (
-                    format!("{}:{}", address(*host), api::AGENT_PORT),
-                    (*state).to_owned(),
-                )
+                (format!("{}:{}", address(*host), api::AGENT_PORT), (*state).to_owned())
             })
             .collect();
         eventually("agents are as they should be", || async {
             let agents = self.agents().await?;
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-            let states = agents
-                .iter()
-                .map(|agent| (text(&agent["address"]), text(&agent["state"])));
+            let states =
+                agents.iter().map(|agent| (text(&agent["address"]), text(&agent["state"])));
             let states: BTreeMap<_, _> = states.collect();
             if agents.len() == wanted.len() && states == wanted {
                 Ok(())
@@ -141,11 +114,7 @@ impl Cluster {
     fn stop(&mut self) {
         for daemon in self.agents.iter_mut().chain([&mut self.master]) {
             let status = daemon.stop();
-            assert!(
-                status.is_some_and(|status| status.success()),
-                "{status:?} {}",
-                daemon.tail()
-            );
+            assert!(status.is_some_and(|status| status.success()), "{status:?} {}", daemon.tail());
         }
     }
 }
@@ -160,17 +129,8 @@ impl Run {
     /// Starts a task on each agent that occupies one processor until it is killed.
     fn hold(cluster: &Cluster) -> Run {
         let mark = format!("--env={RUN}={}", cluster.place.marker);
-        let words = [
-            "run",
-            "--json",
-            "--name=hold",
-            "-n=3",
-            "--cpus=1",
-            &mark,
-            "--",
-            "sleep",
-            "300",
-        ];
+        let words =
+            ["run", "--json", "--name=hold", "-n=3", "--cpus=1", &mark, "--", "sleep", "300"];
         let mut command = cluster.command(CLIENT, &words);
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let (sender, events) = mpsc::unbounded_channel();
@@ -191,9 +151,7 @@ impl Run {
         let mut others = Vec::new();
         while found.len() < tasks {
             let event = tokio::time::timeout(PATIENCE, self.events.recv()).await;
-            let event = event
-                .unwrap_or_else(|_| panic!("no {state} after {others:?}"))
-                .unwrap();
+            let event = event.unwrap_or_else(|_| panic!("no {state} after {others:?}")).unwrap();
             let text = |key: &str| event[key].as_str().unwrap_or_default().to_owned();
             match text("state") == state {
                 true => drop(found.insert(text("id"), text("agent"))),
@@ -213,9 +171,7 @@ impl Drop for Run {
 
 /// Returns the ids of all processes of tasks.
 fn task_processes(cluster: &Cluster) -> BTreeSet<i32> {
-    processes::with_variable(RUN, &cluster.place.marker)
-        .into_iter()
-        .collect()
+    processes::with_variable(RUN, &cluster.place.marker).into_iter().collect()
 }
 
 #[test]
@@ -224,24 +180,15 @@ fn commands_on_any_host_return_their_output() {
         let Some(mut cluster) = Cluster::start("hosts").await else {
             return;
         };
-        let words = [
-            "run",
-            "-n",
-            "9",
-            "--cpus=0.3",
-            "--",
-            "sh",
-            "-c",
-            "echo at $MESOS_AGENT_ENDPOINT",
-        ];
+        let words =
+            ["run", "-n", "9", "--cpus=0.3", "--", "sh", "-c", "echo at $MESOS_AGENT_ENDPOINT"];
         let output = cluster.tepui(CLIENT, &words).await;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success(), "{output:?}");
         assert_eq!(text.lines().count(), 9, "{text}");
         for line in text.lines() {
-            let known = AGENTS
-                .iter()
-                .any(|host| line.ends_with(&format!("{}:5051", address(*host))));
+            let known =
+                AGENTS.iter().any(|host| line.ends_with(&format!("{}:5051", address(*host))));
             assert!(known, "{text}");
         }
         // The result does not depend on the host where the command runs.
@@ -261,11 +208,7 @@ fn isolated_host_becomes_unreachable_and_returns_with_its_tasks() {
         };
         let mut run = Run::hold(&cluster);
         let running = run.await_state("TASK_RUNNING", 3).await;
-        assert_eq!(
-            running.values().collect::<BTreeSet<_>>().len(),
-            3,
-            "one on each: {running:?}"
-        );
+        assert_eq!(running.values().collect::<BTreeSet<_>>().len(), 3, "one on each: {running:?}");
         let before = task_processes(&cluster);
         assert_eq!(before.len(), 3);
 
@@ -273,9 +216,7 @@ fn isolated_host_becomes_unreachable_and_returns_with_its_tasks() {
         cluster.hosts.cut(3);
         let lost = run.await_state("TASK_UNREACHABLE", 1).await;
         println!("missed after {} ms", begun.elapsed().as_millis());
-        cluster
-            .await_states(&[(2, "active"), (3, "unreachable"), (4, "active")])
-            .await;
+        cluster.await_states(&[(2, "active"), (3, "unreachable"), (4, "active")]).await;
         // The other agents still accept tasks: their processors are in use, but memory is free.
         let output = cluster.tepui(CLIENT, &["status", "--json"]).await;
         let status: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -285,24 +226,13 @@ fn isolated_host_becomes_unreachable_and_returns_with_its_tasks() {
         cluster.hosts.heal(3);
         let back = run.await_state("TASK_RUNNING", 1).await;
         println!("back after {} ms", begun.elapsed().as_millis());
-        assert_eq!(
-            back, lost,
-            "the task that was out of sight is the one that runs"
-        );
-        cluster
-            .await_states(&AGENTS.map(|host| (host, "active")))
-            .await;
-        assert_eq!(
-            task_processes(&cluster),
-            before,
-            "every task is the process that it was"
-        );
+        assert_eq!(back, lost, "the task that was out of sight is the one that runs");
+        cluster.await_states(&AGENTS.map(|host| (host, "active"))).await;
+        assert_eq!(task_processes(&cluster), before, "every task is the process that it was");
 
         kill(Pid::from_raw(run.child.id().cast_signed()), Signal::SIGINT).unwrap();
         run.await_state("TASK_KILLED", 3).await;
-        let ended = tokio::task::spawn_blocking(move || run.child.wait().unwrap())
-            .await
-            .unwrap();
+        let ended = tokio::task::spawn_blocking(move || run.child.wait().unwrap()).await.unwrap();
         assert_eq!(ended.code(), Some(130), "{ended}");
         eventually("the tasks are gone", || async {
             let left = task_processes(&cluster);

@@ -39,27 +39,18 @@ fn a_framework_in_a_process_of_its_own() {
 
 /// No task runs that the framework believes ended, but for a moment.
 async fn await_no_stray_tasks(place: &Scratch, journal: &Reader) {
-    eventually(
-        "tasks that have ended for the framework are gone",
-        || async {
-            let words = journal.last_words();
-            let ended = |task: &String| match words.get(task) {
-                Some(Some(state)) => state.is_terminal(),
-                Some(None) => false,
-                None => true,
-            };
-            let marked = processes::with_variable(RUN, &place.marker);
-            let tasks = marked
-                .iter()
-                .filter_map(|pid| processes::variable(*pid, TASK));
-            let strays: Vec<String> = tasks.filter(ended).collect();
-            if strays.is_empty() {
-                Ok(())
-            } else {
-                Err(strays)
-            }
-        },
-    )
+    eventually("tasks that have ended for the framework are gone", || async {
+        let words = journal.last_words();
+        let ended = |task: &String| match words.get(task) {
+            Some(Some(state)) => state.is_terminal(),
+            Some(None) => false,
+            None => true,
+        };
+        let marked = processes::with_variable(RUN, &place.marker);
+        let tasks = marked.iter().filter_map(|pid| processes::variable(*pid, TASK));
+        let strays: Vec<String> = tasks.filter(ended).collect();
+        if strays.is_empty() { Ok(()) } else { Err(strays) }
+    })
     .await;
 }
 
@@ -107,10 +98,7 @@ fn unfinished(journal: &Reader) -> String {
     let words = journal.last_words();
     let live = |state: &Option<TaskState>| state.is_none_or(|state| !state.is_terminal());
     let open: BTreeMap<_, _> = words.iter().filter(|(_, state)| live(state)).collect();
-    format!(
-        "{} tasks were launched, without an end: {open:?}",
-        words.len()
-    )
+    format!("{} tasks were launched, without an end: {open:?}", words.len())
 }
 
 /// Every task has a last word, none ran twice, and the master, the agents and the framework agree.
@@ -150,9 +138,7 @@ async fn check_accounts(cluster: &Cluster, journal: &Reader, orders: &Orders) {
         .unwrap();
     for task in tasks.iter().map(|summary| &summary.task) {
         let ours = words.get(task.task_id.as_str());
-        let ours = ours
-            .unwrap_or_else(|| panic!("{} was never launched", task.task_id))
-            .unwrap();
+        let ours = ours.unwrap_or_else(|| panic!("{} was never launched", task.task_id)).unwrap();
         let seen = |state| matches!(state, TaskState::Finished | TaskState::Failed);
         let agree = ours == task.state || !(seen(ours) && seen(task.state));
         assert!(
@@ -168,17 +154,9 @@ async fn check_accounts(cluster: &Cluster, journal: &Reader, orders: &Orders) {
         assert!(starts <= 1, "{:?} ran {starts} times", entry.file_name());
         intended += 1;
     }
-    let launches = journal
-        .lines()
-        .iter()
-        .filter(|l| matches!(l, Line::Launched(..)))
-        .count();
+    let launches = journal.lines().iter().filter(|l| matches!(l, Line::Launched(..))).count();
     println!("{launches} launches, {intended} ran");
-    assert!(
-        intended >= orders.works,
-        "{intended} tasks ran for {} works",
-        orders.works
-    );
+    assert!(intended >= orders.works, "{intended} tasks ran for {} works", orders.works);
 }
 
 /// No process is left of any task, no zombie, no zygote whose agent is gone.
@@ -187,38 +165,25 @@ async fn check_processes(cluster: &mut Cluster, place: &Scratch, orphaned: &[i32
         let left = processes::with_variable(RUN, &place.marker);
         let all = processes::all();
         let left: Vec<_> = left.iter().filter_map(|pid| all.get(pid)).collect();
-        if left.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("{left:?}"))
-        }
+        if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
     })
     .await;
     eventually("zygotes end with their agents", || async {
         let all = processes::all();
         let left = orphaned.iter().filter_map(|pid| all.get(pid));
-        let left: Vec<_> = left
-            .filter(|process| process.name.contains("tepui"))
-            .collect();
-        if left.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("{left:?}"))
-        }
+        let left: Vec<_> = left.filter(|process| process.name.contains("tepui")).collect();
+        if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
     })
     .await;
     let agents: Vec<i32> = cluster.agents.iter().map(|agent| agent.pid()).collect();
-    eventually(
-        "each agent has its zygote below it and nothing else",
-        || async {
-            let below = processes::below(&agents);
-            let zombie = below.iter().any(|process| process.state == 'Z');
-            match below.len() == agents.len() && !zombie {
-                true => Ok(()),
-                false => Err(format!("{below:?}")),
-            }
-        },
-    )
+    eventually("each agent has its zygote below it and nothing else", || async {
+        let below = processes::below(&agents);
+        let zombie = below.iter().any(|process| process.state == 'Z');
+        match below.len() == agents.len() && !zombie {
+            true => Ok(()),
+            false => Err(format!("{below:?}")),
+        }
+    })
     .await;
     for daemon in cluster.agents.iter_mut().chain([&mut cluster.master]) {
         daemon.assert_alive();
@@ -239,30 +204,16 @@ fn tasks_outlive_their_master() {
         running.lock().unwrap();
         let script = format!("exec flock --shared {} true", path.display());
         let (_framework, mut updates) = watch(&place, &cluster, script, TASKS);
-        await_all(
-            &mut updates,
-            TASKS,
-            TaskState::Running,
-            &[TaskState::Starting],
-        )
-        .await;
+        await_all(&mut updates, TASKS, TaskState::Running, &[TaskState::Starting]).await;
         let before = task_processes(&place);
-        assert_eq!(
-            before.len(),
-            TASKS,
-            "each task has a process, and none has ended yet"
-        );
+        assert_eq!(before.len(), TASKS, "each task has a process, and none has ended yet");
 
         let begun = Instant::now();
         cluster.master.kill();
         cluster.master.start_again();
         cluster.await_agents().await;
         println!("agents are back after {} ms", begun.elapsed().as_millis());
-        assert_eq!(
-            task_processes(&place),
-            before,
-            "every task is the process that it was"
-        );
+        assert_eq!(task_processes(&place), before, "every task is the process that it was");
         let agree = || async {
             match cluster.compare_books().await? {
                 TASKS => Ok(()),
@@ -274,14 +225,8 @@ fn tasks_outlive_their_master() {
 
         let passing = [TaskState::Starting, TaskState::Running];
         let ended = await_all(&mut updates, TASKS, TaskState::Finished, &passing).await;
-        assert!(
-            ended.values().all(|update| update.exit_code == Some(0)),
-            "{ended:?}"
-        );
-        assert!(
-            updates.try_recv().is_err(),
-            "the end of a task is told once"
-        );
+        assert!(ended.values().all(|update| update.exit_code == Some(0)), "{ended:?}");
+        assert!(updates.try_recv().is_err(), "the end of a task is told once");
         eventually("nothing is left in the books", || async {
             match cluster.compare_books().await? {
                 0 => Ok(()),
@@ -308,44 +253,19 @@ fn an_agent_that_is_stopped_is_missed_and_comes_back() {
 
         let begun = Instant::now();
         cluster.agents[0].signal(Signal::SIGSTOP);
-        let lost = await_all(
-            &mut updates,
-            5,
-            TaskState::Unreachable,
-            &[TaskState::Running],
-        )
-        .await;
+        let lost = await_all(&mut updates, 5, TaskState::Unreachable, &[TaskState::Running]).await;
         println!("missed after {} ms", begun.elapsed().as_millis());
-        assert!(
-            lost.values()
-                .all(|update| update.unreachable_since_ms.is_some()),
-            "{lost:?}"
-        );
+        assert!(lost.values().all(|update| update.unreachable_since_ms.is_some()), "{lost:?}");
         let agents = cluster.ask(GetAgents {}).await.unwrap();
-        let state = agents
-            .iter()
-            .find(|agent| agent.agent_id == id)
-            .map(|agent| agent.state);
+        let state = agents.iter().find(|agent| agent.agent_id == id).map(|agent| agent.state);
         assert_eq!(state, Some(AgentState::Unreachable));
 
         let begun = Instant::now();
         cluster.agents[0].signal(Signal::SIGCONT);
-        await_all(
-            &mut updates,
-            5,
-            TaskState::Running,
-            &[TaskState::Unreachable],
-        )
-        .await;
+        await_all(&mut updates, 5, TaskState::Running, &[TaskState::Unreachable]).await;
         println!("back after {} ms", begun.elapsed().as_millis());
         let agents = cluster.await_agents().await;
-        assert_eq!(
-            agents
-                .iter()
-                .map(|agent| &agent.agent_id)
-                .collect::<Vec<_>>(),
-            [&id]
-        );
+        assert_eq!(agents.iter().map(|agent| &agent.agent_id).collect::<Vec<_>>(), [&id]);
         assert_eq!(task_processes(&place), before, "its tasks have run on");
         eventually("the books agree", || async {
             match cluster.compare_books().await? {

@@ -41,25 +41,20 @@ fn besiege_with(
 
 /// Returns an address where no process listens.
 fn nowhere(siege: &Siege, number: u32) -> SocketAddr {
-    let SocketAddr::V4(here) = siege.cluster.node.address() else {
-        panic!("an IPv4 address")
-    };
+    let SocketAddr::V4(here) = siege.cluster.node.address() else { panic!("an IPv4 address") };
     let [_, a, b, c] = here.ip().octets();
     SocketAddr::from(([127, a ^ 32, b, c], 1 + (number % 60_000) as u16))
 }
 
 #[test]
 fn malformed_connections_are_closed() {
-    besiege(
-        "malformed_connections_are_closed",
-        async |siege, mut rng| {
-            for (_, door) in siege.doors() {
-                noise(door, &mut rng).await;
-                bad_greetings(siege, door).await;
-                bad_frames(siege, door, &mut rng).await;
-            }
-        },
-    );
+    besiege("malformed_connections_are_closed", async |siege, mut rng| {
+        for (_, door) in siege.doors() {
+            noise(door, &mut rng).await;
+            bad_greetings(siege, door).await;
+            bad_frames(siege, door, &mut rng).await;
+        }
+    });
 }
 
 /// Sends random bytes, with and without the preface of a connection between nodes.
@@ -179,11 +174,7 @@ fn mutated_messages_are_dropped() {
                 let mut bytes = define(id, "stranger", &names);
                 // First all valid messages in order, then random ones with mutations.
                 for name in 0..messages.len() {
-                    let at = if number < 5 {
-                        name
-                    } else {
-                        rng.random_range(0..messages.len())
-                    };
+                    let at = if number < 5 { name } else { rng.random_range(0..messages.len()) };
                     let mut value = messages[at].1.clone();
                     if number >= 5 && rng.random_bool(0.7) {
                         stranger::mangle(&mut value, &mut rng);
@@ -211,195 +202,136 @@ fn mutated_messages_are_dropped() {
 /// Returns the number of messages that a daemon has dropped, for any reason.
 async fn drops(siege: &Siege, id: &str, door: SocketAddr) -> u64 {
     let undecodable = siege.count(door, "libproc/dead_letters/Undecodable").await;
-    let page = rig::http::json(door, &format!("/{id}/metrics"))
-        .await
-        .unwrap_or_default();
-    let dropped = page["counters"]["messages_dropped"]
-        .as_object()
-        .cloned()
-        .unwrap_or_default();
-    undecodable
-        + dropped
-            .values()
-            .filter_map(serde_json::Value::as_u64)
-            .sum::<u64>()
+    let page = rig::http::json(door, &format!("/{id}/metrics")).await.unwrap_or_default();
+    let dropped = page["counters"]["messages_dropped"].as_object().cloned().unwrap_or_default();
+    undecodable + dropped.values().filter_map(serde_json::Value::as_u64).sum::<u64>()
 }
 
 #[test]
 fn agent_with_thousands_of_unknown_tasks_is_handled() {
-    besiege(
-        "agent_with_thousands_of_unknown_tasks_is_handled",
-        async |siege, _| {
-            let door = siege.cluster.master.address();
-            let twice: Vec<_> = (0..2_000).map(|_| corpus::task("twice")).collect();
-            let many = |count: u32| (0..count).map(|number| corpus::task(&format!("t{number}")));
-            let small = |task| types::Task {
-                resources: "oddities:1".parse().unwrap(),
-                ..task
-            };
-            // Together these tasks use more than the agent has, and more than the sum can
-            // represent.
-            let greedy: Vec<_> = many(300).collect();
-            let many: Vec<_> = many(2_000).map(small).collect();
-            for (number, tasks) in (9_000..).zip([twice, many, greedy]) {
-                // A new address each time, so that the end of the previous connection does not
-                // interfere.
-                let address = nowhere(siege, number);
-                let sender = Upid::new("stranger", address).unwrap();
-                let mut stranger = Stranger::dial(door).await;
-                stranger.greet(address).await;
-                stranger
-                    .say(&define("master", "stranger", &["Reregister", "GetMaster"]))
-                    .await;
-                let (_, value) = stranger::value(&corpus::reregister(&sender, tasks));
-                let body = stranger::bytes(&value);
-                for _ in 0..3 {
-                    assert!(stranger.say(&letter(0, 0, &body)).await);
-                }
-                // The reply arrives after all earlier messages have been handled.
-                stranger.say(&ask(1, 1, b"\x80")).await;
-                siege.await_runs(2).await;
+    besiege("agent_with_thousands_of_unknown_tasks_is_handled", async |siege, _| {
+        let door = siege.cluster.master.address();
+        let twice: Vec<_> = (0..2_000).map(|_| corpus::task("twice")).collect();
+        let many = |count: u32| (0..count).map(|number| corpus::task(&format!("t{number}")));
+        let small = |task| types::Task { resources: "oddities:1".parse().unwrap(), ..task };
+        // Together these tasks use more than the agent has, and more than the sum can
+        // represent.
+        let greedy: Vec<_> = many(300).collect();
+        let many: Vec<_> = many(2_000).map(small).collect();
+        for (number, tasks) in (9_000..).zip([twice, many, greedy]) {
+            // A new address each time, so that the end of the previous connection does not
+            // interfere.
+            let address = nowhere(siege, number);
+            let sender = Upid::new("stranger", address).unwrap();
+            let mut stranger = Stranger::dial(door).await;
+            stranger.greet(address).await;
+            stranger.say(&define("master", "stranger", &["Reregister", "GetMaster"])).await;
+            let (_, value) = stranger::value(&corpus::reregister(&sender, tasks));
+            let body = stranger::bytes(&value);
+            for _ in 0..3 {
+                assert!(stranger.say(&letter(0, 0, &body)).await);
             }
-        },
-    );
+            // The reply arrives after all earlier messages have been handled.
+            stranger.say(&ask(1, 1, b"\x80")).await;
+            siege.await_runs(2).await;
+        }
+    });
 }
 
 #[test]
 fn invalid_tasks_fail_without_affecting_others() {
     // Launching these large tasks can take longer than the usual timeout of offers.
-    besiege_with(
-        "10mins",
-        "invalid_tasks_fail_without_affecting_others",
-        async |siege, _| {
-            let wanted: BTreeMap<&str, &[TaskState]> = absurd_tasks()
-                .into_iter()
-                .map(|(what, _, ends)| (what, ends))
-                .collect();
-            let named = |(what, task, _): (&str, Task, _)| task.id(TaskId::new(what).unwrap());
-            let tasks = absurd_tasks().into_iter().map(named).collect();
-            let (heard, mut updates) = mpsc::unbounded_channel();
-            let master = siege.cluster.master_pid();
-            let framework = Absurd { tasks, heard };
-            let info = FrameworkInfo::new("absurd");
-            let _framework = sdk::start(&siege.cluster.node, master, framework, info).unwrap();
-            let mut ended = BTreeMap::new();
-            while ended.len() < wanted.len() {
-                let update = tokio::time::timeout(PATIENCE, updates.recv()).await;
-                let update = update.unwrap_or_else(|_| panic!("only these have ended: {ended:?}"));
-                let TaskUpdate {
-                    task_id,
-                    state,
-                    message,
-                    ..
-                } = update.unwrap();
-                if state.is_terminal() {
-                    let message: String = message.unwrap_or_default().chars().take(200).collect();
-                    assert!(
-                        wanted[task_id.as_str()].contains(&state),
-                        "{task_id}: {state}: {message}"
-                    );
-                    ended.insert(task_id, (state, message));
-                }
+    besiege_with("10mins", "invalid_tasks_fail_without_affecting_others", async |siege, _| {
+        let wanted: BTreeMap<&str, &[TaskState]> =
+            absurd_tasks().into_iter().map(|(what, _, ends)| (what, ends)).collect();
+        let named = |(what, task, _): (&str, Task, _)| task.id(TaskId::new(what).unwrap());
+        let tasks = absurd_tasks().into_iter().map(named).collect();
+        let (heard, mut updates) = mpsc::unbounded_channel();
+        let master = siege.cluster.master_pid();
+        let framework = Absurd { tasks, heard };
+        let info = FrameworkInfo::new("absurd");
+        let _framework = sdk::start(&siege.cluster.node, master, framework, info).unwrap();
+        let mut ended = BTreeMap::new();
+        while ended.len() < wanted.len() {
+            let update = tokio::time::timeout(PATIENCE, updates.recv()).await;
+            let update = update.unwrap_or_else(|_| panic!("only these have ended: {ended:?}"));
+            let TaskUpdate { task_id, state, message, .. } = update.unwrap();
+            if state.is_terminal() {
+                let message: String = message.unwrap_or_default().chars().take(200).collect();
+                assert!(wanted[task_id.as_str()].contains(&state), "{task_id}: {state}: {message}");
+                ended.insert(task_id, (state, message));
             }
-            for (task, (state, message)) in &ended {
-                println!("{task}: {state}: {message}");
-            }
-        },
-    );
+        }
+        for (task, (state, message)) in &ended {
+            println!("{task}: {state}: {message}");
+        }
+    });
 }
 
 #[test]
 fn deeply_nested_messages_do_not_overflow_the_stack() {
-    besiege(
-        "deeply_nested_messages_do_not_overflow_the_stack",
-        async |siege, _| {
-            for (id, door) in siege.doors() {
-                for (number, opening) in [&b"\x91"[..], b"\x81\xa1x", b"\x81\xa4info"]
-                    .iter()
-                    .enumerate()
-                {
-                    let mut stranger = Stranger::dial(door).await;
-                    stranger.greet(nowhere(siege, 300 + number as u32)).await;
-                    let names = [
-                        "Register",
-                        "Reregister",
-                        "GetTasks",
-                        "RunTask",
-                        "Accept",
-                        "Registered",
-                    ];
-                    stranger.say(&define(id, "stranger", &names)).await;
-                    for name in 0..names.len() as u16 {
-                        let body = opening.repeat(100_000);
-                        stranger.say(&letter(0, name, &body)).await;
-                        // Unknown fields are skipped, whatever they contain.
-                        let unknown = [b"\x81\xa7unknown", &opening.repeat(100_000)[..]].concat();
-                        stranger.say(&letter(0, name, &unknown)).await;
-                    }
+    besiege("deeply_nested_messages_do_not_overflow_the_stack", async |siege, _| {
+        for (id, door) in siege.doors() {
+            for (number, opening) in
+                [&b"\x91"[..], b"\x81\xa1x", b"\x81\xa4info"].iter().enumerate()
+            {
+                let mut stranger = Stranger::dial(door).await;
+                stranger.greet(nowhere(siege, 300 + number as u32)).await;
+                let names =
+                    ["Register", "Reregister", "GetTasks", "RunTask", "Accept", "Registered"];
+                stranger.say(&define(id, "stranger", &names)).await;
+                for name in 0..names.len() as u16 {
+                    let body = opening.repeat(100_000);
+                    stranger.say(&letter(0, name, &body)).await;
+                    // Unknown fields are skipped, whatever they contain.
+                    let unknown = [b"\x81\xa7unknown", &opening.repeat(100_000)[..]].concat();
+                    stranger.say(&letter(0, name, &unknown)).await;
                 }
-                siege.await_runs(1).await;
             }
-        },
-    );
+            siege.await_runs(1).await;
+        }
+    });
 }
 
 #[test]
 fn peer_that_never_reads_uses_bounded_memory() {
-    besiege(
-        "peer_that_never_reads_uses_bounded_memory",
-        async |siege, _| {
-            for (id, door) in siege.doors() {
-                let question = if id == "master" {
-                    "GetTasks"
-                } else {
-                    "GetAgent"
-                };
-                let fields = match id {
-                    "master" => b"\x82\xacframework_id\xc0\xa5ended\xc3".to_vec(),
-                    _ => b"\x80".to_vec(),
-                };
-                let pings = frame(stranger::PING, b"").repeat(20_000);
-                let links: Vec<u8> = (0..20_000u32)
-                    .flat_map(|n| frame(stranger::LINK, format!("nobody-{n}").as_bytes()))
-                    .collect();
-                let asks: Vec<u8> = (0..5_000u64)
-                    .flat_map(|number| ask(0, number, &fields))
-                    .collect();
-                let lost: Vec<u8> = (0..20_000u64)
-                    .flat_map(|number| ask(1, number, b""))
-                    .collect();
-                for (number, (what, bytes)) in [
-                    ("pings", pings),
-                    ("links", links),
-                    ("questions", asks),
-                    ("wrong questions", lost),
-                ]
-                .into_iter()
-                .enumerate()
-                {
-                    let mut stranger = Stranger::dial_narrow(door).await;
-                    stranger.greet(nowhere(siege, 400 + number as u32)).await;
-                    stranger
-                        .say(&define(id, "stranger", &[question, "Nonsense"]))
-                        .await;
-                    let mut sent = 0;
-                    let until = std::time::Instant::now() + Duration::from_secs(4);
-                    // Until the connection blocks or ends.
-                    while sent < 100 && std::time::Instant::now() < until {
-                        let said =
-                            tokio::time::timeout(Duration::from_secs(1), stranger.say(&bytes))
-                                .await;
-                        match said {
-                            Ok(true) => sent += 1,
-                            Ok(false) | Err(_) => break,
-                        }
+    besiege("peer_that_never_reads_uses_bounded_memory", async |siege, _| {
+        for (id, door) in siege.doors() {
+            let question = if id == "master" { "GetTasks" } else { "GetAgent" };
+            let fields = match id {
+                "master" => b"\x82\xacframework_id\xc0\xa5ended\xc3".to_vec(),
+                _ => b"\x80".to_vec(),
+            };
+            let pings = frame(stranger::PING, b"").repeat(20_000);
+            let links: Vec<u8> = (0..20_000u32)
+                .flat_map(|n| frame(stranger::LINK, format!("nobody-{n}").as_bytes()))
+                .collect();
+            let asks: Vec<u8> = (0..5_000u64).flat_map(|number| ask(0, number, &fields)).collect();
+            let lost: Vec<u8> = (0..20_000u64).flat_map(|number| ask(1, number, b"")).collect();
+            for (number, (what, bytes)) in
+                [("pings", pings), ("links", links), ("questions", asks), ("wrong questions", lost)]
+                    .into_iter()
+                    .enumerate()
+            {
+                let mut stranger = Stranger::dial_narrow(door).await;
+                stranger.greet(nowhere(siege, 400 + number as u32)).await;
+                stranger.say(&define(id, "stranger", &[question, "Nonsense"])).await;
+                let mut sent = 0;
+                let until = std::time::Instant::now() + Duration::from_secs(4);
+                // Until the connection blocks or ends.
+                while sent < 100 && std::time::Instant::now() < until {
+                    let said =
+                        tokio::time::timeout(Duration::from_secs(1), stranger.say(&bytes)).await;
+                    match said {
+                        Ok(true) => sent += 1,
+                        Ok(false) | Err(_) => break,
                     }
-                    println!("{id}: {sent} times {} bytes of {what}", bytes.len());
-                    siege.await_runs(1).await;
                 }
+                println!("{id}: {sent} times {} bytes of {what}", bytes.len());
+                siege.await_runs(1).await;
             }
-        },
-    );
+        }
+    });
 }
 
 #[test]
@@ -442,9 +374,7 @@ fn malformed_http_is_rejected() {
                 assert!(refused || status == "200", "{request} gives {answer}");
             }
             for _ in 0..200 {
-                let mut bytes = requests[rng.random_range(0..requests.len())]
-                    .clone()
-                    .into_bytes();
+                let mut bytes = requests[rng.random_range(0..requests.len())].clone().into_bytes();
                 bytes.truncate(4_000);
                 for _ in 0..rng.random_range(1..20) {
                     let at = rng.random_range(0..bytes.len());

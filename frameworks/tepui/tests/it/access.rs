@@ -53,10 +53,9 @@ fn create_volume(cluster: &Cluster) {
         "persistence": {"id": "data", "principal": "ops"},
         "volume": {"container_path": "data", "mode": "RW"},
     });
-    for (path, field, resource) in [
-        ("/reserve", "resources", &disk),
-        ("/create-volumes", "volumes", &volume),
-    ] {
+    for (path, field, resource) in
+        [("/reserve", "resources", &disk), ("/create-volumes", "volumes", &volume)]
+    {
         let form = format!("slaveId={id}&{field}=[{resource}]");
         let answer = http(&cluster.master, "POST", path, &form);
         assert_eq!(answer, (202, String::new()), "{path}");
@@ -91,10 +90,8 @@ fn type_example(cluster: &Cluster, folder: &Path) {
 }
 
 fn team_with_a_token_has_only_its_role(tokens: &Tokens) {
-    let cluster = tokens.cluster(
-        &["--agents=1", "--agent-resources=cpus:4;mem:1024;disk:1024"],
-        &[],
-    );
+    let cluster =
+        tokens.cluster(&["--agents=1", "--agent-resources=cpus:4;mem:1024;disk:1024"], &[]);
     let folder = tempfile::tempdir().unwrap();
     let (who, token) = (tokens.name("shop-ci"), folder.path().join("shop-ci.token"));
     if let Tokens::Access = tokens {
@@ -113,15 +110,7 @@ fn team_with_a_token_has_only_its_role(tokens: &Tokens) {
     assert_eq!(team(&["ps", "--json"]).json(), json!([]));
     let hidden = team(&["kill", &theirs]);
     assert_contains!(hidden.stderr, "there is no task");
-    let grant = [
-        "admin",
-        "access",
-        "grant",
-        &who,
-        "--role=shop",
-        "--may=run",
-        "--as=nobody",
-    ];
+    let grant = ["admin", "access", "grant", &who, "--role=shop", "--may=run", "--as=nobody"];
     assert_eq!(cluster.run(&grant).code, Some(0));
     let own = team(&["run", "--role=shop/web", "--", "id", "-un"]);
     assert_eq!(own.text(), "nobody\n", "{}", own.stderr);
@@ -148,10 +137,7 @@ fn team_with_a_token_has_only_its_role(tokens: &Tokens) {
     session.line(|line| line == "open");
     let mut events = ask(&cluster, &token, "/console/events");
 
-    assert_eq!(
-        cluster.run(&["admin", "token", &who, "--revoke"]).code,
-        Some(0)
-    );
+    assert_eq!(cluster.run(&["admin", "token", &who, "--revoke"]).code, Some(0));
     wait(events.rest()).unwrap();
     for program in [scheduler, session] {
         let errors = program.end().1;
@@ -177,9 +163,7 @@ fn grants_give_the_defaults_for_tasks_and_secrets(tokens: &Tokens) {
     let folder = tempfile::tempdir().unwrap();
     let grant = |user: &str, flags: &str| {
         let who = tokens.name(user);
-        let words = ["admin", "access", "grant", &who]
-            .into_iter()
-            .chain(flags.split(' '));
+        let words = ["admin", "access", "grant", &who].into_iter().chain(flags.split(' '));
         assert_eq!(cluster.run(&words.collect::<Vec<_>>()).code, Some(0));
         fs::write(folder.path().join(user), tokens.issue(&cluster, user)).unwrap();
     };
@@ -194,11 +178,7 @@ fn grants_give_the_defaults_for_tasks_and_secrets(tokens: &Tokens) {
     };
     let fails = |user: &str, line: &str, expected: &str| {
         let done = run(user, line);
-        assert!(
-            done.code != Some(0) && done.stderr.contains(expected),
-            "{line}: {}",
-            done.stderr
-        );
+        assert!(done.code != Some(0) && done.stderr.contains(expected), "{line}: {}", done.stderr);
     };
     grant("sam", "--role=shop --may=manage --as=root,sys");
     grant("alice", "--role=shop --may=run --as=nobody");
@@ -210,62 +190,22 @@ fn grants_give_the_defaults_for_tasks_and_secrets(tokens: &Tokens) {
 
     prints("sam", "echo pw | tepui secrets set db", "shop/db is set");
     prints("alice", "tepui run --secret=P=db 'echo $P'", "pw");
-    fails(
-        "dave",
-        "tepui run --secret=P=db true",
-        "tepui secrets set data/db",
-    );
-    fails(
-        "sam",
-        "echo pw | tepui secrets set --role='*' db",
-        "as in shop/NAME",
-    );
-    fails(
-        "alice",
-        "echo pw | tepui secrets set db",
-        "\"manage\" would allow it",
-    );
+    fails("dave", "tepui run --secret=P=db true", "tepui secrets set data/db");
+    fails("sam", "echo pw | tepui secrets set --role='*' db", "as in shop/NAME");
+    fails("alice", "echo pw | tepui secrets set db", "\"manage\" would allow it");
     fails("sam", "tepui admin access revoke bob", "add --role='shop'");
 
     let file = "shop/compose.store.pw";
-    prints(
-        "alice",
-        &format!("echo pw | tepui secrets set {file}"),
-        &format!("{file} is set"),
-    );
+    prints("alice", &format!("echo pw | tepui secrets set {file}"), &format!("{file} is set"));
     assert!(run("alice", "tepui secrets").text().contains(file));
-    fails(
-        "dave",
-        &format!("tepui run --secret=P={file} true"),
-        "may not use the secret",
-    );
-    fails(
-        "dave",
-        &format!("tepui secrets remove {file}"),
-        "only in data",
-    );
-    fails(
-        "alice",
-        "echo pw | tepui secrets set --role='*' compose.a.b",
-        "in all roles",
-    );
-    prints(
-        "alice",
-        &format!("tepui secrets remove {file}"),
-        &format!("{file} is removed"),
-    );
+    fails("dave", &format!("tepui run --secret=P={file} true"), "may not use the secret");
+    fails("dave", &format!("tepui secrets remove {file}"), "only in data");
+    fails("alice", "echo pw | tepui secrets set --role='*' compose.a.b", "in all roles");
+    prints("alice", &format!("tepui secrets remove {file}"), &format!("{file} is removed"));
 
     grant("alice", "--role=data --may=run --as=nobody");
-    fails(
-        "alice",
-        "tepui run true",
-        "data, shop: choose one with --role or TEPUI_ROLE",
-    );
-    prints(
-        "alice",
-        "TEPUI_ROLE=shop tepui run --secret=P=db 'echo $P'",
-        "pw",
-    );
+    fails("alice", "tepui run true", "data, shop: choose one with --role or TEPUI_ROLE");
+    prints("alice", "TEPUI_ROLE=shop tepui run --secret=P=db 'echo $P'", "pw");
 }
 
 /// Requests a page of the cluster with a token. Returns the connection after the head of a successful response.
@@ -287,15 +227,7 @@ fn client_with_a_token_uses_its_tasks_and_sees_no_others(tokens: &Tokens) {
     let (log, token) = (folder.path().join("audit.log"), folder.path().join("token"));
     let cluster = tokens.cluster(&["--agents=1"], &[("TEPUI_AUDIT_LOG", log.as_os_str())]);
     let who = tokens.name("ci");
-    let grant = [
-        "admin",
-        "access",
-        "grant",
-        &who,
-        "--role=shop",
-        "--may=run",
-        "--as=nobody",
-    ];
+    let grant = ["admin", "access", "grant", &who, "--role=shop", "--may=run", "--as=nobody"];
     assert_eq!(cluster.run(&grant).code, Some(0));
     // Makes the file private, which commands check.
     let issued = finish(cluster.shell(folder.path(), "tepui admin token ci > token"));
@@ -321,10 +253,7 @@ fn client_with_a_token_uses_its_tasks_and_sees_no_others(tokens: &Tokens) {
     let numbers: String = (0..100_000).map(|number| format!("{number}\n")).collect();
     let (from, to) = (folder.path().join("numbers"), folder.path().join("copy"));
     fs::write(&from, &numbers).unwrap();
-    let copies = [
-        [from.to_str().unwrap(), "host:numbers"],
-        ["host:numbers", to.to_str().unwrap()],
-    ];
+    let copies = [[from.to_str().unwrap(), "host:numbers"], ["host:numbers", to.to_str().unwrap()]];
     for words in copies {
         let done = ci(&[&["cp"], &words[..]].concat());
         assert_eq!(done.code, Some(0), "{words:?}: {}", done.stderr);
@@ -339,15 +268,9 @@ fn client_with_a_token_uses_its_tasks_and_sees_no_others(tokens: &Tokens) {
     let agent = agents[0]["address"].as_str().unwrap();
     for path in ["state", "containers", "monitor/statistics"] {
         let shown = page(&cluster, &token, &format!("/agents/{agent}/{path}"));
-        assert!(
-            shown.contains("host") && !shown.contains("zebra"),
-            "{path}: {shown}"
-        );
+        assert!(shown.contains("host") && !shown.contains("zebra"), "{path}: {shown}");
     }
-    for words in [
-        ["exec", &hidden, "id"],
-        ["cp", &format!("{hidden}:stdout"), "-"],
-    ] {
+    for words in [["exec", &hidden, "id"], ["cp", &format!("{hidden}:stdout"), "-"]] {
         let refused = ci(&words).stderr;
         assert!(refused.contains("there is no task"), "{words:?}: {refused}");
     }
@@ -374,9 +297,7 @@ fn client_with_a_token_uses_its_tasks_and_sees_no_others(tokens: &Tokens) {
     assert_eq!(attached.end().0.code(), Some(143));
     talker.end();
     let log = fs::read_to_string(log).unwrap();
-    let entries = log
-        .lines()
-        .map(|line| serde_json::from_str::<Json>(line).unwrap());
+    let entries = log.lines().map(|line| serde_json::from_str::<Json>(line).unwrap());
     let own =
         entries.filter(|it| it["who"] == who && it["by"] == "token" && it["program"] == "agent");
     let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
@@ -388,10 +309,7 @@ fn client_with_a_token_uses_its_tasks_and_sees_no_others(tokens: &Tokens) {
         "copy_files from numbers",
         "attach ",
     ] {
-        assert!(
-            actions.contains(action),
-            "{action} is missing in {actions:?}"
-        );
+        assert!(actions.contains(action), "{action} is missing in {actions:?}");
     }
 }
 
@@ -422,11 +340,7 @@ fn nobody_can_grant_more_than_they_have(tokens: &Tokens) {
         (&[who, "--may=admin"], "lead may not operate the cluster"),
     ] {
         let refused = lead(&grant(words));
-        assert!(
-            refused.stderr.contains(why),
-            "{words:?}: {}",
-            refused.stderr
-        );
+        assert!(refused.stderr.contains(why), "{words:?}: {}", refused.stderr);
     }
     let token = lead(&["admin", "token", "root"]);
     assert_contains!(token.stderr, "lead may not issue tokens");
@@ -440,12 +354,7 @@ fn nobody_can_grant_more_than_they_have(tokens: &Tokens) {
     let asked = lead(&["admin", "access", "check", "bob", "run_tasks", "ads"]);
     assert_contains!(asked.stderr, "may change the grants of bob");
     let asked = lead(&["admin", "access", "check", "bob", "run_tasks", "shop/web"]);
-    assert_eq!(
-        asked.text(),
-        "yes: bob has \"manage\" in shop/web.\n",
-        "{}",
-        asked.stderr
-    );
+    assert_eq!(asked.text(), "yes: bob has \"manage\" in shop/web.\n", "{}", asked.stderr);
 }
 
 #[test]
@@ -463,10 +372,8 @@ fn new_cluster_with_certificates_only_shows_itself_to_others() {
     ];
     let node: Vec<&str> = node.iter().map(String::as_str).collect();
     let work_dir = format!("--work-dir={}", at("master"));
-    let (master, address) = master(
-        &place,
-        &[&node[..], &["--http-access=pages", &work_dir]].concat(),
-    );
+    let (master, address) =
+        master(&place, &[&node[..], &["--http-access=pages", &work_dir]].concat());
     let address = format!("--master={address}");
     let admin = |words: &[&str]| place.run(&[&["admin"], &node[..], &[&address], words].concat());
 
@@ -479,12 +386,7 @@ fn new_cluster_with_certificates_only_shows_itself_to_others() {
     fs::write(at("token"), token.text()).unwrap();
     let token = format!("--token-file={}", at("token"));
     let alice = |command: &str, words: &[&str]| {
-        let flags = [
-            command,
-            token.as_str(),
-            authority.as_str(),
-            address.as_str(),
-        ];
+        let flags = [command, token.as_str(), authority.as_str(), address.as_str()];
         place.run(&[&flags[..], words].concat())
     };
     assert_eq!(alice("ps", &["--json"]).json(), json!([]));

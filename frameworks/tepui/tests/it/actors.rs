@@ -9,11 +9,7 @@ use crate::support::Cluster;
 /// Returns the process ids of the agents of a cluster.
 pub(crate) fn agents(cluster: &Cluster) -> Vec<i32> {
     let mut pids = cluster.place.processes();
-    pids.retain(|pid| {
-        processes::words(*pid)
-            .get(1)
-            .is_some_and(|it| it == "agent")
-    });
+    pids.retain(|pid| processes::words(*pid).get(1).is_some_and(|it| it == "agent"));
     pids
 }
 
@@ -55,28 +51,14 @@ fn actors_of_a_killed_agent_are_restarted_with_their_state() {
 #[test]
 fn program_names_resources_that_no_agent_has() {
     let cluster = Cluster::start(&["--agents=1", "--agent-resources=cpus:1;mem:64"]);
-    let words = [
-        "example",
-        "primes",
-        "--workers=2",
-        "--power=3",
-        "--mem=100",
-        "--hosts=1",
-    ];
+    let words = ["example", "primes", "--workers=2", "--power=3", "--mem=100", "--hosts=1"];
     let refused = cluster.run(&words);
     assert_eq!(refused.code, Some(1));
     let expected = "no agent has mem:100, even when nothing runs on it";
     assert!(refused.stderr.contains(expected), "{}", refused.stderr);
 
     let team = |workers| {
-        cluster.run(&[
-            "example",
-            "primes",
-            workers,
-            "--power=3",
-            "--mem=20",
-            "--hosts=0",
-        ])
+        cluster.run(&["example", "primes", workers, "--power=3", "--mem=20", "--hosts=0"])
     };
     let refused = team("--workers=4");
     assert_eq!(refused.code, Some(1));

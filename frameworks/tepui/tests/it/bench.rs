@@ -16,10 +16,7 @@ fn bench_alone(line: &str) -> Output {
 fn benchmarks_of_messages_run_without_a_second_program() {
     for (line, row) in [
         ("actors --patterns=ring --rounds=1 --scale=0.002", "ring"),
-        (
-            "remote --cases=round-trip --rounds=1 --scale=0.01",
-            "round-trip",
-        ),
+        ("remote --cases=round-trip --rounds=1 --scale=0.01", "round-trip"),
     ] {
         let output = bench_alone(line);
         assert!(output.status.success(), "{output:?}");
@@ -39,9 +36,6 @@ fn help_does_not_start_a_build() {
     ] {
         let output = bench_alone(line);
         let text = String::from_utf8_lossy(&output.stdout);
-        assert!(
-            output.status.success() && text.contains(expected),
-            "{line}: {output:?}"
-        );
+        assert!(output.status.success() && text.contains(expected), "{line}: {output:?}");
     }
 }

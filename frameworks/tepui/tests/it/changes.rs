@@ -35,19 +35,12 @@ fn history_shows_changes_of_masters_and_schedulers() {
 
     let mut changes = Vec::new();
     eventually("the schedulers to have reported all changes", || {
-        changes = run(&["changes", "--json"])
-            .json()
-            .as_array()
-            .unwrap()
-            .clone();
+        changes = run(&["changes", "--json"]).json().as_array().unwrap().clone();
         changes.retain(|change| change["action"] != "agent_joined");
         changes.len() >= 4
     });
     let mut all = described(&changes);
-    assert!(
-        all[0].starts_with("services create_app /web version "),
-        "{all:?}"
-    );
+    assert!(all[0].starts_with("services create_app /web version "), "{all:?}");
     all[1..].sort();
     assert_eq!(
         all[1..],
@@ -60,20 +53,11 @@ fn history_shows_changes_of_masters_and_schedulers() {
     assert!(changes.iter().all(|change| change["by"] == "local-user"));
 
     let text = run(&["changes", "web", "-n1"]).text();
-    assert!(
-        text.contains("1 → 2 instances") && !text.contains("version"),
-        "{text}"
-    );
+    assert!(text.contains("1 → 2 instances") && !text.contains("version"), "{text}");
     let log = fs::read_to_string(audit_log).unwrap();
-    let entries: Vec<Json> = log
-        .lines()
-        .map(|line| serde_json::from_str(line).unwrap())
-        .collect();
+    let entries: Vec<Json> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     // A job without a name is recognized by its command.
     let mut submitted = entries.iter().filter(|it| it["action"] == "submit_job");
     let submitted = submitted.next().unwrap();
-    assert_eq!(
-        (&submitted["on"], &submitted["label"]),
-        (&json!("1"), &json!("true"))
-    );
+    assert_eq!((&submitted["on"], &submitted["label"]), (&json!("1"), &json!("true")));
 }

@@ -81,22 +81,11 @@ fn use_project(identity: Identity) {
     let cluster = Cluster::typed_by(identity, &["--agents=1"], &registry);
     let compose = |words: &str| -> Done {
         let done = finish(cluster.shell(&project, &format!("tepui compose {words}")));
-        assert_eq!(
-            done.code,
-            Some(0),
-            "{words}: {}{}",
-            done.text(),
-            done.stderr
-        );
+        assert_eq!(done.code, Some(0), "{words}: {}{}", done.text(), done.stderr);
         done
     };
     let ask = |query: &str| {
-        http(
-            &format!("127.0.0.1:{port}"),
-            "GET",
-            &format!("/cgi-bin/entries?{query}"),
-            "",
-        )
+        http(&format!("127.0.0.1:{port}"), "GET", &format!("/cgi-bin/entries?{query}"), "")
     };
 
     let up = compose("up --strict");
@@ -107,10 +96,7 @@ fn use_project(identity: Identity) {
     assert_eq!(ask("second"), (200, "created\nsecond\n".to_owned()));
     let listed = compose("ps").text();
     assert_contains!(listed, "complete", "running");
-    assert_eq!(
-        compose("exec db cat /data/entries").text(),
-        "created\nsecond\n"
-    );
+    assert_eq!(compose("exec db cat /data/entries").text(), "created\nsecond\n");
 
     eventually("the volume is listed with its files", || {
         let volumes = finish(cluster.shell(&project, "tepui volumes --json")).json();
@@ -129,26 +115,16 @@ fn use_project(identity: Identity) {
     assert_eq!(ask(""), (200, "created\nsecond\n".to_owned()));
 
     compose("down");
-    eventually("the port is closed", || {
-        std::net::TcpStream::connect(("127.0.0.1", port)).is_err()
-    });
+    eventually("the port is closed", || std::net::TcpStream::connect(("127.0.0.1", port)).is_err());
     compose("up");
     assert_eq!(ask(""), (200, "created\nsecond\ncreated\n".to_owned()));
     compose("down -v");
 
     // The first failure is enough if there is no such image.
-    fs::write(
-        project.join("compose.yaml"),
-        "services: {web: {image: 'none:1'}}",
-    )
-    .unwrap();
+    fs::write(project.join("compose.yaml"), "services: {web: {image: 'none:1'}}").unwrap();
     let missing = finish(cluster.shell(&project, "tepui compose up"));
     let why = "web does not start: Failed to provision the image";
-    assert!(
-        missing.code == Some(1) && missing.stderr.contains(why),
-        "{}",
-        missing.stderr
-    );
+    assert!(missing.code == Some(1) && missing.stderr.contains(why), "{}", missing.stderr);
 }
 
 #[test]

@@ -18,10 +18,7 @@ const COMMANDS: [(&str, &str); 12] = [
     ("tepui agents", "active"),
     ("tepui admin weights WHO=2 && tepui admin weights", "WHO"),
     ("tepui top --json --interval=100ms", "\"master\""),
-    (
-        "! tepui run --name=fails-WHO 'echo end of WHO >&2; exit 3'",
-        "end of WHO",
-    ),
+    ("! tepui run --name=fails-WHO 'echo end of WHO >&2; exit 3'", "end of WHO"),
     ("tepui ps --all --json", "end of WHO"),
     (
         "tepui services run WHO --wait --ports= --cpus=0.01 --mem=32 'echo I am WHO | tee f; sleep 1000'",
@@ -30,14 +27,8 @@ const COMMANDS: [(&str, &str); 12] = [
     ("tepui services logs WHO", "I am WHO"),
     ("tepui exec WHO cat f", "I am WHO"),
     ("tepui cp WHO:f -", "I am WHO"),
-    (
-        "! tepui services show none",
-        "there is no app /none: see `tepui services list`",
-    ),
-    (
-        "echo file of WHO > WHO.txt; tepui jobs run --file=WHO.txt cat WHO.txt",
-        "file of WHO",
-    ),
+    ("! tepui services show none", "there is no app /none: see `tepui services list`"),
+    ("echo file of WHO > WHO.txt; tepui jobs run --file=WHO.txt cat WHO.txt", "file of WHO"),
     ("tepui cron list --json", "[]"),
 ];
 
@@ -49,10 +40,7 @@ fn type_commands(cluster: &Cluster, folder: &Path, who: &str, prepare: impl Fn(&
         let done = finish(shell);
         let printed = done.text() + &done.stderr;
         let is_printed = printed.contains(&expected.replace("WHO", who));
-        assert!(
-            done.code == Some(0) && is_printed,
-            "{who}: {line}: {printed}"
-        );
+        assert!(done.code == Some(0) && is_printed, "{who}: {line}: {printed}");
     }
 }
 
@@ -116,21 +104,16 @@ fn commands_and_programs_work_with_all_credentials() {
         let second = ClusterClient::new(second).await?;
         let refused = ClusterClient::new(swapped).await.unwrap_err();
         assert_eq!(refused.kind(), &ErrorKind::Unauthenticated, "{refused}");
-        for (cluster, own, other) in [
-            (first, "/token", "/certificate"),
-            (second, "/certificate", "/token"),
-        ] {
+        for (cluster, own, other) in
+            [(first, "/token", "/certificate"), (second, "/certificate", "/token")]
+        {
             let services: SchedulerClient<ServiceScheduler> = cluster.scheduler().await?;
-            let show = |app: &str| Show {
-                app: app.parse().unwrap(),
-            };
+            let show = |app: &str| Show { app: app.parse().unwrap() };
             services.ask(show(own)).await?;
             let missing = services.ask(show(other)).await.unwrap_err();
             assert_eq!(missing.kind(), &ErrorKind::NotFound, "{missing}");
         }
         Ok::<(), client::Error>(())
     };
-    libproc::run_alone(async { Ok(Box::pin(both).await) })
-        .unwrap()
-        .unwrap();
+    libproc::run_alone(async { Ok(Box::pin(both).await) }).unwrap().unwrap();
 }

@@ -60,17 +60,12 @@ fn due_job_runs_and_reports_its_result() {
     timetable.succeed(&[&["add", "fails"], failing.as_slice()].concat());
     timetable.succeed(&["add", "tick", "--replace", "--schedule=R2//PT1S", &script]);
     timetable.until("two runs", |timetable| timetable.record().len() == 2);
-    timetable.until("two failures", |timetable| {
-        timetable.show("fails")["progress"]["errors"] == 2
-    });
+    timetable.until("two failures", |timetable| timetable.show("fails")["progress"]["errors"] == 2);
     let runs: Vec<u64> = timetable.record().into_keys().collect();
     assert_eq!(runs[1] - runs[0], 1_000);
 
     let tick = timetable.show("tick");
-    assert_eq!(
-        (&tick["state"], tick["past"].as_array().unwrap().len()),
-        (&json!("disabled"), 2)
-    );
+    assert_eq!((&tick["state"], tick["past"].as_array().unwrap().len()), (&json!("disabled"), 2));
     let task_id = tick["past"][0]["task_id"].as_str().unwrap();
     assert_eq!(task_id, format!("ct:{}:0:tick:", runs[1]));
     let fails = timetable.succeed(&["show", "fails"]);
@@ -95,20 +90,11 @@ fn due_job_runs_and_reports_its_result() {
 
 #[test]
 fn runs_happen_exactly_once_despite_killed_processes() {
-    let mut timetable = Timetable::start(&[
-        "--masters=3",
-        "--agents=2",
-        "--agent-resources=cpus:4;mem:1024",
-    ]);
+    let mut timetable =
+        Timetable::start(&["--masters=3", "--agents=2", "--agent-resources=cpus:4;mem:1024"]);
     let record = timetable.path().join("record");
     let script = format!("echo $CHRONOS_JOB_RUN_TIME >> {}", record.display());
-    timetable.succeed(&[
-        "add",
-        "tick",
-        "--schedule=R12//PT1S",
-        "--missed=all",
-        &script,
-    ]);
+    timetable.succeed(&["add", "tick", "--schedule=R12//PT1S", "--missed=all", &script]);
     let more = |timetable: &Timetable| {
         let before = timetable.record().len();
         timetable.until("another run", |timetable| timetable.record().len() > before);
@@ -125,9 +111,8 @@ fn runs_happen_exactly_once_despite_killed_processes() {
     timetable.program.as_ref().unwrap().signal(Signal::SIGSTOP);
     std::thread::sleep(Duration::from_secs(2)); // no event to wait for while it is stopped
     timetable.program.as_ref().unwrap().signal(Signal::SIGCONT);
-    timetable.until("the last run", |timetable| {
-        timetable.show("tick")["progress"]["successes"] == 12
-    });
+    timetable
+        .until("the last run", |timetable| timetable.show("tick")["progress"]["successes"] == 12);
     let record = timetable.record();
     let first = *record.first_key_value().unwrap().0;
     let expected = (0..12).map(|run| (first + run * 1_000, 1));
@@ -157,13 +142,7 @@ fn standby_cron_scheduler_takes_over() {
     second.error_line(|line| line.contains("candidate in the election"));
     let record = place.path().join("record");
     let script = format!("echo run >> {}", record.display());
-    ask(&[
-        "add",
-        "tick",
-        "--schedule=R5//PT1S",
-        "--missed=all",
-        &script,
-    ]);
+    ask(&["add", "tick", "--schedule=R5//PT1S", "--missed=all", &script]);
 
     first.end_by(Signal::SIGKILL);
     second.line(|line| line.starts_with("cron@"));

@@ -46,16 +46,10 @@ fn cluster_can_be_started_by_hand() {
     let attributes =
         json!({"rack": "r1", "level": 2, "@images": "no", "@arch": arch, "@glibc": glibc});
     assert_eq!(agents[0]["attributes"], attributes);
-    assert_eq!(
-        (&agents[0]["total"]["cpus"], &agents[0]["total"]["mem"]),
-        (&json!(3), &json!(200))
-    );
+    assert_eq!((&agents[0]["total"]["cpus"], &agents[0]["total"]["mem"]), (&json!(3), &json!(200)));
     // Resources without a flag are detected.
     assert!(agents[0]["total"]["disk"].is_number(), "{agents}");
-    assert_eq!(
-        place.run(&["status", "--json", &at]).json()["hostname"],
-        "head"
-    );
+    assert_eq!(place.run(&["status", "--json", &at]).json()["hostname"], "head");
     assert_eq!(place.run(&["run", &at, "exit 6"]).code, Some(6));
     stop(agent);
     stop(master);
@@ -69,18 +63,12 @@ fn flags_are_read_from_variables_and_files() {
     std::fs::write(&file, "rack:from-a-file\n").unwrap();
     let (master, address) = master(&place, &[]);
     let mut command = place.tepui(&["agent", "--port=0"]);
-    command
-        .env("MESOS_MASTER", &address)
-        .env("MESOS_WORK_DIR", place.path().join("env"));
+    command.env("MESOS_MASTER", &address).env("MESOS_WORK_DIR", place.path().join("env"));
     command.env("MESOS_ATTRIBUTES", format!("file://{}", file.display()));
-    command
-        .env("MESOS_RESOURCES", "cpus:7")
-        .env("MESOS_SWITCH_USER", "false");
+    command.env("MESOS_RESOURCES", "cpus:7").env("MESOS_SWITCH_USER", "false");
     let agent = Program::start(command);
     agent.error_line(|line| line.contains("registered"));
-    let agents = place
-        .run(&["agents", "--json", &format!("--master={address}")])
-        .json();
+    let agents = place.run(&["agents", "--json", &format!("--master={address}")]).json();
     assert_eq!(agents[0]["attributes"]["rack"], "from-a-file");
     assert_eq!(agents[0]["total"]["cpus"], 7);
     stop(agent);
@@ -98,10 +86,7 @@ fn agent_unregisters_on_sigusr1() {
     let at = format!("--master={address}");
     assert_eq!(place.run(&["status", "--json", &at]).json()["agents"], 0);
     let line = master.error_line(|line| line.contains("agent"));
-    assert!(
-        serde_json::from_str::<serde_json::Value>(&line).is_ok(),
-        "{line}"
-    );
+    assert!(serde_json::from_str::<serde_json::Value>(&line).is_ok(), "{line}");
     stop(master);
 }
 
@@ -118,11 +103,7 @@ fn occupied_port_is_reported_with_the_flag_to_change() {
         let done = place.run(&words);
         assert_eq!(done.code, Some(1), "{words:?}");
         let says = |text: &str| done.stderr.contains(text);
-        assert!(
-            says("could not listen on 127.0.0.1:") && says("with --port"),
-            "{}",
-            done.stderr
-        );
+        assert!(says("could not listen on 127.0.0.1:") && says("with --port"), "{}", done.stderr);
     }
 }
 

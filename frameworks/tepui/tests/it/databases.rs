@@ -85,12 +85,9 @@ impl Machine {
         let (work_dir, master) = (self.path(name), format!("--master={}", self.master));
         let work_dir = format!("--work-dir={}", work_dir.display());
         let words = match name {
-            "master" => vec![
-                name.to_owned(),
-                port(&self.master),
-                "--ip=127.0.0.1".to_owned(),
-                work_dir,
-            ],
+            "master" => {
+                vec![name.to_owned(), port(&self.master), "--ip=127.0.0.1".to_owned(), work_dir]
+            }
             "agent" => vec![
                 name.to_owned(),
                 format!("--port={}", self.agent_port),
@@ -192,9 +189,7 @@ impl Database {
         );
         // Not among the processes of the machine.
         let mut writer = Command::new("sh");
-        writer
-            .args(["-c", &script])
-            .current_dir(machine.place.path());
+        writer.args(["-c", &script]).current_dir(machine.place.path());
         Database {
             writer: Program::start(writer),
             machine,
@@ -223,8 +218,7 @@ impl Database {
         });
         let file = self.machine.path("db.json");
         fs::write(&file, app.to_string()).unwrap();
-        self.machine
-            .succeed(&["apply", "--wait", &file.display().to_string()]);
+        self.machine.succeed(&["apply", "--wait", &file.display().to_string()]);
     }
 
     /// Waits until a row is committed whose transaction begins now.
@@ -336,8 +330,6 @@ fn database_keeps_every_committed_row() {
     database.check();
     let refused = database.machine.services(&["remove", "db"]);
     assert!(refused.stderr.contains("--delete-volumes"), "{refused:?}");
-    database
-        .machine
-        .succeed(&["remove", "--wait", "--delete-volumes", "db"]);
+    database.machine.succeed(&["remove", "--wait", "--delete-volumes", "db"]);
     database.expect_deleted();
 }

@@ -42,11 +42,7 @@ impl Framework for Scenario {
             let own = offer.resources.count(&need) >= 3 && !offer.agent_address.is_empty();
             self.note(format!("offered to {} {own}", offer.role));
             self.agent_id = Some(offer.agent_id.clone());
-            let tasks = [
-                ("ends", "true"),
-                ("fails", "exit 3"),
-                ("sleeps", "sleep 1000"),
-            ];
+            let tasks = [("ends", "true"), ("fails", "exit 3"), ("sleeps", "sleep 1000")];
             let tasks = tasks.map(|(name, line)| Task::command(line, &need).id(id(name)));
             calls.accept(&offer, tasks);
             calls.suppress();
@@ -54,9 +50,7 @@ impl Framework for Scenario {
     }
 
     fn on_update(&mut self, update: TaskUpdate, calls: &mut Calls) {
-        let reason = update
-            .reason
-            .map_or_else(String::new, |reason| format!(" {reason:?}"));
+        let reason = update.reason.map_or_else(String::new, |reason| format!(" {reason:?}"));
         self.note(format!("{} {}{reason}", update.task_id, update.state));
         match (update.task_id.as_str(), update.state) {
             ("sleeps", TaskState::Running) => calls.kill(&id("sleeps")),
@@ -76,15 +70,8 @@ impl Framework for Scenario {
 fn seen(http: bool) -> (Vec<String>, Vec<String>) {
     let cluster = Cluster::start(&["--agents=1"]);
     let (tell, told) = mpsc::channel();
-    let framework = Scenario {
-        agent_id: None,
-        seen: Vec::new(),
-        ended: 0,
-        tell,
-    };
-    let options = sdk::Options::default()
-        .master(cluster.master.clone())
-        .http(http);
+    let framework = Scenario { agent_id: None, seen: Vec::new(), ended: 0, tell };
+    let options = sdk::Options::default().master(cluster.master.clone()).http(http);
     let code = sdk::run_with(framework, FrameworkInfo::new("scenario"), options);
     assert_eq!(code.unwrap(), ExitCode(5));
     let left = cluster.run(&["frameworks", "--json"]).text();
@@ -94,30 +81,16 @@ fn seen(http: bool) -> (Vec<String>, Vec<String>) {
 #[test]
 fn framework_receives_the_same_events_over_http() {
     let (letters, http) = (seen(false), seen(true));
-    assert!(
-        letters.0.contains(&"sleeps TASK_KILLED".to_owned()),
-        "{letters:?}"
-    );
+    assert!(letters.0.contains(&"sleeps TASK_KILLED".to_owned()), "{letters:?}");
     assert_eq!(letters, http);
 }
 
 #[test]
 fn command_runs_over_http() {
     let cluster = Cluster::start(&["--agents=2"]);
-    let done = cluster.run(&[
-        "run",
-        "--http",
-        "--instances=4",
-        "--",
-        "echo over HTTP; exit 3",
-    ]);
+    let done = cluster.run(&["run", "--http", "--instances=4", "--", "echo over HTTP; exit 3"]);
     assert_eq!(done.code, Some(3), "{}", done.stderr);
-    assert_eq!(
-        done.text().matches("over HTTP").count(),
-        4,
-        "{}",
-        done.text()
-    );
+    assert_eq!(done.text().matches("over HTTP").count(), 4, "{}", done.text());
     let done = cluster.run(&["run", "--http", "--", "true"]);
     assert_eq!(done.code, Some(0), "{}", done.stderr);
 }

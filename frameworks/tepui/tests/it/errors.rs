@@ -26,10 +26,7 @@ fn missing_master_is_reported_with_advice() {
             "error: no master is running at {free}: start one with `tepui up`, or name another with \
              --master\n"
         );
-        assert_eq!(
-            done.stderr.lines().last().map(|line| format!("{line}\n")),
-            Some(expected)
-        );
+        assert_eq!(done.stderr.lines().last().map(|line| format!("{line}\n")), Some(expected));
         assert_eq!(done.stdout, b"");
     }
 }
@@ -111,11 +108,7 @@ fn invalid_address_is_reported() {
 fn help_and_version_are_available() {
     let place = TestDir::new();
     let help = place.run(&["--help"]);
-    assert!(
-        help.code == Some(0) && help.text().contains("Exit codes"),
-        "{}",
-        help.text()
-    );
+    assert!(help.code == Some(0) && help.text().contains("Exit codes"), "{}", help.text());
     let version = place.run(&["--version"]);
     // Any commit of the history, because the checkout may have changed since the build.
     let mut git = std::process::Command::new("git");

@@ -9,11 +9,7 @@ fn searches_share_the_index_of_an_executor() {
     let done = cluster.run(&words);
     assert_eq!(done.code, Some(0), "{}", done.stderr);
     let text = done.text();
-    for answer in [
-        "fs.readFile: nodejs-fs.md:",
-        "GNU Affero: licence-",
-        "qwertz: nothing found",
-    ] {
+    for answer in ["fs.readFile: nodejs-fs.md:", "GNU Affero: licence-", "qwertz: nothing found"] {
         assert!(text.lines().any(|line| line.starts_with(answer)), "{text}");
     }
     let summary = "searches: 3, agents that loaded the index: 1\n";

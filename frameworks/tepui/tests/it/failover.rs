@@ -61,18 +61,12 @@ fn tasks_go_on_when_the_leader_is_killed(servers: usize) {
         (sleeper, task)
     });
     // A standby redirects clients to the leader.
-    let standby = masters
-        .iter()
-        .find(|(_, address)| *address != first)
-        .unwrap();
+    let standby = masters.iter().find(|(_, address)| *address != first).unwrap();
     assert_eq!(leader(&place, &standby.1), first);
     if servers > 1 {
         zookeeper.kill_one();
     }
-    let place_of_leader = masters
-        .iter()
-        .position(|(_, address)| *address == first)
-        .unwrap();
+    let place_of_leader = masters.iter().position(|(_, address)| *address == first).unwrap();
     let (killed, _) = masters.remove(place_of_leader);
     killed.signal(Signal::SIGKILL);
     drop(killed);

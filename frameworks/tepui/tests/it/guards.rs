@@ -35,16 +35,8 @@ const MESSAGES: &[(&str, For, &str)] = &[
         Anyone,
         "GetMaster GetProblems GetAgents GetAgentPage GetHoldings GetHoldingsPage GetLimitsLeft GetFrameworks GetFrameworkPage GetTasks GetServices GetSecrets GetPublicKey GetChanges Explain PlanTasks GetAccess CheckAccess Subscribe Register",
     ),
-    (
-        "master",
-        Owner,
-        "KillTask TeardownFramework OpenProgram RemoveProgram",
-    ),
-    (
-        "master",
-        Operator,
-        "SetSecret RemoveSecret ReencryptSecrets ChangeAccess IssueToken",
-    ),
+    ("master", Owner, "KillTask TeardownFramework OpenProgram RemoveProgram"),
+    ("master", Operator, "SetSecret RemoveSecret ReencryptSecrets ChangeAccess IssueToken"),
     (
         "master",
         Node,
@@ -52,11 +44,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
          ReconcileOperations ToExecutor SetServices WatchPorts Reregister Converted ReportHoldings Unregister UpdateStatus ExecutorExited ReportHealth ReportRoutes ToFramework FetchSecrets ReportChanges",
     ),
     ("master", Anyone, "GetUploads FindUploads SendUpload"),
-    (
-        "master",
-        Operator,
-        "RemoveUpload LocateUpload ReportUploads",
-    ),
+    ("master", Operator, "RemoveUpload LocateUpload ReportUploads"),
     ("master", Node, "SetUploads FetchUpload"),
     ("uploads", Node, "ReadPiece CheckUpload"),
     ("allocator", Operator, "GetRounds GetRoles GetTakingOffers"),
@@ -66,11 +54,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
         "Read Names Commit TakeSnapshot ReadSnapshot Upload ReplaceAll CopyEntries ReadCopy SendPart CommitParts",
     ),
     ("agent", Anyone, "GetAgent"),
-    (
-        "agent",
-        Owner,
-        "ReadFile ListFiles WriteFile MakeDirectory Exec Attach",
-    ),
+    ("agent", Owner, "ReadFile ListFiles WriteFile MakeDirectory Exec Attach"),
     (
         "agent",
         Node,
@@ -84,27 +68,11 @@ const MESSAGES: &[(&str, For, &str)] = &[
     ),
     ("SCHEDULER", Anyone, "GetFramework GetWork"),
     ("owner", Anyone, "GetOwner"),
-    (
-        "jobs",
-        Anyone,
-        "Submit List Show Apps Find TaskFormat GetUsage",
-    ),
-    (
-        "jobs",
-        Owner,
-        "Kill ReadOutput ListOutput PutApp RemoveApp Update",
-    ),
+    ("jobs", Anyone, "Submit List Show Apps Find TaskFormat GetUsage"),
+    ("jobs", Owner, "Kill ReadOutput ListOutput PutApp RemoveApp Update"),
     ("cron", Anyone, "List Show Outputs Upload TaskFormat"),
-    (
-        "cron",
-        Owner,
-        "Add AddUploaded RunNow Enable Disable Remove Kill",
-    ),
-    (
-        "services",
-        Anyone,
-        "Foresee List Show Vacating Stranded Volumes Peers Deployments Events",
-    ),
+    ("cron", Owner, "Add AddUploaded RunNow Enable Disable Remove Kill"),
+    ("services", Anyone, "Foresee List Show Vacating Stranded Volumes Peers Deployments Events"),
     (
         "services",
         Owner,
@@ -160,57 +128,17 @@ const RESIZED: &str = r#"{"agent_id": {"value": "AGENT"}, "subtract": {"value": 
 /// Requests about things of root, which other users may not send: process, request, and body. A request without a
 /// method is a call of the v1 API. Capital words are replaced.
 const REFUSED: &[(&str, &str, &str)] = &[
-    (
-        "master",
-        "SET_LOGGING_LEVEL",
-        r#"{"level": 1, "duration": {"nanoseconds": 1000000000}}"#,
-    ),
+    ("master", "SET_LOGGING_LEVEL", r#"{"level": 1, "duration": {"nanoseconds": 1000000000}}"#),
     ("master", "LIST_FILES", r#"{"path": "/master/log"}"#),
-    (
-        "master",
-        "READ_FILE",
-        r#"{"path": "/master/log", "offset": 0}"#,
-    ),
-    (
-        "master",
-        "UPDATE_WEIGHTS",
-        r#"{"weight_infos": [{"role": "a", "weight": 2.0}]}"#,
-    ),
-    (
-        "master",
-        "UPDATE_MAINTENANCE_SCHEDULE",
-        r#"{"schedule": {"windows": []}}"#,
-    ),
-    (
-        "master",
-        "START_MAINTENANCE",
-        r#"{"machines": [{"hostname": "h"}]}"#,
-    ),
-    (
-        "master",
-        "STOP_MAINTENANCE",
-        r#"{"machines": [{"hostname": "h"}]}"#,
-    ),
-    (
-        "master",
-        "DRAIN_AGENT",
-        r#"{"agent_id": {"value": "AGENT"}}"#,
-    ),
-    (
-        "master",
-        "DEACTIVATE_AGENT",
-        r#"{"agent_id": {"value": "AGENT"}}"#,
-    ),
-    (
-        "master",
-        "REACTIVATE_AGENT",
-        r#"{"agent_id": {"value": "AGENT"}}"#,
-    ),
-    (
-        "master",
-        "MARK_AGENT_GONE",
-        r#"{"agent_id": {"value": "AGENT"}}"#,
-    ),
+    ("master", "READ_FILE", r#"{"path": "/master/log", "offset": 0}"#),
+    ("master", "UPDATE_WEIGHTS", r#"{"weight_infos": [{"role": "a", "weight": 2.0}]}"#),
+    ("master", "UPDATE_MAINTENANCE_SCHEDULE", r#"{"schedule": {"windows": []}}"#),
+    ("master", "START_MAINTENANCE", r#"{"machines": [{"hostname": "h"}]}"#),
+    ("master", "STOP_MAINTENANCE", r#"{"machines": [{"hostname": "h"}]}"#),
+    ("master", "DRAIN_AGENT", r#"{"agent_id": {"value": "AGENT"}}"#),
+    ("master", "DEACTIVATE_AGENT", r#"{"agent_id": {"value": "AGENT"}}"#),
+    ("master", "REACTIVATE_AGENT", r#"{"agent_id": {"value": "AGENT"}}"#),
+    ("master", "MARK_AGENT_GONE", r#"{"agent_id": {"value": "AGENT"}}"#),
     (
         "master",
         "UPDATE_QUOTA",
@@ -241,11 +169,7 @@ const REFUSED: &[(&str, &str, &str)] = &[
     ),
     ("master", "POST create-volumes", "slaveId=AGENT&volumes=[]"),
     ("master", "POST destroy-volumes", "slaveId=AGENT&volumes=[]"),
-    (
-        "master",
-        "TEARDOWN",
-        r#"{"framework_id": {"value": "FRAMEWORK"}}"#,
-    ),
+    ("master", "TEARDOWN", r#"{"framework_id": {"value": "FRAMEWORK"}}"#),
     ("master", "PUT secrets/a", "value"),
     ("master", "DELETE secrets/a", ""),
     ("master", "POST teardown", "frameworkId=FRAMEWORK"),
@@ -258,46 +182,18 @@ const REFUSED: &[(&str, &str, &str)] = &[
     ("master", "GET files/browse?path=/master/log", ""),
     ("master", "GET files/read?path=/master/log", ""),
     ("master", "GET files/download?path=/master/log", ""),
-    (
-        "master",
-        "POST console/kill?framework=FRAMEWORK&task=TASK",
-        "",
-    ),
+    ("master", "POST console/kill?framework=FRAMEWORK&task=TASK", ""),
     ("master", "POST console/mute?alert=cron/a&name=a", ""),
-    (
-        "master",
-        "GET console/terminal?framework=FRAMEWORK&task=TASK",
-        "",
-    ),
-    (
-        "master",
-        "GET agents/AGENT/files/read?path=SANDBOX/stdout",
-        "",
-    ),
+    ("master", "GET console/terminal?framework=FRAMEWORK&task=TASK", ""),
+    ("master", "GET agents/AGENT/files/read?path=SANDBOX/stdout", ""),
     ("master", "GET agents/AGENT/files/browse?path=SANDBOX", ""),
-    (
-        "master",
-        "GET agents/AGENT/files/find?path=SANDBOX/stdout",
-        "",
-    ),
-    (
-        "master",
-        "GET agents/AGENT/files/download?path=SANDBOX/stdout",
-        "",
-    ),
+    ("master", "GET agents/AGENT/files/find?path=SANDBOX/stdout", ""),
+    ("master", "GET agents/AGENT/files/download?path=SANDBOX/stdout", ""),
     ("master", "DELETE schedulers/SERVICES/v2/apps//web", ""),
     ("master", "GET schedulers/JOBS/job/1/file", ""),
-    (
-        "agent",
-        "SET_LOGGING_LEVEL",
-        r#"{"level": 1, "duration": {"nanoseconds": 1000000000}}"#,
-    ),
+    ("agent", "SET_LOGGING_LEVEL", r#"{"level": 1, "duration": {"nanoseconds": 1000000000}}"#),
     ("agent", "LIST_FILES", r#"{"path": "SANDBOX"}"#),
-    (
-        "agent",
-        "READ_FILE",
-        r#"{"path": "SANDBOX/stdout", "offset": 0}"#,
-    ),
+    ("agent", "READ_FILE", r#"{"path": "SANDBOX/stdout", "offset": 0}"#),
     (
         "agent",
         "LAUNCH_NESTED_CONTAINER",
@@ -308,21 +204,9 @@ const REFUSED: &[(&str, &str, &str)] = &[
         "LAUNCH_NESTED_CONTAINER_SESSION",
         r#"{"container_id": {"value": "x", "parent": {"value": "CONTAINER"}}, "command": {"value": "true"}}"#,
     ),
-    (
-        "agent",
-        "KILL_NESTED_CONTAINER",
-        r#"{"container_id": {"value": "CONTAINER"}}"#,
-    ),
-    (
-        "agent",
-        "REMOVE_NESTED_CONTAINER",
-        r#"{"container_id": {"value": "CONTAINER"}}"#,
-    ),
-    (
-        "agent",
-        "ATTACH_CONTAINER_OUTPUT",
-        r#"{"container_id": {"value": "CONTAINER"}}"#,
-    ),
+    ("agent", "KILL_NESTED_CONTAINER", r#"{"container_id": {"value": "CONTAINER"}}"#),
+    ("agent", "REMOVE_NESTED_CONTAINER", r#"{"container_id": {"value": "CONTAINER"}}"#),
+    ("agent", "ATTACH_CONTAINER_OUTPUT", r#"{"container_id": {"value": "CONTAINER"}}"#),
     (
         "agent",
         "ATTACH_CONTAINER_INPUT",
@@ -333,16 +217,8 @@ const REFUSED: &[(&str, &str, &str)] = &[
         "LAUNCH_CONTAINER",
         r#"{"container_id": {"value": "x"}, "command": {"value": "true"}}"#,
     ),
-    (
-        "agent",
-        "KILL_CONTAINER",
-        r#"{"container_id": {"value": "CONTAINER"}}"#,
-    ),
-    (
-        "agent",
-        "REMOVE_CONTAINER",
-        r#"{"container_id": {"value": "CONTAINER"}}"#,
-    ),
+    ("agent", "KILL_CONTAINER", r#"{"container_id": {"value": "CONTAINER"}}"#),
+    ("agent", "REMOVE_CONTAINER", r#"{"container_id": {"value": "CONTAINER"}}"#),
     ("agent", "PRUNE_IMAGES", "{}"),
     ("agent", "GET files/browse?path=SANDBOX", ""),
     ("agent", "GET files/read?path=SANDBOX/stdout", ""),
@@ -360,11 +236,7 @@ const REFUSED: &[(&str, &str, &str)] = &[
     ("cron", "PUT scheduler/job/disable/backup", ""),
     ("cron", "DELETE scheduler/job/backup", ""),
     ("cron", "DELETE scheduler/task/kill/backup", ""),
-    (
-        "services",
-        "POST v2/apps",
-        r#"{"id": "/x", "cmd": "true", "user": "root"}"#,
-    ),
+    ("services", "POST v2/apps", r#"{"id": "/x", "cmd": "true", "user": "root"}"#),
     ("services", "PUT v2/apps//web", r#"{"cmd": "true"}"#),
     ("services", "POST v2/apps//web/restart", ""),
     ("services", "DELETE v2/apps//web", ""),
@@ -448,13 +320,8 @@ impl Tried {
     }
 
     fn page(&self, node: &str, path: &str) -> Json {
-        let (status, body) = ask_as(
-            &self.root,
-            &self.nodes[node],
-            &format!("GET {path}"),
-            "text/plain",
-            b"",
-        );
+        let (status, body) =
+            ask_as(&self.root, &self.nodes[node], &format!("GET {path}"), "text/plain", b"");
         assert_eq!(status, 200, "{path}");
         serde_json::from_slice(&body).unwrap()
     }
@@ -517,9 +384,7 @@ fn things_of_root(tried: &Tried) -> [(&'static str, String); 7] {
     let text = |value: &Json| value.as_str().unwrap().to_owned();
     let named = |page: &Json, name: &str| {
         let mut all = page["frameworks"].as_array().unwrap().iter();
-        all.find(|framework| framework["name"] == name)
-            .unwrap()
-            .clone()
+        all.find(|framework| framework["name"] == name).unwrap().clone()
     };
     let state = tried.page("agent", "/state");
     let services = named(&state, "marathon");
@@ -541,16 +406,10 @@ fn every_request_has_a_decision_and_obeys_it() {
     let Some(other) = other() else { return };
     let tried = Tried::start();
     let (messages, routes) = requests(&tried);
-    let decided = words(
-        MESSAGES
-            .iter()
-            .map(|(process, _, names)| (*process, *names)),
-    );
+    let decided = words(MESSAGES.iter().map(|(process, _, names)| (*process, *names)));
     assert_eq!(messages, decided, "each message needs a decision");
-    let (mut decided, mut calls) = (
-        words(OPEN_ROUTES.iter().copied()),
-        words(OPEN_CALLS.iter().copied()),
-    );
+    let (mut decided, mut calls) =
+        (words(OPEN_ROUTES.iter().copied()), words(OPEN_CALLS.iter().copied()));
     for (process, request, _) in REFUSED {
         match request.split_once(' ') {
             None => calls.insert(format!("{process} {request}")),
@@ -572,11 +431,7 @@ fn every_request_has_a_decision_and_obeys_it() {
     };
     for (process, request, body) in REFUSED {
         let (line, mut content_type, mut body) = match request.split_once(' ') {
-            Some(_) => (
-                filled(request).replacen(' ', " /", 1),
-                "application/json",
-                filled(body),
-            ),
+            Some(_) => (filled(request).replacen(' ', " /", 1), "application/json", filled(body)),
             None => (
                 "POST /api/v1".to_owned(),
                 "application/json",
@@ -597,9 +452,6 @@ fn every_request_has_a_decision_and_obeys_it() {
         let answer = String::from_utf8_lossy(&answer);
         assert_eq!(status, 403, "{process} {request}: {answer}");
         assert!(answer.contains("nobody may not"), "{request}: {answer}");
-        assert!(
-            tried.refusals() > before,
-            "{process} {request} is not in the audit log"
-        );
+        assert!(tried.refusals() > before, "{process} {request} is not in the audit log");
     }
 }

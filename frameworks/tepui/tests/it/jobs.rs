@@ -36,10 +36,7 @@ fn job_result_is_available_after_its_end() {
     let after = queue.submit(&["--after=split", "--", "echo", "merged"]);
     let wait = queue.run(&["wait", &array, &after]);
     assert_eq!(wait.code, Some(0), "{}", wait.stderr);
-    assert_eq!(
-        queue.run(&["logs", &format!("{array}_7")]).text(),
-        "index 7\n"
-    );
+    assert_eq!(queue.run(&["logs", &format!("{array}_7")]).text(), "index 7\n");
     assert_eq!(
         queue
             .run(&["get-file", "split_9", "result"]) // its key
@@ -48,28 +45,15 @@ fn job_result_is_available_after_its_end() {
     );
     assert_eq!(queue.run(&["logs", &after]).text(), "merged\n");
     let files = queue.run(&["list-files", &after, "--json"]).json();
-    let names: Vec<_> = files
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|file| &file["name"])
-        .collect();
+    let names: Vec<_> = files.as_array().unwrap().iter().map(|file| &file["name"]).collect();
     assert!(names.contains(&&json!("stdout")), "{names:?}");
 
     let shown = queue.run(&["show", &array, "--json"]).json();
     assert_eq!((&shown["open"], &shown["failed"]), (&json!(0), &json!(0)));
     let listed = queue.run(&["list", "--json"]).json();
-    let ids: Vec<_> = listed
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|job| job["id"].clone())
-        .collect();
+    let ids: Vec<_> = listed.as_array().unwrap().iter().map(|job| job["id"].clone()).collect();
     assert_eq!(ids, [json!(3), json!(2), json!(1)]);
-    assert!(
-        queue.run(&["show", "1"]).text().contains("wrong"),
-        "the end of its standard error"
-    );
+    assert!(queue.run(&["show", "1"]).text().contains("wrong"), "the end of its standard error");
 
     let line = "tepui jobs run 'echo lost >&2; sleep 0.5; echo kept' 2>&1 >out | true; cat out";
     let mut command = queue.cluster.shell(queue.path(), line);
@@ -88,9 +72,8 @@ fn held_script_runs_in_the_directory_of_its_submission() {
         finish(command)
     };
     let script = r"printf '#!/bin/sh\ncat data; echo wrong >&2'";
-    let done = typed(&format!(
-        "echo here > data; {script} | tepui jobs submit --hold --output=out-%j"
-    ));
+    let done =
+        typed(&format!("echo here > data; {script} | tepui jobs submit --hold --output=out-%j"));
     assert_eq!(done.text(), "1\n", "{}", done.stderr);
     assert_contains!(queue.succeed(&["show", "1"]), "tepui jobs release 1");
     queue.succeed(&["update", "1", "--cpus=2"]);
@@ -104,28 +87,17 @@ fn held_script_runs_in_the_directory_of_its_submission() {
     assert_eq!(done.text(), "here\ntyped\n", "{}", done.stderr);
     assert_eq!(done.code, Some(3));
     let usage = queue.run(&["usage", "--by=role", "--all", "--json"]).json();
-    assert_eq!(
-        (&usage[0]["role"], &usage[0]["attempts"]),
-        (&json!("*"), &json!(2))
-    );
+    assert_eq!((&usage[0]["role"], &usage[0]["attempts"]), (&json!("*"), &json!(2)));
 
     let address = format!("--jobs={}", queue.address);
     let line = "echo started; sleep 1000";
-    for (job, signal, outcome) in [
-        ("3", Signal::SIGINT, json!("killed")),
-        ("4", Signal::SIGHUP, json!(null)),
-    ] {
-        let run = queue
-            .cluster
-            .start_program(&["jobs", "run", &address, line]);
-        eventually("the job has started", || {
-            queue.run(&["logs", job]).text() == "started\n"
-        });
+    for (job, signal, outcome) in
+        [("3", Signal::SIGINT, json!("killed")), ("4", Signal::SIGHUP, json!(null))]
+    {
+        let run = queue.cluster.start_program(&["jobs", "run", &address, line]);
+        eventually("the job has started", || queue.run(&["logs", job]).text() == "started\n");
         run.end_by(signal);
-        assert_eq!(
-            queue.run(&["show", job, "--json"]).json()["outcome"],
-            outcome
-        );
+        assert_eq!(queue.run(&["show", job, "--json"]).json()["outcome"], outcome);
     }
 }
 
@@ -159,9 +131,7 @@ fn impossible_jobs_are_rejected_and_waiting_jobs_give_a_reason() {
         shown["run"][0]["reason"].as_str().unwrap().to_owned()
     };
     // The queue tells the master a moment later what waits.
-    eventually("the master knows it", || {
-        reason(&second) != "waits for resources"
-    });
+    eventually("the master knows it", || reason(&second) != "waits for resources");
     let why = reason(&second);
     assert!(
         why.starts_with("waits for resources: needs 2 cpus") && why.contains("is full"),
@@ -172,10 +142,7 @@ fn impossible_jobs_are_rejected_and_waiting_jobs_give_a_reason() {
     let explained = queue.cluster.run(&["explain", &third]).text();
     assert_contains!(explained, &format!("waits for job {second} to end"));
     assert_eq!(reason(&third), format!("waits for job {second} to end"));
-    assert_eq!(
-        queue.run(&["kill", &first]).text(),
-        format!("killing {first}\n")
-    );
+    assert_eq!(queue.run(&["kill", &first]).text(), format!("killing {first}\n"));
     assert_eq!(queue.run(&["wait", &third]).code, Some(0));
     assert_ne!(queue.run(&["wait", &first]).code, Some(0));
     let killed = queue.run(&["show", &first, "--json"]).json();
@@ -189,12 +156,7 @@ fn restarted_queue_runs_every_job_once() {
     let script = format!("sleep 0.3; echo $TEPUI_JOB_INDEX >> {}", record.display());
     let array = queue.submit(&["--array=1-60", &script]);
     for _ in 0..3 {
-        let lines = || {
-            std::fs::read_to_string(&record)
-                .unwrap_or_default()
-                .lines()
-                .count()
-        };
+        let lines = || std::fs::read_to_string(&record).unwrap_or_default().lines().count();
         let before = lines();
         eventually("eight more jobs have run", || lines() >= before + 8);
         queue.kill();
@@ -220,32 +182,19 @@ fn retz_api_is_served() {
     let job = json!({"job": {"cmd": "echo level $LEVEL $A", "appid": "crunch", "cpu": 1, "memMB": 32,
         "props": {"A": "b"}, "priority": -2, "tags": ["x"], "id": 0, "state": "CREATED"}});
     let (status, taken) = queue.json("POST", "/job", &job);
-    assert_eq!(
-        (status, &taken["command"]),
-        (201, &json!("schedule")),
-        "{taken}"
-    );
+    assert_eq!((status, &taken["command"]), (201, &json!("schedule")), "{taken}");
     let id = taken["job"]["id"].as_u64().unwrap();
     assert_eq!(queue.run(&["wait", &id.to_string()]).code, Some(0));
     let (_, shown) = queue.json("GET", &format!("/job/{id}"), &json!({}));
     let shown = &shown["job"];
-    assert_eq!(
-        (&shown["state"], &shown["result"]),
-        (&json!("FINISHED"), &json!(0))
-    );
+    assert_eq!((&shown["state"], &shown["result"]), (&json!("FINISHED"), &json!(0)));
     let path = format!("/job/{id}/file?path=stdout&offset=0&length=-1");
     let (_, file) = queue.json("GET", &path, &json!({}));
     assert_eq!(file["file"]["data"], "level 3 b\n");
     let download = queue.http("GET", &format!("/job/{id}/download?path=stdout"), "");
     assert_eq!(download, (200, "level 3 b\n".to_owned()));
     let (_, dir) = queue.json("GET", &format!("/job/{id}/dir?path="), &json!({}));
-    assert!(
-        dir["entries"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .any(|entry| entry["path"] == "stderr")
-    );
+    assert!(dir["entries"].as_array().unwrap().iter().any(|entry| entry["path"] == "stderr"));
     let (_, listed) = queue.json("POST", "/jobs", &json!({"state": "FINISHED", "tag": "x"}));
     assert_eq!(listed["jobs"].as_array().unwrap().len(), 1);
 
@@ -253,10 +202,7 @@ fn retz_api_is_served() {
     let path = format!("/job/{}", sleeper["job"]["id"]);
     assert_eq!(queue.json("DELETE", &path, &json!({})).0, 200);
     queue.run(&["wait", &sleeper["job"]["id"].to_string()]);
-    assert_eq!(
-        queue.json("GET", &path, &json!({})).1["job"]["state"],
-        "KILLED"
-    );
+    assert_eq!(queue.json("GET", &path, &json!({})).1["job"]["state"], "KILLED");
     for (method, path, body, status) in [
         ("GET", "/job/999", "", 404),
         ("GET", "/job/x", "", 400),

@@ -41,24 +41,13 @@ fn reservations_and_volumes_outlive_their_agent() {
     second.error_line(|line| line.contains("registered"));
     eventually("the volume is offered again", || {
         let volumes = run(&["volumes", "--json"]).json();
-        assert_eq!(
-            (&volumes[0]["id"], &volumes[0]["role"]),
-            (&json!("data"), &json!("db"))
-        );
+        assert_eq!((&volumes[0]["id"], &volumes[0]["role"]), (&json!("data"), &json!("db")));
         volumes[0]["away_since_ms"].is_null()
     });
     let resized = run(&["volumes", "data", "--size=60MB"]);
-    assert_eq!(
-        resized.text(),
-        "the volume data on box has 60 MiB\n",
-        "{resized:?}"
-    );
+    assert_eq!(resized.text(), "the volume data on box has 60 MiB\n", "{resized:?}");
     let resized = run(&["volumes", "data", "--size=50MB"]);
-    assert_eq!(
-        resized.text(),
-        "the volume data on box has 50 MiB\n",
-        "{resized:?}"
-    );
+    assert_eq!(resized.text(), "the volume data on box has 50 MiB\n", "{resized:?}");
     // A volume keeps its reservation.
     assert_eq!(change("/unreserve", "resources", &disk).0, 409);
     let destroyed = run(&["volumes", "data", "--destroy"]);

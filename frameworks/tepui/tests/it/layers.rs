@@ -69,9 +69,7 @@ fn code(path: &Path) -> String {
     let text = fs::read_to_string(path).unwrap();
     let product = text.split("#[cfg(test)]\nmod tests").next().unwrap();
     let lines = product.lines();
-    lines
-        .filter(|line| !line.trim().starts_with("//"))
-        .collect()
+    lines.filter(|line| !line.trim().starts_with("//")).collect()
 }
 
 /// Returns the modules that a text imports: `a` and `b` for `crate::{a, b::{C, D}}`.
@@ -109,11 +107,7 @@ fn name(text: &str) -> &str {
 #[test]
 fn modules_import_only_what_is_below_them() {
     let expected = ["a", "b", "e"].map(str::to_owned);
-    assert!(
-        imports("use crate::{a, b::{C, D}}; crate::e::f()")
-            .iter()
-            .eq(&expected)
-    );
+    assert!(imports("use crate::{a, b::{C, D}}; crate::e::f()").iter().eq(&expected));
     let mut above = modules();
     loop {
         let names: BTreeSet<String> = above.keys().cloned().collect();
@@ -123,10 +117,7 @@ fn modules_import_only_what_is_below_them() {
             break;
         }
     }
-    assert!(
-        above.is_empty(),
-        "these modules import each other in a circle: {above:#?}"
-    );
+    assert!(above.is_empty(), "these modules import each other in a circle: {above:#?}");
 }
 
 #[test]
@@ -135,10 +126,7 @@ fn libraries_of_the_program_keep_their_constraints() {
     for (library, forbidden) in [
         ("master/simulation", "clap libproc tokio"),
         ("master/oidc", "clap agent images"),
-        (
-            "frameworks/client",
-            "clap anyhow master agent jobs cron services",
-        ),
+        ("frameworks/client", "clap anyhow master agent jobs cron services"),
         ("frameworks/local", "clap indicatif"),
         ("frameworks/os", "clap api types"),
         ("frameworks/text-file", "clap api types"),
@@ -148,10 +136,7 @@ fn libraries_of_the_program_keep_their_constraints() {
         let product = manifest.split("[dev-dependencies]").next().unwrap();
         let (_, dependencies) = product.split_once("[dependencies]").unwrap();
         for used in dependencies.lines().map(name) {
-            assert!(
-                !forbidden.split(' ').any(|it| it == used),
-                "{library} depends on {used}"
-            );
+            assert!(!forbidden.split(' ').any(|it| it == used), "{library} depends on {used}");
         }
     }
 }
@@ -159,9 +144,8 @@ fn libraries_of_the_program_keep_their_constraints() {
 #[test]
 fn only_listed_code_uses_messages_of_the_v1_api() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut folders = ["agent", "frameworks", "libproc", "master"]
-        .map(|name| root.join(name))
-        .to_vec();
+    let mut folders =
+        ["agent", "frameworks", "libproc", "master"].map(|name| root.join(name)).to_vec();
     let mut used = BTreeSet::new();
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).unwrap() {

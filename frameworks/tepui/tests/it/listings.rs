@@ -6,12 +6,7 @@ use serde_json::{Value as Json, json};
 use crate::support::Cluster;
 
 fn keys(object: &Json) -> Vec<&str> {
-    object
-        .as_object()
-        .unwrap()
-        .keys()
-        .map(String::as_str)
-        .collect()
+    object.as_object().unwrap().keys().map(String::as_str).collect()
 }
 
 #[test]
@@ -24,10 +19,7 @@ fn json_listings_have_a_stable_format() {
     let expected = "agent agent_id exit_code framework framework_id hostname id message name \
                     reason resources role signal state statuses user why";
     assert_eq!(keys(&tasks[0]).join(" "), expected);
-    assert_eq!(
-        (&tasks[0]["id"], &tasks[0]["role"]),
-        (&json!(id), &json!("night"))
-    );
+    assert_eq!((&tasks[0]["id"], &tasks[0]["role"]), (&json!(id), &json!("night")));
     assert_eq!(tasks[0]["state"], "TASK_RUNNING");
     assert_eq!(tasks[0]["resources"], json!({"cpus": 0.1, "mem": 32}));
 
@@ -35,10 +27,7 @@ fn json_listings_have_a_stable_format() {
     let expected = "address attributes clock_ahead_ms hostname id missing_since_ms offered problems \
                     registered_ms set_aside state tasks total used";
     assert_eq!(keys(&agents[0]).join(" "), expected);
-    assert_eq!(
-        (&agents[0]["state"], &agents[0]["tasks"]),
-        (&json!("active"), &json!(1))
-    );
+    assert_eq!((&agents[0]["state"], &agents[0]["tasks"]), (&json!("active"), &json!(1)));
     assert_eq!(agents[0]["used"]["cpus"], 0.1);
 
     let frameworks = cluster.run(&["frameworks", "--json"]).json();
@@ -51,18 +40,12 @@ fn json_listings_have_a_stable_format() {
     let expected = "address agents frameworks hostname id masters problems started_ms tasks total \
                     used version";
     assert_eq!(keys(&status).join(" "), expected);
-    assert_eq!(
-        (&status["agents"], &status["tasks"]),
-        (&json!(1), &json!(1))
-    );
+    assert_eq!((&status["agents"], &status["tasks"]), (&json!(1), &json!(1)));
     assert_eq!(status["address"], json!(cluster.master));
 
     program.end_by(Signal::SIGINT);
     let ended = cluster.run(&["tasks", "--all", "--json"]).json();
-    assert_eq!(
-        (&ended[0]["id"], &ended[0]["state"]),
-        (&json!(id), &json!("TASK_KILLED"))
-    );
+    assert_eq!((&ended[0]["id"], &ended[0]["state"]), (&json!(id), &json!("TASK_KILLED")));
 }
 
 #[test]
@@ -71,10 +54,7 @@ fn tables_are_not_truncated_without_a_terminal() {
     let (program, id) = cluster.sleeper(&[]);
     let text = cluster.run(&["ps"]).text();
     let lines: Vec<&str> = text.lines().collect();
-    assert!(
-        lines[0].starts_with("TASK ") && lines[1].starts_with(&id),
-        "{text}"
-    );
+    assert!(lines[0].starts_with("TASK ") && lines[1].starts_with(&id), "{text}");
     assert!(!text.contains('\x1b'), "{text}");
     let agents = cluster.run(&["agents", "--json"]).json();
     let text = cluster.run(&["agents"]).text();
@@ -89,10 +69,7 @@ fn killed_task_is_reported_to_its_client() {
     let cluster = Cluster::start(&["--agents=1"]);
     let (program, id) = cluster.sleeper(&[]);
     let beginning = &id[..id.len() - 2];
-    assert_eq!(
-        cluster.run(&["kill", "--json", beginning]).json(),
-        json!([id])
-    );
+    assert_eq!(cluster.run(&["kill", "--json", beginning]).json(), json!([id]));
     program.line(|line| line.contains("TASK_KILLED"));
     assert_eq!(program.end().0.code(), Some(143));
     let done = cluster.run(&["kill", &id]);
@@ -123,10 +100,7 @@ fn logs_are_available_during_and_after_a_task() {
 #[test]
 fn missing_file_error_lists_existing_files() {
     let cluster = Cluster::start(&["--agents=1"]);
-    assert_eq!(
-        cluster.run(&["run", "--name=job", "echo x > made"]).code,
-        Some(0)
-    );
+    assert_eq!(cluster.run(&["run", "--name=job", "echo x > made"]).code, Some(0));
     assert_eq!(cluster.run(&["logs", "--file=made", "job"]).text(), "x\n");
     let done = cluster.run(&["logs", "--file=missing", "job"]);
     assert_eq!(done.code, Some(1));

@@ -75,9 +75,8 @@ impl Replicas {
     }
 
     fn log(&self, node: &Node, index: usize) -> Log {
-        let pid: Pid<replog::Replication> = format!("log@127.0.0.1:{}", self.ports[index])
-            .parse()
-            .unwrap();
+        let pid: Pid<replog::Replication> =
+            format!("log@127.0.0.1:{}", self.ports[index]).parse().unwrap();
         Log::at(node, pid)
     }
 
@@ -112,10 +111,8 @@ impl Replicas {
                 }
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
-            let there: BTreeMap<Position, &[u8]> = read
-                .iter()
-                .map(|one| (one.position, &one.data[..]))
-                .collect();
+            let there: BTreeMap<Position, &[u8]> =
+                read.iter().map(|one| (one.position, &one.data[..])).collect();
             for (position, text) in acknowledged {
                 let kept = there.get(position).copied();
                 assert_eq!(kept, Some(text.as_bytes()), "{index}: {position}");
@@ -146,10 +143,7 @@ async fn append_always(logs: Vec<Log>, journal: Rc<RefCell<BTreeMap<Position, St
     let mut number = 0;
     for turn in 0.. {
         let mut writer = logs[turn % 3].writer();
-        if !matches!(
-            tokio::time::timeout(PATIENCE, writer.start()).await,
-            Ok(Ok(_))
-        ) {
+        if !matches!(tokio::time::timeout(PATIENCE, writer.start()).await, Ok(Ok(_))) {
             tokio::time::sleep(Duration::from_millis(20)).await;
             continue;
         }
@@ -256,33 +250,19 @@ fn damaged_replica_is_repaired_by_the_others() {
 fn log_commands_read_truncate_and_check() {
     let mut replicas = Replicas::start();
     let at = replicas.flag();
-    let appended = replicas
-        .place
-        .run(&["log", "append", &at, "one", "two", "three"]);
+    let appended = replicas.place.run(&["log", "append", &at, "one", "two", "three"]);
     assert_eq!(appended.code, Some(0), "{}", appended.stderr);
-    let read = replicas
-        .place
-        .run(&["log", "read", &at, "--json"])
-        .json_lines();
-    let data: Vec<&str> = read
-        .iter()
-        .map(|line| line["data"].as_str().unwrap())
-        .collect();
+    let read = replicas.place.run(&["log", "read", &at, "--json"]).json_lines();
+    let data: Vec<&str> = read.iter().map(|line| line["data"].as_str().unwrap()).collect();
     assert_eq!(data, ["one", "two", "three"]);
     // Fails while there is no leader.
     let status = || repeat(|| replicas.place.tepui(&["log", "status", &at, "--json"])).json();
     assert_eq!(status()["replicas"].as_array().unwrap().len(), 3);
     let last = read[2]["position"].as_u64().unwrap();
     let keep = last.to_string();
-    let truncated = replicas
-        .place
-        .run(&["log", "truncate", &at, &keep, "--json"])
-        .json();
+    let truncated = replicas.place.run(&["log", "truncate", &at, &keep, "--json"]).json();
     assert_eq!(truncated["begin"].to_string(), keep);
-    let read = replicas
-        .place
-        .run(&["log", "read", &at, "--json"])
-        .json_lines();
+    let read = replicas.place.run(&["log", "read", &at, "--json"]).json_lines();
     assert_eq!((read.len(), read[0]["data"].as_str()), (1, Some("three")));
     // A replica that is running is not checked. An intact one is reported as such, and a damaged
     // one by name.
@@ -295,17 +275,11 @@ fn log_commands_read_truncate_and_check() {
         first["chosen"].as_u64() >= Some(last) && first["unwritten"] == 0
     });
     replicas.kill(0);
-    let sound = replicas
-        .place
-        .run(&["log", "check", &directory, "--json"])
-        .json();
+    let sound = replicas.place.run(&["log", "check", &directory, "--json"]).json();
     assert_eq!(sound["sound"], true);
     let file = format!("{directory}/segment-0000000000000000.log");
     let mut bytes = std::fs::read(&file).unwrap();
-    let place = bytes
-        .windows(5)
-        .position(|window| window == b"three")
-        .unwrap();
+    let place = bytes.windows(5).position(|window| window == b"three").unwrap();
     bytes[place] ^= 4;
     std::fs::write(&file, bytes).unwrap();
     let damaged = replicas.place.run(&["log", "check", &directory]);
@@ -317,16 +291,11 @@ fn log_commands_read_truncate_and_check() {
     assert_eq!(removed.json(), listed.json());
     assert_eq!(removed.json()["replicas"].as_array().unwrap().len(), 2);
     let fresh = replicas.place.path().join("fresh").display().to_string();
-    let made = replicas
-        .place
-        .run(&["log", "init", &fresh, "--node=7", "--json"])
-        .json();
+    let made = replicas.place.run(&["log", "init", &fresh, "--node=7", "--json"]).json();
     assert_eq!((&made["node"], &made["name"]), (&7.into(), &"log".into()));
     // A directory of another replica, and one without a log.
     let list = format!("--replicas={}", replicas.list());
-    let other = replicas
-        .place
-        .run(&["log", "replica", &directory, "--node=2", &list]);
+    let other = replicas.place.run(&["log", "replica", &directory, "--node=2", &list]);
     assert_eq!(other.code, Some(1));
     let strange = replicas.place.path().join("strange");
     std::fs::create_dir(&strange).unwrap();
@@ -350,10 +319,7 @@ fn log_commands_refuse_to_write_to_a_state_log() {
     })
     .unwrap();
     let at = replicas.flag();
-    for words in [
-        ["log", "append", &at, "hello"],
-        ["log", "truncate", &at, "1"],
-    ] {
+    for words in [["log", "append", &at, "hello"], ["log", "truncate", &at, "1"]] {
         let refused = replicas.place.run(&words);
         assert_eq!(refused.code, Some(1), "{words:?}");
         assert_contains!(refused.stderr, "this log contains variables");

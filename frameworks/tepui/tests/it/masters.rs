@@ -184,12 +184,7 @@ fn stopped_leader_steps_down_when_it_resumes() {
     masters.signal(stopped, Signal::SIGCONT);
     masters.await_states(&[("leads", 1), ("follows", 2)]);
     // It redirects clients of both APIs to the leader.
-    for path in [
-        "/master/state",
-        "/state",
-        "/api/v1",
-        "/master/api/v1/scheduler",
-    ] {
+    for path in ["/master/state", "/state", "/api/v1", "/master/api/v1/scheduler"] {
         eventually(&format!("{path} is redirected to the leader"), || {
             let head = exchange(&masters.addresses[stopped], "GET", path, "").head;
             let leader = &masters.addresses[masters.leader()];
@@ -217,9 +212,7 @@ fn registry_and_tasks_survive_loss_of_all_masters() {
         masters.revive(index);
     }
     await_running(&masters.place, &masters.list(), &here.1);
-    there
-        .0
-        .line(|line| line.contains("TASK_UNREACHABLE") || line.contains("TASK_LOST"));
+    there.0.line(|line| line.contains("TASK_UNREACHABLE") || line.contains("TASK_LOST"));
     masters.end_task(here);
     stop(stays);
     masters.stop();
@@ -377,10 +370,9 @@ fn clients_with_a_token_find_and_follow_the_leader_of_a_cluster_with_a_secret() 
     place.run(&["keygen", at("secret").to_str().unwrap()]);
     let secret = format!("--secret-file={}", at("secret").display());
     let cluster = Cluster::start(&["--masters=3", "--agents=1", &secret]);
-    for words in [
-        &["admin", "access", "grant", "ops", "--may=admin"][..],
-        &["admin", "token", "ops"],
-    ] {
+    for words in
+        [&["admin", "access", "grant", "ops", "--may=admin"][..], &["admin", "token", "ops"]]
+    {
         let done = cluster.run(&[words, &[&secret]].concat());
         assert_eq!(done.code, Some(0), "{}", done.stderr);
         fs::write(at("token"), done.text()).unwrap();
@@ -465,14 +457,7 @@ fn schedulers_with_state_in_the_masters_fail_over_without_loss() {
     let command = format!("sleep 0.2; echo $TEPUI_JOB_INDEX >> {}", written.display());
     let submitted = jobs(
         &masters.place,
-        &[
-            "submit",
-            "--key=once",
-            "--cpus=0.1",
-            "--mem=8",
-            "--array=1-60",
-            &command,
-        ],
+        &["submit", "--key=once", "--cpus=0.1", "--mem=8", "--array=1-60", &command],
     );
     first.end_by(Signal::SIGKILL);
     let leads = masters.leader();
@@ -511,10 +496,7 @@ fn waiting_client_continues_with_the_next_scheduler() {
         command.env("TEPUI_MASTER", masters.list());
         command
     };
-    let (begun, go) = (
-        masters.place.path().join("begun"),
-        masters.place.path().join("go"),
-    );
+    let (begun, go) = (masters.place.path().join("begun"), masters.place.path().join("go"));
     let command = format!(
         "touch {}; until test -e {}; do sleep 0.1; done; exit 7",
         begun.display(),

@@ -42,10 +42,9 @@ fn alert_rules_pass_their_unit_tests() {
         return;
     }
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/monitoring/rules.test.yml");
-    for (words, file) in [
-        (["check", "rules"], package().join("tepui.rules.yml")),
-        (["test", "rules"], tests),
-    ] {
+    for (words, file) in
+        [(["check", "rules"], package().join("tepui.rules.yml")), (["test", "rules"], tests)]
+    {
         let mut command = Command::new("promtool");
         command.args(words).arg(file);
         let done = finish(command);
@@ -72,9 +71,7 @@ fn configurations_in_the_manual_are_valid() {
     for text in [secret + &tasks, certificates] {
         std::fs::write(&file, text).unwrap();
         let mut command = Command::new("promtool");
-        command
-            .args(["check", "config", "--syntax-only"])
-            .arg(&file);
+        command.args(["check", "config", "--syntax-only"]).arg(&file);
         let done = finish(command);
         assert_eq!(done.code, Some(0), "{}{}", done.text(), done.stderr);
     }
@@ -85,10 +82,7 @@ fn dashboard_can_be_imported_into_grafana() {
     let dashboard = dashboard();
     // The version of Grafana 10. Later releases convert it.
     assert_eq!(dashboard["schemaVersion"], 39);
-    assert!(
-        dashboard["id"].is_null(),
-        "an id would replace another dashboard"
-    );
+    assert!(dashboard["id"].is_null(), "an id would replace another dashboard");
     let variables = dashboard["templating"]["list"].as_array().unwrap();
     assert_eq!(variables[0]["name"], "datasource");
     assert_eq!(
@@ -117,9 +111,7 @@ fn dashboard_can_be_imported_into_grafana() {
 /// Returns the expressions of all panels, without variables.
 fn expressions(dashboard: &Json) -> Vec<String> {
     let panels = dashboard["panels"].as_array().unwrap();
-    let targets = panels
-        .iter()
-        .filter_map(|panel| panel["targets"].as_array());
+    let targets = panels.iter().filter_map(|panel| panel["targets"].as_array());
     let expressions = targets.flatten().map(|it| it["expr"].as_str().unwrap());
     expressions.map(|it| it.replace("$job", ".*")).collect()
 }
@@ -155,12 +147,8 @@ struct Secured {
 
 impl Secured {
     fn start(place: TestDir, flags: Vec<String>) -> Secured {
-        let mut cluster = Secured {
-            place,
-            flags,
-            master: ports::silent_address(),
-            programs: Vec::new(),
-        };
+        let mut cluster =
+            Secured { place, flags, master: ports::silent_address(), programs: Vec::new() };
         let (_, port) = cluster.master.split_once(':').unwrap();
         let port = format!("--port={port}");
         let masters = format!("--masters={}", cluster.master);
@@ -195,10 +183,7 @@ impl Secured {
     /// targets.
     fn monitor(&mut self, configuration: &str, count: usize) -> Prometheus {
         let mut text = configuration
-            .replace(
-                "/usr/share/tepui/monitoring",
-                &package().display().to_string(),
-            )
+            .replace("/usr/share/tepui/monitoring", &package().display().to_string())
             .replace(
                 "    http_sd_configs:\n      - ",
                 "    http_sd_configs:\n      - refresh_interval: 1s\n        ",
@@ -269,19 +254,10 @@ fn every_named_metric_exists_in_a_running_cluster() {
     let place = TestDir::new();
     let certs = place.path().join("certs").display().to_string();
     let directory = format!("--dir={certs}");
-    let words = [
-        "certs",
-        &directory,
-        "--hosts=localhost",
-        "--roaming=prometheus",
-    ];
+    let words = ["certs", &directory, "--hosts=localhost", "--roaming=prometheus"];
     let done = place.run(&words);
     assert_eq!(done.code, Some(0), "{}", done.stderr);
-    let flags = [
-        ("cert", "localhost"),
-        ("key", "localhost-key"),
-        ("ca", "ca"),
-    ];
+    let flags = [("cert", "localhost"), ("key", "localhost-key"), ("ca", "ca")];
     let flags = flags.map(|(flag, file)| format!("--tls-{flag}={certs}/{file}.pem"));
     let mut cluster = Secured::start(place, flags.into());
     let [_, _, configuration]: [String; 3] = configurations().try_into().unwrap();
@@ -304,16 +280,10 @@ fn every_named_metric_exists_in_a_running_cluster() {
         let named = metrics_in(&text);
         assert!(named.len() > 10, "{source}: {named:?}");
         let unknown: Vec<&String> = named.difference(&known).collect();
-        assert!(
-            unknown.is_empty(),
-            "{source} names {unknown:?}, but there are {known:?}"
-        );
+        assert!(unknown.is_empty(), "{source} names {unknown:?}, but there are {known:?}");
     }
     // Each metric has a description in the manual.
-    let own = known
-        .iter()
-        .filter(|name| name.starts_with("tepui_"))
-        .cloned();
+    let own = known.iter().filter(|name| name.starts_with("tepui_")).cloned();
     let documented = metrics_in(&manual());
     let missing: Vec<String> = own.filter(|name| !documented.contains(name)).collect();
     assert!(missing.is_empty(), "not in the manual: {missing:?}");
@@ -322,12 +292,8 @@ fn every_named_metric_exists_in_a_running_cluster() {
         for byte in expression.bytes() {
             query += &format!("%{byte:02x}");
         }
-        let (status, text) = http(
-            &prometheus.address,
-            "GET",
-            &format!("/api/v1/query?query={query}"),
-            "",
-        );
+        let (status, text) =
+            http(&prometheus.address, "GET", &format!("/api/v1/query?query={query}"), "");
         assert_eq!(status, 200, "{expression}: {text}");
     }
     eventually("all rules are evaluated without errors", || {

@@ -95,19 +95,9 @@ fn mpi4py_benchmarks_run_on_three_agents() {
     std::os::unix::fs::symlink(library, scratch.path().join("libmpi.so.12")).unwrap();
     let cluster = Cluster::start(&["--agents=3"]);
     let way = format!("--env=LD_LIBRARY_PATH={}", scratch.path().display());
-    let words = [
-        "mpi",
-        "run",
-        "-n3",
-        "--per-agent=1",
-        "--mem=128",
-        &way,
-        "--",
-    ];
+    let words = ["mpi", "run", "-n3", "--per-agent=1", "--mem=128", &way, "--"];
     let mut command = cluster.command(&words);
-    command
-        .arg(python)
-        .args(["-m", "mpi4py.bench", "ringtest", "-n", "1000", "-l", "10"]);
+    command.arg(python).args(["-m", "mpi4py.bench", "ringtest", "-n", "1000", "-l", "10"]);
     let done = finish(command);
     assert_eq!(done.code, Some(0), "{}", done.stderr);
     assert_contains!(done.text(), "(3 processes, 1000 bytes)");

@@ -9,20 +9,12 @@ use crate::support::{Cluster, eventually, http};
 /// Returns the code and the subject of each problem.
 fn named(problems: &Json) -> BTreeSet<String> {
     let name = |it: &Json| format!("code={},subject={}", it["code"], it["subject"]);
-    problems
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(name)
-        .collect()
+    problems.as_array().into_iter().flatten().map(name).collect()
 }
 
 #[test]
 fn status_console_and_metrics_have_the_same_problems() {
-    let cluster = Cluster::up(
-        &["--agent-resources=cpus:4;mem:2048;ports:[21000-22000]"],
-        &[],
-    );
+    let cluster = Cluster::up(&["--agent-resources=cpus:4;mem:2048;ports:[21000-22000]"], &[]);
     let run = |line: &str| cluster.run(&line.split(' ').collect::<Vec<_>>());
     let folder = tempfile::tempdir().unwrap();
     let apply = |app: Json, flags: &str| {
@@ -42,10 +34,7 @@ fn status_console_and_metrics_have_the_same_problems() {
     assert_eq!(run("services list --exit-code").code, Some(1));
 
     assert_eq!(run("jobs submit -- false").code, Some(0));
-    assert_eq!(
-        run("cron add nightly --retries=0 --schedule=@yearly false").code,
-        Some(0)
-    );
+    assert_eq!(run("cron add nightly --retries=0 --schedule=@yearly false").code, Some(0));
     assert_eq!(run("cron run nightly").code, Some(0));
     let expected = BTreeSet::from([
         r#"code="service-below-instances",subject="/unready""#.to_owned(),
@@ -57,13 +46,9 @@ fn status_console_and_metrics_have_the_same_problems() {
     eventually("the runs have failed", || of_page("/problems") == expected);
     let status: Json = serde_json::from_str(&run("status --json").text()).unwrap();
     assert_eq!(named(&status["problems"]), expected);
-    eventually("the console has them", || {
-        of_page("/console/facts") == expected
-    });
+    eventually("the console has them", || of_page("/console/facts") == expected);
     let metrics = get("/metrics");
-    let samples = metrics
-        .lines()
-        .filter_map(|it| it.strip_prefix("tepui_problem{"));
+    let samples = metrics.lines().filter_map(|it| it.strip_prefix("tepui_problem{"));
     let labels = samples.map(|it| it.split(",severity=").next().unwrap().to_owned());
     assert_eq!(labels.collect::<BTreeSet<_>>(), expected);
 
@@ -78,9 +63,5 @@ fn status_console_and_metrics_have_the_same_problems() {
     });
     let unchanged = apply(crashes, " --wait");
     assert_eq!(unchanged.code, Some(1), "{}", unchanged.stderr);
-    assert!(
-        unchanged.stderr.contains("/crashes fails again"),
-        "{}",
-        unchanged.stderr
-    );
+    assert!(unchanged.stderr.contains("/crashes fails again"), "{}", unchanged.stderr);
 }

@@ -111,12 +111,7 @@ fn published_port_leads_to_instances_that_are_ready() {
         asking.join().unwrap()
     });
     assert!(asked > 0);
-    assert!(
-        services
-            .running("/web")
-            .iter()
-            .all(|task| !before.contains(task))
-    );
+    assert!(services.running("/web").iter().all(|task| !before.contains(task)));
 
     // The port works without the scheduler.
     services.stop();

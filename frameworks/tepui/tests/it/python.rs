@@ -49,20 +49,12 @@ impl Witness {
 
     /// Takes the next step when an event occurs for the first time.
     fn heard(&mut self, text: String, calls: &mut Calls) {
-        let before = [
-            "stays TASK_RUNNING",
-            "quick TASK_FINISHED cba",
-            "hello:abc",
-            "hello:stay",
-        ];
+        let before = ["stays TASK_RUNNING", "quick TASK_FINISHED cba", "hello:abc", "hello:stay"];
         let ready = |witness: &Witness| before.iter().all(|text| witness.has(text));
         let was_ready = ready(self);
         self.heard.push(text.clone());
         // The agent stores updates before it sends them, so that of the task may follow the end of its executor.
-        let is_over = self
-            .heard
-            .iter()
-            .any(|heard| heard.starts_with("executor "));
+        let is_over = self.heard.iter().any(|heard| heard.starts_with("executor "));
         if is_over && (self.story != Story::Dies || self.has("dies TASK_RUNNING")) {
             // Fails after the first time, when nobody waits for the events any more.
             let _ = self.tell.send(std::mem::take(&mut self.heard));
@@ -102,10 +94,7 @@ impl Framework for Witness {
                 Story::Dies => vec![("dies", "die")],
             };
             let tasks = tasks.into_iter().map(|(id, data)| {
-                Task::new(&need)
-                    .id(TaskId::new(id).unwrap())
-                    .executor(executor.clone())
-                    .data(data)
+                Task::new(&need).id(TaskId::new(id).unwrap()).executor(executor.clone()).data(data)
             });
             calls.accept(&offer, tasks.collect::<Vec<_>>());
         }
@@ -122,9 +111,7 @@ impl Framework for Witness {
     }
 
     fn on_failure(&mut self, failure: Failure, calls: &mut Calls) {
-        let exit = failure
-            .exit
-            .map_or_else(String::new, |exit| exit.to_string());
+        let exit = failure.exit.map_or_else(String::new, |exit| exit.to_string());
         self.heard(format!("executor {exit}"), calls);
     }
 }
@@ -133,13 +120,7 @@ impl Framework for Witness {
 fn witness(story: Story, command: CommandInfo) -> Vec<String> {
     let cluster = Cluster::start(&[]);
     let (tell, heard) = std::sync::mpsc::channel();
-    let framework = Witness {
-        story,
-        command,
-        agent_id: None,
-        heard: Vec::new(),
-        tell,
-    };
+    let framework = Witness { story, command, agent_id: None, heard: Vec::new(), tell };
     let options = sdk::Options::default().master(cluster.master.clone());
     let info = FrameworkInfo::new("witness");
     let ran = std::thread::spawn(move || sdk::run_with(framework, info, options));
@@ -191,10 +172,7 @@ fn plain_python_executor_reconnects() {
 fn tasks_fail_with_their_plain_python_executor() {
     let command = CommandInfo::shell(format!("exec python3 {}", script("plain.py")));
     let heard = sorted(witness(Story::Dies, command));
-    assert!(
-        heard.contains(&"executor exited with status 3".to_owned()),
-        "{heard:?}"
-    );
+    assert!(heard.contains(&"executor exited with status 3".to_owned()), "{heard:?}");
     assert!(heard.contains(&"dies TASK_RUNNING".to_owned()), "{heard:?}");
 }
 

@@ -92,11 +92,7 @@ fn python_script_finds_its_data_on_every_machine() {
     let expected = ["python3-1| one", "python3-2| two", "python3-3| three"];
     assert_eq!(lines, BTreeSet::from(expected));
     let tasks = cluster.run(&["ps", "--all", "--json"]).json();
-    let agents = tasks
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|task| task["agent_id"].to_string());
+    let agents = tasks.as_array().unwrap().iter().map(|task| task["agent_id"].to_string());
     assert_eq!(agents.collect::<BTreeSet<_>>().len(), 3, "{tasks}");
 }
 

@@ -29,14 +29,7 @@ fn agent_at(
     let work_dir = format!("--work-dir={}", place.path().join("agent").display());
     let (master, port) = (format!("--master={master}"), format!("--port={port}"));
     let resources = "--resources=cpus:100;mem:100000;disk:100";
-    let words = [
-        "agent",
-        &format!("--ip={ip}"),
-        &port,
-        &master,
-        &work_dir,
-        resources,
-    ];
+    let words = ["agent", &format!("--ip={ip}"), &port, &master, &work_dir, resources];
     let program = Program::start(place.tepui(&[&words, flags].concat()));
     let pid = format!("agent@{ip}:");
     let upid = program.line(|line| line.starts_with(&pid));
@@ -79,9 +72,7 @@ fn sleepers(place: &TestDir) -> BTreeSet<i32> {
 
 fn sleep_of(place: &TestDir) -> String {
     let name = place.path().to_string_lossy();
-    let sum: u32 = name
-        .bytes()
-        .fold(0, |sum, byte| (sum * 31 + u32::from(byte)) % 100_000);
+    let sum: u32 = name.bytes().fold(0, |sum, byte| (sum * 31 + u32::from(byte)) % 100_000);
     format!("1{sum:05}")
 }
 
@@ -94,15 +85,7 @@ fn tasks_survive_a_killed_agent_and_are_reported_once() {
     let id = agent_id(&place, &at);
 
     let (count, seconds) = (format!("--instances={TASKS}"), sleep_of(&place));
-    let words = [
-        "run",
-        &at,
-        "--checkpoint",
-        "--json",
-        "--mem=1",
-        &count,
-        "--",
-    ];
+    let words = ["run", &at, "--checkpoint", "--json", "--mem=1", &count, "--"];
     let sleepers_run = Program::start(place.tepui(&[&words[..], &["sleep", &seconds]].concat()));
     let (go, gone) = (place.path().join("go"), place.path().join("gone"));
     let (go_text, gone_text) = (go.display(), gone.display());
@@ -124,19 +107,12 @@ fn tasks_survive_a_killed_agent_and_are_reported_once() {
     let (ended, _) = ends_meanwhile.end();
     assert_eq!(ended.code(), Some(7));
     let (lost, _) = bound.end();
-    assert_eq!(
-        lost.code(),
-        Some(125),
-        "a task without checkpoints ends with its agent"
-    );
+    assert_eq!(lost.code(), Some(125), "a task without checkpoints ends with its agent");
     await_running(&place, &at, TASKS);
     assert_eq!(sleepers(&place), before);
 
     // Tasks started by the second agent survive as well, also when it is stopped in order.
-    assert_eq!(
-        place.run(&["run", &at, "--checkpoint", "exit 3"]).code,
-        Some(3)
-    );
+    assert_eq!(place.run(&["run", &at, "--checkpoint", "exit 3"]).code, Some(3));
     stop(second);
     assert_eq!(sleepers(&place), before);
     let (third, _) = agent(&place, &address, &port, &[]);
@@ -188,15 +164,7 @@ fn damaged_checkpoints_are_reported_and_can_be_discarded() {
     let at = format!("--master={address}");
     let (first, port) = agent(&place, &address, "0", &[]);
     let id = agent_id(&place, &at);
-    let words = [
-        "run",
-        &at,
-        "--checkpoint",
-        "--json",
-        "--",
-        "sleep",
-        &sleep_of(&place),
-    ];
+    let words = ["run", &at, "--checkpoint", "--json", "--", "sleep", &sleep_of(&place)];
     let sleeper = Program::start(place.tepui(&words));
     await_running(&place, &at, 1);
     first.signal(Signal::SIGKILL);
@@ -220,13 +188,7 @@ fn damaged_checkpoints_are_reported_and_can_be_discarded() {
     assert!(sleepers(&place).is_empty());
     let (second, _) = agent(&place, &address, &port, &[]);
     let agents: Json = place.run(&["agents", "--json", &at]).json();
-    assert!(
-        agents
-            .as_array()
-            .unwrap()
-            .iter()
-            .any(|agent| agent["id"] != id.as_str())
-    );
+    assert!(agents.as_array().unwrap().iter().any(|agent| agent["id"] != id.as_str()));
     drop(sleeper);
     stop(second);
     stop(master);
@@ -238,13 +200,7 @@ fn tasks_outside_of_containers_survive_the_change_to_containers() {
     let (master, address) = master(&place, &[]);
     let at = format!("--master={address}");
     let (first, port) = agent(&place, &address, "0", &["--containerizer=posix"]);
-    let words = [
-        "run",
-        &at,
-        "--checkpoint",
-        "--json",
-        "echo here > file; sleep 1000",
-    ];
+    let words = ["run", &at, "--checkpoint", "--json", "echo here > file; sleep 1000"];
     let runs = Program::start(place.tepui(&words));
     await_running(&place, &at, 1);
     first.signal(Signal::SIGKILL);
@@ -281,10 +237,7 @@ fn restarted_agent_does_not_assign_a_gpu_twice() {
     let cdi = format!("--cdi-dirs={}", folder.display());
     let free = || {
         let gpus = place.run(&["agents", "--gpus", "--json", &at]).json();
-        assert_eq!(
-            (&gpus[0]["model"], &gpus[0]["gpus"]),
-            (&"H200".into(), &2.into())
-        );
+        assert_eq!((&gpus[0]["model"], &gpus[0]["gpus"]), (&"H200".into(), &2.into()));
         gpus[0]["free"].as_u64().unwrap()
     };
 

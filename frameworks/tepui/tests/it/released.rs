@@ -22,10 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Environment variable that is set inside the namespaces of a test.
 const ALONE: &str = "TEPUI_TEST_ALONE";
 /// Headers of calls.
-const JSON: Headers<'_> = &[
-    ("Accept", "application/json"),
-    ("Content-Type", "application/json"),
-];
+const JSON: Headers<'_> = &[("Accept", "application/json"), ("Content-Type", "application/json")];
 
 /// Runs `test`, which has this name, with a data set and its expected content.
 fn released(name: &str, set: &str, test: impl FnOnce(&TestDir, &Path, &Json)) {
@@ -79,12 +76,7 @@ fn start_master(place: &TestDir, flags: &[&str]) -> Program {
 fn start_agent(place: &TestDir, work_dir: &Path) -> Program {
     let work_dir = format!("--work-dir={}", work_dir.display());
     let mut words = vec!["agent", "--master=127.0.0.1:5050", "--ip=127.0.0.1"];
-    words.extend([
-        "--port=5061",
-        "--hostname=alpha",
-        "--no-switch-user",
-        &work_dir,
-    ]);
+    words.extend(["--port=5061", "--hostname=alpha", "--no-switch-user", &work_dir]);
     words.push("--resources=cpus:8;mem:4096;disk:1024;ports:[31000-31099]");
     words.push("--attributes=rack:a;level:7;site:Zürich");
     start(place, &words)
@@ -176,16 +168,9 @@ fn assert_registry(port: u16, held: &Json) {
     let state = get(port, "/master/state");
     let frameworks = state["frameworks"].as_array().unwrap().iter();
     let named = frameworks.map(|f| (f["name"].as_str().unwrap().to_owned(), f["id"].clone()));
-    same(
-        "frameworks",
-        &held["frameworks"],
-        &Json::Object(named.collect()),
-    );
+    same("frameworks", &held["frameworks"], &Json::Object(named.collect()));
     subscribe(port, &held["frameworks"]["away"], |event| {
-        assert_eq!(
-            event["subscribed"]["framework_id"]["value"],
-            held["frameworks"]["away"]
-        );
+        assert_eq!(event["subscribed"]["framework_id"]["value"], held["frameworks"]["away"]);
         true
     });
 }
@@ -207,47 +192,35 @@ fn single_master(place: &TestDir, folder: &Path, held: &Json) {
 
 #[test]
 fn the_registry_of_a_single_master() {
-    released(
-        "the_registry_of_a_single_master",
-        "master-stopped",
-        single_master,
-    );
+    released("the_registry_of_a_single_master", "master-stopped", single_master);
 }
 
 #[test]
 fn the_registry_of_a_master_that_was_killed() {
-    released(
-        "the_registry_of_a_master_that_was_killed",
-        "master-killed",
-        single_master,
-    );
+    released("the_registry_of_a_master_that_was_killed", "master-killed", single_master);
 }
 
 #[test]
 fn the_log_of_three_masters() {
-    released(
-        "the_log_of_three_masters",
-        "masters",
-        |place, folder, held| {
-            let all = MASTERS.map(|port| format!("127.0.0.1:{port}")).join(",");
-            let flag = format!("--masters={all}");
-            let masters = [0, 1, 2].map(|number: usize| {
-                let work_dir = format!("--work-dir={}", folder.join(number.to_string()).display());
-                let port = format!("--port={}", MASTERS[number]);
-                let words = ["master", "--ip=127.0.0.1", &port, &flag, &work_dir];
-                Program::start(place.tepui(&words))
-            });
-            let leads = |port: &u16| call(*port, &json!({"type": "GET_WEIGHTS"})).is_some();
-            let leader = await_some("a leader", || MASTERS.into_iter().find(leads));
-            assert_registry(leader, held);
-            let replicas = format!("--replica={all}");
-            await_some("three votes", || {
-                let table = place.run(&["log", "status", &replicas]).text();
-                (table.matches("voting").count() == 3).then_some(())
-            });
-            drop(masters);
-        },
-    );
+    released("the_log_of_three_masters", "masters", |place, folder, held| {
+        let all = MASTERS.map(|port| format!("127.0.0.1:{port}")).join(",");
+        let flag = format!("--masters={all}");
+        let masters = [0, 1, 2].map(|number: usize| {
+            let work_dir = format!("--work-dir={}", folder.join(number.to_string()).display());
+            let port = format!("--port={}", MASTERS[number]);
+            let words = ["master", "--ip=127.0.0.1", &port, &flag, &work_dir];
+            Program::start(place.tepui(&words))
+        });
+        let leads = |port: &u16| call(*port, &json!({"type": "GET_WEIGHTS"})).is_some();
+        let leader = await_some("a leader", || MASTERS.into_iter().find(leads));
+        assert_registry(leader, held);
+        let replicas = format!("--replica={all}");
+        await_some("three votes", || {
+            let table = place.run(&["log", "status", &replicas]).text();
+            (table.matches("voting").count() == 3).then_some(())
+        });
+        drop(masters);
+    });
 }
 
 /// Its tasks no longer exist, because this is another machine. Their results are reported all the
@@ -286,11 +259,7 @@ fn the_checkpoints_of_an_agent() {
 
 #[test]
 fn the_checkpoints_of_an_agent_that_was_killed() {
-    released(
-        "the_checkpoints_of_an_agent_that_was_killed",
-        "agent-killed",
-        agent,
-    );
+    released("the_checkpoints_of_an_agent_that_was_killed", "agent-killed", agent);
 }
 
 /// Starts a master and a framework with its state. Returns both, and the flag that selects the
@@ -312,11 +281,7 @@ fn new_work_dir(place: &TestDir) -> PathBuf {
 fn a_queue_of_jobs() {
     released("a_queue_of_jobs", "jobs", |place, folder, held| {
         let (_daemons, at) = framework(place, "jobs", 9090, folder);
-        let show = |id: &Json| {
-            place
-                .run(&["jobs", "show", &at, &id.to_string(), "--json"])
-                .json()
-        };
+        let show = |id: &Json| place.run(&["jobs", "show", &at, &id.to_string(), "--json"]).json();
         for job in held["jobs"].as_array().unwrap() {
             let mut expected = job.clone();
             if job["open"] != 0 {
@@ -369,41 +334,25 @@ fn with_network(app: &Json) -> Json {
 
 #[test]
 fn services_and_their_versions() {
-    released(
-        "services_and_their_versions",
-        "services",
-        |place, folder, held| {
-            let _daemons = framework(place, "services", 8080, folder);
-            for (id, app) in held["apps"].as_object().unwrap() {
-                let answer = get(8080, &format!("/v2/apps{id}"));
-                same(id, &with_network(app), &answer["app"]);
-                let versions = get(8080, &format!("/v2/apps{id}/versions"));
-                same(id, &held["versions"][id], &versions["versions"]);
-            }
-            for (name, app) in held["old"].as_object().unwrap() {
-                let (id, version) = name.split_once(' ').unwrap();
-                same(
-                    name,
-                    &with_network(app),
-                    &get(8080, &format!("/v2/apps{id}/versions/{version}")),
-                );
-            }
-            let tasks = get(8080, "/v2/tasks");
-            let ids = tasks["tasks"]
-                .as_array()
-                .unwrap()
-                .iter()
-                .map(|task| task["id"].to_string());
-            let mut ids: Vec<String> = ids.collect();
-            ids.sort();
-            let expected = held["tasks"]
-                .as_array()
-                .unwrap()
-                .iter()
-                .map(Json::to_string);
-            assert_eq!(ids, expected.collect::<Vec<_>>());
-        },
-    );
+    released("services_and_their_versions", "services", |place, folder, held| {
+        let _daemons = framework(place, "services", 8080, folder);
+        for (id, app) in held["apps"].as_object().unwrap() {
+            let answer = get(8080, &format!("/v2/apps{id}"));
+            same(id, &with_network(app), &answer["app"]);
+            let versions = get(8080, &format!("/v2/apps{id}/versions"));
+            same(id, &held["versions"][id], &versions["versions"]);
+        }
+        for (name, app) in held["old"].as_object().unwrap() {
+            let (id, version) = name.split_once(' ').unwrap();
+            same(name, &with_network(app), &get(8080, &format!("/v2/apps{id}/versions/{version}")));
+        }
+        let tasks = get(8080, "/v2/tasks");
+        let ids = tasks["tasks"].as_array().unwrap().iter().map(|task| task["id"].to_string());
+        let mut ids: Vec<String> = ids.collect();
+        ids.sort();
+        let expected = held["tasks"].as_array().unwrap().iter().map(Json::to_string);
+        assert_eq!(ids, expected.collect::<Vec<_>>());
+    });
 }
 
 #[test]
@@ -413,13 +362,8 @@ fn a_replicated_log() {
         let words = ["log", "replica", &folder, "--replicas=1=127.0.0.1:5070"];
         let replica = start(place, &words);
         let read = || place.run(&["log", "read", "--replica=127.0.0.1:5070", "--json"]);
-        let entries = await_some("the log", || {
-            Some(read()).filter(|read| read.code == Some(0))
-        });
-        let (first, last) = (
-            held["first"].as_u64().unwrap(),
-            held["last"].as_u64().unwrap(),
-        );
+        let entries = await_some("the log", || Some(read()).filter(|read| read.code == Some(0)));
+        let (first, last) = (held["first"].as_u64().unwrap(), held["last"].as_u64().unwrap());
         let expected = (first..=last).map(|position| {
             let number = position as usize - 1;
             let letter = "äöü ✓ ".chars().nth(number % 6).unwrap();
@@ -436,18 +380,14 @@ fn a_replicated_log() {
 
 #[test]
 fn the_secret_of_a_cluster() {
-    released(
-        "the_secret_of_a_cluster",
-        "secret",
-        |place, folder, held| {
-            let key = folder.join("cluster.key").display().to_string();
-            let token = place.run(&["keygen", "--http-token", &key]).text();
-            assert_eq!(token.trim(), held["token"]);
-            let flag = format!("--secret-file={key}");
-            let master = start_master(place, &["--port=5050", &flag]);
-            let status = place.run(&["status", "--master=127.0.0.1:5050", &flag]);
-            assert_eq!(status.code, Some(0), "{}", status.stderr);
-            stop(master);
-        },
-    );
+    released("the_secret_of_a_cluster", "secret", |place, folder, held| {
+        let key = folder.join("cluster.key").display().to_string();
+        let token = place.run(&["keygen", "--http-token", &key]).text();
+        assert_eq!(token.trim(), held["token"]);
+        let flag = format!("--secret-file={key}");
+        let master = start_master(place, &["--port=5050", &flag]);
+        let status = place.run(&["status", "--master=127.0.0.1:5050", &flag]);
+        assert_eq!(status.code, Some(0), "{}", status.stderr);
+        stop(master);
+    });
 }

@@ -59,10 +59,7 @@ fn a_task_that_has_ended_is_remembered_when_the_master_starts_again() {
     let first = master_at(&address, &place);
     let agent = agent(&place, &address, "one", &["--resources=cpus:1;mem:256"]);
     let at = format!("--master={address}");
-    assert_eq!(
-        place.run(&["run", &at, "--name=past", "true"]).code,
-        Some(0)
-    );
+    assert_eq!(place.run(&["run", &at, "--name=past", "true"]).code, Some(0));
     stop(first);
     let second = master_at(&address, &place);
     second.error_line(|line| line.contains("agent reregistered"));

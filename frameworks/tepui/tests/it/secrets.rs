@@ -95,10 +95,7 @@ fn task_with_unknown_or_forbidden_secret_fails_with_advice() {
     let advice = "run the task in the role shop";
     assert!(forbidden.stderr.contains(advice), "{}", forbidden.stderr);
 
-    assert_eq!(
-        cluster.run(&["secrets", "remove", "shop/key"]).code,
-        Some(0)
-    );
+    assert_eq!(cluster.run(&["secrets", "remove", "shop/key"]).code, Some(0));
     let again = cluster.run(&["secrets", "remove", "shop/key"]);
     assert!(again.stderr.contains("does not exist"), "{}", again.stderr);
 }
@@ -125,10 +122,7 @@ fn files_with_secrets_are_readable_for_the_task_only() {
     }
     let variables = [
         ("MESOS_CONTAINERIZER", "linux".as_ref()),
-        (
-            "MESOS_ISOLATION",
-            "filesystem/linux,namespaces/pid".as_ref(),
-        ),
+        ("MESOS_ISOLATION", "filesystem/linux,namespaces/pid".as_ref()),
     ];
     let cluster = Cluster::start_with(&["--agents=1"], &variables);
     let open = fs::Permissions::from_mode(0o711);
@@ -148,10 +142,7 @@ fn files_with_secrets_are_readable_for_the_task_only() {
     let expected = format!("400 nobody\n{digest}\n400 nobody\n{digest}\ntmpfs\n");
     assert_eq!(done.text(), expected, "{}", done.stderr);
     assert_eq!(done.code, Some(0));
-    assert!(
-        !Path::new("/run/secrets/key").exists(),
-        "only the container has it"
-    );
+    assert!(!Path::new("/run/secrets/key").exists(), "only the container has it");
     let refused = cluster.run(&["run", "--secret=/no/such/file=key", "true"]);
     assert_contains!(refused.stderr, "/run/secrets");
 }

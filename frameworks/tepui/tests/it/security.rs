@@ -114,9 +114,7 @@ fn token_of_the_secret_is_only_sent_to_nodes_that_know_the_secret() {
         assert_ne!(done.code, Some(0), "{words:?}");
         let received: Vec<String> = received.try_iter().collect();
         assert!(!received.is_empty(), "{words:?}: {}", done.stderr);
-        let has_token = received
-            .iter()
-            .any(|it| it.to_lowercase().contains("bearer"));
+        let has_token = received.iter().any(|it| it.to_lowercase().contains("bearer"));
         assert!(!has_token, "{words:?}: {received:?}");
     }
 }
@@ -141,17 +139,7 @@ fn cluster_with_certificates_requires_one() {
     let [certificate, key, authority] = own.each_ref().map(String::as_str);
     let cluster = Cluster::start(&["--agents=1", certificate, key, authority]);
     let master = format!("--master={}", cluster.master);
-    let words = [
-        "run",
-        certificate,
-        key,
-        authority,
-        "-n",
-        "3",
-        "--",
-        "echo",
-        "hello",
-    ];
+    let words = ["run", certificate, key, authority, "-n", "3", "--", "echo", "hello"];
     let done = cluster.run(&words);
     assert_eq!(done.code, Some(0), "{}", done.stderr);
     assert_eq!(done.text().lines().count(), 3);
@@ -161,30 +149,11 @@ fn cluster_with_certificates_requires_one() {
     let alice = tls("alice");
     let [certificate, key, _] = alice.each_ref().map(String::as_str);
     let done = cluster.run(&["run", certificate, key, authority, "--", "echo", "hello"]);
-    assert_eq!(
-        (done.code, done.text().as_str()),
-        (Some(0), "hello\n"),
-        "{}",
-        done.stderr
-    );
+    assert_eq!((done.code, done.text().as_str()), (Some(0), "hello\n"), "{}", done.stderr);
 
-    let words = [
-        "run",
-        "--http",
-        certificate,
-        key,
-        authority,
-        "--",
-        "echo",
-        "hello",
-    ];
+    let words = ["run", "--http", certificate, key, authority, "--", "echo", "hello"];
     let done = cluster.run(&words);
-    assert_eq!(
-        (done.code, done.text().as_str()),
-        (Some(0), "hello\n"),
-        "{}",
-        done.stderr
-    );
+    assert_eq!((done.code, done.text().as_str()), (Some(0), "hello\n"), "{}", done.stderr);
 
     let stranger = denied(&place, &["ps", &master]);
     assert_contains!(stranger, "TLS is required", "--tls-cert");

@@ -50,9 +50,7 @@ impl Services {
         let tasks: Json = serde_json::from_str(&text).unwrap_or_default();
         let tasks = tasks["tasks"].as_array().cloned().unwrap_or_default();
         let running = tasks.iter().filter(|task| task["state"] == "TASK_RUNNING");
-        running
-            .map(|task| task["id"].as_str().unwrap().to_owned())
-            .collect()
+        running.map(|task| task["id"].as_str().unwrap().to_owned()).collect()
     }
 }
 
@@ -65,11 +63,7 @@ fn killed_instance_is_replaced() {
         "cpus": 0.1, "mem": 32, "instances": 3, "portDefinitions": [{"name": "http"}],
     });
     let (status, created) = services.json("POST", "/v2/apps", &app);
-    assert_eq!(
-        (status, &created["instances"]),
-        (201, &json!(3)),
-        "{created}"
-    );
+    assert_eq!((status, &created["instances"]), (201, &json!(3)), "{created}");
     eventually("three run", || services.running("/web").len() == 3);
 
     let pids = || std::fs::read_to_string(&record).unwrap_or_default();
@@ -140,9 +134,7 @@ fn resolve(server: &str, name: &str) -> Vec<Ipv4Addr> {
     let mut query = Packet::new_query(7);
     let (kind, class) = (QTYPE::TYPE(TYPE::A), QCLASS::CLASS(CLASS::IN));
     let name = Name::new(name).unwrap();
-    query
-        .questions
-        .push(Question::new(name, kind, class, false));
+    query.questions.push(Question::new(name, kind, class, false));
     let query = query.build_bytes_vec().unwrap();
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -152,13 +144,10 @@ fn resolve(server: &str, name: &str) -> Vec<Ipv4Addr> {
         let mut reply = vec![0; 1_232];
         let length = socket.recv(&mut reply).unwrap();
         let reply = Packet::parse(&reply[..length]).unwrap();
-        let addresses = reply
-            .answers
-            .iter()
-            .filter_map(|record| match &record.rdata {
-                RData::A(a) => Some(Ipv4Addr::from_bits(a.address)),
-                _ => None,
-            });
+        let addresses = reply.answers.iter().filter_map(|record| match &record.rdata {
+            RData::A(a) => Some(Ipv4Addr::from_bits(a.address)),
+            _ => None,
+        });
         found.borrow_mut().extend(addresses);
         !found.borrow().is_empty()
     });
@@ -168,15 +157,7 @@ fn resolve(server: &str, name: &str) -> Vec<Ipv4Addr> {
 #[test]
 fn restarted_scheduler_keeps_instances() {
     let mut services = Services::start(&["--agents=2", &agents()]);
-    let run = [
-        "run",
-        "--wait",
-        "--cpus=0.1",
-        "--mem=32",
-        "--instances=4",
-        "web",
-        "sleep 1000",
-    ];
+    let run = ["run", "--wait", "--cpus=0.1", "--mem=32", "--instances=4", "web", "sleep 1000"];
     services.succeed(&run);
     let before = services.running("/web");
     for _ in 0..2 {
@@ -185,38 +166,20 @@ fn restarted_scheduler_keeps_instances() {
         eventually("they are known", || services.running("/web") == before);
     }
     services.succeed(&["scale", "--wait", "web", "2"]);
-    assert_eq!(
-        services.running("/web"),
-        before[..2],
-        "the youngest go first"
-    );
+    assert_eq!(services.running("/web"), before[..2], "the youngest go first");
 }
 
 /// Runs a service, so that the scheduler knows the resources of an agent. Until then it accepts apps
 /// that no agent could run.
 fn run_db(services: &Services) {
-    let run = [
-        "run",
-        "--wait",
-        "--cpus=0.1",
-        "--mem=32",
-        "db",
-        "sleep 1000",
-    ];
+    let run = ["run", "--wait", "--cpus=0.1", "--mem=32", "db", "sleep 1000"];
     services.succeed(&run);
 }
 
 #[test]
 fn app_can_be_edited_as_a_file() {
     let services = Services::start(&["--agents=1", &agents()]);
-    services.succeed(&[
-        "run",
-        "--wait",
-        "--cpus=0.1",
-        "--env=LEVEL=1",
-        "idle",
-        "sleep 1000",
-    ]);
+    services.succeed(&["run", "--wait", "--cpus=0.1", "--env=LEVEL=1", "idle", "sleep 1000"]);
     let file = services.path().join("idle.json");
     let file = file.to_str().unwrap();
     let change = |definition: &str| {
@@ -231,27 +194,16 @@ fn app_can_be_edited_as_a_file() {
     assert_eq!(change(&shown), json!({"GRADE": "1"}));
     let exported = services.succeed(&["export", "idle"]);
     assert_eq!(services.run(&["apply", "--dry-run", file]).code, Some(0));
-    assert_eq!(
-        change(&exported.replace("\"1\"", "\"2\"")),
-        json!({"GRADE": "2"})
-    );
+    assert_eq!(change(&exported.replace("\"1\"", "\"2\"")), json!({"GRADE": "2"}));
 
-    let mut editor = services
-        .cluster
-        .command(&["services", "edit", "--wait", "idle"]);
+    let mut editor = services.cluster.command(&["services", "edit", "--wait", "idle"]);
     editor.env("TEPUI_SERVICES", &services.address);
-    editor
-        .env_remove("VISUAL")
-        .env("EDITOR", "sed -i s/GRADE/RANK/");
+    editor.env_remove("VISUAL").env("EDITOR", "sed -i s/GRADE/RANK/");
     let edited = finish(editor);
     assert_eq!(edited.code, Some(0), "{}", edited.stderr);
     let exported: Json = serde_json::from_str(&services.succeed(&["export", "idle"])).unwrap();
     assert_eq!(exported["env"], json!({"RANK": "2"}));
-    assert_eq!(
-        exported.get("killSelection"),
-        None,
-        "default values are left out: {exported}"
-    );
+    assert_eq!(exported.get("killSelection"), None, "default values are left out: {exported}");
 }
 
 #[test]
@@ -263,22 +215,10 @@ fn impossible_apps_are_rejected() {
     std::fs::write(&file, json!([app("/a", "/b"), app("/b", "/a")]).to_string()).unwrap();
     let file = file.display().to_string();
     for (words, reason) in [
-        (
-            &["run", "--cpus=64", "big", "true"][..],
-            "no agent has cpus:64",
-        ),
-        (
-            &["run", "--constraint=rack:IS:r9", "far", "true"],
-            "rack:IS:r9",
-        ),
-        (
-            &["run", "--after=/cache", "web", "true"],
-            "/cache, which does not exist",
-        ),
-        (
-            &["show", "web"],
-            "there is no app /web: see `tepui services list`",
-        ),
+        (&["run", "--cpus=64", "big", "true"][..], "no agent has cpus:64"),
+        (&["run", "--constraint=rack:IS:r9", "far", "true"], "rack:IS:r9"),
+        (&["run", "--after=/cache", "web", "true"], "/cache, which does not exist"),
+        (&["show", "web"], "there is no app /web: see `tepui services list`"),
         (&["apply", &file], "depend on each other: /a → /b → /a"),
     ] {
         let done = services.run(words);
@@ -299,9 +239,7 @@ fn pending_app_reports_its_reason() {
         shown["waits"][0].as_str().unwrap().to_owned()
     };
     // The scheduler tells the master a moment later what waits.
-    eventually("the master knows it", || {
-        !waits().ends_with("for resources")
-    });
+    eventually("the master knows it", || !waits().ends_with("for resources"));
     let (why, expected) = (waits(), "needs 64 cpus");
     assert_contains!(why, expected, "is too small");
     let explained = services.cluster.run(&["explain", "/big"]).text();

@@ -26,22 +26,9 @@ fn exec_shares_the_sandbox_and_returns_the_exit_code() {
     program.line(|line| line.contains("TASK_RUNNING"));
     let exec = |words: &[&str]| cluster.run(&[&["exec", "host", "--"], words].concat());
 
-    let listed = exec(&[
-        "sh",
-        "-c",
-        "until [ -s file ]; do sleep 0.02; done; ls; cat file",
-    ]);
-    assert_eq!(
-        listed.text(),
-        "file\nstderr\nstdout\nmade\n",
-        "{}",
-        listed.stderr
-    );
-    let told = exec(&[
-        "sh",
-        "-c",
-        "echo $COLOUR $TEPUI_EXECUTOR_ID; echo bad >&2; exit 3",
-    ]);
+    let listed = exec(&["sh", "-c", "until [ -s file ]; do sleep 0.02; done; ls; cat file"]);
+    assert_eq!(listed.text(), "file\nstderr\nstdout\nmade\n", "{}", listed.stderr);
+    let told = exec(&["sh", "-c", "echo $COLOUR $TEPUI_EXECUTOR_ID; echo bad >&2; exit 3"]);
     assert!(told.text().starts_with("red host"), "{}", told.text());
     assert_eq!((told.code, told.stderr.as_str()), (Some(3), "bad\n"));
     assert_eq!(exec(&["sh", "-c", "kill -9 $$"]).code, Some(137));
@@ -51,10 +38,7 @@ fn exec_shares_the_sandbox_and_returns_the_exit_code() {
 
     // More data than any buffer holds, in both directions.
     let sorted = cluster.command(&["exec", "-i", "host", "--", "sort", "-n"]);
-    let numbers: String = (0..100_000)
-        .rev()
-        .map(|number| format!("{number}\n"))
-        .collect();
+    let numbers: String = (0..100_000).rev().map(|number| format!("{number}\n")).collect();
     let output = fed(sorted, numbers.into_bytes());
     assert_eq!(output.lines().count(), 100_000);
     assert!(output.starts_with("0\n1\n") && output.ends_with("99999\n"));
@@ -100,27 +84,14 @@ impl Terminal {
         unlockpt(&outside).unwrap();
         let path = ptsname(&outside, Vec::new()).unwrap();
         let mut both = File::options();
-        let inside = both
-            .read(true)
-            .write(true)
-            .open(path.to_str().unwrap())
-            .unwrap()
-            .into();
-        let terminal = Terminal {
-            outside: File::from(outside),
-            inside,
-        };
+        let inside = both.read(true).write(true).open(path.to_str().unwrap()).unwrap().into();
+        let terminal = Terminal { outside: File::from(outside), inside };
         terminal.size(33, 99);
         terminal
     }
 
     fn size(&self, rows: u16, columns: u16) {
-        let size = Winsize {
-            ws_row: rows,
-            ws_col: columns,
-            ws_xpixel: 0,
-            ws_ypixel: 0,
-        };
+        let size = Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
         tcsetwinsize(&self.outside, size).unwrap();
     }
 
@@ -206,11 +177,8 @@ fn cp_copies_in_both_directions() {
     let outside = cluster.run(&["cp", &path("tree/large"), &format!("{task}:../outside")]);
     assert_eq!(outside.code, Some(1));
     // Without an image, absolute paths are those of the machine.
-    let absolute = cluster.run(&[
-        "cp",
-        &path("tree/large"),
-        &format!("{task}:{}", path("absolute")),
-    ]);
+    let absolute =
+        cluster.run(&["cp", &path("tree/large"), &format!("{task}:{}", path("absolute"))]);
     assert_eq!(absolute.code, Some(0), "{}", absolute.stderr);
     assert!(fs::read(path("absolute")).unwrap() == large);
     drop(sleeper);
@@ -259,10 +227,7 @@ fn followed_log_is_complete_despite_rotation() {
     let (status, errors) = follower.end();
     assert!(status.success(), "{errors}");
     let listed = cluster.run(&["logs", "--stderr", "talk"]).text();
-    assert!(
-        listed.contains("stdout.1\n") && !listed.contains("stdout.5\n"),
-        "{listed}"
-    );
+    assert!(listed.contains("stdout.1\n") && !listed.contains("stdout.5\n"), "{listed}");
     assert_eq!(cluster.run(&["logs", "-n1", "talk"]).text(), "3 200000\n");
     program.end();
 }
@@ -287,9 +252,7 @@ fn session_ends_with_its_agent_but_the_task_survives() {
     drop(agent);
     let (status, errors) = session.end();
     assert_eq!(status.code(), Some(125), "{errors}");
-    eventually("the process beside the task has exited", || {
-        !is_running(beside)
-    });
+    eventually("the process beside the task has exited", || !is_running(beside));
     assert!(is_running(task));
     // The launcher survives its agent and waits for the next one. SIGTERM ends it.
     for pid in place.processes_with(&["zygote"]) {

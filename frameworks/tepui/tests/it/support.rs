@@ -27,15 +27,8 @@ pub(crate) struct TestDir {
 impl TestDir {
     pub(crate) fn new() -> TestDir {
         static COUNT: AtomicU32 = AtomicU32::new(0);
-        let mark = format!(
-            "{}-{}",
-            std::process::id(),
-            COUNT.fetch_add(1, Ordering::Relaxed)
-        );
-        TestDir {
-            directory: tempfile::tempdir().unwrap(),
-            mark,
-        }
+        let mark = format!("{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
+        TestDir { directory: tempfile::tempdir().unwrap(), mark }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -97,9 +90,7 @@ impl TestDir {
     /// Returns the names of the files in the temporary directory.
     pub(crate) fn left(&self) -> Vec<String> {
         let entries = fs::read_dir(self.path()).unwrap().flatten();
-        entries
-            .map(|entry| entry.file_name().to_string_lossy().into_owned())
-            .collect()
+        entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
     }
 }
 
@@ -116,11 +107,9 @@ pub(crate) fn exchange(address: &str, method: &str, path: &str, body: &str) -> M
 
 /// Repeats a command until it succeeds, for commands that fail while a leader is elected.
 pub(crate) fn repeat(command: impl Fn() -> Command) -> Done {
-    retry("the command succeeds", PATIENCE, || {
-        match finish(command()) {
-            done if done.code == Some(0) => Ok(done),
-            done => Err(done.stderr),
-        }
+    retry("the command succeeds", PATIENCE, || match finish(command()) {
+        done if done.code == Some(0) => Ok(done),
+        done => Err(done.stderr),
     })
 }
 
@@ -159,22 +148,13 @@ impl Cluster {
         let mut variables = BTreeMap::new();
         up.line(|line| line == "In another terminal:");
         up.line(|line| {
-            let variable = line
-                .trim()
-                .strip_prefix("export ")
-                .and_then(|it| it.split_once('='));
+            let variable = line.trim().strip_prefix("export ").and_then(|it| it.split_once('='));
             let known = variable.map(|(name, value)| (name.to_owned(), value.to_owned()));
             variables.extend(known.clone());
             known.is_none()
         });
         let master = variables["TEPUI_MASTER"].clone();
-        Cluster {
-            place,
-            up: Some(up),
-            master,
-            variables,
-            team: None,
-        }
+        Cluster { place, up: Some(up), master, variables, team: None }
     }
 
     /// Returns a client's command line.

@@ -57,10 +57,7 @@ impl Cluster {
         let mut cluster = Cluster::start_with(flags, variables);
         // Tasks of the member have to reach their sandboxes.
         fs::set_permissions(cluster.place.path(), fs::Permissions::from_mode(0o755)).unwrap();
-        let mut team = Team {
-            directory: tempfile::tempdir().unwrap(),
-            schedulers: Vec::new(),
-        };
+        let mut team = Team { directory: tempfile::tempdir().unwrap(), schedulers: Vec::new() };
         team.start(&cluster, "services", "data");
         for kind in ["services", "jobs", "cron"] {
             team.start(&cluster, kind, "shop");
@@ -80,9 +77,7 @@ impl Cluster {
             true => "nobody".to_owned(),
             false => sdk::submitter().unwrap(),
         };
-        operator(&format!(
-            "admin access grant shop-dev --role=shop --may=manage --as={user}"
-        ));
+        operator(&format!("admin access grant shop-dev --role=shop --may=manage --as={user}"));
         fs::write(team.token(), operator("admin token shop-dev")).unwrap();
         fs::set_permissions(team.token(), fs::Permissions::from_mode(0o600)).unwrap();
         cluster.team = Some(team);

@@ -12,10 +12,7 @@ use crate::support::{Cluster, TestDir, finish};
 
 fn ids(view: &Json) -> Vec<&str> {
     let processes = view["processes"].as_array().unwrap();
-    processes
-        .iter()
-        .map(|process| process["id"].as_str().unwrap())
-        .collect()
+    processes.iter().map(|process| process["id"].as_str().unwrap()).collect()
 }
 
 #[test]
@@ -28,18 +25,10 @@ fn top_prints_a_table_or_json() {
     let node = &view["node"];
     assert_eq!(node["processes"], 4);
     assert!(node["peers_connected"].as_u64() >= Some(1), "{node}");
-    for name in [
-        "uptime_s",
-        "letters_per_s",
-        "busy_ratio",
-        "dead_letters_per_s",
-    ] {
+    for name in ["uptime_s", "letters_per_s", "busy_ratio", "dead_letters_per_s"] {
         assert!(node[name].is_f64(), "{name}: {node}");
     }
-    assert!(
-        node["memory_resident_bytes"].as_u64() > Some(1 << 20),
-        "{node}"
-    );
+    assert!(node["memory_resident_bytes"].as_u64() > Some(1 << 20), "{node}");
     let process = view["processes"][0].as_object().unwrap();
     let keys: Vec<&str> = process.keys().map(String::as_str).collect();
     let expected =
@@ -47,41 +36,20 @@ fn top_prints_a_table_or_json() {
     assert_eq!(keys.join(" "), expected);
     assert!(process["handled_per_s"].is_f64() && process["capacity"].is_u64());
 
-    let one = cluster.run(&[
-        "top",
-        "--json",
-        "--interval=100ms",
-        "--prefix=ma",
-        &cluster.master,
-    ]);
+    let one = cluster.run(&["top", "--json", "--interval=100ms", "--prefix=ma", &cluster.master]);
     assert_eq!(ids(&one.json()), ["master"]);
-    let one = cluster.run(&[
-        "top",
-        "--json",
-        "--interval=100ms",
-        "--limit=1",
-        "--sort=mailbox",
-    ]);
+    let one = cluster.run(&["top", "--json", "--interval=100ms", "--limit=1", "--sort=mailbox"]);
     assert_eq!(ids(&one.json()).len(), 1);
 
     // Without a terminal there is no live view.
-    for words in [
-        &["top", "--interval=100ms"][..],
-        &["top", "--once", "--interval=100ms"],
-    ] {
+    for words in [&["top", "--interval=100ms"][..], &["top", "--once", "--interval=100ms"]] {
         let done = cluster.run(words);
         let text = done.text();
         assert_eq!(done.code, Some(0), "{}", done.stderr);
-        assert!(
-            text.starts_with(&cluster.master) && !text.contains('\x1b'),
-            "{text}"
-        );
+        assert!(text.starts_with(&cluster.master) && !text.contains('\x1b'), "{text}");
         let heading = text.lines().find(|line| line.starts_with("ID "));
         assert!(heading.is_some_and(|line| line.contains("BUSY▼")), "{text}");
-        assert!(
-            text.lines().any(|line| line.starts_with("master ")),
-            "{text}"
-        );
+        assert!(text.lines().any(|line| line.starts_with("master ")), "{text}");
     }
 }
 

@@ -32,8 +32,5 @@ fn daemon_exports_traces_to_the_collector_of_its_environment() {
         bodies.any(|body| body.windows(text.len()).any(|part| part == text.as_bytes()))
     };
     assert!(has("tepui-master"), "the name of the service");
-    assert!(
-        has(&upid),
-        "the address of the process that handled a request"
-    );
+    assert!(has(&upid), "the address of the process that handled a request");
 }

@@ -12,15 +12,7 @@ use crate::support::{Cluster, Program, TestDir, eventually, finish};
 #[test]
 fn ctrl_c_stops_the_cluster_without_leftovers() {
     let mut cluster = Cluster::start(&["--agents=2"]);
-    assert_eq!(
-        cluster
-            .run(&["agents", "--json"])
-            .json()
-            .as_array()
-            .unwrap()
-            .len(),
-        2
-    );
+    assert_eq!(cluster.run(&["agents", "--json"]).json().as_array().unwrap().len(), 2);
     // Master, two agents, two zygotes, and `tepui` itself. Zygotes briefly fork a process to test
     // features.
     assert!(cluster.place.processes().len() >= 6);
@@ -83,9 +75,7 @@ fn killed_tepui_up_leaves_no_processes() {
     assert!(cluster.place.processes().len() >= 4);
     up.signal(Signal::SIGKILL);
     assert_eq!(up.end().0.signal(), Some(9));
-    eventually("every process of the cluster has exited", || {
-        cluster.place.processes().is_empty()
-    });
+    eventually("every process of the cluster has exited", || cluster.place.processes().is_empty());
 }
 
 #[test]
@@ -164,31 +154,19 @@ fn commands_find_the_schedulers_of_a_local_cluster() {
 #[test]
 fn agents_have_hostnames_of_their_own() {
     let cluster = Cluster::start(&["--agents=3"]);
-    let words = [
-        "run",
-        "--instances=3",
-        "--constraint=hostname:UNIQUE",
-        "--cpus=0.1",
-        "true",
-    ];
+    let words = ["run", "--instances=3", "--constraint=hostname:UNIQUE", "--cpus=0.1", "true"];
     let done = cluster.run(&words);
     assert_eq!(done.code, Some(0), "{}", done.stderr);
     let tasks = cluster.run(&["ps", "--all", "--json"]).json();
     let tasks = tasks.as_array().unwrap();
-    let mut hosts: Vec<_> = tasks
-        .iter()
-        .map(|task| task["hostname"].as_str().unwrap())
-        .collect();
+    let mut hosts: Vec<_> = tasks.iter().map(|task| task["hostname"].as_str().unwrap()).collect();
     hosts.sort_unstable();
     assert_eq!(hosts, ["127.0.0.1", "127.0.0.2", "127.0.0.3"]);
 }
 
 #[test]
 fn commands_change_only_the_cluster_that_is_named() {
-    let (one, other) = (
-        Cluster::up(&["--agents=1"], &[]),
-        Cluster::up(&["--agents=1"], &[]),
-    );
+    let (one, other) = (Cluster::up(&["--agents=1"], &[]), Cluster::up(&["--agents=1"], &[]));
     let services = |cluster: &Cluster, variables: &[(&str, &str)], words: &[&str]| {
         let mut command = cluster.command(&[&["services"], words].concat());
         command.envs(variables.iter().copied());

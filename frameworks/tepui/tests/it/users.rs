@@ -109,9 +109,7 @@ fn volumes_of_a_removed_app_are_only_for_its_user() {
     let address = scheduler.line(|line| line.starts_with("services@"));
     let at = &*format!("--services={}", &address["services@".len()..]);
     let volume = "--volume=data:data:10M";
-    let run = [
-        "services", "run", "db", at, volume, "--wait", "--", "sleep", "900",
-    ];
+    let run = ["services", "run", "db", at, volume, "--wait", "--", "sleep", "900"];
     let remove = |how| ["services", "remove", "db", at, how, "--wait"];
     for words in [&run[..], &remove("--keep-volumes")] {
         let done = cluster.run(words);
@@ -142,10 +140,7 @@ fn volumes_of_a_removed_app_are_only_for_its_user() {
         assert_eq!(done.code, Some(0), "{words:?}: {}", done.stderr);
     }
     let refused = run_as(&other, &cluster, &["services", "reattach", volume, at], &[]);
-    assert!(
-        refused.stderr.contains("belong to another user"),
-        "{refused:?}"
-    );
+    assert!(refused.stderr.contains("belong to another user"), "{refused:?}");
 }
 
 /// A third user, neither root nor [`OTHER`].

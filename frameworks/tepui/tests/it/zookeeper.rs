@@ -57,11 +57,7 @@ impl ZooKeeper {
             let home = directory.join(format!("zookeeper-{id}"));
             fs::create_dir_all(&home).unwrap();
             fs::write(home.join("myid"), id.to_string()).unwrap();
-            let members = if servers > 1 {
-                members.concat()
-            } else {
-                String::new()
-            };
+            let members = if servers > 1 { members.concat() } else { String::new() };
             let text = format!(
                 "tickTime=500\ninitLimit=20\nsyncLimit=10\ndataDir={}\nclientPort={port}\n\
                  clientPortAddress=127.0.0.1\nadmin.enableServer=false\n\
@@ -78,31 +74,20 @@ impl ZooKeeper {
                 &class_path(),
             ]);
             command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain");
-            command
-                .arg(home.join("zoo.cfg"))
-                .stdout(Stdio::null())
-                .stderr(log);
+            command.arg(home.join("zoo.cfg")).stdout(Stdio::null()).stderr(log);
             Killed(command.spawn().unwrap())
         };
         let children = (1..).zip(&ports).map(start).collect();
         let ports: Vec<u16> = ports.iter().map(|[port, ..]| *port).collect();
-        let zookeeper = ZooKeeper {
-            servers: children,
-            ports,
-        };
-        eventually("ZooKeeper serves", || {
-            zookeeper.ports.iter().all(|port| serves(*port))
-        });
+        let zookeeper = ZooKeeper { servers: children, ports };
+        eventually("ZooKeeper serves", || zookeeper.ports.iter().all(|port| serves(*port)));
         Some(zookeeper)
     }
 
     /// The address by which masters meet.
     pub(crate) fn url(&self) -> String {
-        let servers: Vec<String> = self
-            .ports
-            .iter()
-            .map(|port| format!("127.0.0.1:{port}"))
-            .collect();
+        let servers: Vec<String> =
+            self.ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         format!("zk://{}/mesos", servers.join(","))
     }
 
@@ -145,10 +130,8 @@ fn class_path() -> String {
         let of_us = NEEDED.iter().any(|needed| name.starts_with(needed));
         of_us && name.ends_with(".jar")
     };
-    let paths: Vec<String> = names
-        .filter(needed)
-        .map(|name| format!("{LIBRARIES}/{name}"))
-        .collect();
+    let paths: Vec<String> =
+        names.filter(needed).map(|name| format!("{LIBRARIES}/{name}")).collect();
     paths.join(":")
 }
 

@@ -36,10 +36,7 @@ struct Shell<'a> {
 impl Shell<'_> {
     fn line(&self, text: &str) -> String {
         let text = shlex::try_quote(text).unwrap();
-        format!(
-            "cd {HOME}; [ ! -d bank ] || cd bank; {} bash -ec {text}",
-            self.prefix
-        )
+        format!("cd {HOME}; [ ! -d bank ] || cd bank; {} bash -ec {text}", self.prefix)
     }
 
     /// Runs commands that must succeed, and returns their output.
@@ -48,10 +45,7 @@ impl Shell<'_> {
         if done.code != Some(0) {
             let logs = "tepui services logs bank/store | tail -n 30; tepui services logs bank/hosts | tail -n 30";
             let logs = self.machine.try_sh(&self.line(logs));
-            panic!(
-                "{text}\n{}{}\n{}{}",
-                done.stdout, done.stderr, logs.stdout, logs.stderr
-            );
+            panic!("{text}\n{}{}\n{}{}", done.stdout, done.stderr, logs.stdout, logs.stderr);
         }
         done.stdout
     }
@@ -75,17 +69,12 @@ impl Shell<'_> {
     fn tasks(&self, app: &str) -> Vec<String> {
         let shown: Value =
             serde_json::from_str(&self.sh(&format!("tepui services show {app} --json"))).unwrap();
-        let tasks = shown.get("app").unwrap_or(&shown)["tasks"]
-            .as_array()
-            .unwrap()
-            .iter();
+        let tasks = shown.get("app").unwrap_or(&shown)["tasks"].as_array().unwrap().iter();
         tasks.map(|task| task["id"].to_string()).collect()
     }
 
     fn total(&self, account: &str) -> String {
-        self.sh(&format!("tepui actors ask bank account/{account} Total"))
-            .trim()
-            .to_owned()
+        self.sh(&format!("tepui actors ask bank account/{account} Total")).trim().to_owned()
     }
 }
 
@@ -94,9 +83,7 @@ impl Shell<'_> {
 fn prepare(machine: &Machine, test: &str) -> bool {
     let examples = Path::new(env!("CARGO_BIN_EXE_tepui")).with_file_name("examples");
     if !examples.join("bank").exists()
-        || machine
-            .try_sh("for it in bash curl python3 strip; do command -v $it; done")
-            .code
+        || machine.try_sh("for it in bash curl python3 strip; do command -v $it; done").code
             != Some(0)
     {
         test_rig::not_tried(&format!(
@@ -108,10 +95,7 @@ fn prepare(machine: &Machine, test: &str) -> bool {
     for (example, name) in [("bank", "built"), ("bank-variants", "variants")] {
         // A smaller file is uploaded sooner.
         let mut strip = Command::new("strip");
-        strip
-            .arg(examples.join(example))
-            .arg("-o")
-            .arg(machine.path(&format!("{HOME}/{name}")));
+        strip.arg(examples.join(example)).arg("-o").arg(machine.path(&format!("{HOME}/{name}")));
         assert!(strip.status().unwrap().success());
     }
     machine.add_program("cargo", CARGO);
@@ -126,9 +110,8 @@ impl Load {
         let script = shell.machine.path(&format!("{HOME}/transfers.py"));
         fs::write(script, include_str!("transfers.py")).unwrap();
         shell.sh("rm -f stop; : > confirmed; tepui actors token bank > header");
-        let mut command = shell
-            .machine
-            .command(&shell.line(&format!("python3 ../transfers.py {name} header")));
+        let mut command =
+            shell.machine.command(&shell.line(&format!("python3 ../transfers.py {name} header")));
         let load = Load(command.stdout(Stdio::piped()).spawn().unwrap());
         Load::await_progress(shell);
         load
@@ -148,10 +131,7 @@ impl Load {
         let mut report: Value =
             serde_json::from_slice(&self.0.wait_with_output().unwrap().stdout).unwrap();
         let failures = serde_json::from_value(report["failures"].take()).unwrap();
-        (
-            failures,
-            serde_json::from_value(report["totals"].take()).unwrap(),
-        )
+        (failures, serde_json::from_value(report["totals"].take()).unwrap())
     }
 }
 
@@ -194,17 +174,12 @@ fn bank_keeps_every_cent_through_an_upgrade_a_lost_machine_and_a_restore() {
         "{resources}TEPUI_SERVICES_STATE=masters\nMESOS_AGENT_PING_TIMEOUT=2secs\nMESOS_MAX_AGENT_PING_TIMEOUTS=4"
     ));
     for number in 1..=3 {
-        cluster
-            .on(number)
-            .sh("systemctl enable --now tepui-services");
+        cluster.on(number).sh("systemctl enable --now tepui-services");
     }
     let secret = fs::read(cluster.on(1).path("/etc/tepui/cluster.key")).unwrap();
     install_secret(cluster.on(4), "/etc/tepui/cluster.key", &secret);
     let prefix = "env TEPUI_MASTER=n1,n2,n3 TEPUI_SECRET_FILE=/etc/tepui/cluster.key";
-    let shell = Shell {
-        machine: cluster.on(4),
-        prefix,
-    };
+    let shell = Shell { machine: cluster.on(4), prefix };
     shell.eventually("tepui services list", |_| true);
 
     // The last line of the block is the upgrade.
@@ -212,34 +187,20 @@ fn bank_keeps_every_cent_through_an_upgrade_a_lost_machine_and_a_restore() {
     let (first, upgrade) = printed.trim_end().rsplit_once('\n').unwrap();
     let output = shell.sh(first);
     let ready = "bank is ready: 3 hosts, 3 replicas, http://n";
-    assert!(
-        output.starts_with(ready) && output.trim_end().ends_with("true"),
-        "{output}"
-    );
+    assert!(output.starts_with(ready) && output.trim_end().ends_with("true"), "{output}");
     // The auditors have added up what `main` has deposited, unless the transfer was still on its way to bob.
     assert!(output.contains("[Some(70), Some("), "{output}");
     let curl = first.lines().last().unwrap();
     assert_eq!(shell.sh(curl).trim(), "true");
     let mut totals = BTreeMap::from([("ada".to_owned(), 65), ("bob".to_owned(), 35)]);
     await_totals(&shell, 1, &totals);
-    assert_eq!(
-        shell.sh("curl --silent -o /dev/null -w '%{http_code}' n2:8000/account/ada"),
-        "401"
-    );
+    assert_eq!(shell.sh("curl --silent -o /dev/null -w '%{http_code}' n2:8000/account/ada"), "401");
 
     let (replicas, hosts) = (shell.tasks("bank/store"), shell.tasks("bank/hosts"));
     let load = Load::start(&shell, "upgrade");
     let output = shell.sh(upgrade);
-    assert!(
-        output.starts_with(ready) && output.contains(":8000"),
-        "{output}"
-    );
-    assert!(
-        shell
-            .tasks("bank/hosts")
-            .iter()
-            .all(|task| !hosts.contains(task))
-    );
+    assert!(output.starts_with(ready) && output.contains(":8000"), "{output}");
+    assert!(shell.tasks("bank/hosts").iter().all(|task| !hosts.contains(task)));
     assert_eq!(shell.tasks("bank/store"), replicas);
     let (failures, moved) = load.stop(&shell);
     assert_eq!(failures, [""; 0]);
@@ -251,10 +212,7 @@ fn bank_keeps_every_cent_through_an_upgrade_a_lost_machine_and_a_restore() {
     let lost = (leader.unwrap() - 1 + distance_from_leader()) % 3 + 1;
     let load = Load::start(&shell, "loss");
     cluster.power_off(lost);
-    let shell = Shell {
-        machine: cluster.on(4),
-        prefix,
-    };
+    let shell = Shell { machine: cluster.on(4), prefix };
     totals.extend(load.stop(&shell).1);
     let left = lost % 3 + 1;
     await_totals(&shell, left, &totals);
@@ -264,17 +222,13 @@ fn bank_keeps_every_cent_through_an_upgrade_a_lost_machine_and_a_restore() {
         text.contains("`tepui services abandon bank/store.")
     });
     let mut commands = status.split('`');
-    let abandon = commands
-        .find(|it| it.starts_with("tepui services abandon bank/"))
-        .unwrap();
+    let abandon = commands.find(|it| it.starts_with("tepui services abandon bank/")).unwrap();
     cluster.on(4).add_settings(&format!(
         "{resources}MESOS_IP=10.0.0.4\nMESOS_MASTER=n1,n2,n3\nTEPUI_SECRET_FILE=/etc/tepui/cluster.key"
     ));
     cluster.on(4).sh("systemctl start tepui-agent");
     shell.sh(abandon);
-    shell.eventually("tepui actors list", |text| {
-        text.contains("3 hosts, 3 replicas")
-    });
+    shell.eventually("tepui actors list", |text| text.contains("3 hosts, 3 replicas"));
 
     let output = shell.sh(&manual::block("ACTORS.md", "tepui actors backup"));
     assert_contains!(output, "abandoned volumes still have", ready);
@@ -290,11 +244,7 @@ fn member_with_tls(cluster: &Cluster) -> Shell<'_> {
     first.sh("tepui certs --dir=certs --hosts=n1=10.0.0.1,n2=10.0.0.2");
     for (number, machine) in [(1, first), (2, second)] {
         machine.add_user("shop", 4001);
-        for name in [
-            format!("n{number}.pem"),
-            format!("n{number}-key.pem"),
-            "ca.pem".to_owned(),
-        ] {
+        for name in [format!("n{number}.pem"), format!("n{number}-key.pem"), "ca.pem".to_owned()] {
             let file = fs::read(first.path("certs").join(&name)).unwrap();
             install_secret(machine, &format!("/etc/tepui/{name}"), &file);
         }
@@ -304,34 +254,21 @@ fn member_with_tls(cluster: &Cluster) -> Shell<'_> {
             "{tls}MESOS_IP=10.0.0.{number}\nMESOS_MASTER=n1\nTEPUI_HTTP_ACCESS=pages"
         ));
         if number == 1 {
-            machine.sh(&format!(
-                "export TEPUI_MASTER=n1 {}",
-                tls.replace('\n', " ")
-            ));
+            machine.sh(&format!("export TEPUI_MASTER=n1 {}", tls.replace('\n', " ")));
         }
     }
     first.add_settings("MESOS_RESOURCES='cpus:8;mem:1400;disk:4096'");
     second.add_settings("MESOS_RESOURCES='cpus:1;mem:100;disk:100'\nMESOS_ATTRIBUTES=@glibc:2.2");
     first.sh("systemctl start tepui-master");
-    first.eventually(
-        "tepui admin access grant shop-dev --role=shop --may=run --as=shop",
-        |_| true,
-    );
+    first.eventually("tepui admin access grant shop-dev --role=shop --may=run --as=shop", |_| true);
     let start = manual::block("SECURITY.md", "tepui services start --role=shop");
-    first.sh(&format!(
-        "setsid {} > shop.log 2>&1 < /dev/null &",
-        start.trim()
-    ));
+    first.sh(&format!("setsid {} > shop.log 2>&1 < /dev/null &", start.trim()));
     first.eventually("cat shop.log", |log| log.contains("services@"));
-    fs::write(
-        second.path(&format!("{HOME}/token")),
-        first.sh("tepui admin token shop-dev"),
-    )
-    .unwrap();
+    fs::write(second.path(&format!("{HOME}/token")), first.sh("tepui admin token shop-dev"))
+        .unwrap();
     second.add_user("dev", 4003);
-    second.sh(&format!(
-        "cp /etc/tepui/ca.pem {HOME}; chmod 600 {HOME}/token; chown -R dev: {HOME}"
-    ));
+    second
+        .sh(&format!("cp /etc/tepui/ca.pem {HOME}; chmod 600 {HOME}/token; chown -R dev: {HOME}"));
     Shell {
         machine: second,
         prefix: "sudo -u dev env TEPUI_MASTER=n1 TEPUI_TOKEN_FILE=/var/lib/home/token TEPUI_TLS_CA=/var/lib/home/ca.pem",
@@ -353,10 +290,7 @@ fn member_learns_what_goes_wrong_while_the_previous_version_serves() {
     shell.sh("cargo new bank; cd bank; cargo build");
     shell.refused(
         "cargo run",
-        &[
-            "bank has entities, and is not deployed on n1",
-            "tepui actors deploy",
-        ],
+        &["bank has entities, and is not deployed on n1", "tepui actors deploy"],
     );
 
     cluster.on(2).sh("systemctl start tepui-agent");
@@ -381,24 +315,14 @@ fn member_learns_what_goes_wrong_while_the_previous_version_serves() {
         &format!("tepui actors deploy ../variants {small}"),
         &["--name=bank", "No version is deployed"],
     );
-    assert_eq!(
-        shell.sh("tepui services export /; tepui volumes --json"),
-        "[]\n[]\n"
-    );
-    let output = shell.sh(&format!(
-        "{VARIANT} {small} --hosts=1 -p 8000 -e BANK=fussy"
-    ));
-    assert!(
-        output.starts_with("bank is ready: 1 host, 1 replica, http://n"),
-        "{output}"
-    );
+    assert_eq!(shell.sh("tepui services export /; tepui volumes --json"), "[]\n[]\n");
+    let output = shell.sh(&format!("{VARIANT} {small} --hosts=1 -p 8000 -e BANK=fussy"));
+    assert!(output.starts_with("bank is ready: 1 host, 1 replica, http://n"), "{output}");
 
     // The state of `ada` is only stored as a whole after many events.
     let curl =
         "curl --silent --show-error --fail -H @<(tepui actors token bank) --json '{\"amount\": 1}'";
-    shell.sh(&format!(
-        "{curl} $(yes n1:8000/account/ada/Deposit | head -n 100)"
-    ));
+    shell.sh(&format!("{curl} $(yes n1:8000/account/ada/Deposit | head -n 100)"));
     let tasks = || [shell.tasks("bank/hosts"), shell.tasks("bank/store")];
     let before = tasks();
     let failed = "the new version failed 3 times: ";
@@ -407,27 +331,12 @@ fn member_learns_what_goes_wrong_while_the_previous_version_serves() {
         &[failed, "panicked at ", "the bank is closed", STILL_SERVES],
     );
     let unreadable = "account/ada cannot be read: missing field `limit`: add #[serde(default)]";
-    shell.refused(
-        &format!("{VARIANT} -e BANK=limit"),
-        &[failed, unreadable, STILL_SERVES],
-    );
+    shell.refused(&format!("{VARIANT} -e BANK=limit"), &[failed, unreadable, STILL_SERVES]);
     let no_room = "the new host needs 1 GiB, and n1 has 1016 MiB: use --mem";
-    shell.refused(
-        &format!("{DEPLOY} --mem=1GB"),
-        &["What would help", no_room, STILL_SERVES],
-    );
-    shell.refused(
-        &format!("{DEPLOY} --mem=2GB"),
-        &["use --mem", "Nothing was changed"],
-    );
-    shell.refused(
-        &format!("{DEPLOY} --replicas=3"),
-        &["cannot change", "--restore=FILE"],
-    );
-    shell.refused(
-        "tepui actors remove bank",
-        &["--keep-data", "--delete-data"],
-    );
+    shell.refused(&format!("{DEPLOY} --mem=1GB"), &["What would help", no_room, STILL_SERVES]);
+    shell.refused(&format!("{DEPLOY} --mem=2GB"), &["use --mem", "Nothing was changed"]);
+    shell.refused(&format!("{DEPLOY} --replicas=3"), &["cannot change", "--restore=FILE"]);
+    shell.refused("tepui actors remove bank", &["--keep-data", "--delete-data"]);
     assert_eq!((tasks(), shell.total("ada")), (before, "100".to_owned()));
 
     for to in ["bob", "cy"] {
@@ -435,38 +344,22 @@ fn member_learns_what_goes_wrong_while_the_previous_version_serves() {
             "tepui actors ask bank account/ada Transfer '{{\"amount\": 13, \"to\": \"{to}\"}}'"
         ));
     }
-    shell.eventually("tepui actors show bank", |text| {
-        text.matches("unlucky").count() == 2
-    });
-    assert_eq!(
-        shell.sh("tepui actors show bank account/cy --drop"),
-        "deleted 1 failed post\n"
-    );
+    shell.eventually("tepui actors show bank", |text| text.matches("unlucky").count() == 2);
+    assert_eq!(shell.sh("tepui actors show bank account/cy --drop"), "deleted 1 failed post\n");
 
     let mut batch = 0;
     while shell.machine.try_sh(&shell.line("tepui status")).code == Some(0) {
         batch += 1;
         shell.sh(&format!("{curl} 'n1:8000/account/{batch}-[1-30]/Deposit'"));
     }
-    assert!(
-        shell
-            .sh("tepui status || true")
-            .contains("! the store of bank is nearly full")
-    );
+    assert!(shell.sh("tepui status || true").contains("! the store of bank is nearly full"));
     shell.sh(&format!("{DEPLOY} --store-size=1MB; tepui status"));
-    assert_eq!(
-        shell.sh("tepui actors show bank --retry"),
-        "retried 1 failed post\n"
-    );
-    shell.eventually("tepui actors ask bank account/bob Total", |total| {
-        total.trim() == "13"
-    });
+    assert_eq!(shell.sh("tepui actors show bank --retry"), "retried 1 failed post\n");
+    shell.eventually("tepui actors ask bank account/bob Total", |total| total.trim() == "13");
     assert!(shell.sh("cargo run").starts_with("[Some("));
 
     let token = shell.sh("tepui actors token bank");
-    shell.sh(&format!(
-        "tepui actors remove bank --keep-data; {DEPLOY} --hosts=1"
-    ));
+    shell.sh(&format!("tepui actors remove bank --keep-data; {DEPLOY} --hosts=1"));
     assert_eq!(shell.sh("tepui actors token bank"), token);
     let named = "tepui actors ask bank account/ada Total --services=n1:8081";
     assert_eq!(shell.sh(named).trim(), "144");
@@ -481,10 +374,7 @@ fn member_learns_what_goes_wrong_while_the_previous_version_serves() {
     let output = shell.sh(&format!(
         "{restore} 2>&1 & until tepui actors list | grep -q 'has a store'; do sleep 0.1; done; kill $!; wait $! || echo $?"
     ));
-    assert!(
-        output.contains("may not be loaded") && output.ends_with("143\n"),
-        "{output}"
-    );
+    assert!(output.contains("may not be loaded") && output.ends_with("143\n"), "{output}");
     cluster.on(1).sh(&agent("CONT"));
     shell.refused(DEPLOY, &["waits for a backup"]);
     shell.sh(&restore);
@@ -502,10 +392,7 @@ fn commands_of_the_manual_work_on_the_cluster_of_an_ordinary_user() {
     }
     machine.add_user("dev", 4003);
     machine.sh(&format!("chown -R dev: {HOME}"));
-    let shell = Shell {
-        machine,
-        prefix: "sudo -u dev env HOME=/var/lib/home",
-    };
+    let shell = Shell { machine, prefix: "sudo -u dev env HOME=/var/lib/home" };
     shell.sh("cargo new bank; cd bank; cargo build");
     let commands = manual::block("ACTORS.md", "tepui actors scale");
     fs::write(machine.path(&format!("{HOME}/bank/commands")), commands).unwrap();

@@ -15,9 +15,7 @@ fn agent_keeps_its_tasks_when_the_address_of_its_machine_changes() {
         first.sh(&format!("{run} 'exec sleep 1000' > /dev/null 2>&1 &"));
     }
     let running = |count: usize| {
-        first.eventually("tepui ps --state=running", |text| {
-            text.matches("n2").count() == count
-        })
+        first.eventually("tepui ps --state=running", |text| text.matches("n2").count() == count)
     };
     let before = running(2);
     cluster.readdress(2, [10, 0, 0, 20].into());

@@ -45,11 +45,8 @@ impl Cluster {
             let directory = place.path().join(&name);
             Machine::install(&name, hosts.on(number), directory, &program)
         };
-        let cluster = Cluster {
-            machines: (1..=machines).map(install).collect(),
-            hosts,
-            _place: place,
-        };
+        let cluster =
+            Cluster { machines: (1..=machines).map(install).collect(), hosts, _place: place };
         for number in 1..=machines {
             cluster.name(number, address(number));
         }
@@ -86,8 +83,7 @@ impl Cluster {
         let status = format!("set +e\nexport{status}\ncode=$?\n[ $code = 0 ] || [ $code = 3 ]");
         for number in 1..=3 {
             self.on(number).sh(restart);
-            self.on(number)
-                .sh("sudo systemctl try-restart tepui-services");
+            self.on(number).sh("sudo systemctl try-restart tepui-services");
         }
         for number in 1..=3 {
             self.on(number).eventually(&status, |_| true);
@@ -155,9 +151,7 @@ impl Cluster {
         for machine in &self.machines {
             let hosts = machine.path("/etc/hosts");
             let text = fs::read_to_string(&hosts).unwrap();
-            let old = text
-                .lines()
-                .find(|line| line.ends_with(&format!(" n{number}")));
+            let old = text.lines().find(|line| line.ends_with(&format!(" n{number}")));
             let old = old.unwrap_or("(new)").to_owned();
             replace_line(&hosts, &old, &format!("{address} n{number}"));
         }

@@ -61,10 +61,7 @@ fn member_restores_a_dump_and_reads_it_through_the_published_port() {
 
     member.write("compose.yaml", &PROJECT.replace("8000:", "9000:"));
     let taken = member.try_sh("tepui compose up");
-    assert!(
-        taken.code == Some(1) && taken.stderr.contains("9000"),
-        "{taken:?}"
-    );
+    assert!(taken.code == Some(1) && taken.stderr.contains("9000"), "{taken:?}");
     check_orders(&member, "tea");
     member.sh("tepui compose down -v");
     teams.check_other_team();
@@ -93,9 +90,6 @@ fn project_works_with_all_other_credentials() {
     for identity in [Identity::Token, Identity::IdToken, Identity::User] {
         let status = teams.terminal(identity).try_sh("tepui status");
         let missing = format!("! master n{follower}:5050 does not answer");
-        assert!(
-            status.code == Some(3) && status.stdout.contains(&missing),
-            "{status:?}"
-        );
+        assert!(status.code == Some(3) && status.stdout.contains(&missing), "{status:?}");
     }
 }

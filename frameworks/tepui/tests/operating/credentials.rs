@@ -17,9 +17,7 @@ const RESTART: &str = "sudo systemctl restart tepui-master tepui-agent\n\
 
 /// Returns the ids of the running instances.
 fn instances(machine: &Machine) -> Vec<String> {
-    let tasks = machine.eventually("tepui ps --state=running --json", |text| {
-        text.contains("app")
-    });
+    let tasks = machine.eventually("tepui ps --state=running --json", |text| text.contains("app"));
     let tasks: Vec<Value> = serde_json::from_str(&tasks).unwrap();
     let mut ids: Vec<String> = tasks.iter().map(|task| task["id"].to_string()).collect();
     ids.sort();
@@ -58,10 +56,7 @@ fn secrets_and_certificates_are_replaced_while_tasks_run() {
     for number in [2, 3] {
         install_secret(cluster.on(number), "/etc/tepui/new.key", &secret);
     }
-    for files in [
-        "/etc/tepui/new.key,/etc/tepui/cluster.key",
-        "/etc/tepui/new.key",
-    ] {
+    for files in ["/etc/tepui/new.key,/etc/tepui/cluster.key", "/etc/tepui/new.key"] {
         let setting = format!("TEPUI_SECRET_FILE={files}");
         for number in 1..=3 {
             cluster.on(number).add_settings(&setting);
@@ -72,21 +67,14 @@ fn secrets_and_certificates_are_replaced_while_tasks_run() {
     }
     let old = "TEPUI_SECRET_FILE=/etc/tepui/cluster.key tepui status --master=n1";
     let denied = first.try_sh(old);
-    assert!(
-        denied.stderr.contains("the shared secrets differ"),
-        "{denied:?}"
-    );
+    assert!(denied.stderr.contains("the shared secrets differ"), "{denied:?}");
 
     first.sh("tepui certs --dir=certs --hosts=10.0.0.1,10.0.0.2,10.0.0.3 --roaming=alice");
     let settings = manual::block("SECURITY.md", "TEPUI_TLS_CERT=");
     for number in 1..=3 {
         let machine = cluster.on(number);
         let ip = address(number).to_string();
-        let names = [
-            format!("{ip}.pem"),
-            format!("{ip}-key.pem"),
-            "ca.pem".to_owned(),
-        ];
+        let names = [format!("{ip}.pem"), format!("{ip}-key.pem"), "ca.pem".to_owned()];
         for name in names {
             let file = fs::read(first.path("certs").join(&name)).unwrap();
             install_secret(machine, &format!("/etc/tepui/{name}"), &file);
@@ -101,9 +89,7 @@ fn secrets_and_certificates_are_replaced_while_tasks_run() {
     );
     verify();
     let curl = "curl --cert certs/alice.pem --key certs/alice-key.pem --cacert certs/ca.pem";
-    first.sh(&format!(
-        "{curl} --fail --silent https://10.0.0.2:5050/metrics"
-    ));
+    first.sh(&format!("{curl} --fail --silent https://10.0.0.2:5050/metrics"));
     let checked = first.sh("sudo -E tepui check");
     assert!(checked.starts_with("no problems found"), "{checked}");
 

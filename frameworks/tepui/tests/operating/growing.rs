@@ -23,10 +23,7 @@ fn single_master_is_restored_and_grows_to_three() {
     assert_eq!(first.sh(run), "hello from n1\n");
     first.sh("sudo systemctl enable --now tepui-services");
     first.sh("tepui admin quota prod --guarantee='cpus:1;mem:64'");
-    first.eventually(
-        &format!("echo '{APP}' | tepui services apply --wait -"),
-        |_| true,
-    );
+    first.eventually(&format!("echo '{APP}' | tepui services apply --wait -"), |_| true);
 
     // The snapshots of n1 replace the state of n2, where the app is started again.
     for save in ["snapshot save backup.tepui", "snapshot save --state="] {
@@ -37,10 +34,7 @@ fn single_master_is_restored_and_grows_to_three() {
     for file in ["backup.tepui", "services.tepui"] {
         std::fs::copy(first.path(file), second.path(file)).unwrap();
     }
-    second.sh(&manual::block(
-        "OPERATING.md",
-        "snapshot restore --work-dir=",
-    ));
+    second.sh(&manual::block("OPERATING.md", "snapshot restore --work-dir="));
     let state = "--state=/var/lib/tepui/services/state";
     second.sh(&format!(
         "sudo tepui snapshot restore {state} services.tepui

@@ -63,12 +63,7 @@ pub(crate) fn registry() -> Option<Pages> {
     let shared = Path::new("/usr/share/postgresql").join(installed.file_name()?);
     let libraries = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
     let wrapper = Path::new(&libraries).join("libnss_wrapper.so");
-    let server = [
-        "bin/postgres",
-        "bin/initdb",
-        "lib/plpgsql.so",
-        "lib/dict_snowball.so",
-    ];
+    let server = ["bin/postgres", "bin/initdb", "lib/plpgsql.so", "lib/dict_snowball.so"];
     let server = [&server.map(|file| installed.join(file))[..], &[wrapper]].concat();
     if !server.iter().all(|file| file.exists()) {
         return None;
@@ -82,10 +77,7 @@ pub(crate) fn registry() -> Option<Pages> {
         postgres.copy(file);
     }
     for entry in fs::read_dir(&shared).unwrap().flatten() {
-        if !["extension", "man"]
-            .map(Some)
-            .contains(&entry.file_name().to_str())
-        {
+        if !["extension", "man"].map(Some).contains(&entry.file_name().to_str()) {
             postgres.copy(&entry.path());
         }
     }
@@ -108,12 +100,7 @@ pub(crate) fn registry() -> Option<Pages> {
         "Env": [path, format!("PGDATA={DATA}")], "Cmd": ["start-postgres"], "StopSignal": "SIGINT",
         "Volumes": {DATA: {}}, "ExposedPorts": {"5432/tcp": {}},
     });
-    push(
-        &mut pages,
-        "postgres",
-        &[&base, &client, &postgres],
-        &config,
-    );
+    push(&mut pages, "postgres", &[&base, &client, &postgres], &config);
     let config = json!({
         "Env": [path, "PORT=3000"], "Cmd": ["sh", "-c", "exec httpd -f -p $PORT -h /site"],
     });

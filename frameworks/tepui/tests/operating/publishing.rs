@@ -24,9 +24,7 @@ fn other_machines_reach_published_ports() {
     if machine.try_sh("command -v nft && command -v curl").code != Some(0) {
         return test_rig::not_tried("published ports need the programs nft and curl");
     }
-    machine.add_settings(&format!(
-        "MESOS_CONTAINERIZER=linux\nMESOS_ISOLATION={ISOLATION}"
-    ));
+    machine.add_settings(&format!("MESOS_CONTAINERIZER=linux\nMESOS_ISOLATION={ISOLATION}"));
     machine.sh("systemctl start tepui-master tepui-agent tepui-services");
     cluster.await_agents(1, 1);
     machine.sh(&format!(
@@ -34,9 +32,8 @@ fn other_machines_reach_published_ports() {
     ));
     let page = other.sh(&request("http://10.0.0.1:8000/"));
     assert_eq!(machine.sh(&request("http://127.0.0.1:8000/")), page);
-    machine.eventually("cat run.log", |printed| {
-        printed.contains("web is running at http://n1:8000")
-    });
+    machine
+        .eventually("cat run.log", |printed| printed.contains("web is running at http://n1:8000"));
 
     machine.sh("systemctl restart tepui-agent");
     assert_eq!(other.sh(&request("http://10.0.0.1:8000/")), page);
@@ -70,9 +67,7 @@ fn other_machines_reach_published_ports() {
     cluster.await_agents(1, 1);
 
     // The health check requests the port of the container.
-    machine.sh(&format!(
-        "tepui services run --wait api -p 8001:80 --health=/ '{SERVER}'"
-    ));
+    machine.sh(&format!("tepui services run --wait api -p 8001:80 --health=/ '{SERVER}'"));
     // This agent only has an address for programs on the machine itself.
     assert_ne!(machine.sh(&request("http://127.0.0.1:8001/")), page);
     machine.sh("tepui services remove --wait api && tepui kill web");

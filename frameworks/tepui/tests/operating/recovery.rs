@@ -23,9 +23,8 @@ fn await_state(machine: &Machine) -> String {
     machine.eventually("tepui admin weights", |text| text.contains("prod"));
     machine.eventually("tepui services list", |text| text.contains("web"));
     let tasks = |text: &str| -> Vec<Value> { serde_json::from_str(text).unwrap() };
-    let listed = machine.eventually("tepui ps --json --state=running", |text| {
-        tasks(text).len() == 1
-    });
+    let listed =
+        machine.eventually("tepui ps --json --state=running", |text| tasks(text).len() == 1);
     tasks(&listed)[0]["id"].as_str().unwrap().to_owned()
 }
 
@@ -57,9 +56,7 @@ fn cluster_continues_from_the_only_log_that_is_left() {
     cluster.on(1).sh(&recover);
     assert_eq!(await_state(cluster.on(1)), task);
     // The others vote again: the cluster survives the loss of the master that was left.
-    cluster
-        .on(2)
-        .eventually("tepui status", |text| text.matches("follows").count() == 2);
+    cluster.on(2).eventually("tepui status", |text| text.matches("follows").count() == 2);
     cluster.on(1).sh("systemctl stop tepui-master");
     await_state(cluster.on(2));
 }
@@ -88,9 +85,7 @@ fn copies_of_the_only_log_that_is_left_bring_the_cluster_back() {
         cluster.on(number).sh("systemctl start tepui-master");
     }
     let weights = "tepui admin weights";
-    cluster
-        .on(2)
-        .eventually(weights, |text| text.contains("prod"));
+    cluster.on(2).eventually(weights, |text| text.contains("prod"));
 }
 
 #[test]
@@ -100,9 +95,7 @@ fn snapshot_brings_back_a_cluster_whose_masters_are_all_lost() {
     };
     use_cluster(&cluster);
     await_state(cluster.on(1));
-    let saved = cluster
-        .on(1)
-        .sh(&manual::block("OPERATING.md", "snapshot save backup.tepui"));
+    let saved = cluster.on(1).sh(&manual::block("OPERATING.md", "snapshot save backup.tepui"));
     assert!(saved.contains("1 weight, 1 app"), "{saved}");
     let restore = manual::block("OPERATING.md", "snapshot restore backup.tepui");
     let refused = cluster.on(1).try_sh(&restore);
@@ -149,9 +142,7 @@ fn scheduler_does_not_forget_its_state_when_settings_change() {
     let back = "snapshot move masters://n1,n2,n3/services /var/lib/tepui/services/state";
     machine.await_log("tepui-services", back);
     machine.sh("systemctl stop tepui-services");
-    machine.sh(&format!(
-        "tepui {back}\nsystemctl start tepui-services\nunset TEPUI_SERVICES"
-    ));
+    machine.sh(&format!("tepui {back}\nsystemctl start tepui-services\nunset TEPUI_SERVICES"));
     assert_eq!(await_state(machine), task);
 }
 

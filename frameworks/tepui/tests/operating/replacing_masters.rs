@@ -35,18 +35,11 @@ fn masters_are_replaced_without_losing_the_registry() {
     let number = fourth.eventually(number, |text| text.contains("replica="));
     let number = number.lines().next().unwrap().replace("replica=", "");
     let replicas = first.sh(replicas);
-    let third = replicas
-        .lines()
-        .find(|line| line.contains("10.0.0.3"))
-        .unwrap();
+    let third = replicas.lines().find(|line| line.contains("10.0.0.3")).unwrap();
     let third = third.split_whitespace().next().unwrap();
-    let replace = replace
-        .replace("NUMBER-OF-N4", &number)
-        .replace("NUMBER-OF-N3", third);
+    let replace = replace.replace("NUMBER-OF-N4", &number).replace("NUMBER-OF-N3", third);
     first.sh(&replace);
-    cluster
-        .on(3)
-        .sh("sudo systemctl disable --now tepui-master");
+    cluster.on(3).sh("sudo systemctl disable --now tepui-master");
     for number in [1, 2, 4] {
         let machine = cluster.on(number);
         machine.add_settings("MESOS_MASTERS=n1,n2,n4\nMESOS_MASTER=n1,n2,n4");

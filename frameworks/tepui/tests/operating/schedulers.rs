@@ -13,9 +13,7 @@ fn services_survive_their_scheduler_and_restarts_of_agents() {
         return;
     };
     for number in 1..=2 {
-        cluster
-            .on(number)
-            .sh("sudo systemctl enable --now tepui-services");
+        cluster.on(number).sh("sudo systemctl enable --now tepui-services");
     }
     cluster.on(3).sh("export TEPUI_SERVICES=masters");
     let apply = format!("echo '{APP}' | tepui services apply --wait -");
@@ -34,28 +32,16 @@ fn services_survive_their_scheduler_and_restarts_of_agents() {
     let task = before.lines().last().unwrap().split(' ').next().unwrap();
     cluster.on(3).eventually(tasks, |text| text.contains(task));
 
-    let leader = if cluster
-        .on(1)
-        .journal("tepui-services")
-        .contains("services@")
-    {
-        1
-    } else {
-        2
-    };
+    let leader = if cluster.on(1).journal("tepui-services").contains("services@") { 1 } else { 2 };
     cluster.power_off(leader);
-    cluster
-        .on(3)
-        .eventually("tepui services list", |text| text.contains("1/1"));
+    cluster.on(3).eventually("tepui services list", |text| text.contains("1/1"));
     cluster.power_on(leader);
     cluster.await_agents(3, 3);
 
     cluster.on(3).sh(leave.lines().next().unwrap());
     cluster.await_agents(1, 2);
     cluster.on(1).sh("export TEPUI_SERVICES=masters");
-    cluster
-        .on(1)
-        .eventually("tepui services list", |text| text.contains("1/1"));
+    cluster.on(1).eventually("tepui services list", |text| text.contains("1/1"));
 }
 
 #[test]
@@ -73,11 +59,7 @@ fn queue_of_another_role_does_not_become_a_standby() {
     let refused = machine.try_sh("tepui jobs start --role=bio --port=9092 --state=masters");
     assert_eq!(refused.code, Some(1), "{refused:?}");
     let mut advice = refused.stderr.split_whitespace();
-    start(
-        "bio",
-        9092,
-        advice.find(|word| word.starts_with("--state=")).unwrap(),
-    );
+    start("bio", 9092, advice.find(|word| word.starts_with("--state=")).unwrap());
     machine.sh("tepui jobs --jobs=n1:9092 submit 'sleep 1000'");
     machine.eventually("tepui ps --json", |tasks| tasks.contains("\"bio\""));
 }

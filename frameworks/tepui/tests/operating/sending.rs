@@ -59,10 +59,8 @@ fn program_and_files_reach_machines_that_share_no_file() {
         assert_eq!(uploads(&cluster), 1);
     }
 
-    first.sh(
-        "tepui admin access grant shop-dev --role=shop --may=run --as=dev
-         tepui admin token shop-dev > token",
-    );
+    first.sh("tepui admin access grant shop-dev --role=shop --may=run --as=dev
+         tepui admin token shop-dev > token");
     hand_over(first, "token", terminal);
     let token = "TEPUI_TOKEN_FILE=token";
     assert_eq!(terminal.sh(&as_user(token, "./counters")), RESULT);

@@ -75,15 +75,9 @@ impl Teams {
         let key = fs::read(cluster.on(1).path("/etc/tepui/secrets.key")).unwrap();
         for number in 1..=4 {
             let machine = cluster.on(number);
-            USERS
-                .iter()
-                .for_each(|(name, id)| machine.add_user(name, *id));
+            USERS.iter().for_each(|(name, id)| machine.add_user(name, *id));
             install_secret(machine, "/etc/tepui/secrets.key", &key);
-            fs::write(
-                machine.path("/etc/tepui/oidc.json"),
-                login::settings(PROVIDER),
-            )
-            .unwrap();
+            fs::write(machine.path("/etc/tepui/oidc.json"), login::settings(PROVIDER)).unwrap();
             login::serve(cluster.listen(number, PROVIDER));
         }
         cluster.configure(SETTINGS);
@@ -181,16 +175,10 @@ impl Terminal<'_> {
 
     /// Runs shell commands, and returns failures.
     pub(crate) fn try_sh(&self, text: &str) -> Done {
-        let Terminal {
-            home,
-            user,
-            variables,
-            ..
-        } = self;
+        let Terminal { home, user, variables, .. } = self;
         let text = shlex::try_quote(text).unwrap();
-        self.machine.try_sh(&format!(
-            "cd {home}/shop; sudo -u {user} env {variables} sh -ec {text}"
-        ))
+        self.machine
+            .try_sh(&format!("cd {home}/shop; sudo -u {user} env {variables} sh -ec {text}"))
     }
 
     /// Runs shell commands, and returns their output. Panics if one fails.

@@ -10,9 +10,7 @@ fn cluster_survives_the_loss_of_any_machine() {
     let Some(mut cluster) = Cluster::three_masters("three", IMPATIENT) else {
         return;
     };
-    let output = cluster
-        .on(2)
-        .sh("tepui run -n 3 --cpus=0.1 'echo hello from $(hostname)'");
+    let output = cluster.on(2).sh("tepui run -n 3 --cpus=0.1 'echo hello from $(hostname)'");
     assert_eq!(output.lines().count(), 3, "{output}");
 
     cluster.power_off(1);

@@ -9,15 +9,9 @@ use crate::manual;
 /// Lines for the settings file of n1, and the problem that `tepui check` finds.
 const MISTAKES: [(&str, &str); 9] = [
     ("MESOS_MASTERS=n1,n2,n9", "the name n9 cannot be resolved"),
-    (
-        "MESOS_MASTERS=n2,n3",
-        "10.0.0.1:5050, is not in --masters=n2:5050",
-    ),
+    ("MESOS_MASTERS=n2,n3", "10.0.0.1:5050, is not in --masters=n2:5050"),
     ("MESOS_IP=10.0.0.7", "does not have the address 10.0.0.7"),
-    (
-        "MESOS_IP=127.0.0.1",
-        "127.0.0.1 can only be reached from this machine",
-    ),
+    ("MESOS_IP=127.0.0.1", "127.0.0.1 can only be reached from this machine"),
     ("MESOS_PORT=5051", "port 5051 is used by another program"),
     ("MESOS_PORT=none", "MESOS_PORT: invalid value 'none'"),
     (
@@ -88,13 +82,9 @@ fn mistakes_in_settings_are_found_and_support_bundles_contain_no_secrets() {
         |_| true,
     );
     let block = manual::block("OPERATING.md", "tepui debug");
-    machine.sh(&format!(
-        "{block}mkdir bundle; tar -xzf tepui-debug-*.tar.gz -C bundle"
-    ));
+    machine.sh(&format!("{block}mkdir bundle; tar -xzf tepui-debug-*.tar.gz -C bundle"));
     let bundle = machine.sh("ls tepui-debug-*.tar.gz");
-    let mode = fs::metadata(machine.path(bundle.trim()))
-        .unwrap()
-        .permissions();
+    let mode = fs::metadata(machine.path(bundle.trim())).unwrap().permissions();
     assert_eq!(mode.mode() & 0o777, 0o600);
     let secret = fs::read_to_string(machine.path("/etc/tepui/cluster.key")).unwrap();
     let token = machine.sh("sudo tepui keygen --http-token /etc/tepui/cluster.key");

@@ -99,9 +99,7 @@ fn hosts(on: &Machine) -> Vec<String> {
     let app: Value = serde_json::from_str(&shown).unwrap();
     let tasks = app["tasks"].as_array().unwrap().iter();
     let running = tasks.filter(|task| task["state"] == "TASK_RUNNING");
-    running
-        .map(|task| task["host"].as_str().unwrap().to_owned())
-        .collect()
+    running.map(|task| task["host"].as_str().unwrap().to_owned()).collect()
 }
 
 #[test]
@@ -111,9 +109,7 @@ fn service_is_reachable_while_every_machine_is_upgraded_and_restarted() {
     };
     for number in 1..=3 {
         cluster.on(number).add_program("apt", APT);
-        cluster
-            .on(number)
-            .sh("systemctl enable --now tepui-services");
+        cluster.on(number).sh("systemctl enable --now tepui-services");
     }
     // The client's machine is not restarted below.
     serve(cluster.on(1));
@@ -136,9 +132,7 @@ fn service_is_reachable_while_every_machine_is_upgraded_and_restarted() {
         assert!(!hosts(cluster.on(1)).contains(&name));
         cluster.power_off(number);
         cluster.power_on(number);
-        cluster
-            .on(1)
-            .eventually(&activate.replace("n2", &name), |_| true);
+        cluster.on(1).eventually(&activate.replace("n2", &name), |_| true);
         check(cluster.on(1), &format!("while {name} was restarted"));
     }
 }

@@ -32,25 +32,19 @@ pub(crate) fn lost<'a>(
                 continue;
             };
             if !takes_as_before(option, takes) {
-                lost.push(says(
-                    "it takes a value where it took none, or none where it took one",
-                ));
+                lost.push(says("it takes a value where it took none, or none where it took one"));
             }
             if variable != "-" && option.get_env().is_none_or(|today| today != variable) {
                 lost.push(says(&format!("{variable} does not set it")));
             }
             let today = option.get_possible_values();
             let is_taken = |value: &&str| today.iter().any(|today| today.matches(value, false));
-            let gone = values
-                .split(',')
-                .filter(|value| *value != "-" && !is_taken(value));
+            let gone = values.split(',').filter(|value| *value != "-" && !is_taken(value));
             lost.extend(gone.map(|value| says(&format!("it does not take {value}"))));
             let today: Vec<_> = option.get_default_values().iter().collect();
             let today: Vec<_> = today.iter().map(|value| value.to_string_lossy()).collect();
             if default != "-" && !today.is_empty() && today.join(",") != default {
-                lost.push(says(&format!(
-                    "it was {default} when not given, not {today:?}"
-                )));
+                lost.push(says(&format!("it was {default} when not given, not {today:?}")));
             }
         }
     }

@@ -29,10 +29,7 @@ enum Cached {
 
 /// Returns the cache of the parcel `key` on this node, and starts it if necessary. `None`: the node is shutting down.
 pub(super) fn open(node: &Node, key: u64, carrier: &Pid<Carrying>) -> Option<Pid<Caching>> {
-    let cache = Cache {
-        carrier: carrier.clone(),
-        pieces: HashMap::new(),
-    };
+    let cache = Cache { carrier: carrier.clone(), pieces: HashMap::new() };
     match node.try_spawn(&format!("parcel-{key:016x}"), cache) {
         Ok(pid) => Some(pid),
         Err(SpawnError::IdTaken(id)) => Upid::new(&id, node.address()).ok().map(Pid::assume),

@@ -45,10 +45,7 @@ impl<T> Buffer<T> {
             sender: None,
             reader: None,
         };
-        Buffer {
-            capacity,
-            state: Mutex::new(state),
-        }
+        Buffer { capacity, state: Mutex::new(state) }
     }
 
     pub(super) fn capacity(&self) -> u64 {

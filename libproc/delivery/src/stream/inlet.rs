@@ -209,12 +209,7 @@ impl Process for Inlet {
 impl Handler<Batch> for Inlet {
     type Result = ();
     fn handle(&mut self, batch: Batch, _: &mut Context<Self>) {
-        let Batch {
-            from,
-            count,
-            items,
-            end,
-        } = batch;
+        let Batch { from, count, items, end } = batch;
         let mut state = self.inbox.state.lock();
         if state.end.is_some() {
             return;

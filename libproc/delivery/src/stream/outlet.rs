@@ -52,11 +52,7 @@ pub(super) struct Encoder<T> {
 impl<T> Encoder<T> {
     pub(super) fn new(buffer: Arc<Buffer<T>>) -> Encoder<T> {
         buffer.extend();
-        Encoder {
-            buffer,
-            taken: VecDeque::new(),
-            end: None,
-        }
+        Encoder { buffer, taken: VecDeque::new(), end: None }
     }
 }
 
@@ -89,11 +85,7 @@ impl<T: Serialize + Send> Encode for Encoder<T> {
             bytes[start..start + LENGTH].copy_from_slice(&length);
         }
         let count = (before - self.taken.len()) as u64;
-        let end = if self.taken.is_empty() {
-            self.end.clone()
-        } else {
-            None
-        };
+        let end = if self.taken.is_empty() { self.end.clone() } else { None };
         Poll::Ready((count, end))
     }
 
@@ -154,19 +146,12 @@ impl Outlet {
             return;
         };
         let mut bytes = Vec::new();
-        let next = self
-            .items
-            .poll(&mut task::Context::from_waker(waker), &mut bytes);
+        let next = self.items.poll(&mut task::Context::from_waker(waker), &mut bytes);
         let Poll::Ready((count, end)) = next else {
             return;
         };
         let is_last = end.is_some();
-        let batch = Batch {
-            from: self.sent,
-            count,
-            items: Blob::from(bytes),
-            end,
-        };
+        let batch = Batch { from: self.sent, count, items: Blob::from(bytes), end };
         self.sent += count;
         self.busy = true;
         // Waits for room, while a `tell` would lose the batch.
@@ -193,12 +178,7 @@ impl Outlet {
 
 /// Tells a receiver why it gets no further items.
 fn refuse(receiver: &Pid<Receiving>, why: StreamError, ctx: &mut Context<Outlet>) {
-    let batch = Batch {
-        from: REFUSED,
-        count: 0,
-        items: Blob::default(),
-        end: Some(Err(why)),
-    };
+    let batch = Batch { from: REFUSED, count: 0, items: Blob::default(), end: Some(Err(why)) };
     let sent = ctx.node().send(receiver, batch);
     ctx.defer(sent, |_, _, _| {});
 }

@@ -24,10 +24,7 @@ pub struct ItemSender<T> {
 
 impl<T> ItemSender<T> {
     pub(super) fn new(buffer: Arc<Buffer<T>>) -> ItemSender<T> {
-        ItemSender {
-            buffer,
-            ended: false,
-        }
+        ItemSender { buffer, ended: false }
     }
 
     /// Sends an item, and waits before while the receiver has as many unread items as the stream

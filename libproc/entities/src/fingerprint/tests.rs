@@ -56,10 +56,7 @@ fn add(name: &str, count: u32) -> Add {
 
 #[test]
 fn equal_messages_match_although_their_bytes_differ() {
-    let other = Order {
-        weight: -0.0,
-        ..order()
-    };
+    let other = Order { weight: -0.0, ..order() };
     assert_eq!(Fingerprint::of(&order()), Fingerprint::of(&other));
 }
 
@@ -111,11 +108,7 @@ fn repeat_matches_after_an_upgrade_that_adds_fields() {
     for (count, is_gift, differs) in [(1, false, false), (2, false, true), (1, true, true)] {
         let name = "pear".to_owned();
         let (item, priority) = (Item { is_gift, name }, 7);
-        let later = Fingerprint::of(&Add {
-            priority,
-            count,
-            item,
-        });
+        let later = Fingerprint::of(&Add { priority, count, item });
         assert_eq!(later.differs_from(&earlier), differs);
         assert_eq!(earlier.differs_from(&later), differs);
     }

@@ -74,14 +74,10 @@ impl Pauses {
 
     /// Records a panic of an entity. The first one causes no pause.
     pub(super) fn panicked(&mut self, key: &str, why: NotStarted, now: Instant) {
-        self.panicked
-            .retain(|_, panicked| now < panicked.at + HEALTHY);
+        self.panicked.retain(|_, panicked| now < panicked.at + HEALTHY);
         let before = self.panicked.get(key);
-        let rest = before.map_or(Duration::ZERO, |before| {
-            (2 * before.rest).clamp(REST, REST_MAX)
-        });
-        self.panicked
-            .insert(key.to_owned(), Panicked { at: now, rest, why });
+        let rest = before.map_or(Duration::ZERO, |before| (2 * before.rest).clamp(REST, REST_MAX));
+        self.panicked.insert(key.to_owned(), Panicked { at: now, rest, why });
     }
 
     /// Returns how long an entity must not be started because of its panics.

@@ -26,11 +26,7 @@ pub(super) struct Placement {
 
 impl Placement {
     pub(super) fn new() -> Placement {
-        Placement {
-            hosts: BTreeSet::new(),
-            changed: Instant::now(),
-            moved: BTreeMap::new(),
-        }
+        Placement { hosts: BTreeSet::new(), changed: Instant::now(), moved: BTreeMap::new() }
     }
 
     pub(super) fn hosts(&self) -> &BTreeSet<SocketAddr> {

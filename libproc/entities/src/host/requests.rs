@@ -14,11 +14,7 @@ const KEYS_MAX: u32 = 10_000;
 impl Handler<Find> for Host {
     type Result = Later<Result<SocketAddr, NotStarted>>;
     fn handle(&mut self, find: Find, ctx: &mut Context<Self>) -> Self::Result {
-        let Find {
-            key,
-            refused,
-            continues,
-        } = find;
+        let Find { key, refused, continues } = find;
         if continues {
             self.needed(&key, ctx);
         }

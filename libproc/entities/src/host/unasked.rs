@@ -20,11 +20,7 @@ impl Host {
     /// are started on another host.
     pub(super) fn start_always(&mut self, ctx: &mut Context<Self>) {
         let own = ctx.node().address();
-        let is_home = |key: &str| {
-            self.placement
-                .home_of(key, &[])
-                .is_none_or(|home| home == own)
-        };
+        let is_home = |key: &str| self.placement.home_of(key, &[]).is_none_or(|home| home == own);
         let missing = |key: &&String| !self.entities.contains_key(*key) && is_home(key);
         let missing: Vec<String> = self.always.iter().filter(missing).cloned().collect();
         for key in missing {

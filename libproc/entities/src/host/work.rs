@@ -36,10 +36,7 @@ impl Host {
                 host.resume(key, has_mail, ctx);
             }
             let (pause, after) = match names.get(PAGE - 1) {
-                Some(last) => (
-                    NEXT_PAGE,
-                    mail::after_key(host.kind.name, mail::key_of(last)),
-                ),
+                Some(last) => (NEXT_PAGE, mail::after_key(host.kind.name, mail::key_of(last))),
                 None => (SEARCH, String::new()),
             };
             ctx.after(pause, move |host, ctx| host.find_work(&after, ctx));

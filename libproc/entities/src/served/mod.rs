@@ -81,19 +81,9 @@ pub(crate) struct LargeValue {
 /// A [`Change`] as it is sent over the network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Step {
-    Set {
-        name: String,
-        to: Value,
-        expected: Option<Version>,
-    },
-    Expunge {
-        name: String,
-        expected: Version,
-    },
-    Check {
-        name: String,
-        expected: Option<Version>,
-    },
+    Set { name: String, to: Value, expected: Option<Version> },
+    Expunge { name: String, expected: Version },
+    Check { name: String, expected: Option<Version> },
 }
 
 /// The reason why the store rejected a request.
@@ -121,10 +111,7 @@ impl From<Change> for Step {
         match change {
             Change::Set { entry, expected } => Step::Set {
                 name: entry.name,
-                to: Value {
-                    version: entry.version,
-                    value: entry.value,
-                },
+                to: Value { version: entry.version, value: entry.value },
                 expected,
             },
             Change::Expunge { name, expected } => Step::Expunge { name, expected },
@@ -136,10 +123,7 @@ impl From<Change> for Step {
 impl From<Step> for Change {
     fn from(step: Step) -> Change {
         match step {
-            Step::Set { name, to, expected } => Change::Set {
-                entry: to.of(name),
-                expected,
-            },
+            Step::Set { name, to, expected } => Change::Set { entry: to.of(name), expected },
             Step::Expunge { name, expected } => Change::Expunge { name, expected },
             Step::Check { name, expected } => Change::Check { name, expected },
         }
@@ -148,10 +132,6 @@ impl From<Step> for Change {
 
 impl Value {
     fn of(self, name: String) -> Entry {
-        Entry {
-            name,
-            version: self.version,
-            value: self.value,
-        }
+        Entry { name, version: self.version, value: self.value }
     }
 }

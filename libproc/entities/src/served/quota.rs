@@ -50,12 +50,7 @@ pub(super) struct Quota {
 
 impl Quota {
     pub(super) fn new(limit: Option<u64>, mail: u64) -> Quota {
-        Quota {
-            limit,
-            mail,
-            commits: 0,
-            reserved: Growth::default(),
-        }
+        Quota { limit, mail, commits: 0, reserved: Growth::default() }
     }
 
     /// Reserves room for a commit, or returns `None` if it does not fit. `bytes` is the size of the store, and `stored`
@@ -70,9 +65,7 @@ impl Quota {
         for change in changes {
             let before = stored(change.name());
             let is_expected = before.as_ref().map(|entry| entry.version) == change.expected();
-            let before = before
-                .filter(|_| is_expected)
-                .map_or(0, |entry| entry.weight() as i64);
+            let before = before.filter(|_| is_expected).map_or(0, |entry| entry.weight() as i64);
             let more = match change {
                 Change::Set { entry, .. } => entry.weight() as i64 - before,
                 Change::Expunge { .. } => -before,
@@ -92,13 +85,7 @@ impl Quota {
                 .iter()
                 .any(|change| change.expected().is_none() && is_letter(change.name()));
             within(bytes, self.reserved.all, growth.all, limit)
-                && (!posts
-                    || within(
-                        self.mail,
-                        self.reserved.mail,
-                        growth.mail,
-                        limit / MAIL_PART,
-                    ))
+                && (!posts || within(self.mail, self.reserved.mail, growth.mail, limit / MAIL_PART))
         };
         let is_lease = |change: &Change| change.name().starts_with(LEASES);
         // An outdated commit fails anyway, and its sender must learn that reason.
@@ -131,11 +118,7 @@ impl Quota {
     }
 
     pub(super) fn usage(&self, bytes: u64) -> Usage {
-        Usage {
-            bytes,
-            limit: self.limit,
-            mail_bytes: self.mail,
-        }
+        Usage { bytes, limit: self.limit, mail_bytes: self.mail }
     }
 }
 
@@ -146,11 +129,7 @@ fn is_letter(name: &str) -> bool {
 
 /// Returns the percentage of the limit up to which a commit may fill the store.
 fn percent_for(changes: &[Change], stored: impl Fn(&str) -> Option<Entry>) -> u64 {
-    let epoch = |entry: &Entry| {
-        Record::from_bytes(&entry.value)
-            .ok()
-            .map(|record| record.epoch)
-    };
+    let epoch = |entry: &Entry| Record::from_bytes(&entry.value).ok().map(|record| record.epoch);
     let percent = |change: &Change| match change {
         Change::Expunge { name, .. } if name.starts_with(RECORDS) => SHRINKING,
         Change::Set { entry, .. } if entry.name.starts_with(RECORDS) => match stored(&entry.name) {
@@ -177,12 +156,7 @@ mod tests {
 
     fn record(epoch: u64, bytes: usize) -> Vec<u8> {
         let events = vec![vec![0; bytes].into()];
-        Record {
-            epoch,
-            events,
-            ..Record::default()
-        }
-        .to_bytes()
+        Record { epoch, events, ..Record::default() }.to_bytes()
     }
 
     #[test]
@@ -194,31 +168,14 @@ mod tests {
                 LETTER => vec![0; 10],
                 _ => return None,
             };
-            Some(Entry {
-                name: name.to_owned(),
-                version,
-                value: value.into(),
-            })
+            Some(Entry { name: name.to_owned(), version, value: value.into() })
         };
         let write = |epoch, bytes| {
-            set(
-                "entities/cart/a",
-                Version::fresh(),
-                record(epoch, bytes),
-                Some(version),
-            )
+            set("entities/cart/a", Version::fresh(), record(epoch, bytes), Some(version))
         };
         let new = |name| set(name, Version::fresh(), record(1, 200), None);
-        let remove = |name: &str| Change::Expunge {
-            name: name.to_owned(),
-            expected: version,
-        };
-        let outdated = set(
-            "entities/cart/a",
-            version,
-            record(1, 200),
-            Some(Version::fresh()),
-        );
+        let remove = |name: &str| Change::Expunge { name: name.to_owned(), expected: version };
+        let outdated = set("entities/cart/a", version, record(1, 200), Some(Version::fresh()));
         // Each commit, and the highest of the sizes below at which it is admitted.
         let sizes = [99_000, 100_000, 108_000, 109_000, 200_000];
         let cases = [
@@ -228,10 +185,7 @@ mod tests {
             (vec![write(1, 200), remove(LETTER)], 108_000),
             (vec![new("entities/cart/b")], 108_000),
             (vec![write(2, 200)], 109_000),
-            (
-                vec![remove("entities/cart/a"), new("replies/cart/a/1")],
-                109_000,
-            ),
+            (vec![remove("entities/cart/a"), new("replies/cart/a/1")], 109_000),
             (vec![write(1, 50)], 200_000),
             (vec![remove("entities/cart/a")], 200_000),
             (vec![new("leases/1")], 200_000),
@@ -251,10 +205,7 @@ mod tests {
         let mut quota = Quota::new(Some(LIMIT), 0);
         let [first, second] = [(); 2].map(|()| quota.admit(0, &new(LETTER), |_| None).unwrap());
         assert_eq!(quota.admit(0, &new(LETTER), |_| None), None);
-        assert_eq!(
-            quota.admit(75_000, &new("snapshots/cart/a"), |_| None),
-            None
-        );
+        assert_eq!(quota.admit(75_000, &new("snapshots/cart/a"), |_| None), None);
         quota.settle(first, true);
         quota.settle(second, false);
         assert!(quota.is_idle());

@@ -54,11 +54,7 @@ impl Remote {
     }
 
     pub(crate) fn of_members(node: &Node) -> Remote {
-        Remote {
-            node: node.clone(),
-            replicas: Arc::default(),
-            leader: Arc::default(),
-        }
+        Remote { node: node.clone(), replicas: Arc::default(), leader: Arc::default() }
     }
 
     /// Returns the addresses of the replicas that are known now.
@@ -120,10 +116,8 @@ impl Remote {
                 continue;
             };
             let upid = Upid::new(SERVER, address).map_err(failed)?;
-            let asked = self
-                .node
-                .ask_within(&Pid::<Serving>::assume(upid), message(), within)
-                .await;
+            let asked =
+                self.node.ask_within(&Pid::<Serving>::assume(upid), message(), within).await;
             let (leader, error) = match asked {
                 Ok(Ok(done)) => {
                     self.leader.lock().0 = Some(address);
@@ -217,9 +211,7 @@ impl Remote {
     /// Returns all variables as of one moment. Call [`measure`](Remote::measure) before, which finds the leader with
     /// a short timeout.
     pub(crate) async fn fetch_all(&self) -> Result<Vec<Entry>, StorageError> {
-        let all = self
-            .clone()
-            .ask_within(SNAPSHOT_ANSWER, || FetchAll {}, false);
+        let all = self.clone().ask_within(SNAPSHOT_ANSWER, || FetchAll {}, false);
         let all = all.await?.fetch(&self.node, SNAPSHOT_MAX);
         let all = all.await.map_err(failed)?;
         let snapshot = libproc::blocking(move || Snapshot::decode(&all)).await;
@@ -235,9 +227,8 @@ impl Remote {
             Some(_) => (SNAPSHOT_ANSWER, true),
             None => (ANSWER, false),
         };
-        let load = || Load {
-            snapshot: snapshot.clone().map(|bytes| Parcel::new(&self.node, bytes)),
-        };
+        let load =
+            || Load { snapshot: snapshot.clone().map(|bytes| Parcel::new(&self.node, bytes)) };
         self.clone().ask_within(within, load, once).await
     }
 }
@@ -257,9 +248,7 @@ impl Remote {
 
     async fn commit_large(self, changes: Vec<Step>) -> Result<bool, StorageError> {
         let (node, changes) = (self.node.clone(), Bytes::from(encode(&changes)));
-        let commit = || CommitLarge {
-            changes: Parcel::new(&node, changes.clone()),
-        };
+        let commit = || CommitLarge { changes: Parcel::new(&node, changes.clone()) };
         self.ask_within(LARGE_ANSWER, commit, true).await
     }
 }

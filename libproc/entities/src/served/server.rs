@@ -39,11 +39,7 @@ pub(crate) fn serve(
     log: Log,
     limit: Option<u64>,
 ) -> Result<(Pid<Serving>, LogStorage), SpawnError> {
-    let here = LogStorageOptions {
-        here: true,
-        patience: PATIENCE,
-        ..LogStorageOptions::default()
-    };
+    let here = LogStorageOptions { here: true, patience: PATIENCE, ..LogStorageOptions::default() };
     let storage = LogStorage::new(node, log.clone(), here);
     let server = Server {
         log,
@@ -116,12 +112,7 @@ impl Server {
             storage.start().await?;
             let mut mail = 0;
             for prefix in MAIL {
-                mail += storage
-                    .entries_of(prefix)
-                    .await?
-                    .iter()
-                    .map(Entry::weight)
-                    .sum::<u64>();
+                mail += storage.entries_of(prefix).await?.iter().map(Entry::weight).sum::<u64>();
             }
             Ok::<u64, StorageError>(mail)
         };
@@ -172,14 +163,10 @@ impl Server {
         match self.phase {
             Phase::Leads => Ok(()),
             Phase::Blank => Err(RejectReason::Blank),
-            Phase::Loads => Err(RejectReason::Failed(
-                "a snapshot is being restored".to_owned(),
-            )),
+            Phase::Loads => Err(RejectReason::Failed("a snapshot is being restored".to_owned())),
             Phase::Follows | Phase::Starts => {
                 let own = ctx.node().address();
-                Err(RejectReason::NotLeading(
-                    self.leader.filter(|leader| *leader != own),
-                ))
+                Err(RejectReason::NotLeading(self.leader.filter(|leader| *leader != own)))
             }
         }
     }
@@ -258,10 +245,7 @@ impl Handler<Fetch> for Server {
     fn handle(&mut self, Fetch { name }: Fetch, ctx: &mut Context<Self>) -> Self::Result {
         let entry = self.storage.get(&name);
         let value = async move {
-            Ok(entry.await?.map(|entry| Value {
-                version: entry.version,
-                value: entry.value,
-            }))
+            Ok(entry.await?.map(|entry| Value { version: entry.version, value: entry.value }))
         };
         self.answer(value, ctx)
     }
@@ -315,11 +299,7 @@ impl Handler<CommitLarge> for Server {
 impl Handler<ListNamesAfter> for Server {
     type Result = Later<Result<Vec<String>, RejectReason>>;
     fn handle(&mut self, list: ListNamesAfter, ctx: &mut Context<Self>) -> Self::Result {
-        let ListNamesAfter {
-            prefix,
-            after,
-            most,
-        } = list;
+        let ListNamesAfter { prefix, after, most } = list;
         let names = self.storage.names_after(&prefix, &after, most as usize);
         self.answer(names, ctx)
     }
@@ -352,10 +332,9 @@ impl Handler<Measure> for Server {
         let is_blank = self.phase == Phase::Blank;
         Reply(match self.check_phase(ctx) {
             Err(reason) if !is_blank => Err(reason),
-            Ok(()) | Err(_) => Ok(Measured {
-                usage: self.quota.usage(self.storage.weight()),
-                is_blank,
-            }),
+            Ok(()) | Err(_) => {
+                Ok(Measured { usage: self.quota.usage(self.storage.weight()), is_blank })
+            }
         })
     }
 }

@@ -95,10 +95,7 @@ fn events_are_stored_before_asks_and_replies() {
     run(async |node, store, gate, _| {
         let orders = store.host::<Order>().unwrap();
         let bank = node.spawn("bank", Bank::default());
-        let pay = |amount| Pay {
-            bank: bank.clone(),
-            amount,
-        };
+        let pay = |amount| Pay { bank: bank.clone(), amount };
         assert_eq!(orders.ask("a", pay(100)).await, Ok(Ok(110)));
 
         // The first event cannot be stored, so the bank is not asked.
@@ -125,17 +122,11 @@ fn async_handler_keeps_its_place_among_other_messages() {
         let orders = store.host::<Order>().unwrap();
         let bank = node.spawn("bank", Bank::default());
         let order = orders.whereis("a").await.unwrap();
-        let pay = |amount| Pay {
-            bank: bank.clone(),
-            amount,
-        };
+        let pay = |amount| Pay { bank: bank.clone(), amount };
         let added = node.ask(&order, Add { amount: 5 });
         let paid = node.ask(&order, pay(10));
         let more = node.ask(&order, Add { amount: 100 });
-        assert_eq!(
-            (added.await, paid.await, more.await),
-            (Ok(5), Ok(Ok(16)), Ok(116))
-        );
+        assert_eq!((added.await, paid.await, more.await), (Ok(5), Ok(Ok(16)), Ok(116)));
         for amount in 0..70 {
             orders.ask("a", pay(amount)).await.unwrap().unwrap(); // more events than a record has
         }
@@ -157,13 +148,9 @@ fn entities_that_wait_for_each_other_get_an_error() {
         for (key, amount) in [("a", 1), ("b", 2)] {
             orders.ask(key, Add { amount }).await.unwrap();
         }
-        let include = |other: &str| Include {
-            other: other.to_owned(),
-        };
+        let include = |other: &str| Include { other: other.to_owned() };
         assert_eq!(orders.ask("a", include("b")).await, Ok(Ok(3)));
-        let exchange = Exchange {
-            other: "b".to_owned(),
-        };
+        let exchange = Exchange { other: "b".to_owned() };
         let error = orders.ask("a", exchange).await.unwrap().unwrap_err();
         assert!(error.contains("deadlock"), "{error}");
     });
@@ -194,10 +181,7 @@ fn closed_store_waits_for_async_handlers_up_to_the_limit() {
     run(async |node, store, _, _| {
         let orders = store.host::<Order>().unwrap();
         let bank = node.spawn("bank", Bank::default());
-        let (a, b) = (
-            orders.whereis("a").await.unwrap(),
-            orders.whereis("b").await.unwrap(),
-        );
+        let (a, b) = (orders.whereis("a").await.unwrap(), orders.whereis("b").await.unwrap());
         let paid = node.ask(&a, Pay { bank, amount: 10 });
         let never = node.ask(&b, Never {});
         let began = tokio::time::Instant::now();

@@ -66,10 +66,7 @@ pub(crate) fn run(test: impl AsyncFnOnce(Node, Store, watch::Sender<Gate>, Memor
         let node = Node::bind("127.0.0.1:0").await.unwrap();
         let (set, gate) = watch::channel(Gate::Open);
         let storage = MemoryStorage::default();
-        let gated = Gated {
-            storage: storage.clone(),
-            gate,
-        };
+        let gated = Gated { storage: storage.clone(), gate };
         let store = Store::with(&node, gated);
         test(node.clone(), store, set, storage).await;
         node.shutdown().await;

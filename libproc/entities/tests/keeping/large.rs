@@ -40,10 +40,7 @@ entity! {
 fn one_event_can_be_larger_than_a_message() {
     let directory = tempfile::tempdir().unwrap();
     let ran = libproc::run(async {
-        let (replica, node) = (
-            Node::bind("127.0.0.1:0").await?,
-            Node::bind("127.0.0.1:0").await?,
-        );
+        let (replica, node) = (Node::bind("127.0.0.1:0").await?, Node::bind("127.0.0.1:0").await?);
         node.cluster([])?;
         replica.cluster([node.address()])?;
         let replicas = [replica.address()];

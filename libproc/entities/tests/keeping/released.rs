@@ -32,14 +32,7 @@ fn variables(file: &str) -> Vec<Change> {
     let change = |(name, version, hex): (String, Version, String)| {
         let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
         let value = (0..hex.len()).step_by(2).map(byte).collect();
-        let (entry, expected) = (
-            Entry {
-                name,
-                version,
-                value,
-            },
-            None,
-        );
+        let (entry, expected) = (Entry { name, version, value }, None);
         Change::Set { entry, expected }
     };
     variables.into_iter().map(change).collect()
@@ -71,9 +64,7 @@ fn store_of_d9303896_keeps_events_reminders_and_replies() {
             let repeated = accounts.ask("replies", DepositOnce { request, amount });
             assert_eq!(repeated.await, Ok(total));
         }
-        let bonus = Bonus {
-            request: request(1),
-        };
+        let bonus = Bonus { request: request(1) };
         assert_eq!(accounts.ask("snapshot", bonus).await, Ok(Some(1000)));
         for (key, total) in keys.into_iter().zip([7, 3, 0, 15, 6050]) {
             assert_eq!(accounts.ask(key, Read {}).await.unwrap().0, total, "{key}");

@@ -79,20 +79,13 @@ fn replies_and_messages_wait_for_stored_events() {
         let mut listener = node.probe::<Listening>("listener");
         assert_eq!(accounts.ask("a", Deposit { amount: 1 }).await, Ok(1));
         gate.send_replace(Gate::Shut);
-        let notify = Notify {
-            listener: listener.pid(),
-            amount: 2,
-        };
+        let notify = Notify { listener: listener.pid(), amount: 2 };
         accounts.tell("a", notify).await.unwrap();
         // A message that only reads waits too, because its reply depends on events that are not
         // stored.
         for early in [
-            accounts
-                .ask_within("a", Deposit { amount: 3 }, Duration::from_secs(1))
-                .await,
-            accounts
-                .ask_within("a", Total {}, Duration::from_secs(1))
-                .await,
+            accounts.ask_within("a", Deposit { amount: 3 }, Duration::from_secs(1)).await,
+            accounts.ask_within("a", Total {}, Duration::from_secs(1)).await,
         ] {
             assert_eq!(early, Err(EntityError::Ask(AskError::Timeout)));
         }
@@ -157,10 +150,7 @@ fn entity_stops_without_reply_when_store_is_unresponsive() {
         assert!(matches!(exit.await, ExitReason::Failed(_)));
         gate.send_replace(Gate::Open);
         let total = accounts.ask("a", Total {}).await.unwrap();
-        assert!(
-            total <= 1,
-            "the deposit without a reply is stored at most once"
-        );
+        assert!(total <= 1, "the deposit without a reply is stored at most once");
     });
 }
 
@@ -199,14 +189,8 @@ fn store_can_be_closed_without_its_replicas() {
 
 #[test]
 fn errors_can_be_part_of_a_reply() {
-    for error in [
-        EntityError::NoHost("account"),
-        EntityError::Ask(AskError::Expired),
-    ] {
+    for error in [EntityError::NoHost("account"), EntityError::Ask(AskError::Expired)] {
         let encoded = serde_json::to_string(&error).unwrap();
-        assert_eq!(
-            serde_json::from_str::<EntityError>(&encoded).unwrap(),
-            error
-        );
+        assert_eq!(serde_json::from_str::<EntityError>(&encoded).unwrap(), error);
     }
 }

@@ -71,10 +71,7 @@ entity! {
 fn repeated_request_is_handled_once_even_after_a_restart() {
     run(async |node, store, _, _| {
         let rooms = store.host::<Room>().unwrap();
-        let add = |by| Add {
-            request: RequestId::new(),
-            by,
-        };
+        let add = |by| Add { request: RequestId::new(), by };
         let (first, second) = (add(5), add(7));
         assert_eq!(rooms.ask("a", first.clone()).await, Ok(5));
         assert_eq!(rooms.ask("a", second.clone()).await, Ok(12));
@@ -147,10 +144,7 @@ fn entities_use_groups_and_streams() {
 fn read_model_follows_all_entities() {
     run(async |_, store, _, _| {
         let rooms = store.host::<Room>().unwrap();
-        let add = |by| Add {
-            request: RequestId::new(),
-            by,
-        };
+        let add = |by| Add { request: RequestId::new(), by };
         for key in ["a", "b"] {
             rooms.ask(key, add(1)).await.unwrap();
         }

@@ -77,19 +77,8 @@ fn tells_start_a_stopped_entity_and_keep_their_order() {
         let lists = store.host::<List>().unwrap();
         let mut next = 0..;
         for round in 0..10 {
-            lists
-                .tell(
-                    "a",
-                    Append {
-                        number: next.next().unwrap(),
-                    },
-                )
-                .await
-                .unwrap();
-            let burst = next
-                .by_ref()
-                .take(20)
-                .map(|number| lists.tell("a", Append { number }));
+            lists.tell("a", Append { number: next.next().unwrap() }).await.unwrap();
+            let burst = next.by_ref().take(20).map(|number| lists.tell("a", Append { number }));
             for told in join_all(burst).await {
                 told.unwrap();
             }
@@ -183,10 +172,7 @@ fn requests_are_answered_while_their_entity_stops() {
                 }
             };
             let (told, asked) = tokio::join!(told, lists.ask("a", Numbers {}));
-            assert!(
-                told.is_ok() && asked.is_ok(),
-                "{number}: {told:?}, {asked:?}"
-            );
+            assert!(told.is_ok() && asked.is_ok(), "{number}: {told:?}, {asked:?}");
         };
         for _ in 0..5 {
             join_all((0..300).map(ask)).await;

@@ -31,12 +31,7 @@ async fn usage(it: &Deployment) -> Usage {
 }
 
 async fn notes(it: &Deployment, key: &str) -> usize {
-    it.purses
-        .ask_at_least_once(key, Look {})
-        .await
-        .unwrap()
-        .notes
-        .len()
+    it.purses.ask_at_least_once(key, Look {}).await.unwrap().notes.len()
 }
 
 #[test]
@@ -44,10 +39,7 @@ fn full_store_refuses_growth_and_keeps_working() {
     check(3, SMALL, async |it| {
         let it = it.open().await;
         assert!(!usage(&it).await.is_nearly_full());
-        it.purses
-            .ask("spare", Note { bytes: 10_000 })
-            .await
-            .unwrap();
+        it.purses.ask("spare", Note { bytes: 10_000 }).await.unwrap();
         let mut stored = 0;
         for bytes in [10_000, 1000, 100, 1] {
             while it
@@ -61,39 +53,20 @@ fn full_store_refuses_growth_and_keeps_working() {
             }
         }
         let began = it.world.elapsed();
-        let refused = it
-            .purses
-            .ask_once("ada", RequestId::new(), Note { bytes: 500 })
-            .await;
+        let refused = it.purses.ask_once("ada", RequestId::new(), Note { bytes: 500 }).await;
         assert!(
             refused == Err(FULL) && FULL.is_unhandled() && it.world.elapsed() < began + 2 * SECOND
         );
         for (before, after) in [(false, false), (false, true), (true, false), (true, true)] {
-            let error = if before {
-                EntityError::Ask(AskError::Interrupted)
-            } else {
-                FULL
-            };
+            let error = if before { EntityError::Ask(AskError::Interrupted) } else { FULL };
             assert_eq!(
-                it.purses
-                    .ask(
-                        "ada",
-                        NoteSlowly {
-                            bytes: 500,
-                            before,
-                            after
-                        }
-                    )
-                    .await,
+                it.purses.ask("ada", NoteSlowly { bytes: 500, before, after }).await,
                 Err(error)
             );
         }
         assert_eq!(notes(&it, "ada").await, stored);
         let full = usage(&it).await;
-        assert!(
-            full.is_nearly_full() && full.bytes < SMALL + 500,
-            "{full:?}"
-        );
+        assert!(full.is_nearly_full() && full.bytes < SMALL + 500, "{full:?}");
 
         // Entities that store nothing use up their part of the reserve.
         for key in 0.. {
@@ -110,10 +83,7 @@ fn full_store_refuses_growth_and_keeps_working() {
         assert_eq!(notes(&it, "ada").await, stored);
         let address = it.purses.whereis("ada").await.unwrap();
         it.world.sleep(20 * SECOND).await;
-        assert!(
-            it.node.ask(&address, Look {}).await.is_ok(),
-            "the lease was lost"
-        );
+        assert!(it.node.ask(&address, Look {}).await.is_ok(), "the lease was lost");
         assert!(usage(&it).await.bytes <= SMALL * 11 / 10);
 
         it.purses.ask("spare", Discard {}).await.unwrap();
@@ -128,15 +98,9 @@ fn mail_takes_a_quarter_of_the_store_under_each_leader() {
         while it.purses.ask("ada", Shelve { bytes: 1000 }).await.is_ok() {}
         for index in 0..3 {
             let full = usage(&it).await;
-            assert!(
-                (SMALL / 4 - 1500..=SMALL / 4).contains(&full.mail_bytes),
-                "{full:?}"
-            );
+            assert!((SMALL / 4 - 1500..=SMALL / 4).contains(&full.mail_bytes), "{full:?}");
             assert!(full.is_nearly_full() && full.bytes < SMALL / 2);
-            assert_eq!(
-                it.purses.ask("ada", Shelve { bytes: 1000 }).await,
-                Err(FULL)
-            );
+            assert_eq!(it.purses.ask("ada", Shelve { bytes: 1000 }).await, Err(FULL));
             it.purses.ask("ada", Note { bytes: 1000 }).await.unwrap();
             it.stop(&it.replica(index)).await;
             it.start_replica(index, it.replica(index).disk.clone());
@@ -157,15 +121,9 @@ fn store_is_blank_after_the_loss_of_all_disks_until_it_is_restored() {
             assert!(matches!(it.store.snapshot().await, Err(AdminError::Blank)));
             let it = it.open().await;
             it.purses.ask("ada", Note { bytes: 100_000 }).await.unwrap();
-            let pay = Pay {
-                amount: 5,
-                to: "bob".into(),
-            };
+            let pay = Pay { amount: 5, to: "bob".into() };
             let request = RequestId::new();
-            it.purses
-                .ask_once("ada", request, pay.clone())
-                .await
-                .unwrap();
+            it.purses.ask_once("ada", request, pay.clone()).await.unwrap();
             let snapshot = it.store.snapshot().await.unwrap();
             it.purses.ask("ada", Note { bytes: 1 }).await.unwrap();
             it.store.create().await.unwrap();
@@ -183,12 +141,7 @@ fn store_is_blank_after_the_loss_of_all_disks_until_it_is_restored() {
                 it.await_replicas().await;
                 it.world.sleep(6 * SECOND).await;
                 assert_eq!(it.store.condition().await, Condition::Blank);
-                assert!(
-                    it.purses
-                        .ask_within("ada", Look {}, 3 * SECOND)
-                        .await
-                        .is_err()
-                );
+                assert!(it.purses.ask_within("ada", Look {}, 3 * SECOND).await.is_err());
                 match it.store.restore(&snapshot).await {
                     Ok(()) => assert_ne!(size, SMALL),
                     Err(error) => assert!(
@@ -209,35 +162,19 @@ fn store_is_blank_after_the_loss_of_all_disks_until_it_is_restored() {
 fn restore_replaces_running_entities_that_have_stored_nothing() {
     check(3, SMALL, async |it| {
         let source = Store::with(&it.node, MemoryStorage::default());
-        source
-            .host::<Purse>()
-            .unwrap()
-            .ask("ada", Note { bytes: 7 })
-            .await
-            .unwrap();
+        source.host::<Purse>().unwrap().ask("ada", Note { bytes: 7 }).await.unwrap();
         let mut snapshot = source.snapshot().await.unwrap();
         source.close().await;
         let copy = Store::with(&it.node, MemoryStorage::default());
         copy.restore(&snapshot).await.unwrap();
-        assert_eq!(
-            copy.read::<Purse>("ada")
-                .await
-                .unwrap()
-                .unwrap()
-                .notes
-                .len(),
-            7
-        );
+        assert_eq!(copy.read::<Purse>("ada").await.unwrap().unwrap().notes.len(), 7);
 
         let it = it.open().await;
         assert_eq!(notes(&it, "ada").await, 0);
         it.store.restore(&snapshot).await.unwrap();
         assert_eq!(notes(&it, "ada").await, 7);
         snapshot.info.source = "the log of the masters".to_owned();
-        assert!(matches!(
-            it.store.restore(&snapshot).await,
-            Err(AdminError::Foreign)
-        ));
+        assert!(matches!(it.store.restore(&snapshot).await, Err(AdminError::Foreign)));
     });
 }
 
@@ -246,10 +183,7 @@ fn store_waits_for_consent_after_the_loss_of_two_disks() {
     check(3, SMALL, async |it| {
         let it = it.open().await;
         it.purses.ask("ada", Note { bytes: 7 }).await.unwrap();
-        assert!(matches!(
-            it.store.recover().await,
-            Err(AdminError::NotRecoverable(_))
-        ));
+        assert!(matches!(it.store.recover().await, Err(AdminError::NotRecoverable(_))));
         it.world.sleep(SECOND).await;
         // The empty replicas meet before the remaining one is back.
         it.world.crash(&it.replica(2).name).await;
@@ -312,11 +246,7 @@ fn check_names_the_entity_that_a_program_cannot_run() {
     async fn problem<A: Entity>(store: &Store) -> Option<String> {
         let mut kinds = Kinds::new();
         kinds.add::<A>();
-        store
-            .check(&kinds)
-            .await
-            .err()
-            .map(|error| error.to_string())
+        store.check(&kinds).await.err().map(|error| error.to_string())
     }
     simulation(0).run(async |world| {
         let (node, storage) = (world.here().await, MemoryStorage::default());
@@ -324,17 +254,10 @@ fn check_names_the_entity_that_a_program_cannot_run() {
         let store = Store::with(&node, storage.clone());
         let purses = store.host::<Purse>().unwrap();
         purses.ask("a b", Look {}).await.unwrap();
-        assert_eq!(
-            problem::<Shelf>(&store).await,
-            None,
-            "the purse has stored nothing"
-        );
+        assert_eq!(problem::<Shelf>(&store).await, None, "the purse has stored nothing");
         assert!(store.read::<Purse>("a b").await.unwrap().is_none());
         for key in 0..300 {
-            purses
-                .ask(&format!("{key:03}"), Note { bytes: 1 })
-                .await
-                .unwrap();
+            purses.ask(&format!("{key:03}"), Note { bytes: 1 }).await.unwrap();
         }
         // Only this purse has a snapshot.
         purses.ask("a b", Note { bytes: 40_000 }).await.unwrap();
@@ -348,10 +271,7 @@ fn check_names_the_entity_that_a_program_cannot_run() {
         assert_contains!(text, "`Noted`", "keep the variant");
         let text = problem::<Shelf>(&store).await.unwrap();
         assert!(text.contains("does not host the kind `purse`"), "{text}");
-        assert!(
-            store.snapshot().await.unwrap().entries == before,
-            "an entity was taken over"
-        );
+        assert!(store.snapshot().await.unwrap().entries == before, "an entity was taken over");
         assert_eq!(store.keys("purse", "298", 5).await.unwrap(), ["299", "a b"]);
 
         store.clone().close().await;
@@ -359,18 +279,8 @@ fn check_names_the_entity_that_a_program_cannot_run() {
         later.ask("001", second::Touch {}).await.unwrap();
         assert_eq!(problem::<second::Purse>(&store).await, None);
         let text = problem::<Purse>(&store).await.unwrap();
-        assert!(
-            text.starts_with("purse/001 was stored by VERSION 2"),
-            "{text}"
-        );
+        assert!(text.starts_with("purse/001 was stored by VERSION 2"), "{text}");
         let read = store.read::<Purse>("001").await;
-        assert!(matches!(
-            read,
-            Err(CheckError::LowerVersion {
-                stored: 2,
-                own: 0,
-                ..
-            })
-        ));
+        assert!(matches!(read, Err(CheckError::LowerVersion { stored: 2, own: 0, .. })));
     });
 }

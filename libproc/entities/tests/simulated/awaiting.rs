@@ -183,11 +183,7 @@ fn reminder_outlives_idle_entity_and_lost_node() {
         orders.ask("paid", Pay {}).await.unwrap();
         let owner = orders.whereis("unpaid").await.unwrap().upid().address();
         world.sleep(20 * SECOND).await;
-        let owner = if owner == world.address("a") {
-            "a"
-        } else {
-            "b"
-        };
+        let owner = if owner == world.address("a") { "a" } else { "b" };
         world.crash(owner).await;
         // Later than the reminder, and without any message to the orders.
         world.sleep(90 * SECOND).await;
@@ -195,10 +191,7 @@ fn reminder_outlives_idle_entity_and_lost_node() {
         let late = libproc::env::unix_ms();
         let unpaid = orders.ask_at_least_once("unpaid", WhenCancelled {}).await;
         let unpaid = unpaid.unwrap();
-        assert!(
-            unpaid.len() == 1 && unpaid[0] < late,
-            "{unpaid:?} before {late}"
-        );
+        assert!(unpaid.len() == 1 && unpaid[0] < late, "{unpaid:?} before {late}");
         let paid = orders.ask_at_least_once("paid", WhenCancelled {}).await;
         assert_eq!(paid, Ok(vec![]));
     });

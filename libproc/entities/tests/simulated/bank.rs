@@ -77,19 +77,11 @@ impl Entity for Account {
         if scope.key() == "broken" {
             scope.run_async(|_, _| Box::pin(async { panic!("as planned") }));
         }
-        if let Some(Payment {
-            request,
-            to,
-            amount,
-        }) = self.owed.clone()
-        {
+        if let Some(Payment { request, to, amount }) = self.owed.clone() {
             scope.run_async(move |account, scope| {
                 Box::pin(async move {
                     let accounts = scope.entities::<Account>().await;
-                    accounts
-                        .ask_once(&to, request, Deposit { amount })
-                        .await
-                        .unwrap();
+                    accounts.ask_once(&to, request, Deposit { amount }).await.unwrap();
                     scope.keep(account, Event::Delivered);
                 })
             });
@@ -389,27 +381,19 @@ impl Bank {
     }
 
     pub(crate) async fn total(&self, key: &str) -> i64 {
-        self.accounts
-            .ask_at_least_once(key, Read {})
-            .await
-            .unwrap()
-            .total
+        self.accounts.ask_at_least_once(key, Read {}).await.unwrap().total
     }
 
     /// Returns the name of the host that runs an account.
     pub(crate) async fn host_of(&self, key: &str) -> String {
         let address = self.accounts.whereis(key).await.unwrap().upid().address();
         let mut hosts = self.world.hosts().into_iter();
-        hosts
-            .find(|host| self.world.address(host) == address)
-            .unwrap()
+        hosts.find(|host| self.world.address(host) == address).unwrap()
     }
 
     /// Returns the names of the variables with this beginning.
     pub(crate) async fn names(&self, prefix: &str) -> Vec<String> {
-        state::Storage::names_after(&self.storage, prefix, "", 10_000)
-            .await
-            .unwrap()
+        state::Storage::names_after(&self.storage, prefix, "", 10_000).await.unwrap()
     }
 }
 

@@ -51,10 +51,7 @@ fn posted_handler_that_is_cut_off_half_way_is_listed() {
     check(HOSTS, async |bank| {
         let pay = async |key: &str, panics| {
             let key = key.to_owned();
-            bank.accounts
-                .ask("eve", PostPay { key, panics })
-                .await
-                .unwrap();
+            bank.accounts.ask("eve", PostPay { key, panics }).await.unwrap();
         };
         pay("completes", false).await;
         pay("panics", true).await;
@@ -64,15 +61,9 @@ fn posted_handler_that_is_cut_off_half_way_is_listed() {
         lose(&bank, &host).await;
 
         let failed = bank.store.failed_posts::<Account>(10).await.unwrap();
-        let failed: Vec<_> = failed
-            .iter()
-            .map(|post| (&*post.key, post.is_interrupted))
-            .collect();
+        let failed: Vec<_> = failed.iter().map(|post| (&*post.key, post.is_interrupted)).collect();
         assert_eq!(failed, [("lost", true), ("panics", true)]);
-        assert_eq!(
-            (bank.total("lost").await, bank.total("bob").await),
-            (-30, 90)
-        );
+        assert_eq!((bank.total("lost").await, bank.total("bob").await), (-30, 90));
         assert_eq!(bank.names("work/").await, [""; 0]);
     });
 }
@@ -99,33 +90,15 @@ fn posted_work_survives_its_node_while_other_messages_store_events() {
             let (key, host) = (to.clone(), bank.host_of(&to).await);
             match way {
                 3 => accounts.ask("eve", PostAccrue { to, panics }).await,
-                _ => {
-                    accounts
-                        .ask(
-                            "eve",
-                            PostCredits {
-                                to,
-                                way,
-                                panics,
-                                count,
-                            },
-                        )
-                        .await
-                }
+                _ => accounts.ask("eve", PostCredits { to, way, panics, count }).await,
             }
             .unwrap();
             let deposit = async {
                 bank.world.sleep(SECOND / 2).await;
-                accounts
-                    .ask_once(&key, RequestId::new(), Deposit { amount: 100 })
-                    .await
+                accounts.ask_once(&key, RequestId::new(), Deposit { amount: 100 }).await
             };
             tokio::join!(deposit, lose(&bank, &host)).0.unwrap();
-            assert_eq!(
-                bank.total(&key).await,
-                if way == 3 { 111 } else { 102 },
-                "{key}"
-            );
+            assert_eq!(bank.total(&key).await, if way == 3 { 111 } else { 102 }, "{key}");
         }
         assert_eq!(bank.names("work/").await, [""; 0]);
         assert_eq!(bank.names("failed/").await, [""; 0]);
@@ -138,21 +111,12 @@ fn posted_work_takes_effect_once_or_is_listed() {
         for (way, count) in [(0, 150), (1, 150), (2, 5)] {
             for (panics, count) in [(true, 1), (false, count)] {
                 let to = format!("key{way}");
-                let post = PostCredits {
-                    to,
-                    way,
-                    panics,
-                    count,
-                };
+                let post = PostCredits { to, way, panics, count };
                 bank.accounts.ask("eve", post).await.unwrap();
             }
         }
         bank.world.sleep(40 * SECOND).await;
-        let totals = [
-            bank.total("key0").await,
-            bank.total("key1").await,
-            bank.total("key2").await,
-        ];
+        let totals = [bank.total("key0").await, bank.total("key1").await, bank.total("key2").await];
         let failed = bank.store.failed_posts::<Account>(10).await.unwrap();
         assert_eq!((totals, failed.len()), ([150, 150, 5], 3));
         assert_eq!(bank.names("work/").await, [""; 0]);
@@ -163,10 +127,7 @@ fn posted_work_takes_effect_once_or_is_listed() {
 fn mail_continues_at_once_after_its_receiver_has_ended() {
     check(HOSTS, async |bank| {
         let (key, count) = ("ada".into(), 20);
-        bank.accounts
-            .ask("eve", PostCloses { key, count })
-            .await
-            .unwrap();
+        bank.accounts.ask("eve", PostCloses { key, count }).await.unwrap();
         // The search for mail alone would take five seconds for each.
         bank.world.sleep(20 * SECOND).await;
         assert_eq!(bank.total("bob").await, 20);

@@ -42,20 +42,12 @@ enum Fault {
     Abandon,
 }
 
-const FAULTS: [Fault; 5] = [
-    Fault::CrashHost,
-    Fault::PauseHost,
-    Fault::CrashReplica,
-    Fault::PowerFailure,
-    Fault::Abandon,
-];
+const FAULTS: [Fault; 5] =
+    [Fault::CrashHost, Fault::PauseHost, Fault::CrashReplica, Fault::PowerFailure, Fault::Abandon];
 
 async fn inject(it: &Deployment, fault: Fault, chance: &mut StdRng) {
-    let (world, index, time) = (
-        &it.world,
-        chance.random_range(0..3),
-        SECOND * chance.random_range(1..9),
-    );
+    let (world, index, time) =
+        (&it.world, chance.random_range(0..3), SECOND * chance.random_range(1..9));
     match fault {
         Fault::CrashHost => {
             world.crash(&it.take_host().name).await;
@@ -63,13 +55,9 @@ async fn inject(it: &Deployment, fault: Fault, chance: &mut StdRng) {
         }
         Fault::PauseHost => {
             let host = it.take_host();
-            it.others(&host)
-                .iter()
-                .for_each(|other| world.hold(&host.name, other));
+            it.others(&host).iter().for_each(|other| world.hold(&host.name, other));
             world.sleep(time).await;
-            it.others(&host)
-                .iter()
-                .for_each(|other| world.release(&host.name, other));
+            it.others(&host).iter().for_each(|other| world.release(&host.name, other));
             it.await_host(&it.start_host()).await;
             it.stop(&host).await;
         }
@@ -87,23 +75,15 @@ async fn inject(it: &Deployment, fault: Fault, chance: &mut StdRng) {
             let old = it.replica(index);
             let new = it.start_replica(index, MemoryDisk::new());
             world.node(&new.name).await;
-            it.others(&old)
-                .iter()
-                .for_each(|other| world.partition(&old.name, other));
+            it.others(&old).iter().for_each(|other| world.partition(&old.name, other));
             // The process returns before or after its successor has filled itself.
             match chance.random_bool(0.5) {
                 true => it.await_replicas().await,
                 false => world.sleep(time / 4).await,
             }
-            it.others(&old)
-                .iter()
-                .for_each(|other| world.repair(&old.name, other));
+            it.others(&old).iter().for_each(|other| world.repair(&old.name, other));
             it.await_exit(&old).await;
-            assert!(
-                matches!(old.end.get(), Some(ReplicaEnd::Replaced { .. })),
-                "{:?}",
-                old.end
-            );
+            assert!(matches!(old.end.get(), Some(ReplicaEnd::Replaced { .. })), "{:?}", old.end);
         }
     }
     it.await_replicas().await;
@@ -123,33 +103,21 @@ struct Clients {
 
 impl Clients {
     fn expect(&self, is_so: bool, otherwise: Violation) {
-        self.violations
-            .borrow_mut()
-            .extend((!is_so).then_some(otherwise));
+        self.violations.borrow_mut().extend((!is_so).then_some(otherwise));
     }
 
     async fn transfer(&self, it: &Deployment, mut chance: StdRng) {
         while !self.is_over.get() {
             let [from, to] = [(); 2].map(|()| KEYS[chance.random_range(0..KEYS.len())]);
             let (request, amount) = (RequestId::new(), chance.random_range(1..40));
-            let pay = || {
-                it.purses.ask_once(
-                    from,
-                    request,
-                    Pay {
-                        amount,
-                        to: to.into(),
-                    },
-                )
-            };
+            let pay = || it.purses.ask_once(from, request, Pay { amount, to: to.into() });
             let number = pay().await.unwrap();
             if chance.random_bool(0.3) {
                 self.expect(pay().await == Ok(number), Violation::Transfers);
             }
             let is_new = self.confirmed.borrow_mut().insert((from, number));
             self.expect(is_new, Violation::Transfers);
-            self.unlucky
-                .set(self.unlucky.get() + usize::from(amount == UNLUCKY));
+            self.unlucky.set(self.unlucky.get() + usize::from(amount == UNLUCKY));
             it.world.sleep(SECOND / chance.random_range(1..10)).await;
         }
     }
@@ -171,10 +139,7 @@ impl Clients {
         while !self.is_over.get() {
             // The timeout ends a request to a replica that has crashed meanwhile.
             if let Ok(Ok(snapshot)) = tokio::time::timeout(2 * SECOND, it.store.snapshot()).await {
-                self.expect(
-                    money_in(&it.node, snapshot.entries).await == 0,
-                    Violation::Money,
-                );
+                self.expect(money_in(&it.node, snapshot.entries).await == 0, Violation::Money);
             }
             it.world.sleep(SECOND).await;
         }
@@ -197,22 +162,13 @@ impl Clients {
         let (mut sent, mut received) = (0, 0);
         for key in KEYS {
             let purse = it.purses.ask_at_least_once(key, Look {}).await.unwrap();
-            (sent, received) = (
-                sent + purse.sent as usize,
-                received + purse.received as usize,
-            );
+            (sent, received) = (sent + purse.sent as usize, received + purse.received as usize);
             self.expect(!purse.is_disordered, Violation::Mail);
         }
         let failed = it.store.failed_posts::<Purse>(1000).await.unwrap().len();
         self.expect(sent == self.confirmed.borrow().len(), Violation::Transfers);
-        self.expect(
-            (received + failed, failed) == (sent, self.unlucky.get()),
-            Violation::Mail,
-        );
-        assert_eq!(
-            it.store.keys(Purse::KIND, "", 10).await.unwrap().len(),
-            KEYS.len()
-        );
+        self.expect((received + failed, failed) == (sent, self.unlucky.get()), Violation::Mail);
+        assert_eq!(it.store.keys(Purse::KIND, "", 10).await.unwrap().len(), KEYS.len());
     }
 }
 
@@ -221,11 +177,8 @@ fn run(seed: u64, faults: &'static [Fault], wrap: Wrap) -> (Vec<Violation>, usiz
     simulation(seed).run(async move |world| {
         let mut it = Deployment::blank(world, 3, ReplicaOptions::SIZE).await;
         it.wrap = wrap;
-        let (it, clients, mut chance) = (
-            it.open().await,
-            Clients::default(),
-            StdRng::seed_from_u64(seed),
-        );
+        let (it, clients, mut chance) =
+            (it.open().await, Clients::default(), StdRng::seed_from_u64(seed));
         let mut faults = faults.to_vec();
         rand::seq::SliceRandom::shuffle(&mut faults[..], &mut chance);
         let events = async {
@@ -247,10 +200,7 @@ fn run(seed: u64, faults: &'static [Fault], wrap: Wrap) -> (Vec<Violation>, usiz
 fn no_money_is_lost_when_processes_move_and_disks_are_lost() {
     sim::check(sim::seeds(1), |seed| {
         let (violations, transfers) = run(seed, &FAULTS, Rc::new(|storage| storage));
-        assert!(
-            violations.is_empty() && transfers > 50,
-            "{violations:?}, {transfers}"
-        );
+        assert!(violations.is_empty() && transfers > 50, "{violations:?}, {transfers}");
         transfers
     });
 }
@@ -261,24 +211,15 @@ fn planted_faults_are_found() {
         let run = |seed| run(seed, &[Fault::CrashHost; 2], wrap.clone()).0;
         (0..5).any(|seed| run(seed).contains(&violation))
     };
-    assert!(found(
-        Violation::Money,
-        Rc::new(|storage| Arc::new(SeparateMail(storage)))
-    ));
-    assert!(found(
-        Violation::Transfers,
-        Rc::new(|storage| Arc::new(EarlyAnswers::new(storage)))
-    ));
+    assert!(found(Violation::Money, Rc::new(|storage| Arc::new(SeparateMail(storage)))));
+    assert!(found(Violation::Transfers, Rc::new(|storage| Arc::new(EarlyAnswers::new(storage)))));
 }
 
 #[test]
 fn replacing_all_hosts_and_replicas_fails_no_request() {
     for seed in sim::seeds(1) {
         simulation(seed).run(async |world| {
-            let it = Deployment::blank(world, 3, ReplicaOptions::SIZE)
-                .await
-                .open()
-                .await;
+            let it = Deployment::blank(world, 3, ReplicaOptions::SIZE).await.open().await;
             let (clients, idle) = (Clients::default(), Entities::<Purse>::of(&it.node));
             let events = async {
                 for index in 0..3 {

@@ -48,9 +48,7 @@ pub(crate) struct Deployment {
 impl Deployment {
     /// Starts this many empty replicas, and waits until they are ready.
     pub(crate) async fn blank(world: World, count: u32, size: u64) -> Deployment {
-        let builder = Node::builder()
-            .cluster(ClusterOptions::new())
-            .silence(3 * SECOND);
+        let builder = Node::builder().cluster(ClusterOptions::new()).silence(3 * SECOND);
         world.host_with("client", builder, async |_| {});
         let node = world.node("client").await;
         let deployment = Deployment {
@@ -104,26 +102,18 @@ impl Deployment {
     ) -> Rc<Task> {
         self.tasks.set(self.tasks.get() + 1);
         let name = format!("{kind}-{}", self.tasks.get());
-        let task = Rc::new(Task {
-            name,
-            disk,
-            ..Task::default()
-        });
-        let seeds = self
-            .others(&task)
-            .into_iter()
-            .map(|name| self.world.address(&name));
+        let task = Rc::new(Task { name, disk, ..Task::default() });
+        let seeds = self.others(&task).into_iter().map(|name| self.world.address(&name));
         let builder = Node::builder().cluster(ClusterOptions::new().seeds(seeds));
         let own = task.clone();
-        self.world
-            .host_with(&task.name, builder.silence(3 * SECOND), move |node| {
-                let (task, running) = (own.clone(), software(node.clone(), own.clone()));
-                async move {
-                    running.await;
-                    node.shutdown().await;
-                    task.has_exited.set(true);
-                }
-            });
+        self.world.host_with(&task.name, builder.silence(3 * SECOND), move |node| {
+            let (task, running) = (own.clone(), software(node.clone(), own.clone()));
+            async move {
+                running.await;
+                node.shutdown().await;
+                task.has_exited.set(true);
+            }
+        });
         task
     }
 
@@ -165,10 +155,7 @@ impl Deployment {
                 while store.check(&kinds).await.is_err() {
                     tokio::time::sleep(SECOND).await;
                 }
-                drop((
-                    store.host::<Purse>().unwrap(),
-                    store.host::<Register>().unwrap(),
-                ));
+                drop((store.host::<Purse>().unwrap(), store.host::<Register>().unwrap()));
                 store.ready().await;
                 task.is_ready.set(true);
                 task.stop.notified().await;
@@ -181,9 +168,7 @@ impl Deployment {
 
     pub(crate) async fn await_host(&self, task: &Task) {
         let is_ready = || task.is_ready.get();
-        self.world
-            .eventually("the host is ready", 60 * SECOND, is_ready)
-            .await;
+        self.world.eventually("the host is ready", 60 * SECOND, is_ready).await;
     }
 
     pub(crate) async fn await_replicas(&self) {
@@ -213,9 +198,7 @@ impl Deployment {
 
     pub(crate) async fn await_exit(&self, task: &Task) {
         let has_exited = || task.has_exited.get();
-        self.world
-            .eventually("the task exits", 60 * SECOND, has_exited)
-            .await;
+        self.world.eventually("the task exits", 60 * SECOND, has_exited).await;
         self.world.crash(&task.name).await;
     }
 

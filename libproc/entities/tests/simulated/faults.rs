@@ -104,19 +104,13 @@ fn race(seed: u64) -> (Duration, u64) {
         let healed = world.elapsed();
         while !works_normally(&world, &journal).await {
             let errors = journal.errors();
-            assert!(
-                world.elapsed() < healed + RECOVERY,
-                "no answers: {errors:?}"
-            );
+            assert!(world.elapsed() < healed + RECOVERY, "no answers: {errors:?}");
         }
         over.set(true);
         world.sleep(WITHIN + SECOND).await;
         register::check_starts();
         journal.check();
-        (
-            world.elapsed(),
-            register::starts().saturating_sub(KEYS.len() as u64),
-        )
+        (world.elapsed(), register::starts().saturating_sub(KEYS.len() as u64))
     })
 }
 

@@ -31,9 +31,7 @@ pub(crate) fn on(disk: MemoryDisk) -> impl FnOnce(&mut LogOptions) {
     move |options| {
         options.place = Place::Disk(Arc::new(disk));
         options.protocol.append_bytes = 64 << 10;
-        options.store = StoreOptions {
-            segment_bytes: 256 << 10,
-        };
+        options.store = StoreOptions { segment_bytes: 256 << 10 };
         options.broken_disk = BrokenDisk::EndsReplica;
         options.commit_delay = Duration::from_millis(2);
     }
@@ -58,9 +56,8 @@ pub(crate) async fn start_with<Fut: Future<Output = ()> + 'static>(
     for host in HOSTS {
         let (disk, client) = (disks[host].clone(), client.clone());
         // A simulated connection that has lost a packet stays silent, so it is given up early.
-        let node = Node::builder()
-            .cluster(ClusterOptions::new().seeds(addresses))
-            .silence(3 * SECOND);
+        let node =
+            Node::builder().cluster(ClusterOptions::new().seeds(addresses)).silence(3 * SECOND);
         world.host_with(host, node, move |node| {
             let (disk, client) = (disk.clone(), client.clone());
             async move {

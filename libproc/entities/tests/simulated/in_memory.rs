@@ -52,10 +52,7 @@ fn session_exists_once_while_hosts_join_and_are_lost() {
         here.cluster([world.address("a")]).unwrap();
         here.members_when(|members| members.len() == 2).await;
         // Two clients, which look for the sessions independently.
-        let clients = [
-            Entities::<Session>::of(&here),
-            Entities::<Session>::of(&here),
-        ];
+        let clients = [Entities::<Session>::of(&here), Entities::<Session>::of(&here)];
         let keys: Vec<String> = (0..20).map(|key| format!("user-{key}")).collect();
         for key in &keys {
             assert_eq!(clients[0].ask(key, Request {}).await.unwrap().0, 1);
@@ -81,10 +78,6 @@ fn session_exists_once_while_hosts_join_and_are_lost() {
             clients[0].ask(key, Request {}).await.unwrap().1
         });
         let hosts = join_all(asked).await;
-        assert!(
-            hosts
-                .iter()
-                .all(|host| *host == world.address("a").to_string())
-        );
+        assert!(hosts.iter().all(|host| *host == world.address("a").to_string()));
     });
 }

@@ -19,34 +19,18 @@ fn failed<T>(error: AskError) -> Result<T, EntityError> {
 #[test]
 fn repeat_gets_its_reply_on_a_busy_entity_until_its_id_expires() {
     check(TWO, async |bank| {
-        let deposit = |request, amount, receipt| DepositOnce {
-            request,
-            amount,
-            receipt,
-        };
+        let deposit = |request, amount, receipt| DepositOnce { request, amount, receipt };
         let (accounts, first, second) = (&bank.accounts, RequestId::new(), RequestId::new());
         let (unused, began) = (RequestId::new(), Instant::now());
         let repeat = async || {
-            let in_message = accounts
-                .ask_at_least_once("ada", deposit(first, 500, 0))
-                .await;
-            (
-                in_message,
-                accounts
-                    .ask_once("ada", second, Deposit { amount: 7 })
-                    .await,
-            )
+            let in_message = accounts.ask_at_least_once("ada", deposit(first, 500, 0)).await;
+            (in_message, accounts.ask_once("ada", second, Deposit { amount: 7 }).await)
         };
         let replies = (Ok("500".to_owned()), Ok(507));
         assert_eq!(repeat().await, replies);
         for (others, receipt) in [(1100, 0), (100, 1000)] {
             let other = |_| accounts.ask("ada", deposit(RequestId::new(), 0, receipt));
-            assert!(
-                join_all((0..others).map(other))
-                    .await
-                    .iter()
-                    .all(Result::is_ok)
-            );
+            assert!(join_all((0..others).map(other)).await.iter().all(Result::is_ok));
             assert_eq!(repeat().await, replies);
         }
         bank.world.crash(&bank.host_of("ada").await).await;
@@ -54,15 +38,10 @@ fn repeat_gets_its_reply_on_a_busy_entity_until_its_id_expires() {
         assert_eq!(repeat().await, replies);
 
         bank.world.sleep(4 * SECOND).await;
-        let late = accounts
-            .ask_once("ada", unused, Deposit { amount: 7 })
-            .await;
+        let late = accounts.ask_once("ada", unused, Deposit { amount: 7 }).await;
         assert_eq!(late, failed(AskError::Expired));
         bank.world.sleep(150 * SECOND).await;
-        assert_eq!(
-            repeat().await,
-            (failed(AskError::Expired), failed(AskError::Expired))
-        );
+        assert_eq!(repeat().await, (failed(AskError::Expired), failed(AskError::Expired)));
         assert_eq!(bank.total("ada").await, 507);
         assert_eq!(bank.names("replies/").await, [""; 0]);
     });
@@ -73,22 +52,11 @@ fn name_of_a_request_is_recognized_until_its_reply_is_dropped() {
     check(TWO, async |bank| {
         let deposit = |name| bank.accounts.ask_once("ada", name, Deposit { amount: 7 });
         let began = Instant::now();
-        assert_eq!(
-            (deposit("invoice-17").await, deposit("invoice-18").await),
-            (Ok(7), Ok(14))
-        );
+        assert_eq!((deposit("invoice-17").await, deposit("invoice-18").await), (Ok(7), Ok(14)));
         let other_type = bank.accounts.ask_once("ada", "invoice-17", Read {});
         assert_eq!(other_type.await.map(|account| account.total), Ok(14));
-        let other = |_| {
-            bank.accounts
-                .ask_once("ada", RequestId::new(), Deposit { amount: 0 })
-        };
-        assert!(
-            join_all((0..1100).map(other))
-                .await
-                .iter()
-                .all(Result::is_ok)
-        );
+        let other = |_| bank.accounts.ask_once("ada", RequestId::new(), Deposit { amount: 0 });
+        assert!(join_all((0..1100).map(other)).await.iter().all(Result::is_ok));
         bank.world.crash(&bank.host_of("ada").await).await;
         tokio::time::sleep_until(began + Account::NAMED_REPLIES - 2 * SECOND).await;
         assert_eq!(deposit("invoice-17").await, Ok(7));
@@ -112,26 +80,16 @@ fn id_of_another_message_is_refused_by_every_kind_of_handler() {
             );
             [now, later, awaited.map(i64::from), deleted]
         };
-        let (replies, refusals) = (
-            [2, 2, 2, 0].map(Ok),
-            [(); 4].map(|()| failed(AskError::IdReused)),
-        );
+        let (replies, refusals) =
+            ([2, 2, 2, 0].map(Ok), [(); 4].map(|()| failed(AskError::IdReused)));
         let meanwhile = async {
             bank.world.sleep(SECOND / 2).await;
             send(3).await
         };
         bank.total("now").await; // the hosts have their leases
-        assert_eq!(
-            tokio::join!(send(2), meanwhile),
-            (replies.clone(), refusals.clone())
-        );
+        assert_eq!(tokio::join!(send(2), meanwhile), (replies.clone(), refusals.clone()));
         let other = |_| accounts.ask_once("now", RequestId::new(), Deposit { amount: 0 });
-        assert!(
-            join_all((0..100).map(other))
-                .await
-                .iter()
-                .all(Result::is_ok)
-        );
+        assert!(join_all((0..100).map(other)).await.iter().all(Result::is_ok));
         bank.world.crash(&bank.host_of("now").await).await;
         assert_eq!((send(3).await, send(2).await), (refusals, replies));
         let other_type = accounts.ask_once("later", request, Deposit { amount: 2 });
@@ -146,13 +104,7 @@ fn ask_that_expires_while_its_entity_closes_is_not_begun() {
         let accounts = bank.store.host::<Account>().unwrap();
         let ada = accounts.whereis("ada").await.unwrap();
         // `Accrue` owes its reply for three seconds, which is more than half of the limit.
-        let accrue = accounts.ask(
-            "ada",
-            Accrue {
-                amount: 1,
-                panics: false,
-            },
-        );
+        let accrue = accounts.ask("ada", Accrue { amount: 1, panics: false });
         let close = async {
             bank.world.sleep(SECOND / 10).await;
             bank.store.clone().close_within(4 * SECOND).await;
@@ -166,10 +118,7 @@ fn ask_that_expires_while_its_entity_closes_is_not_begun() {
             )
         };
         let (accrued, (), late) = tokio::join!(accrue, close, late);
-        assert_eq!(
-            (accrued, late, BEGUN.get()),
-            (Ok(1), (Err(AskError::Timeout), Ok(0)), 1)
-        );
+        assert_eq!((accrued, late, BEGUN.get()), (Ok(1), (Err(AskError::Timeout), Ok(0)), 1));
     });
 }
 
@@ -194,27 +143,12 @@ fn reply_and_posts_outlive_a_deleted_entity() {
 fn concurrent_repeats_of_a_handler_that_waits_share_its_reply() {
     check(TWO, async |bank| {
         let (accounts, request, amount) = (&bank.accounts, RequestId::new(), 5);
-        let later = || {
-            accounts.ask_once(
-                "later",
-                request,
-                DepositLater {
-                    amount,
-                    panics: false,
-                },
-            )
-        };
-        assert_eq!(
-            (tokio::join!(later(), later()), later().await),
-            ((Ok(5), Ok(5)), Ok(5))
-        );
+        let later = || accounts.ask_once("later", request, DepositLater { amount, panics: false });
+        assert_eq!((tokio::join!(later(), later()), later().await), ((Ok(5), Ok(5)), Ok(5)));
         let slowly = || accounts.ask("slowly", DepositSlowly { request, amount });
         assert_eq!(tokio::join!(slowly(), slowly()), (Ok(5), Ok(5)));
         let work = || accounts.ask_once("work", request, Work { seconds: 2 });
-        assert_eq!(
-            (tokio::join!(work(), work()), BEGUN.get()),
-            ((Ok(2), Ok(2)), 1)
-        );
+        assert_eq!((tokio::join!(work(), work()), BEGUN.get()), ((Ok(2), Ok(2)), 1));
     });
 }
 
@@ -222,10 +156,7 @@ fn concurrent_repeats_of_a_handler_that_waits_share_its_reply() {
 fn slow_handler_is_begun_once_and_expired_asks_not_at_all() {
     check(TWO, async |bank| {
         let accounts = &bank.accounts;
-        assert_eq!(
-            accounts.ask_at_least_once("a", Work { seconds: 58 }).await,
-            Ok(58)
-        );
+        assert_eq!(accounts.ask_at_least_once("a", Work { seconds: 58 }).await, Ok(58));
         let late = accounts.ask_at_least_once("a", Work { seconds: 62 }).await;
         assert_eq!((late, BEGUN.take()), (failed(AskError::Timeout), 2));
 
@@ -253,9 +184,7 @@ fn request_is_repeated_before_the_connection_to_a_silent_host_times_out() {
             bank.world.partition(&host, other);
         }
         bank.world.crash(&host).await;
-        let deposited = bank
-            .accounts
-            .ask_once("ada", RequestId::new(), Deposit { amount: 5 });
+        let deposited = bank.accounts.ask_once("ada", RequestId::new(), Deposit { amount: 5 });
         assert_eq!(timeout(9 * SECOND, deposited).await, Ok(Ok(5)));
     });
 }
@@ -264,15 +193,8 @@ fn request_is_repeated_before_the_connection_to_a_silent_host_times_out() {
 fn handler_that_is_cut_off_is_reported_and_its_entity_continues() {
     check(TWO, async |bank| {
         let accounts = &bank.accounts;
-        let pay = |panics| Pay {
-            amount: 30,
-            to: "bob".into(),
-            panics,
-        };
-        assert_eq!(
-            accounts.ask("ada", pay(true)).await,
-            failed(AskError::Interrupted)
-        );
+        let pay = |panics| Pay { amount: 30, to: "bob".into(), panics };
+        assert_eq!(accounts.ask("ada", pay(true)).await, failed(AskError::Interrupted));
         bank.world.sleep(7 * SECOND).await;
         assert_eq!(bank.total("bob").await, 30);
 
@@ -283,29 +205,12 @@ fn handler_that_is_cut_off_is_reported_and_its_entity_continues() {
         bank.world.sleep(20 * SECOND).await;
         assert_eq!(bank.total("bob").await, 60);
         let repeated = accounts.ask_once("ada", request, pay(false)).await;
-        assert_eq!(
-            (repeated, bank.total("ada").await),
-            (failed(AskError::Interrupted), -60)
-        );
+        assert_eq!((repeated, bank.total("ada").await), (failed(AskError::Interrupted), -60));
 
-        let later = accounts
-            .ask(
-                "eve",
-                DepositLater {
-                    amount: 5,
-                    panics: true,
-                },
-            )
-            .await;
-        assert_eq!(
-            (later, bank.total("eve").await),
-            (failed(AskError::Interrupted), 5)
-        );
+        let later = accounts.ask("eve", DepositLater { amount: 5, panics: true }).await;
+        assert_eq!((later, bank.total("eve").await), (failed(AskError::Interrupted), 5));
         let early = accounts.ask("eve", FragileSlowly { amount: 5 }).await;
-        assert_eq!(
-            (early, bank.total("eve").await),
-            (failed(AskError::Panicked), 5)
-        );
+        assert_eq!((early, bank.total("eve").await), (failed(AskError::Panicked), 5));
         assert_eq!(bank.names("work/").await, [""; 0]);
     });
 }
@@ -317,26 +222,16 @@ fn every_wait_for_an_entity_is_found_in_a_deadlock() {
             let (a, b) = (format!("a{way}{pair}"), format!("b{way}{pair}"));
             let greet = |key, other: &String| {
                 let other = other.clone();
-                bank.accounts
-                    .ask_within(key, Greet { other, way }, 5 * SECOND)
+                bank.accounts.ask_within(key, Greet { other, way }, 5 * SECOND)
             };
             let (one, two) = tokio::join!(greet(&a, &b), greet(&b, &a));
             let greeted = [one.unwrap(), two.unwrap()];
-            assert!(
-                greeted.contains(&failed(AskError::Deadlock)),
-                "{way}: {greeted:?}"
-            );
+            assert!(greeted.contains(&failed(AskError::Deadlock)), "{way}: {greeted:?}");
             let handled = greeted.iter().flatten().count() as i64;
             assert_eq!(bank.total(&a).await + bank.total(&b).await, handled);
         }
-        let both = WorkOnBoth {
-            one: "x".into(),
-            two: "y".into(),
-        };
-        assert_eq!(
-            bank.accounts.ask_within("z", both, 7 * SECOND).await,
-            Ok(Ok(10))
-        );
+        let both = WorkOnBoth { one: "x".into(), two: "y".into() };
+        assert_eq!(bank.accounts.ask_within("z", both, 7 * SECOND).await, Ok(Ok(10)));
     });
 }
 
@@ -345,23 +240,9 @@ fn last_host_finishes_requests_that_need_other_entities() {
     check(&[], async |bank| {
         let accounts = bank.store.host::<Account>().unwrap();
         accounts.ask("idle", Deposit { amount: 0 }).await.unwrap();
-        let pay = |key, to: &str| {
-            accounts.ask(
-                key,
-                Pay {
-                    amount: 30,
-                    to: to.into(),
-                    panics: false,
-                },
-            )
-        };
-        let busy = accounts.ask(
-            "busy",
-            DepositLater {
-                amount: 0,
-                panics: false,
-            },
-        );
+        let pay =
+            |key, to: &str| accounts.ask(key, Pay { amount: 30, to: to.into(), panics: false });
+        let busy = accounts.ask("busy", DepositLater { amount: 0, panics: false });
         let close = async {
             bank.world.sleep(SECOND).await;
             let new = accounts.ask_within("idle", Deposit { amount: 1 }, 5 * SECOND);
@@ -371,13 +252,8 @@ fn last_host_finishes_requests_that_need_other_entities() {
             };
             tokio::join!(timeout(4 * SECOND, bank.store.clone().close()), new)
         };
-        let (a, b, c, busy, (closed, new)) = tokio::join!(
-            pay("a", "idle"),
-            pay("b", "new"),
-            pay("c", "busy"),
-            busy,
-            close
-        );
+        let (a, b, c, busy, (closed, new)) =
+            tokio::join!(pay("a", "idle"), pay("b", "new"), pay("c", "busy"), busy, close);
         assert_eq!([a, b, c], [Ok(Ok(())), Ok(Ok(())), Ok(Ok(()))]);
         assert!(busy.is_ok() && closed.is_ok() && new.unwrap_err().is_unhandled());
         assert_eq!(bank.names("work/").await, [""; 0]);
@@ -388,23 +264,15 @@ fn last_host_finishes_requests_that_need_other_entities() {
 fn request_beyond_the_limit_of_close_continues_on_another_host() {
     check(&[], async |bank| {
         let accounts = bank.store.host::<Account>().unwrap();
-        let paid = accounts.ask(
-            "ada",
-            Pay {
-                amount: 30,
-                to: "bob".into(),
-                panics: false,
-            },
-        );
+        let paid = accounts.ask("ada", Pay { amount: 30, to: "bob".into(), panics: false });
         let close = async {
             bank.world.sleep(SECOND).await;
             bank.store.clone().close_within(SECOND).await;
         };
         assert_eq!(tokio::join!(paid, close).0, failed(AskError::Lost));
         let next = bank.world.start("next").await;
-        let accounts = entities::Store::with(&next, bank.storage.clone())
-            .host::<Account>()
-            .unwrap();
+        let accounts =
+            entities::Store::with(&next, bank.storage.clone()).host::<Account>().unwrap();
         bank.world.sleep(8 * SECOND).await;
         assert_eq!(accounts.ask("bob", Read {}).await.unwrap().total, 30);
     });
@@ -419,10 +287,7 @@ fn reminder_that_panics_is_postponed_and_its_entity_answers() {
             let read = bank.accounts.ask_within("ada", Read {}, SECOND).await;
             assert_eq!(read.unwrap().total, 0);
         }
-        assert!(
-            (3..=4).contains(&REMINDED.get()),
-            "after 1, 6, 16 and 36 seconds"
-        );
+        assert!((3..=4).contains(&REMINDED.get()), "after 1, 6, 16 and 36 seconds");
         IS_BROKEN.set(false);
         bank.world.sleep(50 * SECOND).await;
         assert_eq!(bank.total("ada").await, 1);
@@ -434,27 +299,17 @@ fn any_key_works_up_to_its_length() {
     check(TWO, async |bank| {
         let room = 253 - Account::KIND.len();
         let (plain, special) = ("x".repeat(room), "/".repeat(room / 3));
-        let mut keys = [
-            "", "a/b", "a@2Fb", "a%2Fb", "New York", "a\n:%", "a/mail", &plain, &special,
-        ];
+        let mut keys =
+            ["", "a/b", "a@2Fb", "a%2Fb", "New York", "a\n:%", "a/mail", &plain, &special];
         for key in keys {
             assert_eq!(bank.accounts.ask(key, Key {}).await.as_deref(), Ok(key));
-            let transfer = Transfer {
-                amount: 2,
-                to: key.into(),
-            };
+            let transfer = Transfer { amount: 2, to: key.into() };
             bank.accounts.ask("payer@", transfer).await.unwrap();
         }
         bank.world.sleep(45 * SECOND).await; // they stop
         assert_eq!(bank.names("work/").await, [""; 0]);
         let mut listed = vec![String::new()]; // this key is not listed
-        while let Some(key) = bank
-            .accounts
-            .keys(listed.last().unwrap(), 1)
-            .await
-            .unwrap()
-            .pop()
-        {
+        while let Some(key) = bank.accounts.keys(listed.last().unwrap(), 1).await.unwrap().pop() {
             listed.push(key);
         }
         listed.retain(|key| key != "payer@");
@@ -475,29 +330,17 @@ fn any_key_works_up_to_its_length() {
 fn handler_that_posts_too_much_stores_nothing() {
     check(TWO, async |bank| {
         let spread = |to: &str, count, bytes| {
-            bank.accounts.ask(
-                "ada",
-                Spread {
-                    to: to.into(),
-                    count,
-                    bytes,
-                },
-            )
+            bank.accounts.ask("ada", Spread { to: to.into(), count, bytes })
         };
         assert_eq!(spread("bob", 1000, 0).await, Ok(()));
         assert_eq!(spread("bob", 1, (64 << 10) - 20).await, Ok(()));
-        for (to, count, bytes) in [
-            ("bob", 1001, 0),
-            ("bob", 1, 64 << 10),
-            (&*"x".repeat(255), 1, 0),
-        ] {
+        for (to, count, bytes) in
+            [("bob", 1001, 0), ("bob", 1, 64 << 10), (&*"x".repeat(255), 1, 0)]
+        {
             assert_eq!(spread(to, count, bytes).await, failed(AskError::Panicked));
         }
         bank.world.sleep(SECOND).await;
-        assert_eq!(
-            (bank.total("ada").await, bank.total("bob").await),
-            (-1001, 1001)
-        );
+        assert_eq!((bank.total("ada").await, bank.total("bob").await), (-1001, 1001));
     });
 }
 
@@ -509,15 +352,10 @@ fn posted_message_that_panics_is_kept_until_it_is_retried_or_discarded() {
         bank.world.sleep(15 * SECOND).await;
         assert_eq!(bank.total("bob/1").await, 1);
         let failed = store.failed_posts::<Account>(10).await.unwrap();
-        let [first, second] = &failed[..] else {
-            panic!("{failed:?}")
-        };
+        let [first, second] = &failed[..] else { panic!("{failed:?}") };
         assert_eq!(first.message(), Some(Fragile { amount: 10 }));
         let described = [&second.key, &second.from, &second.name, &second.error];
-        assert_eq!(
-            described,
-            ["bob/1", "account/ada", "FragileSlowly", "as planned"]
-        );
+        assert_eq!(described, ["bob/1", "account/ada", "FragileSlowly", "as planned"]);
 
         IS_BROKEN.set(false);
         assert!(
@@ -549,10 +387,7 @@ fn slow_read_model_catches_up_while_entities_change() {
                 }
                 _ => {
                     assert_eq!(
-                        totals
-                            .keys()
-                            .filter(|key| key.starts_with("quiet "))
-                            .count(),
+                        totals.keys().filter(|key| key.starts_with("quiet ")).count(),
                         QUIET
                     );
                     marks += 1;
@@ -568,10 +403,7 @@ fn slow_read_model_catches_up_while_entities_change() {
             let changed = changed.unwrap();
             totals.insert(changed.key, changed.state.unwrap().total);
         }
-        assert_eq!(
-            totals.values().sum::<i64>() as usize,
-            QUIET + rows / 100 * 300
-        );
+        assert_eq!(totals.values().sum::<i64>() as usize, QUIET + rows / 100 * 300);
     });
 }
 
@@ -580,35 +412,23 @@ fn posted_message_of_a_later_version_waits_for_the_upgrade() {
     check(&["a"], async |bank| {
         let tellers = bank.store.host::<later::Teller>().unwrap();
         for (key, doubles, deposits) in [("new", true, 100), ("old", false, 3)] {
-            tellers
-                .ask(key, later::Serve { doubles, deposits })
-                .await
-                .unwrap();
+            tellers.ask(key, later::Serve { doubles, deposits }).await.unwrap();
         }
         bank.world.sleep(7 * SECOND).await;
         assert_eq!(bank.total("ada").await, 3);
         bank.world.node("a").await.shutdown().await;
         let accounts = bank.store.host::<later::Account>().unwrap();
         bank.world.sleep(15 * SECOND).await;
-        assert_eq!(
-            accounts.ask("ada", later::Deposit { amount: 0 }).await,
-            Ok(106)
-        );
+        assert_eq!(accounts.ask("ada", later::Deposit { amount: 0 }).await, Ok(106));
     });
 }
 
 #[test]
 fn error_names_the_panic_of_an_entity_that_keeps_failing_after_its_start() {
     check(&["a"], async |bank| {
-        let read = bank
-            .accounts
-            .ask_within("broken", Read {}, 5 * SECOND)
-            .await;
+        let read = bank.accounts.ask_within("broken", Read {}, 5 * SECOND).await;
         let error = read.unwrap_err();
-        assert!(
-            error.is_unhandled() && error.to_string().contains("as planned"),
-            "{error}"
-        );
+        assert!(error.is_unhandled() && error.to_string().contains("as planned"), "{error}");
     });
 }
 
@@ -617,19 +437,12 @@ fn hosts_that_close_together_finish_their_requests() {
     check(&[], async |bank| {
         let other = bank.world.start("other").await;
         other.cluster([bank.world.here().await.address()]).unwrap();
-        let stores = [
-            bank.store.clone(),
-            entities::Store::with(&other, bank.storage.clone()),
-        ];
-        stores
-            .iter()
-            .for_each(|store| drop(store.host::<Account>().unwrap()));
+        let stores = [bank.store.clone(), entities::Store::with(&other, bank.storage.clone())];
+        stores.iter().for_each(|store| drop(store.host::<Account>().unwrap()));
         bank.world.sleep(5 * SECOND).await;
         let pay = async |number: u32| {
             let (amount, to, panics) = (1, format!("to-{}", number / 2), false);
-            bank.accounts
-                .ask(&format!("from-{number}"), Pay { amount, to, panics })
-                .await
+            bank.accounts.ask(&format!("from-{number}"), Pay { amount, to, panics }).await
         };
         let close = async {
             bank.world.sleep(SECOND).await;

@@ -30,8 +30,7 @@ async fn begin(world: &World, hosts: &[&str]) -> (MemoryStorage, Entities<Regist
     }
     let here = world.here().await;
     here.cluster([world.address("a")]).unwrap();
-    here.members_when(|members| members.len() > hosts.len())
-        .await;
+    here.members_when(|members| members.len() > hosts.len()).await;
     (storage, Entities::of(&here))
 }
 
@@ -58,10 +57,7 @@ fn entities_move_to_new_node_with_their_state() {
                 moved += u32::from(is_at(&registers, key).await == world.address("c"));
                 assert_eq!(registers.ask(key, Read {}).await, Ok(value), "{key}");
             }
-            assert!(
-                (3..20).contains(&moved),
-                "{moved} of 30 moved to a third node"
-            );
+            assert!((3..20).contains(&moved), "{moved} of 30 moved to a third node");
         });
     });
 }

@@ -64,10 +64,7 @@ impl Storage for EarlyAnswers {
         let is_post =
             |change: &Change| change.name().starts_with("work/") && change.expected().is_none();
         let (storage, turn) = (self.0.clone(), self.1.clone());
-        if changes
-            .iter()
-            .all(|change| change.name().starts_with("leases/"))
-        {
+        if changes.iter().all(|change| change.name().starts_with("leases/")) {
             return storage.commit(changes);
         }
         async move {
@@ -110,11 +107,7 @@ fn money_adds_up_after_every_commit_unless_mail_has_its_own() {
         simulation(seed).run(async move |world| {
             let (node, wrong) = (world.here().await, Arc::new(AtomicU32::new(0)));
             node.cluster([]).unwrap();
-            let audited = Arc::new(Audited(
-                MemoryStorage::default(),
-                node.clone(),
-                wrong.clone(),
-            ));
+            let audited = Arc::new(Audited(MemoryStorage::default(), node.clone(), wrong.clone()));
             let store = match is_planted {
                 true => Store::with(&node, SeparateMail(audited)),
                 false => Store::with(&node, audited),
@@ -122,16 +115,7 @@ fn money_adds_up_after_every_commit_unless_mail_has_its_own() {
             let purses: Entities<Purse> = store.host().unwrap();
             let key = |number: i64| (number % 3).to_string();
             let pay = async |amount| {
-                purses
-                    .ask(
-                        &key(amount),
-                        Pay {
-                            amount,
-                            to: key(amount / 3),
-                        },
-                    )
-                    .await
-                    .unwrap()
+                purses.ask(&key(amount), Pay { amount, to: key(amount / 3) }).await.unwrap()
             };
             for round in 0..4 {
                 join_all((1..=30).map(|amount| pay(amount + round))).await;

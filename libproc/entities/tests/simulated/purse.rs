@@ -103,17 +103,11 @@ pub(crate) async fn money_in(node: &Node, entries: Vec<Entry>) -> i64 {
         sum += Take::from_wire(&letter.body).unwrap().amount;
     }
     let (copy, expected) = (MemoryStorage::default(), None);
-    let changes = entries
-        .into_iter()
-        .map(|entry| Change::Set { entry, expected });
+    let changes = entries.into_iter().map(|entry| Change::Set { entry, expected });
     assert!(copy.commit(changes.collect()).await.unwrap());
     let store = Store::with(node, copy);
     for key in store.keys(Purse::KIND, "", 100).await.unwrap() {
-        sum += store
-            .read::<Purse>(&key)
-            .await
-            .unwrap()
-            .map_or(0, |purse| purse.total);
+        sum += store.read::<Purse>(&key).await.unwrap().map_or(0, |purse| purse.total);
     }
     sum
 }

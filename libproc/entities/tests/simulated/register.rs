@@ -159,11 +159,7 @@ impl Journal {
         within: std::time::Duration,
     ) -> bool {
         let called = self.tick();
-        let asked = Operation {
-            call: (key.to_owned(), call),
-            called,
-            answer: None,
-        };
+        let asked = Operation { call: (key.to_owned(), call), called, answer: None };
         self.0.borrow_mut().asked.insert(called, asked);
         let answer = match call {
             Call::Swap(value) => registers.ask_within(key, Swap { value }, within).await,
@@ -204,10 +200,7 @@ impl Journal {
                 answer: asked.answer,
             };
             let asked: Vec<_> = asked.into_iter().map(one).collect();
-            assert!(
-                is_linearizable::<RegisterModel>(&asked),
-                "{key}: {asked:#?}"
-            );
+            assert!(is_linearizable::<RegisterModel>(&asked), "{key}: {asked:#?}");
         }
     }
 }

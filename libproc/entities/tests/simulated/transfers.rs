@@ -33,24 +33,12 @@ async fn transfer_always(
     while !over.get() {
         let [from, to] = [(); 2].map(|()| KEYS[chance.random_range(0..KEYS.len())]);
         let (request, amount) = (RequestId::new(), chance.random_range(1..100));
-        let transfer = || {
-            accounts.ask_once(
-                from,
-                request,
-                Transfer {
-                    amount,
-                    to: to.into(),
-                },
-            )
-        };
+        let transfer = || accounts.ask_once(from, request, Transfer { amount, to: to.into() });
         let number = transfer().await.unwrap();
         if chance.random_bool(0.3) {
             assert_eq!(transfer().await, Ok(number));
         }
-        assert_eq!(
-            confirmed.borrow_mut().insert((from.into(), number), to),
-            None
-        );
+        assert_eq!(confirmed.borrow_mut().insert((from.into(), number), to), None);
         tokio::time::sleep(SECOND / chance.random_range(1..10)).await;
     }
 }
@@ -59,10 +47,8 @@ async fn transfer_always(
 fn each_transfer_is_debited_and_credited_once_despite_faults() {
     sim::check(sim::seeds(2), |seed| {
         simulation(seed).run(async move |world| {
-            let disks = start_with(&world, async |_, store| {
-                drop(store.host::<Account>().unwrap())
-            })
-            .await;
+            let disks =
+                start_with(&world, async |_, store| drop(store.host::<Account>().unwrap())).await;
             let cluster = ClusterOptions::new().seeds(HOSTS.map(|host| world.address(host)));
             world.host_with(
                 "client",
@@ -91,18 +77,12 @@ fn each_transfer_is_debited_and_credited_once_despite_faults() {
                 (sum, sent) = (sum + account.total, sent + account.sent as usize);
                 let mut last = BTreeMap::new();
                 for (from, number) in account.received {
-                    assert!(
-                        last.insert(from.clone(), number) < Some(number),
-                        "out of order"
-                    );
+                    assert!(last.insert(from.clone(), number) < Some(number), "out of order");
                     received.insert((from, number), key);
                 }
             }
             assert_eq!((sum, sent), (0, received.len()));
-            assert!(
-                received == *confirmed.borrow() && sent > 50,
-                "{sent} were sent"
-            );
+            assert!(received == *confirmed.borrow() && sent > 50, "{sent} were sent");
             sent
         })
     });

@@ -99,12 +99,9 @@ macro_rules! handlers {
         }
     };
 }
-handlers!(
-    OldUser,
-    OldEvent,
-    |_: &mut OldUser, _: &mut _| {},
-    |_: &OldUser| { (String::new(), false) }
-);
+handlers!(OldUser, OldEvent, |_: &mut OldUser, _: &mut _| {}, |_: &OldUser| {
+    (String::new(), false)
+});
 handlers!(
     User,
     Event,

@@ -35,106 +35,34 @@ pub struct Explored {
 /// Returns all configurations. Each has three voting replicas, two of which may become candidates
 /// and append entries.
 pub fn cases() -> Vec<Case> {
-    let budget = |campaigns, appends| Budget {
-        campaigns,
-        appends,
-        ..Budget::default()
-    };
+    let budget = |campaigns, appends| Budget { campaigns, appends, ..Budget::default() };
     let three = |budget| Small::new(3, budget);
-    let spare = |budget| Small {
-        spares: 1,
-        ..Small::new(3, budget)
-    };
-    let short = |name, model| Case {
-        name,
-        long: false,
-        model,
-    };
-    let long = |name, model| Case {
-        name,
-        long: true,
-        model,
-    };
+    let spare = |budget| Small { spares: 1, ..Small::new(3, budget) };
+    let short = |name, model| Case { name, long: false, model };
+    let long = |name, model| Case { name, long: true, model };
     vec![
         short("three elections and an append", three(budget(3, 1))),
-        short(
-            "a crash between",
-            three(Budget {
-                crashes: 1,
-                ..budget(2, 1)
-            }),
-        ),
-        short(
-            "a lost entry",
-            three(Budget {
-                damages: 1,
-                ..budget(2, 1)
-            }),
-        ),
-        short(
-            "a lost promise",
-            three(Budget {
-                forgets: 1,
-                ..budget(2, 1)
-            }),
-        ),
-        short(
-            "a truncation",
-            three(Budget {
-                truncations: 1,
-                ..budget(2, 1)
-            }),
-        ),
+        short("a crash between", three(Budget { crashes: 1, ..budget(2, 1) })),
+        short("a lost entry", three(Budget { damages: 1, ..budget(2, 1) })),
+        short("a lost promise", three(Budget { forgets: 1, ..budget(2, 1) })),
+        short("a truncation", three(Budget { truncations: 1, ..budget(2, 1) })),
         short(
             "quorums of three to elect and one to accept",
-            Small {
-                quorums: Quorums::Of {
-                    electing: 3,
-                    accepting: 1,
-                },
-                ..three(budget(2, 2))
-            },
+            Small { quorums: Quorums::Of { electing: 3, accepting: 1 }, ..three(budget(2, 2)) },
         ),
         short(
             "a change of members by one proposer",
-            Small {
-                proposers: 1,
-                ..spare(Budget {
-                    changes: 1,
-                    ..budget(2, 1)
-                })
-            },
+            Small { proposers: 1, ..spare(Budget { changes: 1, ..budget(2, 1) }) },
         ),
-        long(
-            "a change of members",
-            spare(Budget {
-                changes: 1,
-                ..budget(2, 1)
-            }),
-        ),
+        long("a change of members", spare(Budget { changes: 1, ..budget(2, 1) })),
         long("two elections and two appends", three(budget(2, 2))),
         long("three elections and two appends", three(budget(3, 2))),
         long(
             "three elections, a change of members and an append",
-            spare(Budget {
-                changes: 1,
-                ..budget(3, 1)
-            }),
+            spare(Budget { changes: 1, ..budget(3, 1) }),
         ),
-        long(
-            "three elections and a lost promise",
-            three(Budget {
-                forgets: 1,
-                ..budget(3, 1)
-            }),
-        ),
-        long(
-            "heartbeats by which followers learn",
-            three(Budget {
-                beats: 1,
-                ..budget(2, 1)
-            }),
-        ),
+        long("three elections and a lost promise", three(Budget { forgets: 1, ..budget(3, 1) })),
+        long("heartbeats by which followers learn", three(Budget { beats: 1, ..budget(2, 1) })),
     ]
 }
 
@@ -164,11 +92,7 @@ impl Case {
 
 impl fmt::Display for Explored {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            states,
-            depth,
-            took,
-        } = self;
+        let Self { states, depth, took } = self;
         let seconds = took.as_secs_f64();
         write!(f, "{states} states, depth {depth}, {seconds:.1} s")
     }

@@ -69,13 +69,7 @@ pub(super) enum Step {
 
 impl Small {
     pub(super) fn new(members: u64, budget: Budget) -> Self {
-        Self {
-            members,
-            spares: 0,
-            quorums: Quorums::Majority,
-            budget,
-            proposers: 2,
-        }
+        Self { members, spares: 0, quorums: Quorums::Majority, budget, proposers: 2 }
     }
 
     fn setup(&self, node: u64) -> Setup {
@@ -84,12 +78,7 @@ impl Small {
             node: NodeId(node),
             peers: (1..=self.members).map(NodeId).collect(),
             quorums: self.quorums,
-            options: Options {
-                window: 2,
-                ahead: 4,
-                keep: 1,
-                ..Options::default()
-            },
+            options: Options { window: 2, ahead: 4, keep: 1, ..Options::default() },
         }
     }
 
@@ -119,10 +108,7 @@ impl Small {
                     state.wire.insert(envelope);
                 }
                 Output::Chosen { position, action } => {
-                    let known = state
-                        .chosen
-                        .entry(position)
-                        .or_insert_with(|| action.clone());
+                    let known = state.chosen.entry(position).or_insert_with(|| action.clone());
                     if *known != action {
                         state.wrong = Some(format!("{known:?} and {action:?} at {position}"));
                     }
@@ -218,10 +204,7 @@ impl Model for Small {
     type Action = Step;
 
     fn init_states(&self) -> Vec<State> {
-        let members = (1..=self.members).map(|node| Member {
-            node: NodeId(node),
-            life: Life(1),
-        });
+        let members = (1..=self.members).map(|node| Member { node: NodeId(node), life: Life(1) });
         let config = Config::new(members, self.quorums).unwrap();
         let mut state = State {
             replicas: Vec::new(),
@@ -235,21 +218,10 @@ impl Model for Small {
         };
         for node in 1..=self.members + self.spares {
             let mut disk = Durable::default();
-            disk.apply(Record::Configured {
-                from: Position::FIRST,
-                config: config.clone(),
-            });
+            disk.apply(Record::Configured { from: Position::FIRST, config: config.clone() });
             let voting = node <= self.members;
-            let status = if voting {
-                Status::Voting
-            } else {
-                Status::Recovering
-            };
-            disk.apply(Record::Status {
-                status,
-                life: Life(1),
-                starting: None,
-            });
+            let status = if voting { Status::Voting } else { Status::Recovering };
+            disk.apply(Record::Status { status, life: Life(1), starting: None });
             let (replica, _) = Replica::start(self.setup(node), disk.clone(), 1, Millis(0));
             state.disks.push(disk);
             state.replicas.push(replica);
@@ -315,52 +287,28 @@ impl Model for Small {
                 state.left.appends -= 1;
                 let ticket = Ticket(u64::from(state.left.appends));
                 let data = vec![state.left.appends].into();
-                self.apply(
-                    &mut state,
-                    site,
-                    Input::Append(vec![Append { ticket, data }]),
-                );
+                self.apply(&mut state, site, Input::Append(vec![Append { ticket, data }]));
             }
             Step::Truncate(site) => {
                 state.left.truncations -= 1;
                 let to = state.replicas[site].commit().next();
-                self.apply(
-                    &mut state,
-                    site,
-                    Input::Truncate {
-                        ticket: Ticket(90),
-                        to,
-                    },
-                );
+                self.apply(&mut state, site, Input::Truncate { ticket: Ticket(90), to });
             }
             Step::Change(site) => {
                 state.left.changes -= 1;
-                let change = Change::Replace {
-                    old: NodeId(3),
-                    new: NodeId(4),
-                };
+                let change = Change::Replace { old: NodeId(3), new: NodeId(4) };
                 // Assumes that the new member has all entries, and that the others have just
                 // replied.
                 let commit = state.replicas[site].commit();
-                let members: Vec<_> = state
-                    .replicas
-                    .iter()
-                    .map(|r| (r.member(), r.held()))
-                    .collect();
+                let members: Vec<_> =
+                    state.replicas.iter().map(|r| (r.member(), r.held())).collect();
                 let leader = &mut state.replicas[site];
                 let ballot = leader.leading()?;
                 leader.listens(members[3].0, commit);
                 for (member, held) in &members[..3] {
                     leader.followed(*member, ballot, 0, *held);
                 }
-                self.apply(
-                    &mut state,
-                    site,
-                    Input::Change {
-                        ticket: Ticket(91),
-                        change,
-                    },
-                );
+                self.apply(&mut state, site, Input::Change { ticket: Ticket(91), change });
             }
             Step::Beat(site) => {
                 state.left.beats -= 1;
@@ -389,9 +337,7 @@ impl Model for Small {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("no invariant is violated", |_, state: &State| {
-                state.wrong.is_none()
-            }),
+            Property::always("no invariant is violated", |_, state: &State| state.wrong.is_none()),
             Property::sometimes("an append is acknowledged", |_, state: &State| {
                 !state.acknowledged.is_empty()
             }),

@@ -55,10 +55,7 @@ pub(crate) type Inconsistency = String;
 impl Checker {
     /// Registers an append. Its ticket is also its data.
     pub(crate) fn ticket(&mut self) -> Ticket {
-        self.requests.push(Request {
-            fate: Fate::Open,
-            chosen: None,
-        });
+        self.requests.push(Request { fate: Fate::Open, chosen: None });
         Ticket(self.requests.len() as u64 - 1)
     }
 
@@ -76,28 +73,17 @@ impl Checker {
         };
         self.read += 1;
         if position < before {
-            return Err(format!(
-                "a read at {position} after {before} was acknowledged"
-            ));
+            return Err(format!("a read at {position} after {before} was acknowledged"));
         }
         Ok(())
     }
 
     pub(crate) fn sent(&mut self, envelope: &Envelope) -> Result<(), Inconsistency> {
-        let Message::Accept {
-            ballot,
-            first,
-            actions,
-            ..
-        } = &envelope.message
-        else {
+        let Message::Accept { ballot, first, actions, .. } = &envelope.message else {
             return Ok(());
         };
         for (position, action) in (first.0..).map(Position).zip(actions) {
-            let known = self
-                .proposed
-                .entry((position, *ballot))
-                .or_insert_with(|| action.clone());
+            let known = self.proposed.entry((position, *ballot)).or_insert_with(|| action.clone());
             if known != action {
                 return Err(format!("two values proposed at {position} under {ballot}"));
             }
@@ -117,9 +103,7 @@ impl Checker {
     ) -> Result<(), Inconsistency> {
         if let Some(known) = self.chosen.get(&position) {
             if known != action {
-                return Err(format!(
-                    "{known:?} and {action:?} are both chosen at {position}"
-                ));
+                return Err(format!("{known:?} and {action:?} are both chosen at {position}"));
             }
             return Ok(());
         }
@@ -129,10 +113,7 @@ impl Checker {
             ));
         }
         if position != self.last.next() {
-            return Err(format!(
-                "{position} was learned before {}",
-                self.last.next()
-            ));
+            return Err(format!("{position} was learned before {}", self.last.next()));
         }
         self.last = position;
         match action {
@@ -154,17 +135,15 @@ impl Checker {
             return Err(format!("the data chosen at {position} was never appended"));
         };
         if let Some(at) = request.chosen.replace(position) {
-            return Err(format!(
-                "the data appended at {at} is also chosen at {position}"
-            ));
+            return Err(format!("the data appended at {at} is also chosen at {position}"));
         }
         match request.fate {
             Fate::Open => Ok(()),
             Fate::Refused => Err(format!("the append chosen at {position} was rejected")),
             Fate::Done(at) if at == position => Ok(()),
-            Fate::Done(at) => Err(format!(
-                "the data appended at {at} is also chosen at {position}"
-            )),
+            Fate::Done(at) => {
+                Err(format!("the data appended at {at} is also chosen at {position}"))
+            }
         }
     }
 
@@ -183,9 +162,7 @@ impl Checker {
         match self.chosen.get(&position) {
             Some(Action::Append(data)) if data[..8] == ticket.0.to_le_bytes() => Ok(()),
             Some(Action::Truncate { .. }) => Ok(()),
-            other => Err(format!(
-                "{ticket} was acknowledged at {position}, where {other:?} is"
-            )),
+            other => Err(format!("{ticket} was acknowledged at {position}, where {other:?} is")),
         }
     }
 
@@ -196,14 +173,10 @@ impl Checker {
         let index = usize::try_from(ticket.0).expect("a ticket of ours");
         let request = &mut self.requests[index];
         if let Fate::Done(at) = request.fate {
-            return Err(format!(
-                "{ticket} was rejected after it was acknowledged at {at}"
-            ));
+            return Err(format!("{ticket} was rejected after it was acknowledged at {at}"));
         }
         if let Some(position) = request.chosen {
-            return Err(format!(
-                "{ticket} was rejected, but is chosen at {position}"
-            ));
+            return Err(format!("{ticket} was rejected, but is chosen at {position}"));
         }
         request.fate = Fate::Refused;
         Ok(())
@@ -213,17 +186,13 @@ impl Checker {
     /// `next`.
     pub(crate) fn elected(&mut self, ballot: Ballot, next: Position) -> Result<(), Inconsistency> {
         if let Some(former) = self.leaders.insert(ballot, next) {
-            return Err(format!(
-                "{ballot} was elected twice, at {former} and {next}"
-            ));
+            return Err(format!("{ballot} was elected twice, at {former} and {next}"));
         }
         // The report may be delayed until another leader exists. This one cannot write any more
         // then.
         let before = self.served.range(..ballot).map(|(_, last)| *last).max();
         if let Some(last) = before.filter(|last| next <= *last) {
-            return Err(format!(
-                "{ballot} leads from {next}, but {last} was acknowledged"
-            ));
+            return Err(format!("{ballot} leads from {next}, but {last} was acknowledged"));
         }
         Ok(())
     }
@@ -252,9 +221,7 @@ impl Checker {
             let known = self.chosen.get(&position);
             let is_lost = lost.iter().any(|span| span.has(position));
             if kept != known && !(is_lost && kept.is_none()) {
-                return Err(format!(
-                    "{known:?} is chosen at {position}, {kept:?} is kept"
-                ));
+                return Err(format!("{known:?} is chosen at {position}, {kept:?} is kept"));
             }
         }
         Ok(())

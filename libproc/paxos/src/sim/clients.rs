@@ -28,13 +28,7 @@ impl World {
             let to = crate::Position(self.chance.between(begin.0, commit.0 + 2));
             if self.swarm.snapshots {
                 let state = commit.0.to_le_bytes().to_vec().into();
-                self.step(
-                    site,
-                    Input::Snapshot(Snapshot {
-                        through: commit,
-                        state,
-                    }),
-                );
+                self.step(site, Input::Snapshot(Snapshot { through: commit, state }));
             }
             return self.step(site, Input::Truncate { ticket, to });
         }
@@ -49,8 +43,5 @@ impl World {
 fn append(ticket: u64, padding: u64) -> Append {
     let mut data = ticket.to_le_bytes().to_vec();
     data.resize(8 + usize::try_from(padding).expect("a few"), 0);
-    Append {
-        ticket: crate::Ticket(ticket),
-        data: data.into(),
-    }
+    Append { ticket: crate::Ticket(ticket), data: data.into() }
 }

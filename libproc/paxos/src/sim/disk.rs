@@ -54,13 +54,8 @@ impl Disk {
     pub(crate) fn crash(&mut self, survivors: u64) {
         self.syncing = None;
         self.written = WriteNumber(0);
-        let survivors = usize::try_from(survivors)
-            .unwrap_or(usize::MAX)
-            .min(self.unsynced.len());
-        for (number, record) in std::mem::take(&mut self.unsynced)
-            .into_iter()
-            .take(survivors)
-        {
+        let survivors = usize::try_from(survivors).unwrap_or(usize::MAX).min(self.unsynced.len());
+        for (number, record) in std::mem::take(&mut self.unsynced).into_iter().take(survivors) {
             if let Record::Damaged(_) | Record::Status { .. } = record {
                 self.told.retain(|(before, _)| *before >= number);
             }
@@ -97,10 +92,7 @@ impl Disk {
         }
         let (mut entries, mut weight) = (Vec::new(), 0);
         for position in (span.first.0..=span.last.0).map(Position) {
-            let Some(entry) = late
-                .get(&position)
-                .copied()
-                .or_else(|| self.log.get(&position))
+            let Some(entry) = late.get(&position).copied().or_else(|| self.log.get(&position))
             else {
                 break;
             };
@@ -118,10 +110,7 @@ impl Disk {
         for span in &spans {
             self.log.retain(|position, _| !span.has(*position));
         }
-        let last = self
-            .unsynced
-            .back()
-            .map_or(self.written, |(number, _)| *number);
+        let last = self.unsynced.back().map_or(self.written, |(number, _)| *number);
         self.told.push((last, spans.clone()));
         self.durable.damaged(Damage::Entries(spans));
     }

@@ -43,19 +43,9 @@ impl World {
                 self.checker.sent(&envelope)?;
                 self.send(site, envelope);
             }
-            Output::Load {
-                to,
-                request,
-                span,
-                bytes,
-            } => {
+            Output::Load { to, request, span, bytes } => {
                 let entries = self.sites[site].disk.read(span, bytes);
-                inputs.push_back(Input::Loaded {
-                    to,
-                    request,
-                    first: span.first,
-                    entries,
-                });
+                inputs.push_back(Input::Loaded { to, request, first: span.first, entries });
             }
             Output::Elected { ballot, next } => {
                 self.count("elections", 1);
@@ -67,8 +57,7 @@ impl World {
             Output::Appended { ticket, position } => {
                 let leading = self.sites[site].replica.as_ref().and_then(Replica::leading);
                 // `None` if the replica has resigned later in the same step.
-                self.checker
-                    .appended(leading.unwrap_or_default(), ticket, position)?;
+                self.checker.appended(leading.unwrap_or_default(), ticket, position)?;
             }
             Output::Refused { ticket, .. } => {
                 self.count("requests rejected", 1);
@@ -96,10 +85,7 @@ impl World {
             }
             Output::Truncated(begin) => {
                 if begin > self.checker.begin.max(crate::Position::FIRST) {
-                    return Err(format!(
-                        "truncated to {begin}, asked to {}",
-                        self.checker.begin
-                    ));
+                    return Err(format!("truncated to {begin}, asked to {}", self.checker.begin));
                 }
             }
             Output::StatusIs(status) => {

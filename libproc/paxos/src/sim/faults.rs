@@ -138,9 +138,7 @@ impl World {
             self.damage(site);
         }
         let long = self.chance.permille(200);
-        let after = self
-            .chance
-            .between(1_000, if long { 20_000_000 } else { 1_000_000 });
+        let after = self.chance.between(1_000, if long { 20_000_000 } else { 1_000_000 });
         self.at(after, Event::Restart { site });
     }
 
@@ -177,11 +175,7 @@ impl World {
 
     /// Returns true if the log can recover after `site` has lost these positions.
     fn may_lose(&self, site: usize, span: Span) -> bool {
-        let others = self
-            .sites
-            .iter()
-            .enumerate()
-            .filter(|(other, _)| *other != site);
+        let others = self.sites.iter().enumerate().filter(|(other, _)| *other != site);
         let impaired = others.filter(|(_, other)| {
             let overlaps = |had: &Span| had.first <= span.last && span.first <= had.last;
             other.forgot.is_some() || other.damage().any(overlaps)
@@ -221,11 +215,7 @@ impl World {
         let durable = &self.sites[site].disk.durable;
         let (begin, end) = (durable.begin(), durable.end());
         let late = self.chance.permille(700);
-        let low = if late {
-            Position(end.0.saturating_sub(4)).max(begin)
-        } else {
-            begin
-        };
+        let low = if late { Position(end.0.saturating_sub(4)).max(begin) } else { begin };
         let first = Position(self.chance.between(low.0, end.0 + 1));
         let last = first.plus(self.chance.between(0, 4).saturating_sub(2));
         self.lose("entries lost", site, Span::new(first, last));
@@ -281,10 +271,9 @@ impl World {
         let change = match self.chance.between(0, 3) {
             0 if !outside.is_empty() => Change::Add(self.chance.pick(&outside)),
             1 if members.len() > 2 => Change::Remove(self.chance.pick(&members)),
-            2 if !outside.is_empty() => Change::Replace {
-                old: self.chance.pick(&members),
-                new: self.chance.pick(&outside),
-            },
+            2 if !outside.is_empty() => {
+                Change::Replace { old: self.chance.pick(&members), new: self.chance.pick(&outside) }
+            }
             _ => return,
         };
         self.count("changes of the members requested", 1);
@@ -304,11 +293,7 @@ impl World {
             return;
         }
         self.count("unnecessary elections", 1);
-        let input = if self.chance.permille(300) {
-            Input::Resign
-        } else {
-            Input::Campaign
-        };
+        let input = if self.chance.permille(300) { Input::Resign } else { Input::Campaign };
         self.step(site, input);
     }
 
@@ -321,10 +306,7 @@ impl World {
         let site = self.someone();
         self.count("disks full", 1);
         self.step(site, Input::Space(Space::Full));
-        let (after, start) = (
-            self.chance.between(1_000, 5_000_000),
-            self.sites[site].start,
-        );
+        let (after, start) = (self.chance.between(1_000, 5_000_000), self.sites[site].start);
         self.at(after, Event::Emptied { site, start });
     }
 
@@ -380,9 +362,8 @@ impl World {
         let mut running = self.sites.iter().filter(|site| !site.retired);
         let last = self.checker.last;
         let leads = self.sites.iter().filter_map(|site| site.replica.as_ref());
-        let served = leads
-            .filter(|replica| replica.leader() == Some(replica.member().node))
-            .count();
+        let served =
+            leads.filter(|replica| replica.leader() == Some(replica.member().node)).count();
         served == 1
             && self.checker.acknowledged.0 + 16 > last.0
             && running.all(|site| {
@@ -412,10 +393,6 @@ impl World {
             ),
         });
         let sites: Vec<String> = sites.collect();
-        format!(
-            "acknowledged {}; {}",
-            self.checker.acknowledged,
-            sites.join("; ")
-        )
+        format!("acknowledged {}; {}", self.checker.acknowledged, sites.join("; "))
     }
 }

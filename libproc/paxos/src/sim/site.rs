@@ -50,26 +50,17 @@ impl Site {
     /// Returns when its clock will show `millis`.
     pub(crate) fn when(&self, millis: Millis) -> u64 {
         let shown = millis.0.saturating_sub(self.clock_offset_ms);
-        shown
-            .saturating_mul(1_000)
-            .div_ceil(self.clock_permille)
-            .saturating_mul(1_000)
+        shown.saturating_mul(1_000).div_ceil(self.clock_permille).saturating_mul(1_000)
     }
 
     /// Returns its id and the life stored on its disk.
     pub(crate) fn member(&self) -> Member {
-        Member {
-            node: self.node,
-            life: self.disk.durable.life(),
-        }
+        Member { node: self.node, life: self.disk.durable.life() }
     }
 
     /// Returns the damaged positions.
     pub(crate) fn damage(&self) -> impl Iterator<Item = &Span> {
-        let running = self
-            .replica
-            .as_ref()
-            .map_or(&[][..], |replica| replica.damage());
+        let running = self.replica.as_ref().map_or(&[][..], |replica| replica.damage());
         self.disk.durable.damage().iter().chain(running)
     }
 

@@ -193,11 +193,7 @@ impl World {
 
     pub(crate) fn at(&mut self, after: u64, event: Event) {
         self.scheduled += 1;
-        let due = Due {
-            at: self.time.saturating_add(after),
-            number: self.scheduled,
-            event,
-        };
+        let due = Due { at: self.time.saturating_add(after), number: self.scheduled, event };
         self.due.push(Reverse(due));
     }
 
@@ -287,10 +283,7 @@ impl World {
         }
         self.sites[site].timer_at = u64::MAX;
         let now = self.sites[site].clock(self.time);
-        let due = self.sites[site]
-            .replica
-            .as_ref()
-            .is_some_and(|r| r.deadline() <= now);
+        let due = self.sites[site].replica.as_ref().is_some_and(|r| r.deadline() <= now);
         if due {
             let random = self.chance.number();
             self.step(site, Input::Tick { random });
@@ -320,9 +313,7 @@ impl World {
         let durable: Durable = site.disk.durable.clone();
         let now = site.clock(self.time);
         let (replica, outputs) = Replica::start_with(setup, durable, self.starts, now, self.flaw);
-        let what = self
-            .trace
-            .map(|_| format!("{}: starts -> {outputs:?}", index + 1));
+        let what = self.trace.map(|_| format!("{}: starts -> {outputs:?}", index + 1));
         site.learned = replica.commit();
         site.replica = Some(replica);
         site.start += 1;
@@ -396,11 +387,7 @@ impl World {
         };
         for site in &mut self.sites {
             let votes = site.disk.durable.status() == Status::Voting && config.has(site.member());
-            if votes
-                && site
-                    .forgot
-                    .is_some_and(|life| life != site.disk.durable.life())
-            {
+            if votes && site.forgot.is_some_and(|life| life != site.disk.durable.life()) {
                 site.forgot = None;
             }
         }

@@ -45,12 +45,7 @@ impl Cluster {
             starts: 0,
         };
         for node in 1..=count {
-            cluster.start(
-                NodeId(node),
-                (1..=count).map(NodeId).collect(),
-                Vec::new(),
-                None,
-            );
+            cluster.start(NodeId(node), (1..=count).map(NodeId).collect(), Vec::new(), None);
         }
         cluster
     }
@@ -78,12 +73,7 @@ impl Cluster {
             options: self.options.clone(),
         };
         let (replica, outputs) = Replica::start(setup, durable, self.starts, self.now);
-        let fresh = Node {
-            replica,
-            disk,
-            unwritten: Vec::new(),
-            out: Vec::new(),
-        };
+        let fresh = Node { replica, disk, unwritten: Vec::new(), out: Vec::new() };
         self.nodes.insert(node, fresh);
         self.execute(node, outputs);
     }
@@ -110,12 +100,7 @@ impl Cluster {
 
     pub(crate) fn step(&mut self, node: u64, input: Input) {
         let id = NodeId(node);
-        let outputs = self
-            .nodes
-            .get_mut(&id)
-            .expect("it runs")
-            .replica
-            .step(self.now, input);
+        let outputs = self.nodes.get_mut(&id).expect("it runs").replica.step(self.now, input);
         self.execute(id, outputs);
     }
 
@@ -126,15 +111,9 @@ impl Cluster {
             match output {
                 Output::Persist(number, record) => node.unwritten.push((number, record)),
                 Output::Send(envelope) => self.wire.push_back(envelope),
-                Output::Load {
-                    to, request, span, ..
-                } => {
+                Output::Load { to, request, span, .. } => {
                     let mut found = BTreeMap::new();
-                    for record in node
-                        .disk
-                        .iter()
-                        .chain(node.unwritten.iter().map(|(_, r)| r))
-                    {
+                    for record in node.disk.iter().chain(node.unwritten.iter().map(|(_, r)| r)) {
                         if let Record::Accepted { position, entry } = record {
                             found.insert(*position, entry.clone());
                         }
@@ -142,12 +121,7 @@ impl Cluster {
                     let entries: Vec<Entry> = (span.first.0..=span.last.0)
                         .map_while(|position| found.get(&Position(position)).cloned())
                         .collect();
-                    loads.push(Input::Loaded {
-                        to,
-                        request,
-                        first: span.first,
-                        entries,
-                    });
+                    loads.push(Input::Loaded { to, request, first: span.first, entries });
                 }
                 output => {
                     let failed =
@@ -174,8 +148,7 @@ impl Cluster {
                     continue;
                 };
                 let last = *last;
-                node.disk
-                    .extend(node.unwritten.drain(..).map(|(_, record)| record));
+                node.disk.extend(node.unwritten.drain(..).map(|(_, record)| record));
                 self.step(id.0, Input::Persisted(last));
                 still = false;
             }
@@ -199,11 +172,7 @@ impl Cluster {
         let end = self.now.plus(Millis(ms));
         self.settle();
         loop {
-            let next = self
-                .nodes
-                .values()
-                .map(|node| node.replica.deadline())
-                .min();
+            let next = self.nodes.values().map(|node| node.replica.deadline()).min();
             let Some(next) = next.filter(|next| *next <= end) else {
                 break;
             };
@@ -224,26 +193,13 @@ impl Cluster {
 
     /// Returns the leader with the highest ballot.
     pub(crate) fn leader(&self) -> u64 {
-        let leaders = self
-            .nodes
-            .iter()
-            .filter(|(id, node)| node.replica.leader() == Some(**id));
-        leaders
-            .max_by_key(|(_, node)| node.replica.leading())
-            .expect("somebody leads")
-            .0
-            .0
+        let leaders = self.nodes.iter().filter(|(id, node)| node.replica.leader() == Some(**id));
+        leaders.max_by_key(|(_, node)| node.replica.leading()).expect("somebody leads").0.0
     }
 
     pub(crate) fn append(&mut self, node: u64, ticket: u64, data: &str) {
         let data = data.to_owned().into();
-        self.step(
-            node,
-            Input::Append(vec![Append {
-                ticket: Ticket(ticket),
-                data,
-            }]),
-        );
+        self.step(node, Input::Append(vec![Append { ticket: Ticket(ticket), data }]));
     }
 
     pub(crate) fn replica(&self, node: u64) -> &Replica {
@@ -260,10 +216,9 @@ impl Cluster {
         let outputs = self.nodes[&NodeId(node)].out.iter();
         outputs
             .filter_map(|output| match output {
-                Output::Chosen {
-                    action: Action::Append(data),
-                    ..
-                } => Some(String::from_utf8(data.to_vec()).expect("tests append text")),
+                Output::Chosen { action: Action::Append(data), .. } => {
+                    Some(String::from_utf8(data.to_vec()).expect("tests append text"))
+                }
                 _ => None,
             })
             .collect()

@@ -105,19 +105,14 @@ impl Pending {
     fn wrote(&mut self, began: Instant, took: Duration) {
         self.write_times.record(took);
         let is_recent = |(began, took): &(Instant, Duration)| (*began + *took).elapsed() < MINUTE;
-        let slower = self
-            .slowest
-            .filter(is_recent)
-            .filter(|(_, other)| *other > took);
+        let slower = self.slowest.filter(is_recent).filter(|(_, other)| *other > took);
         self.slowest = slower.or(Some((began, took)));
     }
 
     /// Returns the duration of the slowest write during the last minute. A write that has not ended counts,
     /// too.
     pub(super) fn slowest_write(&self) -> Duration {
-        let ended = self
-            .slowest
-            .filter(|(began, took)| (*began + *took).elapsed() < MINUTE);
+        let ended = self.slowest.filter(|(began, took)| (*began + *took).elapsed() < MINUTE);
         let ended = ended.map_or(Duration::ZERO, |(_, took)| took);
         let under_way = self.last.filter(|(_, took)| took.is_zero());
         let under_way = under_way.map_or(Duration::ZERO, |(began, _)| began.elapsed());
@@ -187,14 +182,7 @@ impl ReplicaProcess {
     }
 
     fn written(&mut self, batch: Batch, result: Result<(), StoreError>, ctx: &mut Context<Self>) {
-        let Batch {
-            store,
-            records,
-            upto,
-            begin,
-            notes_damage,
-            settles,
-        } = batch;
+        let Batch { store, records, upto, begin, notes_damage, settles } = batch;
         self.store = Some(store);
         if let Some((began, took)) = &mut self.pending.last {
             *took = began.elapsed().max(Duration::from_nanos(1)); // zero: it has not ended
@@ -243,18 +231,15 @@ impl ReplicaProcess {
             return;
         }
         let idle_at = began + took + IDLE.max(took * IDLE_COMMITS);
-        ctx.after(
-            idle_at.saturating_duration_since(Instant::now()),
-            move |this, ctx| {
-                this.pending.settling = false;
-                let is_last = this.pending.last.is_some_and(|(last, _)| last == began);
-                match is_last {
-                    _ if this.store.is_none() => {} // called again when the current batch is written
-                    true => this.write(true, ctx),
-                    false => this.schedule_idle_update(ctx),
-                }
-            },
-        );
+        ctx.after(idle_at.saturating_duration_since(Instant::now()), move |this, ctx| {
+            this.pending.settling = false;
+            let is_last = this.pending.last.is_some_and(|(last, _)| last == began);
+            match is_last {
+                _ if this.store.is_none() => {} // called again when the current batch is written
+                true => this.write(true, ctx),
+                false => this.schedule_idle_update(ctx),
+            }
+        });
     }
 
     /// Reports a damaged record to the protocol, which copies it from other replicas.

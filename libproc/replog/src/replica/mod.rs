@@ -102,15 +102,7 @@ pub(crate) struct ReplicaSetup {
 
 impl ReplicaProcess {
     pub(crate) fn new(beginning: ReplicaSetup) -> ReplicaProcess {
-        let ReplicaSetup {
-            options,
-            store,
-            codec,
-            durable,
-            book,
-            damaged,
-            unread,
-        } = beginning;
+        let ReplicaSetup { options, store, codec, durable, book, damaged, unread } = beginning;
         let setup = Setup {
             cluster: options.cluster,
             node: options.node,
@@ -160,12 +152,9 @@ impl ReplicaProcess {
                         ctx.tell(pid, Told { envelope });
                     }
                 }
-                Output::Load {
-                    to,
-                    request,
-                    span,
-                    bytes,
-                } => self.load(to, request, span, bytes, ctx),
+                Output::Load { to, request, span, bytes } => {
+                    self.load(to, request, span, bytes, ctx)
+                }
                 Output::Elected { ballot, next } => {
                     tracing::info!(%ballot, %next, "elected as leader of the log");
                     self.elected(ballot);
@@ -196,11 +185,7 @@ impl ReplicaProcess {
                 Output::Stuck(failure) => {
                     tracing::error!(%failure, "replica needs manual recovery");
                 }
-                Output::Stranger {
-                    from,
-                    cluster,
-                    refusal,
-                } => {
+                Output::Stranger { from, cluster, refusal } => {
                     tracing::warn!(node = %from.node, %cluster, %refusal, "rejected a message of an unknown replica");
                 }
                 Output::Halted(violation @ paxos::Violation::LeftBehind) => {
@@ -308,9 +293,7 @@ impl ReplicaProcess {
             commit: self.core.commit(),
             end: self.core.end(),
             epoch: config.map(paxos::Config::epoch).unwrap_or_default(),
-            members: config
-                .map(|config| config.members().to_vec())
-                .unwrap_or_default(),
+            members: config.map(|config| config.members().to_vec()).unwrap_or_default(),
             book: self.network.book().clone(),
             damaged: self.core.damage().to_vec(),
             full: self.pending.is_full(),
@@ -407,11 +390,7 @@ impl Handler<Introduced> for ReplicaProcess {
 impl Handler<SetAddress> for ReplicaProcess {
     type Result = ();
     fn handle(&mut self, set: SetAddress, ctx: &mut Context<Self>) {
-        let SetAddress {
-            node,
-            address,
-            is_pinned,
-        } = set;
+        let SetAddress { node, address, is_pinned } = set;
         if node != self.options.node && self.network.set(node, address, is_pinned) {
             tracing::info!(replica = node.0, %address, "replica has a new address");
             self.store_addresses();

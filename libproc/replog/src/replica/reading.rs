@@ -109,12 +109,7 @@ impl ReplicaProcess {
         let count = usize::try_from(self.options.protocol.fetch).unwrap_or(usize::MAX);
         self.stretch(span, bytes, count, ctx, move |this, stretch, ctx| {
             let (first, entries) = (span.first, stretch.entries);
-            let loaded = Input::Loaded {
-                to,
-                request,
-                first,
-                entries,
-            };
+            let loaded = Input::Loaded { to, request, first, entries };
             this.feed(loaded, ctx);
         });
     }
@@ -133,10 +128,7 @@ impl Handler<ReadEntries> for ReplicaProcess {
         }
         if from > to {
             let appended = Vec::new();
-            answer.send(Ok(Entries {
-                appended,
-                next: from,
-            }));
+            answer.send(Ok(Entries { appended, next: from }));
             return later;
         }
         let damage = self.core.damage();
@@ -144,41 +136,26 @@ impl Handler<ReadEntries> for ReplicaProcess {
             answer.send(Err(Refused::Damaged { position: from }));
             return later;
         }
-        let ahead = damage
-            .iter()
-            .map(|span| span.first)
-            .filter(|first| *first > from);
+        let ahead = damage.iter().map(|span| span.first).filter(|first| *first > from);
         let to = ahead.min().map_or(to, |first| to.min(first.previous()));
         let span = Span::new(from, to);
-        self.stretch(
-            span,
-            ANSWER_BYTES,
-            ANSWER_ENTRIES,
-            ctx,
-            move |this, stretch, _| {
-                if stretch.entries.is_empty() {
-                    // The entry was truncated or found damaged during this request.
-                    let begin = this.core.begin();
-                    return answer.send(Err(match from < begin {
-                        true => Refused::Truncated { begin },
-                        false => Refused::Damaged { position: from },
-                    }));
-                }
-                let next = from.plus(stretch.entries.len() as u64);
-                let numbered = stretch.entries.into_iter().zip(from.0..);
-                let appended = numbered.filter_map(|(entry, position)| match entry.action {
-                    Action::Append(data) => Some(Appended {
-                        position: Position(position),
-                        data,
-                    }),
-                    Action::Nop | Action::Truncate { .. } | Action::Configure(_) => None,
-                });
-                answer.send(Ok(Entries {
-                    appended: appended.collect(),
-                    next,
+        self.stretch(span, ANSWER_BYTES, ANSWER_ENTRIES, ctx, move |this, stretch, _| {
+            if stretch.entries.is_empty() {
+                // The entry was truncated or found damaged during this request.
+                let begin = this.core.begin();
+                return answer.send(Err(match from < begin {
+                    true => Refused::Truncated { begin },
+                    false => Refused::Damaged { position: from },
                 }));
-            },
-        );
+            }
+            let next = from.plus(stretch.entries.len() as u64);
+            let numbered = stretch.entries.into_iter().zip(from.0..);
+            let appended = numbered.filter_map(|(entry, position)| match entry.action {
+                Action::Append(data) => Some(Appended { position: Position(position), data }),
+                Action::Nop | Action::Truncate { .. } | Action::Configure(_) => None,
+            });
+            answer.send(Ok(Entries { appended: appended.collect(), next }));
+        });
         later
     }
 }

@@ -60,10 +60,7 @@ impl Requests {
 impl ReplicaProcess {
     fn not_leader(&self) -> Refused {
         let leadership = self.leadership();
-        Refused::NotLeader {
-            leader: leadership.leader,
-            address: leadership.address,
-        }
+        Refused::NotLeader { leader: leadership.leader, address: leadership.address }
     }
 
     /// Returns the ballot if this replica is the leader and serves requests.
@@ -107,9 +104,7 @@ impl ReplicaProcess {
     fn start_writing(&mut self, ballot: Ballot, answer: Answer<Result<Started, Refused>>) {
         self.requests.writer += 1;
         let number = self.requests.writer;
-        self.requests
-            .starting
-            .push((WriterId { ballot, number }, answer));
+        self.requests.starting.push((WriterId { ballot, number }, answer));
         self.answer_starts();
     }
 

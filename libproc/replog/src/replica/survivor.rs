@@ -37,10 +37,7 @@ impl ReplicaProcess {
             "the other members of the log were declared lost, continuing from this replica"
         );
         let ticket = self.requests.ticket();
-        let loss = Loss {
-            verdict: Verdict::Continues,
-            ..loss
-        };
+        let loss = Loss { verdict: Verdict::Continues, ..loss };
         self.requests.continue_when_stored(ticket, loss, answer);
         self.feed(Input::ContinueAlone { ticket }, ctx);
     }

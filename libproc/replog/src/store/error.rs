@@ -89,18 +89,11 @@ impl StoreError {
         file: impl Into<String>,
     ) -> impl FnOnce(io::Error) -> StoreError {
         let file = file.into();
-        move |source| StoreError::Io {
-            doing,
-            file,
-            source,
-        }
+        move |source| StoreError::Io { doing, file, source }
     }
 }
 
 /// Returns true if the disk or the user's quota is exhausted.
 pub(crate) fn is_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

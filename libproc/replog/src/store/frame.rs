@@ -104,12 +104,7 @@ pub fn read_header(bytes: &[u8], position: u64, salt: u64) -> Option<Header> {
     if length as usize > BODY_MAX || u32_at(header, 0) != header_crc(header, position, salt) {
         return None;
     }
-    Some(Header {
-        kind,
-        length,
-        watermark: u64_at(header, 24),
-        body_crc: u32_at(header, 4),
-    })
+    Some(Header { kind, length, watermark: u64_at(header, 24), body_crc: u32_at(header, 4) })
 }
 
 /// Returns true if `body` matches the header.
@@ -140,14 +135,7 @@ mod tests {
 
     fn frame() -> Vec<u8> {
         let mut buffer = Vec::new();
-        write(
-            &mut buffer,
-            Kind::Of(Key::Slot(7)),
-            b"hello",
-            4096,
-            4000,
-            99,
-        );
+        write(&mut buffer, Kind::Of(Key::Slot(7)), b"hello", 4096, 4000, 99);
         buffer
     }
 

@@ -65,12 +65,7 @@ impl Hint {
         let mut bytes = vec![0; FAMILY];
         bytes.extend(self.end.to_le_bytes());
         bytes.extend((self.records.len() as u64).to_le_bytes());
-        for Held {
-            key,
-            offset,
-            length,
-        } in &self.records
-        {
+        for Held { key, offset, length } in &self.records {
             let (about, length) = match key {
                 Key::Meta(about) => (about, length | META),
                 Key::Slot(about) => (about, *length),
@@ -107,11 +102,7 @@ impl Hint {
             };
             let (offset, length) = (u32_at(record, 8), length & !META);
             let after = u64::from(offset) + frame::size(length as usize) as u64;
-            (after <= end).then_some(Held {
-                key,
-                offset,
-                length,
-            })
+            (after <= end).then_some(Held { key, offset, length })
         });
         let records: Vec<Held> = held.collect::<Option<_>>()?;
         Some(Hint { end, records })
@@ -156,22 +147,11 @@ mod tests {
     use crate::store::Identity;
 
     fn family() -> Family {
-        Family {
-            identity: Identity {
-                cluster: 5,
-                node: 3,
-            },
-            segment_bytes: 1 << 20,
-            salt: 77,
-        }
+        Family { identity: Identity { cluster: 5, node: 3 }, segment_bytes: 1 << 20, salt: 77 }
     }
 
     fn held(key: Key, offset: u32) -> Held {
-        Held {
-            key,
-            offset,
-            length: 9,
-        }
+        Held { key, offset, length: 9 }
     }
 
     #[test]

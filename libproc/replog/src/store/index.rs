@@ -92,10 +92,7 @@ mod tests {
     use super::*;
 
     fn at(position: u64) -> Location {
-        Location {
-            position,
-            length: 1,
-        }
+        Location { position, length: 1 }
     }
 
     #[test]

@@ -23,8 +23,6 @@ pub struct StoreOptions {
 
 impl Default for StoreOptions {
     fn default() -> StoreOptions {
-        StoreOptions {
-            segment_bytes: segment::BYTES,
-        }
+        StoreOptions { segment_bytes: segment::BYTES }
     }
 }

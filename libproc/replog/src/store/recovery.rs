@@ -30,11 +30,7 @@ impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Range { start, end } = self.bytes;
         let count = end - start;
-        write!(
-            f,
-            "{}: {count} bytes at offset {start} are damaged; ",
-            self.file
-        )?;
+        write!(f, "{}: {count} bytes at offset {start} are damaged; ", self.file)?;
         match self.key {
             Some(Key::Slot(slot)) => write!(f, "they held slot {slot}"),
             Some(Key::Meta(number)) => write!(f, "they held metadata {number}"),
@@ -143,10 +139,7 @@ impl<'a> Walk<'a> {
     ) -> Result<Found<'a>, StoreError> {
         let names = disk.names();
         let names = names.map_err(StoreError::io("list", disk.path("")))?;
-        let mut numbers: Vec<u64> = names
-            .iter()
-            .filter_map(|name| segment::number(name))
-            .collect();
+        let mut numbers: Vec<u64> = names.iter().filter_map(|name| segment::number(name)).collect();
         numbers.sort_unstable();
         let has_superblock = names.iter().any(|name| name == superblock::NAME);
         if numbers.is_empty() && !has_superblock {
@@ -274,10 +267,7 @@ impl<'a> Walk<'a> {
         if self.slots == 0 || self.superblock.doubt > 0 {
             // The superblock may have contained the only copy of the latest watermark, so any data
             // may be lost.
-            part(
-                0,
-                self.damage(superblock::NAME, 0..superblock::BYTES as u64, None),
-            );
+            part(0, self.damage(superblock::NAME, 0..superblock::BYTES as u64, None));
         }
         let last = self.numbers.last().copied();
         let durable = self.watermark.checked_sub(1);
@@ -325,10 +315,7 @@ impl<'a> Walk<'a> {
         let family = self.superblock.family;
         let (base, name) = (family.base(number), segment::name(number));
         // Offset in this file below which all data was durable.
-        let durable = self
-            .watermark
-            .saturating_sub(base)
-            .min(family.segment_bytes);
+        let durable = self.watermark.saturating_sub(base).min(family.segment_bytes);
         let mut shape = Shape {
             end: HEAD as u64,
             sealed: false,
@@ -383,19 +370,9 @@ impl<'a> Walk<'a> {
 /// Calls `part` for all records in the hint of a segment.
 fn hinted(number: u64, hint: Hint, part: &mut impl FnMut(u64, Part)) -> Shape {
     for held in hint.records {
-        part(
-            number,
-            Part::Record(u64::from(held.offset), held.key, held.length),
-        );
+        part(number, Part::Record(u64::from(held.offset), held.key, held.length));
     }
-    Shape {
-        end: hint.end,
-        sealed: true,
-        sound: true,
-        empty: false,
-        headed: true,
-        hinted: true,
-    }
+    Shape { end: hint.end, sealed: true, sound: true, empty: false, headed: true, hinted: true }
 }
 
 fn load(disk: &dyn Disk, name: &str) -> Result<Vec<u8>, StoreError> {
@@ -424,8 +401,5 @@ fn identity_mismatch(found: Identity, wanted: Identity) -> String {
             found.cluster, wanted.cluster
         );
     }
-    format!(
-        "it belongs to replica {} of the log, not to {}",
-        found.node, wanted.node
-    )
+    format!("it belongs to replica {} of the log, not to {}", found.node, wanted.node)
 }

@@ -36,10 +36,7 @@ pub(super) struct Bad {
 /// Scans `bytes` from the offset `start`. `base`: position of the first byte.
 pub(super) fn scan(bytes: &[u8], start: usize, base: u64, salt: u64) -> Scan {
     let header = |at: usize| frame::read_header(bytes.get(at..)?, base + at as u64, salt);
-    let mut scan = Scan {
-        end: start,
-        ..Scan::default()
-    };
+    let mut scan = Scan { end: start, ..Scan::default() };
     // The rest of a segment is zero until it is written.
     let last = bytes.iter().rposition(|byte| *byte != 0);
     let written = last.map_or(0, |last| last + 1);
@@ -121,10 +118,7 @@ mod tests {
         bytes[offsets[1] + frame::HEADER] ^= 1;
         let scan = scan(&bytes, 0, 1000, SALT);
         assert_eq!(frames(&scan), [offsets[0], offsets[2]]);
-        let bad = Bad {
-            range: offsets[1]..offsets[2],
-            kind: Some(Kind::Of(Key::Slot(1))),
-        };
+        let bad = Bad { range: offsets[1]..offsets[2], kind: Some(Kind::Of(Key::Slot(1))) };
         assert!(scan.items.contains(&Item::Bad(bad)));
     }
 
@@ -134,10 +128,7 @@ mod tests {
         bytes[offsets[1] + 9] ^= 1;
         let scan = scan(&bytes, 0, 1000, SALT);
         assert_eq!(frames(&scan), [offsets[0], offsets[2]]);
-        let bad = Bad {
-            range: offsets[1]..offsets[2],
-            kind: None,
-        };
+        let bad = Bad { range: offsets[1]..offsets[2], kind: None };
         assert!(scan.items.contains(&Item::Bad(bad)));
     }
 

@@ -74,11 +74,7 @@ impl Family {
         }
         let found = u32_at(page, 8);
         if found != VERSION {
-            return Err(StoreError::Version {
-                file: file.to_owned(),
-                found,
-                known: VERSION,
-            });
+            return Err(StoreError::Version { file: file.to_owned(), found, known: VERSION });
         }
         let cluster = u64_at(page, 16);
         let node = u64_at(page, 32);
@@ -86,11 +82,8 @@ impl Family {
         if !is_size(segment_bytes) {
             return Ok(None);
         }
-        let family = Family {
-            identity: Identity { cluster, node },
-            segment_bytes,
-            salt: u64_at(page, 48),
-        };
+        let family =
+            Family { identity: Identity { cluster, node }, segment_bytes, salt: u64_at(page, 48) };
         Ok(Some((family, u64_at(page, 56))))
     }
 
@@ -146,15 +139,8 @@ mod tests {
 
     #[test]
     fn changed_head_is_detected() {
-        let identity = Identity {
-            cluster: 5,
-            node: 3,
-        };
-        let family = Family {
-            identity,
-            segment_bytes: BYTES,
-            salt: 77,
-        };
+        let identity = Identity { cluster: 5, node: 3 };
+        let family = Family { identity, segment_bytes: BYTES, salt: 77 };
         let head = family.head(9);
         let read = |head: &[u8]| Family::read(head, "x").expect("the version is known");
         assert_eq!(read(&head), Some((family, 9)));

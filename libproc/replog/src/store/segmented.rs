@@ -65,10 +65,7 @@ impl SegmentedStore {
     /// Returns the maximum size in bytes of a body, so that it fits into one segment together with
     /// all metadata, including that in `records`.
     fn body_max(&self, records: &[Record]) -> usize {
-        let kept = self
-            .metas
-            .iter()
-            .map(|(number, body)| (*number, body.len()));
+        let kept = self.metas.iter().map(|(number, body)| (*number, body.len()));
         let added = records.iter().filter_map(|record| match record.key {
             Key::Meta(number) => Some((number, record.body.len())),
             Key::Slot(_) => None,
@@ -107,13 +104,7 @@ impl SegmentedStore {
     /// Creates all segments needed by a plan before anything is written.
     fn create_missing_segments(&mut self, plan: &Plan) -> Result<(), StoreError> {
         for stretch in &plan.stretches[1..] {
-            if self
-                .shared
-                .contents
-                .read()
-                .files
-                .contains_key(&stretch.segment)
-            {
+            if self.shared.contents.read().files.contains_key(&stretch.segment) {
                 continue;
             }
             let made = match std::mem::replace(&mut self.spare, Spare::None) {
@@ -159,13 +150,7 @@ impl SegmentedStore {
     }
 
     fn write(&mut self, stretch: &Stretch) -> Result<(), StoreError> {
-        let file = self
-            .shared
-            .contents
-            .read()
-            .files
-            .get(&stretch.segment)
-            .cloned();
+        let file = self.shared.contents.read().files.get(&stretch.segment).cloned();
         let (name, file) = file.expect("a file was made for each stretch");
         let written = file.write_at(stretch.offset, &stretch.bytes);
         written
@@ -185,11 +170,7 @@ impl SegmentedStore {
             while let Some((number, end)) = ends.next_if(|(number, _)| *number < segment) {
                 sealed.push((number, Hint::new(end, std::mem::take(&mut self.held))));
             }
-            self.held.push(Held {
-                key: *key,
-                offset: offset as u32,
-                length: location.length,
-            });
+            self.held.push(Held { key: *key, offset: offset as u32, length: location.length });
         }
         self.write_hints(sealed);
     }
@@ -226,9 +207,7 @@ impl SegmentedStore {
     fn write_superblock(&mut self) -> Result<(), StoreError> {
         self.superblock.watermark = self.position();
         let file = self.superblock_file.clone();
-        self.superblock
-            .write(&*file)
-            .inspect_err(|_| self.poisoned = true)
+        self.superblock.write(&*file).inspect_err(|_| self.poisoned = true)
     }
 
     /// Returns the segments before the current one that contain no slot from `begin` on.
@@ -352,9 +331,5 @@ impl LogStore for SegmentedStore {
 }
 
 fn create(disk: &dyn Disk, family: &Family, number: u64) -> io::Result<Arc<dyn DiskFile>> {
-    disk.create(
-        &segment::name(number),
-        &family.head(number),
-        family.segment_bytes,
-    )
+    disk.create(&segment::name(number), &family.head(number), family.segment_bytes)
 }

@@ -47,23 +47,12 @@ pub struct Superblock {
 impl Superblock {
     /// Returns the superblock of an empty store.
     pub(super) fn new(family: Family) -> Superblock {
-        Superblock {
-            family,
-            sequence: 0,
-            watermark: 0,
-            first: 0,
-            begin: 0,
-            noted: 0,
-            doubt: 0,
-        }
+        Superblock { family, sequence: 0, watermark: 0, first: 0, begin: 0, noted: 0, doubt: 0 }
     }
 
     /// Returns the content of the file, with both copies.
     pub(super) fn file(&self) -> Vec<u8> {
-        let next = Superblock {
-            sequence: self.sequence + 1,
-            ..*self
-        };
+        let next = Superblock { sequence: self.sequence + 1, ..*self };
         let mut slots = [*self, next];
         slots.sort_by_key(|slot| slot.sequence % 2);
         slots.iter().flat_map(Superblock::slot).collect()
@@ -71,14 +60,7 @@ impl Superblock {
 
     fn slot(&self) -> Vec<u8> {
         let mut page = vec![0; SLOT];
-        let Superblock {
-            watermark,
-            first,
-            begin,
-            noted,
-            doubt,
-            ..
-        } = *self;
+        let Superblock { watermark, first, begin, noted, doubt, .. } = *self;
         let numbers = [watermark, first, begin, noted, doubt];
         for (number, place) in numbers.iter().zip(page[FAMILY..].chunks_exact_mut(8)) {
             place.copy_from_slice(&number.to_le_bytes());
@@ -95,9 +77,7 @@ impl Superblock {
         self.sequence += 1;
         let offset = (self.sequence % 2) * SLOT as u64;
         let written = file.write_at(offset, &self.slot());
-        written
-            .and_then(|()| file.sync())
-            .map_err(StoreError::io("write", NAME))
+        written.and_then(|()| file.sync()).map_err(StoreError::io("write", NAME))
     }
 
     /// Decodes the file. Returns the latest valid copy, and the number of valid copies.

@@ -18,9 +18,7 @@ pub type Disks = BTreeMap<String, MemoryDisk>;
 
 /// Returns an empty disk for each host.
 pub fn disks(hosts: &[&str]) -> Disks {
-    let disks = hosts
-        .iter()
-        .map(|host| ((*host).to_owned(), MemoryDisk::new()));
+    let disks = hosts.iter().map(|host| ((*host).to_owned(), MemoryDisk::new()));
     disks.collect()
 }
 
@@ -32,15 +30,11 @@ pub fn node_id(hosts: &[&str], host: &str) -> NodeId {
 
 /// Returns the options of the replica on `host`. The replicas on `hosts` start the log together.
 pub fn options(world: &World, hosts: &[&str], host: &str, disk: &MemoryDisk) -> LogOptions {
-    let replicas = hosts
-        .iter()
-        .map(|host| (node_id(hosts, host), world.address(host)));
+    let replicas = hosts.iter().map(|host| (node_id(hosts, host), world.address(host)));
     let place = Place::Disk(Arc::new(disk.clone()));
     let mut options = LogOptions::new("test", node_id(hosts, host), replicas.collect(), place);
     options.protocol.append_bytes = 8 << 10;
-    options.store = StoreOptions {
-        segment_bytes: 64 << 10,
-    };
+    options.store = StoreOptions { segment_bytes: 64 << 10 };
     options.broken_disk = BrokenDisk::EndsReplica;
     options.commit_delay = Duration::from_millis(2);
     options
@@ -64,9 +58,7 @@ pub async fn start_with(
             let mut options = options(&world, hosts, host, &disk);
             options.commit_delay = commit_delay;
             async move {
-                Log::open(&node, options)
-                    .await
-                    .expect("the disk can be read");
+                Log::open(&node, options).await.expect("the disk can be read");
             }
         });
     }

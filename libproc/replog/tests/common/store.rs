@@ -9,9 +9,7 @@ use replog::store::{
 };
 
 /// Segments that are full after a few records.
-pub const SMALL: StoreOptions = StoreOptions {
-    segment_bytes: 12 << 10,
-};
+pub const SMALL: StoreOptions = StoreOptions { segment_bytes: 12 << 10 };
 
 pub fn identity(cluster: u64, node: u64) -> Identity {
     Identity { cluster, node }
@@ -82,8 +80,5 @@ pub fn segments(disk: &MemoryDisk) -> Vec<String> {
 pub fn find(disk: &MemoryDisk, file: &str, text: &[u8]) -> Vec<usize> {
     let bytes = disk.bytes(file).unwrap();
     let windows = bytes.windows(text.len()).enumerate();
-    windows
-        .filter(|(_, window)| *window == text)
-        .map(|(at, _)| at)
-        .collect()
+    windows.filter(|(_, window)| *window == text).map(|(at, _)| at).collect()
 }

@@ -145,11 +145,8 @@ impl Groups {
     ) {
         let mut entries = self.remote.remove(&address).unwrap_or_default();
         let joined: BTreeSet<Entry> = joined.into_iter().collect();
-        let left: Vec<Entry> = if reset {
-            entries.difference(&joined).cloned().collect()
-        } else {
-            left
-        };
+        let left: Vec<Entry> =
+            if reset { entries.difference(&joined).cloned().collect() } else { left };
         for entry in left {
             if entries.remove(&entry) {
                 self.notify(&entry, address, false);
@@ -184,10 +181,7 @@ impl Groups {
             let group = Arc::clone(&group);
             notify(GroupEvent::Joined { group, upid });
         }
-        self.subscribers
-            .entry(group)
-            .or_default()
-            .insert(at, notify);
+        self.subscribers.entry(group).or_default().insert(at, notify);
     }
 
     pub(crate) fn unsubscribe(&mut self, group: &str, at: Handle) {
@@ -233,10 +227,7 @@ mod tests {
     }
 
     fn at(index: u32) -> Handle {
-        Handle {
-            index,
-            generation: 1,
-        }
+        Handle { index, generation: 1 }
     }
 
     #[test]

@@ -66,9 +66,7 @@ fn checked(name: &str) -> Result<Arc<str>, GroupError> {
     if valid_name(name) {
         return Ok(name.into());
     }
-    Err(GroupError::InvalidName(
-        name.chars().take(GROUP_NAME_MAX).collect(),
-    ))
+    Err(GroupError::InvalidName(name.chars().take(GROUP_NAME_MAX).collect()))
 }
 
 /// # Groups

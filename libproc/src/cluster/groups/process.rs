@@ -66,10 +66,7 @@ fn groups_at(address: SocketAddr) -> Pid<Grouping> {
 
 impl GroupsProcess {
     pub(crate) fn new() -> GroupsProcess {
-        GroupsProcess {
-            followers: BTreeMap::new(),
-            count: 0,
-        }
+        GroupsProcess { followers: BTreeMap::new(), count: 0 }
     }
 
     /// Queues a change for all followers.
@@ -105,19 +102,11 @@ impl GroupsProcess {
             Pending::Everything => (true, (state.groups.local_entries(), Vec::new())),
             Pending::Changes(changes) => {
                 let changes = changes.into_iter();
-                (
-                    false,
-                    changes.partition(|entry| state.groups.has_local(entry)),
-                )
+                (false, changes.partition(|entry| state.groups.has_local(entry)))
             }
         };
         drop(state);
-        let grouped = Grouped {
-            incarnation: ctx.node().incarnation(),
-            reset,
-            joined,
-            left,
-        };
+        let grouped = Grouped { incarnation: ctx.node().incarnation(), reset, joined, left };
         let number = follower.number;
         let answered = ctx.ask(&Pid::<Grouping>::assume(to.clone()), grouped);
         let to = to.clone();
@@ -145,10 +134,8 @@ impl GroupsProcess {
     /// member.
     fn follow(&mut self, address: SocketAddr, incarnation: u64, ctx: &mut Context<Self>) {
         let member = ctx.node().cluster_state().lock();
-        let is_member = member
-            .view
-            .member(address)
-            .is_some_and(|member| member.incarnation == incarnation);
+        let is_member =
+            member.view.member(address).is_some_and(|member| member.incarnation == incarnation);
         drop(member);
         if !is_member {
             return;
@@ -160,9 +147,7 @@ impl GroupsProcess {
             if answer.is_err() {
                 // Processes on an unreachable node are of no use, and may have ended.
                 ctx.node().cluster_state().lock().groups.lose(address);
-                ctx.after(AGAIN, move |groups, ctx| {
-                    groups.follow(address, incarnation, ctx)
-                });
+                ctx.after(AGAIN, move |groups, ctx| groups.follow(address, incarnation, ctx));
             }
         });
     }
@@ -217,19 +202,14 @@ impl Handler<Follow> for GroupsProcess {
         let Some(sender) = ctx.sender().filter(|upid| upid.id() == GROUPS) else {
             return;
         };
-        let follower = groups_at(ctx.node().own_address(sender.address()))
-            .upid()
-            .clone();
+        let follower = groups_at(ctx.node().own_address(sender.address())).upid().clone();
         if self.followers.len() >= MEMBERS_MAX && !self.followers.contains_key(&follower) {
             return;
         }
         ctx.link(&follower);
         self.count += 1;
-        let anew = Follower {
-            number: self.count,
-            pending: Pending::Everything,
-            acknowledged: false,
-        };
+        let anew =
+            Follower { number: self.count, pending: Pending::Everything, acknowledged: false };
         self.followers.insert(follower.clone(), anew);
         self.tell(&follower, ctx);
     }
@@ -238,12 +218,7 @@ impl Handler<Follow> for GroupsProcess {
 impl Handler<Grouped> for GroupsProcess {
     type Result = ();
     fn handle(&mut self, message: Grouped, ctx: &mut Context<Self>) {
-        let Grouped {
-            incarnation,
-            reset,
-            joined,
-            left,
-        } = message;
+        let Grouped { incarnation, reset, joined, left } = message;
         let Some(sender) = ctx.sender().filter(|upid| upid.id() == GROUPS) else {
             return;
         };
@@ -272,9 +247,7 @@ impl Handler<Exited> for GroupsProcess {
         let incarnation = member.view.member(address).map(|member| member.incarnation);
         drop(member);
         if let Some(incarnation) = incarnation {
-            ctx.after(AGAIN, move |groups, ctx| {
-                groups.follow(address, incarnation, ctx)
-            });
+            ctx.after(AGAIN, move |groups, ctx| groups.follow(address, incarnation, ctx));
         }
     }
 }

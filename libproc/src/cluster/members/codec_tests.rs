@@ -32,10 +32,7 @@ fn swim(n: u16) -> (Swim, Arc<Mutex<PacketFilter>>) {
     let filter: Arc<Mutex<PacketFilter>> = Arc::default();
     let codec = Codec(filter.clone());
     let config = foca::Config::simple();
-    (
-        Foca::new(identity(n), config, crate::cluster::rng(), codec),
-        filter,
-    )
+    (Foca::new(identity(n), config, crate::cluster::rng(), codec), filter)
 }
 
 /// Returns the packets that members 1 and 2 exchange when 2 joins, each with its receiver.
@@ -59,8 +56,7 @@ fn conversation() -> Vec<(u16, Vec<u8>)> {
             packets.push((to, bytes.to_vec()));
             let (swim, filter) = &mut members[usize::from(to) - 1];
             filter.lock().sender = Some(address(3 - to));
-            swim.handle_data(&bytes, &mut next)
-                .expect("the packet is valid");
+            swim.handle_data(&bytes, &mut next).expect("the packet is valid");
         }
         effects = next;
     }
@@ -112,8 +108,7 @@ fn packet_with_forged_sender_is_rejected() {
     }
     assert_eq!(swim.num_members(), 0);
     filter.lock().sender = Some(address(2));
-    swim.handle_data(&packet, Effects::new())
-        .expect("it is from 2");
+    swim.handle_data(&packet, Effects::new()).expect("it is from 2");
     assert_eq!(swim.num_members(), 1);
 }
 
@@ -123,9 +118,7 @@ fn invalid_and_excess_members_are_rejected() {
     let mut admit = |identity: Identity| {
         let mut bytes = Vec::new();
         let member = Member::alive(identity);
-        codec
-            .encode_member(&member, &mut bytes)
-            .expect("encoding succeeds");
+        codec.encode_member(&member, &mut bytes).expect("encoding succeeds");
         codec.decode_member(&bytes[..]).map(drop)
     };
     let mut late = identity(1);
@@ -140,17 +133,11 @@ fn invalid_and_excess_members_are_rejected() {
         leaves: false,
         urgent: true,
     };
-    assert!(matches!(
-        admit(identity(1).with_info(talks)),
-        Err(CodecError::Malformed)
-    ));
+    assert!(matches!(admit(identity(1).with_info(talks)), Err(CodecError::Malformed)));
     for n in 0..MEMBERS_MAX as u16 {
         assert!(admit(identity(n)).is_ok());
     }
-    assert!(matches!(
-        admit(identity(MEMBERS_MAX as u16)),
-        Err(CodecError::TooMany)
-    ));
+    assert!(matches!(admit(identity(MEMBERS_MAX as u16)), Err(CodecError::TooMany)));
     assert!(admit(identity(7)).is_ok(), "who is known stays known");
 }
 
@@ -162,12 +149,8 @@ fn receive(
     news: &[u16],
 ) -> usize {
     let (mut codec, mut packet) = (Codec(Arc::default()), Vec::new());
-    let header = Header {
-        src: identity(from),
-        src_incarnation: 0,
-        dst: swim.identity().clone(),
-        message,
-    };
+    let header =
+        Header { src: identity(from), src_incarnation: 0, dst: swim.identity().clone(), message };
     let encoded = codec.encode_header(&header, &mut packet);
     encoded.expect("encoding succeeds");
     packet.extend((news.len() as u16).to_be_bytes());

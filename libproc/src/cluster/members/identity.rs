@@ -49,11 +49,7 @@ pub(crate) const GENERATION_MAX: u64 = 1 << 53;
 impl Identity {
     /// Creates an identity of which only the address is known.
     pub(crate) fn unknown(address: SocketAddr) -> Identity {
-        Identity {
-            address,
-            generation: 0,
-            says: None,
-        }
+        Identity { address, generation: 0, says: None }
     }
 
     /// Returns the next generation of this member with new information.
@@ -107,10 +103,7 @@ impl foca::Identity for Identity {
 impl MemberRecord {
     /// Returns `None` if only the address of the member is known.
     pub(crate) fn of(identity: &Identity) -> Option<MemberRecord> {
-        Some(MemberRecord {
-            identity: identity.clone(),
-            says: identity.says.clone()?,
-        })
+        Some(MemberRecord { identity: identity.clone(), says: identity.says.clone()? })
     }
 
     /// Returns the identity if its values are valid.

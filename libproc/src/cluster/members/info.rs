@@ -101,21 +101,11 @@ mod tests {
     #[test]
     fn information_beyond_limits_is_invalid() {
         let long = "x".repeat(WORD_MAX + 1);
-        assert!(
-            MemberInfo::new()
-                .name("a")
-                .role("b")
-                .entry("c", &long)
-                .is_valid()
-        );
+        assert!(MemberInfo::new().name("a").role("b").entry("c", &long).is_valid());
         assert!(!MemberInfo::new().name(&long).is_valid());
         assert!(!MemberInfo::new().role(&long).is_valid());
         assert!(!MemberInfo::new().entry(&long, "").is_valid());
-        assert!(
-            !MemberInfo::new()
-                .entry("a", &"x".repeat(INFO_MAX))
-                .is_valid()
-        );
+        assert!(!MemberInfo::new().entry("a", &"x".repeat(INFO_MAX)).is_valid());
         assert!(!MemberInfo::new().name("a\nb").is_valid());
         let crowd =
             (0..=ENTRIES_MAX).fold(MemberInfo::new(), |info, n| info.entry(&n.to_string(), ""));

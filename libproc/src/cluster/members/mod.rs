@@ -84,10 +84,9 @@ impl fmt::Display for ClusterError {
                 f.write_str("the member information of this node exceeds a limit")
             }
             ClusterError::TooManySeeds => write!(f, "at most {SEEDS_MAX} seeds are allowed"),
-            ClusterError::TooManySubscribers => write!(
-                f,
-                "at most {SUBSCRIBERS_MAX} processes can subscribe to changes"
-            ),
+            ClusterError::TooManySubscribers => {
+                write!(f, "at most {SUBSCRIBERS_MAX} processes can subscribe to changes")
+            }
             ClusterError::Draining => f.write_str("the node is shutting down"),
         }
     }
@@ -211,9 +210,7 @@ impl Node {
         let taken = match supervisor.map(|at| self.speaks::<Supervising>(at)) {
             Some(true) => return Err(ClusterError::InCluster),
             Some(false) => Some(CLUSTER),
-            None => [MEMBERS, GROUPS]
-                .into_iter()
-                .find(|id| self.named(id).is_some()),
+            None => [MEMBERS, GROUPS].into_iter().find(|id| self.named(id).is_some()),
         };
         if let Some(id) = taken {
             return Err(ClusterError::IdTaken(id));
@@ -240,9 +237,7 @@ impl Node {
     async fn leave_all(&self) {
         let cluster = Upid::elsewhere(CLUSTER, self.address());
         // Fails if the node is not in a cluster.
-        let _ = self
-            .ask(&Pid::<Supervising>::assume(cluster.clone()), Shutdown {})
-            .await;
+        let _ = self.ask(&Pid::<Supervising>::assume(cluster.clone()), Shutdown {}).await;
         self.exit_of(&cluster).await;
         self.cluster_state().lock().own_info = None;
     }
@@ -251,12 +246,7 @@ impl Node {
     /// Empty if the node is not in a cluster.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
-        self.cluster_state()
-            .lock()
-            .view
-            .members()
-            .cloned()
-            .collect()
+        self.cluster_state().lock().view.members().cloned().collect()
     }
 
     /// Waits until `wanted` returns true for the members, and returns them.

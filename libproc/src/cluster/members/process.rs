@@ -104,12 +104,7 @@ fn members_at(address: SocketAddr) -> Pid<Gossiping> {
 
 impl MembersProcess {
     pub(crate) fn new(node: &Node, options: ClusterOptions) -> MembersProcess {
-        let ClusterOptions {
-            seeds,
-            names,
-            info,
-            period,
-        } = options;
+        let ClusterOptions { seeds, names, info, period } = options;
         let state = node.cluster_state().lock();
         let says = PublishedInfo {
             incarnation: node.incarnation(),
@@ -163,12 +158,7 @@ impl MembersProcess {
             self.record(notifications, ctx.node());
         }
         while let Some((to, bytes)) = effects.to_send() {
-            let (members, packet) = (
-                members_at(to.address),
-                Packet {
-                    bytes: bytes.into(),
-                },
-            );
+            let (members, packet) = (members_at(to.address), Packet { bytes: bytes.into() });
             // Probes must not wait in a congested connection. The last packet of this node follows its messages.
             if to.says.is_some_and(|says| says.urgent) && !self.swim.identity().leaves() {
                 ctx.node().tell_urgently(members.upid(), &packet);
@@ -217,10 +207,8 @@ impl MembersProcess {
         if !self.active {
             self.look_up(ctx);
         }
-        let (down, up): (Vec<_>, Vec<_>) = self
-            .swim
-            .iter_membership_state()
-            .partition(|member| member.state() == State::Down);
+        let (down, up): (Vec<_>, Vec<_>) =
+            self.swim.iter_membership_state().partition(|member| member.state() == State::Down);
         let up: HashSet<SocketAddr> = up.iter().map(|member| member.id().address).collect();
         let is_member = |seed: &SocketAddr| up.contains(&ctx.node().own_address(*seed));
         let mut missing: Vec<SocketAddr> = self.seeds.iter().chain(&self.found).copied().collect();
@@ -234,11 +222,7 @@ impl MembersProcess {
             .collect();
         missing.extend(lost.choose(&mut self.chance));
         if self.active {
-            missing = missing
-                .choose(&mut self.chance)
-                .copied()
-                .into_iter()
-                .collect();
+            missing = missing.choose(&mut self.chance).copied().into_iter().collect();
         }
         missing.sort_unstable();
         missing.dedup();
@@ -355,12 +339,7 @@ impl MembersProcess {
 
     fn update_identity(&mut self, info: MemberInfo, leaves: bool, ctx: &mut Context<Self>) {
         let incarnation = ctx.node().incarnation();
-        let says = PublishedInfo {
-            incarnation,
-            info,
-            leaves,
-            urgent: true,
-        };
+        let says = PublishedInfo { incarnation, info, leaves, urgent: true };
         let identity = self.swim.identity().with_info(says);
         if !leaves {
             self.add_self(&identity, ctx.node());
@@ -405,12 +384,7 @@ impl ClusterState {
 
 fn config(period: Duration) -> foca::Config {
     let some = |count| NonZeroUsize::new(count).expect("the constant is not zero");
-    let every = |frequency, count| {
-        Some(PeriodicParams {
-            frequency,
-            num_members: some(count),
-        })
-    };
+    let every = |frequency, count| Some(PeriodicParams { frequency, num_members: some(count) });
     foca::Config {
         probe_period: period,
         probe_rtt: period / 3,

@@ -114,11 +114,8 @@ impl View {
         let Some(member) = self.members.remove(&identity.address) else {
             return Vec::new();
         };
-        let event = if identity.leaves() {
-            MemberEvent::Left(member)
-        } else {
-            MemberEvent::Lost(member)
-        };
+        let event =
+            if identity.leaves() { MemberEvent::Left(member) } else { MemberEvent::Lost(member) };
         vec![event]
     }
 
@@ -178,10 +175,7 @@ mod tests {
         assert_eq!(names(view.up(&identity(1, 7, false))), ["joined 1"]);
         assert_eq!(names(view.up(&identity(1, 7, false))), [""; 0]);
         assert_eq!(names(view.renamed(&identity(2, 7, false))), ["changed 2"]);
-        assert_eq!(
-            names(view.renamed(&identity(3, 8, false))),
-            ["lost 2", "joined 3"]
-        );
+        assert_eq!(names(view.renamed(&identity(3, 8, false))), ["lost 2", "joined 3"]);
         assert_eq!(names(view.down(&identity(3, 8, false))), ["lost 3"]);
         assert_eq!(names(view.renamed(&identity(4, 8, false))), [""; 0]);
     }

@@ -39,11 +39,7 @@ impl Supervisor {
         each: impl Fn(ChildSpec) -> ChildSpec + Send + 'static,
     ) -> Supervisor {
         let recipe = move |id: &str, args| {
-            let start = Start::Placed {
-                kind: A::KIND,
-                args,
-                placement: placement.clone(),
-            };
+            let start = Start::Placed { kind: A::KIND, args, placement: placement.clone() };
             each(ChildSpec::new(id, start))
         };
         self.recipes.insert(A::KIND.to_owned(), Box::new(recipe));

@@ -160,10 +160,7 @@ pub struct Supervisor {
 
 impl Supervisor {
     fn new(strategy: Strategy) -> Supervisor {
-        let limit = Limit {
-            restarts: RESTARTS,
-            within: WITHIN,
-        };
+        let limit = Limit { restarts: RESTARTS, within: WITHIN };
         Supervisor {
             tree: Tree::new(strategy, limit),
             children: BTreeMap::new(),

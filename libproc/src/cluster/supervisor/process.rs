@@ -143,9 +143,7 @@ impl Supervisor {
                     self.not_started(index, &error, ctx);
                 }
             }
-            Start::Placed {
-                kind, placement, ..
-            } => {
+            Start::Placed { kind, placement, .. } => {
                 if let Some(ended) = predecessor_of(ctx.node(), ctx.upid(), &child.spec.id) {
                     ctx.defer(ended, move |supervisor, (), ctx| {
                         let outputs = supervisor.tree.waited(index);
@@ -180,9 +178,7 @@ impl Supervisor {
         });
         let (upid, stopper) = make(ctx.node(), &spec.id, Watcher::Process(ctx.at()), ready)?;
         ctx.adopt(&upid);
-        let at = upid
-            .handle()
-            .expect("the address of a new process has a handle");
+        let at = upid.handle().expect("the address of a new process has a handle");
         // Stop the child whenever this supervisor exits, for whatever reason.
         ctx.node().watch(ctx.at(), ctx.upid(), Watcher::Bound(at));
         self.keep(index, upid, StopHandle::Local(at, stopper));
@@ -191,18 +187,11 @@ impl Supervisor {
 
     fn start_at(&mut self, index: usize, address: std::net::SocketAddr, ctx: &mut Context<Self>) {
         let spec = &self.children[&index].spec;
-        let Start::Placed {
-            kind,
-            args,
-            placement,
-        } = &spec.start
-        else {
+        let Start::Placed { kind, args, placement } = &spec.start else {
             return;
         };
         // A fixed node rejects a second instance, because an id can be used only once.
-        let moving = Upid::new(&spec.id, address)
-            .ok()
-            .filter(|_| !placement.is_fixed());
+        let moving = Upid::new(&spec.id, address).ok().filter(|_| !placement.is_fixed());
         let instance = moving.map(|upid| Instance::new(ctx.node(), ctx.upid(), upid));
         let spawn = Spawn {
             kind: (*kind).to_owned(),
@@ -419,9 +408,7 @@ impl Process for Supervisor {
 
     #[cfg(feature = "http")]
     fn routes(routes: &mut Routes<Self>) {
-        routes.get("children", |supervisor, _, _| {
-            http::Response::json(&supervisor.status())
-        });
+        routes.get("children", |supervisor, _, _| http::Response::json(&supervisor.status()));
     }
 }
 

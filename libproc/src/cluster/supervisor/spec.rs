@@ -93,11 +93,7 @@ pub(crate) type Ready = Box<dyn FnOnce() + Send>;
 
 pub(crate) enum Start {
     Local(Make),
-    Placed {
-        kind: &'static str,
-        args: Vec<u8>,
-        placement: Placement,
-    },
+    Placed { kind: &'static str, args: Vec<u8>, placement: Placement },
 }
 
 /// Configuration of a child of a [`Supervisor`](crate::Supervisor).
@@ -156,11 +152,7 @@ impl ChildSpec {
         placement: Placement,
         args: &A::Args,
     ) -> Result<ChildSpec, SpawnOnError> {
-        let start = Start::Placed {
-            kind: A::KIND,
-            args: spawn_on::encode::<A>(args)?,
-            placement,
-        };
+        let start = Start::Placed { kind: A::KIND, args: spawn_on::encode::<A>(args)?, placement };
         Ok(ChildSpec::new(id, start))
     }
 

@@ -81,10 +81,7 @@ pub(crate) struct Child {
 
 impl Child {
     fn lives(&self) -> bool {
-        matches!(
-            self.phase,
-            Phase::Starting | Phase::Running(_) | Phase::Stopping
-        )
+        matches!(self.phase, Phase::Starting | Phase::Running(_) | Phase::Stopping)
     }
 }
 
@@ -207,11 +204,7 @@ impl Tree {
             Restart::Temporary => false,
         };
         if child.must_stop || again {
-            let fault = if fault == Fault::None {
-                Fault::Own
-            } else {
-                fault
-            };
+            let fault = if fault == Fault::None { Fault::Own } else { fault };
             self.over(index, fault, why, (now, chance));
         } else {
             child.phase = Phase::Stopped;

@@ -12,10 +12,7 @@ const WAIT: Duration = Duration::from_millis(50);
 
 /// Creates a tree whose children are all running.
 fn running(strategy: Strategy, restarts: &[Restart], now: Instant) -> Tree {
-    let limit = Limit {
-        restarts: 3,
-        within: Duration::from_secs(10),
-    };
+    let limit = Limit { restarts: 3, within: Duration::from_secs(10) };
     let mut tree = Tree::new(strategy, limit);
     for restart in restarts {
         tree.add(*restart, Backoff::new());
@@ -96,12 +93,7 @@ fn failure_during_restart_is_handled_in_order() {
 #[test]
 fn transient_child_is_not_restarted_after_regular_exit() {
     let now = Instant::now();
-    let kinds = [
-        Restart::Transient,
-        Restart::Temporary,
-        Restart::Temporary,
-        Restart::Permanent,
-    ];
+    let kinds = [Restart::Transient, Restart::Temporary, Restart::Temporary, Restart::Permanent];
     let mut tree = running(Strategy::All, &kinds, now);
     assert_eq!(exited(&mut tree, 0, Fault::None, now), []);
     assert_eq!(exited(&mut tree, 1, Fault::Own, now), []);
@@ -136,10 +128,7 @@ fn too_many_restarts_end_supervisor() {
 #[test]
 fn child_on_unreachable_node_is_retried_and_blocks_later_children() {
     let now = Instant::now();
-    let limit = Limit {
-        restarts: 3,
-        within: Duration::from_secs(10),
-    };
+    let limit = Limit { restarts: 3, within: Duration::from_secs(10) };
     for (strategy, others) in [(Strategy::Rest, false), (Strategy::One, true)] {
         let mut tree = Tree::new(strategy, limit);
         for _ in 0..2 {
@@ -198,10 +187,7 @@ fn stopped_child_stays_stopped_until_started() {
     let mut tree = running(Strategy::All, &THREE, now);
     assert_eq!(tree.stop_child(1), [Stop(1)]);
     assert_eq!(exited(&mut tree, 1, Fault::None, now), []);
-    assert_eq!(
-        exited(&mut tree, 0, Fault::Own, now),
-        [Wait(0, WAIT), Stop(2)]
-    );
+    assert_eq!(exited(&mut tree, 0, Fault::Own, now), [Wait(0, WAIT), Stop(2)]);
     assert_eq!(exited(&mut tree, 2, Fault::None, now), []);
     assert_eq!(tree.waited(0), [Start(0)]);
     assert_eq!(tree.started(0, now), [Start(2)]);
@@ -216,11 +202,7 @@ fn child_added_at_run_time_starts_immediately_and_can_be_removed() {
     let first = tree.add_late(Restart::Temporary, Backoff::new());
     assert_eq!(tree.begin(), [Start(first)]);
     let second = tree.add_late(Restart::Transient, Backoff::new());
-    assert_eq!(
-        tree.begin(),
-        [Start(second)],
-        "the first is still being started"
-    );
+    assert_eq!(tree.begin(), [Start(second)], "the first is still being started");
     assert_eq!(tree.started(first, now), []);
     assert_eq!(tree.started(second, now), []);
 
@@ -228,10 +210,7 @@ fn child_added_at_run_time_starts_immediately_and_can_be_removed() {
     assert_eq!(exited(&mut tree, first, Fault::Own, now), []);
     assert!(tree.remove(first));
     // The child is removed while it waits for its restart.
-    assert_eq!(
-        exited(&mut tree, second, Fault::Own, now),
-        [Wait(second, WAIT)]
-    );
+    assert_eq!(exited(&mut tree, second, Fault::Own, now), [Wait(second, WAIT)]);
     assert_eq!(tree.stop_child(second), []);
     assert!(tree.remove(second));
     assert_eq!(tree.waited(second), [], "nobody is there to be started");

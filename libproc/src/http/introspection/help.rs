@@ -48,20 +48,10 @@ struct ProcessHelp {
 pub(super) async fn all(node: &Node, query: &Query, request: &Parts) -> Page {
     let (kinds, processes_left_off) = kinds(node).await;
     let mut processes = Vec::new();
-    for Kind {
-        name: kind,
-        ids,
-        routes,
-        ..
-    } in kinds
-    {
+    for Kind { name: kind, ids, routes, .. } in kinds {
         let routes = routes.unwrap_or_default();
-        let of = |id: String| ProcessHelp {
-            routes: below(&id, &routes),
-            accepts: Vec::new(),
-            id,
-            kind,
-        };
+        let of =
+            |id: String| ProcessHelp { routes: below(&id, &routes), accepts: Vec::new(), id, kind };
         processes.extend(ids.into_iter().map(of));
     }
     processes.retain(|process| !process.routes.is_empty());
@@ -107,12 +97,7 @@ pub(super) async fn one(node: &Node, rest: &str, query: &Query, request: &Parts)
     let page = HelpPage {
         title: format!("Process {id}@{}", node.address()),
         node: Vec::new(),
-        processes: vec![ProcessHelp {
-            routes: below(&id, &routes),
-            id,
-            kind,
-            accepts,
-        }],
+        processes: vec![ProcessHelp { routes: below(&id, &routes), id, kind, accepts }],
         processes_left_off: 0,
         front: None,
     };
@@ -137,12 +122,7 @@ async fn kinds(node: &Node) -> (Vec<Kind>, usize) {
         for (id, kind, list) in node.route_lists(batch) {
             let known = kinds.iter().position(|known| known.name == kind);
             let at = known.unwrap_or_else(|| {
-                kinds.push(Kind {
-                    name: kind,
-                    ids: Vec::new(),
-                    left_off: 0,
-                    routes: None,
-                });
+                kinds.push(Kind { name: kind, ids: Vec::new(), left_off: 0, routes: None });
                 kinds.len() - 1
             });
             let entry = &mut kinds[at];
@@ -165,11 +145,7 @@ async fn kinds(node: &Node) -> (Vec<Kind>, usize) {
             kind.routes = ask(node, id).await;
         }
     }
-    let has_routes = |kind: &Kind| {
-        kind.routes
-            .as_ref()
-            .is_some_and(|routes| !routes.is_empty())
-    };
+    let has_routes = |kind: &Kind| kind.routes.as_ref().is_some_and(|routes| !routes.is_empty());
     kinds.retain(has_routes);
     let left_off = kinds.iter().map(|kind| kind.left_off).sum();
     (kinds, left_off)
@@ -178,20 +154,14 @@ async fn kinds(node: &Node) -> (Vec<Kind>, usize) {
 /// Asks a process for its routes with a message, because it currently has a turn.
 async fn ask(node: &Node, id: &str) -> Option<Vec<RouteLine>> {
     let (sender, list) = oneshot::channel();
-    let call = Call {
-        path: String::new(),
-        what: What::List(sender),
-        context: None,
-    };
+    let call = Call { path: String::new(), what: What::List(sender), context: None };
     node.call(node.find(id)?, call);
     tokio::time::timeout(TIMEOUT, list).await.ok()?.ok()
 }
 
 fn below(id: &str, routes: &[RouteLine]) -> Vec<RouteLine> {
-    let whole = |line: &RouteLine| RouteLine {
-        path: format!("/{id}/{}", line.path),
-        ..line.clone()
-    };
+    let whole =
+        |line: &RouteLine| RouteLine { path: format!("/{id}/{}", line.path), ..line.clone() };
     routes.iter().map(whole).collect()
 }
 
@@ -215,15 +185,10 @@ impl HelpPage {
 
     /// Returns additional notes for the page.
     fn notes(&self) -> Vec<String> {
-        let accepts = self
-            .processes
-            .iter()
-            .filter(|process| !process.accepts.is_empty());
-        let accepts = accepts.map(
-            |ProcessHelp {
-                 id, kind, accepts, ..
-             }| { format!("{id} is a {kind} and accepts {}.", accepts.join(", ")) },
-        );
+        let accepts = self.processes.iter().filter(|process| !process.accepts.is_empty());
+        let accepts = accepts.map(|ProcessHelp { id, kind, accepts, .. }| {
+            format!("{id} is a {kind} and accepts {}.", accepts.join(", "))
+        });
         let front = self.front.iter().map(|id| {
             format!("Paths without a process id are handled by {id}: /x is the same as /{id}/x.")
         });
@@ -239,11 +204,7 @@ impl HelpPage {
 
     fn text(&self) -> String {
         let name = |line: &RouteLine| format!("{} {}", line.method, line.path);
-        let width = self
-            .lines()
-            .map(|line| name(line).chars().count())
-            .max()
-            .unwrap_or(0);
+        let width = self.lines().map(|line| name(line).chars().count()).max().unwrap_or(0);
         let mut text = format!("{}\n\n", self.title);
         for line in self.lines() {
             let whole = format!("{:width$}  {}", name(line), line.help);

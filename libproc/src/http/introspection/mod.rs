@@ -30,26 +30,11 @@ type Page = Result<Response, ApiError>;
 
 /// The built-in pages, as listed in `/help`.
 const PAGES: [(&str, &str); 6] = [
-    (
-        "help",
-        "All routes; /help/<process> for one process, ?format=json for programs",
-    ),
-    (
-        "metrics",
-        "All metrics for Prometheus and other monitoring systems",
-    ),
-    (
-        "metrics/snapshot",
-        "All metrics as flat JSON; ?prefix=, ?timeout=5secs, ?jsonp=",
-    ),
-    (
-        "processes",
-        "All processes; ?prefix=, ?limit=, ?sort=busy|mailbox|handled",
-    ),
-    (
-        "processes/<id>",
-        "One process, with its queued messages by name",
-    ),
+    ("help", "All routes; /help/<process> for one process, ?format=json for programs"),
+    ("metrics", "All metrics for Prometheus and other monitoring systems"),
+    ("metrics/snapshot", "All metrics as flat JSON; ?prefix=, ?timeout=5secs, ?jsonp="),
+    ("processes", "All processes; ?prefix=, ?limit=, ?sort=busy|mailbox|handled"),
+    ("processes/<id>", "One process, with its queued messages by name"),
     ("__processes__", "The same as /processes"),
 ];
 

@@ -125,9 +125,7 @@ pub(super) async fn all(node: &Node, query: &Query) -> Page {
     };
     let limit = limit.unwrap_or(SORTED);
     if limit > SORTED_MAX {
-        return Err(refused(format!(
-            "`limit` must be at most {SORTED_MAX} for sorted pages"
-        )));
+        return Err(refused(format!("`limit` must be at most {SORTED_MAX} for sorted pages")));
     }
     Ok(Response::json(&sorted(node, &prefix, sort, limit).await))
 }
@@ -145,9 +143,7 @@ pub(super) fn one(node: &Node, id: &str) -> Page {
 /// Returns ranges of the process table, each processed in one go.
 pub(super) fn batches(node: &Node) -> impl Iterator<Item = Range<u32>> + use<> {
     let top = node.table().used();
-    (0..top)
-        .step_by(BATCH as usize)
-        .map(move |first| first..top.min(first + BATCH))
+    (0..top).step_by(BATCH as usize).map(move |first| first..top.min(first + BATCH))
 }
 
 /// Returns a page that is generated while it is sent, at the speed of the client.
@@ -198,10 +194,7 @@ async fn sorted(node: &Node, prefix: &str, sort: Sort, limit: usize) -> Vec<Proc
         }
         tokio::task::yield_now().await;
     }
-    most.into_sorted_vec()
-        .into_iter()
-        .map(|Reverse(Ranked(_, _, page))| page)
-        .collect()
+    most.into_sorted_vec().into_iter().map(|Reverse(Ranked(_, _, page))| page).collect()
 }
 
 /// A process with its sort key.
@@ -312,15 +305,9 @@ mod tests {
                 whole.extend_from_slice(&chunk);
                 answered += usize::from(node.ask(&busy, Nudge {}).await.is_ok());
             }
-            assert!(
-                answered > MANY * 100 / (4 * CHUNK),
-                "{answered} asks between chunks"
-            );
+            assert!(answered > MANY * 100 / (4 * CHUNK), "{answered} asks between chunks");
             let pages: Vec<serde_json::Value> = serde_json::from_slice(&whole).expect("JSON");
-            let ids: BTreeSet<&str> = pages
-                .iter()
-                .filter_map(|page| page["id"].as_str())
-                .collect();
+            let ids: BTreeSet<&str> = pages.iter().filter_map(|page| page["id"].as_str()).collect();
             assert_eq!((pages.len(), ids.len()), (MANY, MANY));
             node.shutdown().await;
         });
@@ -340,16 +327,10 @@ mod tests {
             }
             let page = node.page("idler").expect("the process is alive");
             assert_eq!(page.waiting, BTreeMap::from([("Nudge", MESSAGES_COUNTED)]));
-            assert_eq!(
-                (page.waiting_unseen, page.process.mailbox),
-                (3, MESSAGES_COUNTED + 3)
-            );
+            assert_eq!((page.waiting_unseen, page.process.mailbox), (3, MESSAGES_COUNTED + 3));
             assert_eq!(page.process.state, State::Queued);
             assert_eq!(page.accepts, ["Nudge", "Nap"]);
-            assert_eq!(
-                node.ask(&idler, Nudge {}).await,
-                Ok(MESSAGES_COUNTED as u64 + 1)
-            );
+            assert_eq!(node.ask(&idler, Nudge {}).await, Ok(MESSAGES_COUNTED as u64 + 1));
             let page = node.page("idler").expect("the process is alive");
             assert_eq!((page.waiting.len(), page.process.state), (0, State::Idle));
             assert_eq!(page.process.handled, MESSAGES_COUNTED as u64 + 4);
@@ -380,10 +361,7 @@ mod tests {
                 tokio::task::yield_now().await;
             }
             let handler = handler().expect("it still waits");
-            assert_eq!(
-                (handler.message, &handler.waits_for[..]),
-                ("Follow", &waits_for[..])
-            );
+            assert_eq!((handler.message, &handler.waits_for[..]), ("Follow", &waits_for[..]));
             node.shutdown().await;
         });
     }
@@ -392,10 +370,7 @@ mod tests {
     fn blocked_process_does_not_delay_pages() {
         alone(async {
             let node = Node::bind("127.0.0.1:0").await.expect("a port is free");
-            let idler = Idler {
-                napping: true,
-                ..Idler::default()
-            };
+            let idler = Idler { napping: true, ..Idler::default() };
             let idler = node.spawn("idler", idler);
             assert_eq!(node.ask(&idler, Nudge {}).await, Ok(1));
             let nudges = async |node: &Node, wait_ms| {
@@ -414,10 +389,7 @@ mod tests {
             for _ in 0..3 {
                 assert_eq!(nudges(&node, 20).await, 0);
             }
-            assert_eq!(
-                node.page("idler").expect("the process is alive").waiting["(work)"],
-                1
-            );
+            assert_eq!(node.page("idler").expect("the process is alive").waiting["(work)"], 1);
             {
                 let mut mailbox = slot.0.lock();
                 mailbox.scheduled = crate::table::Scheduled::No;

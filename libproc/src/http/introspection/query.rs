@@ -34,9 +34,7 @@ impl Query {
     /// Returns the value of a parameter, or `None` if it is missing or empty.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         let value = self.0.iter().find(|(other, _)| other == name);
-        value
-            .map(|(_, value)| value.as_str())
-            .filter(|value| !value.is_empty())
+        value.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
     }
 
     /// Returns the value of a parameter, or an empty string.
@@ -65,11 +63,7 @@ impl Query {
         let Some(text) = self.get(name) else {
             return Ok(usual);
         };
-        let wrong = || {
-            refused(format!(
-                "`{name}` must be a duration such as 5secs or 500ms"
-            ))
-        };
+        let wrong = || refused(format!("`{name}` must be a duration such as 5secs or 500ms"));
         let with_unit = |(unit, seconds): &(&str, f64)| {
             let number: f64 = text.strip_suffix(unit)?.parse().ok()?;
             (number >= 0.0).then_some(number * seconds)
@@ -141,10 +135,7 @@ mod tests {
         let usual = Duration::from_secs(5);
         let most = Duration::from_secs(60);
         let timeout = |text: &str| query(text).duration("timeout", usual, most).ok();
-        assert_eq!(
-            timeout("timeout=1.5secs"),
-            Some(Duration::from_millis(1500))
-        );
+        assert_eq!(timeout("timeout=1.5secs"), Some(Duration::from_millis(1500)));
         assert_eq!(timeout("timeout=20ms&x=y"), Some(Duration::from_millis(20)));
         assert_eq!(timeout("timeout=2mins"), Some(most));
         assert_eq!(timeout("timeout=1e300secs"), Some(most));

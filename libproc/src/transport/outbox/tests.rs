@@ -28,16 +28,10 @@ fn drain(outbox: &mut Outbox) -> Vec<Kind> {
 fn answers_to_unresponsive_peer_are_refused() {
     let mut outbox = Outbox::new(16 << 20);
     let page = "x".repeat(1 << 20);
-    let taken = (0..100)
-        .take_while(|number| outbox.reply(*number, &write(&page)).is_ok())
-        .count();
+    let taken = (0..100).take_while(|number| outbox.reply(*number, &write(&page)).is_ok()).count();
     assert!(taken > 0 && taken < 20, "{taken} answers of a mebibyte");
     assert!(outbox.is_busy() && !outbox.is_overfull());
-    assert_eq!(
-        outbox.reply(7, &write(&"short")),
-        Ok(()),
-        "hardly longer than a refusal"
-    );
+    assert_eq!(outbox.reply(7, &write(&"short")), Ok(()), "hardly longer than a refusal");
     while !outbox.is_overfull() {
         outbox.failed(1, &AskError::Lost);
         outbox.refused(1, &AskError::Busy);
@@ -65,19 +59,13 @@ fn window_limits_bytes_in_flight() {
     let mut outbox = Outbox::new(usize::MAX);
     let page = vec![0u8; 100_000];
     for number in 0..150 {
-        outbox
-            .reply(number, &write(&serde_bytes::Bytes::new(&page)))
-            .expect("there is room");
+        outbox.reply(number, &write(&serde_bytes::Bytes::new(&page))).expect("there is room");
     }
     drain(&mut outbox);
     assert!(outbox.sent as usize >= WINDOW && (outbox.sent as usize) < WINDOW + (200 << 10));
     assert!(!outbox.is_open());
     outbox.link("a");
-    assert_eq!(
-        drain(&mut outbox),
-        [Kind::Link],
-        "not held up by the window"
-    );
+    assert_eq!(drain(&mut outbox), [Kind::Link], "not held up by the window");
 }
 
 #[test]
@@ -121,9 +109,7 @@ fn merged_outbox_keeps_its_numbers() {
     let note = |outbox: &mut Outbox, id: &str| {
         let to = Upid::elsewhere(id, "1.2.3.4:5".parse().expect("a valid address"));
         let note = ("Note", &write(&"short") as Write<'_>);
-        outbox
-            .message(&to, None, note, None)
-            .expect("there is room");
+        outbox.message(&to, None, note, None).expect("there is room");
     };
     let (mut outbox, mut other) = (Outbox::new(1 << 20), Outbox::new(1 << 20));
     note(&mut outbox, "a");

@@ -30,10 +30,7 @@ impl Peer {
             state.ask_ages.pop_front();
         }
         let Some(expired) = expired else { return };
-        let old: Vec<_> = state
-            .asks
-            .extract_if(|number, _| *number <= expired)
-            .collect();
+        let old: Vec<_> = state.asks.extract_if(|number, _| *number <= expired).collect();
         drop(state);
         for (_, pending) in env::in_order(old, |(number, _)| *number) {
             pending.reply.fail(AskError::Timeout, &self.node);

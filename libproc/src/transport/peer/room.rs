@@ -165,10 +165,7 @@ mod tests {
     async fn nodes() -> (Node, Node) {
         let here = Node::builder().peer_buffer(0).bind("127.0.0.1:0").await;
         let there = Node::bind("127.0.0.1:0").await;
-        (
-            here.expect("a port is free"),
-            there.expect("a port is free"),
-        )
+        (here.expect("a port is free"), there.expect("a port is free"))
     }
 
     fn alone(test: impl Future<Output = ()>) {
@@ -185,11 +182,7 @@ mod tests {
     async fn send_all(here: Node, to: Upid, sender: u64, messages: u64) -> u64 {
         for number in 0..messages {
             let text = "x".repeat(8 << 10);
-            let load = Load {
-                sender,
-                number,
-                text,
-            };
+            let load = Load { sender, number, text };
             if let Err(error) = send_when_room(&here, &to, &load).await {
                 assert!(matches!(error, AskError::Refused | AskError::Unreachable));
                 return number;

@@ -83,9 +83,7 @@ impl Reader<'_> {
                 let target = self.node.target(checked(frame::text(body)?)?);
                 self.peer_numbers.define_to(target)?;
             }
-            Kind::From => self
-                .peer_numbers
-                .define_from(checked(frame::text(body)?)?)?,
+            Kind::From => self.peer_numbers.define_from(checked(frame::text(body)?)?)?,
             Kind::Name => self.peer_numbers.define_name(frame::text(body)?)?,
             Kind::Forget => {
                 self.publish_held(); // ends pauses, which refer to these numbers
@@ -198,11 +196,7 @@ impl Reader<'_> {
     ) -> Result<(), BadFrame> {
         let (reason, error, reply) = match self.peer_numbers.find(&self.node, address)? {
             Delivery::Message(from, protocol, decode) => {
-                self.last = header.map(|header| Last {
-                    header,
-                    from: from.clone(),
-                    decode,
-                });
+                self.last = header.map(|header| Last { header, from: from.clone(), decode });
                 self.run_to = address.to as usize;
                 self.run_bytes += body.len();
                 let run = match &mut self.run {
@@ -296,9 +290,5 @@ impl Reader<'_> {
 }
 
 fn checked(id: &str) -> Result<&str, BadFrame> {
-    if valid_id(id) {
-        Ok(id)
-    } else {
-        Err(BadFrame::Text)
-    }
+    if valid_id(id) { Ok(id) } else { Err(BadFrame::Text) }
 }

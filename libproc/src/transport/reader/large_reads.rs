@@ -28,10 +28,7 @@ pub(super) struct LargeReads {
 
 impl Default for LargeReads {
     fn default() -> LargeReads {
-        LargeReads {
-            since: Cell::default(),
-            turn: Semaphore::new(1),
-        }
+        LargeReads { since: Cell::default(), turn: Semaphore::new(1) }
     }
 }
 

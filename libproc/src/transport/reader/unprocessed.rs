@@ -43,8 +43,7 @@ impl Drop for Reader<'_> {
         let reason = DeadReason::Disconnected;
         self.deliver();
         let replaced = !self.peer.lock().is_epoch(self.epoch);
-        self.held_messages
-            .end(&self.node, &mut self.peer_numbers, replaced);
+        self.held_messages.end(&self.node, &mut self.peer_numbers, replaced);
         self.report_unprocessed(reason);
         self.peer.set_held(0);
     }

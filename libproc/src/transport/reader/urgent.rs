@@ -12,11 +12,7 @@ use crate::transport::frame::{self, Address, NO_SENDER};
 use crate::transport::peer_numbers::{Delivery, PeerNumbers};
 
 /// Header of the message, in a table of numbers that defines nothing else.
-const ADDRESS: Address = Address {
-    to: 0,
-    from: NO_SENDER,
-    name: 0,
-};
+const ADDRESS: Address = Address { to: 0, from: NO_SENDER, name: 0 };
 
 impl Reader<'_> {
     /// Puts an urgent message into its mailbox, after the same checks as for other messages. Returns `None` if it is

@@ -27,12 +27,7 @@ impl<'a> Recipient<'a> {
         ask: Option<&'a Cell<u64>>,
     ) -> Recipient<'a> {
         debug_assert!(reply.as_ref().is_none_or(|it| it.terms().is_none()));
-        Recipient {
-            to,
-            reply,
-            ask,
-            is_queued: false,
-        }
+        Recipient { to, reply, ask, is_queued: false }
     }
 
     fn set_ask(&self, number: u64) {

@@ -45,9 +45,7 @@ struct Shared {
 
 impl std::fmt::Debug for FileStorage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("FileStorage")
-            .field(&self.shared.path)
-            .finish()
+        f.debug_tuple("FileStorage").field(&self.shared.path).finish()
     }
 }
 
@@ -68,9 +66,7 @@ impl FileStorage {
             trouble: Mutex::default(),
             lacks_room: AtomicBool::default(),
         };
-        Ok(FileStorage {
-            shared: Arc::new(shared),
-        })
+        Ok(FileStorage { shared: Arc::new(shared) })
     }
 
     /// Runs `work` on the open database. Closes the database after a disk error.
@@ -107,16 +103,12 @@ impl FileStorage {
 fn error_of(path: &Path, doing: &str, error: redb::Error) -> StorageError {
     match error {
         redb::Error::DatabaseAlreadyOpen => StorageError::failed(
-            format!(
-                "{doing} {}: it is in use by another process",
-                path.display()
-            ),
+            format!("{doing} {}: it is in use by another process", path.display()),
             error,
         ),
-        error if opening::is_damage(&error) => StorageError::DamagedFile {
-            file: path.to_owned(),
-            source: Arc::new(error),
-        },
+        error if opening::is_damage(&error) => {
+            StorageError::DamagedFile { file: path.to_owned(), source: Arc::new(error) }
+        }
         error => StorageError::failed(format!("{doing} {}", path.display()), error),
     }
 }
@@ -140,10 +132,7 @@ fn names_after(
     most: usize,
 ) -> Result<Vec<String>, redb::Error> {
     let table = database.begin_read()?.open_table(ENTRIES)?;
-    let range = (
-        crate::storage::first_name(prefix, after),
-        std::ops::Bound::Unbounded,
-    );
+    let range = (crate::storage::first_name(prefix, after), std::ops::Bound::Unbounded);
     let mut names = Vec::new();
     for found in table.range::<&str>(range)?.take(most) {
         let (name, _) = found?;
@@ -237,9 +226,7 @@ fn are_applied(
             return Ok(false);
         }
     }
-    Ok(changes
-        .iter()
-        .any(|change| !matches!(change, Change::Check { .. })))
+    Ok(changes.iter().any(|change| !matches!(change, Change::Check { .. })))
 }
 
 /// Runs blocking work on a thread for blocking tasks.

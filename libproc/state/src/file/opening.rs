@@ -105,10 +105,7 @@ fn has_entries(database: &Database) -> Result<(), redb::Error> {
         Err(error) => return Err(error.into()),
     }
     if let Some(other) = read.list_tables()?.next() {
-        let why = format!(
-            "it contains the table {} instead of variables",
-            other.name()
-        );
+        let why = format!("it contains the table {} instead of variables", other.name());
         return Err(redb::Error::Corrupted(why));
     }
     let write = database.begin_write()?;

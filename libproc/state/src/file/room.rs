@@ -61,20 +61,13 @@ fn take(path: &Path, length: usize) -> io::Result<()> {
 fn unnamed(directory: &Path) -> io::Result<File> {
     let flags = OFlags::TMPFILE.bits().cast_signed();
     let mut options = OpenOptions::new();
-    options
-        .write(true)
-        .mode(0o600)
-        .custom_flags(flags)
-        .open(directory)
+    options.write(true).mode(0o600).custom_flags(flags).open(directory)
 }
 
 /// Returns true if the file system does not support unnamed files or allocation. Its free space
 /// is compared instead.
 fn is_unsupported(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        ErrorKind::Unsupported | ErrorKind::IsADirectory
-    )
+    matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::IsADirectory)
 }
 
 /// Returns the error to report while a commit waits for the disk.

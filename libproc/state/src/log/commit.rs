@@ -255,14 +255,12 @@ fn logged(entries: &Entries, changes: &[Change]) -> Vec<Logged> {
             version: entry.version,
             value: value_of(entries, entry, *expected),
         },
-        Change::Expunge { name, expected } => Logged::Expunge {
-            name: name.clone(),
-            expected: *expected,
-        },
-        Change::Check { name, expected } => Logged::Check {
-            name: name.clone(),
-            expected: *expected,
-        },
+        Change::Expunge { name, expected } => {
+            Logged::Expunge { name: name.clone(), expected: *expected }
+        }
+        Change::Check { name, expected } => {
+            Logged::Check { name: name.clone(), expected: *expected }
+        }
     });
     logged.collect()
 }
@@ -274,10 +272,7 @@ fn value_of(entries: &Entries, entry: &Entry, expected: Option<Version>) -> Valu
     let before = before.filter(|before| Some(before.version) == expected);
     let edits = before.and_then(|before| delta::diff(&before.value, &entry.value));
     match edits {
-        Some(edits) => Value::Delta {
-            edits,
-            crc: crc32fast::hash(&entry.value),
-        },
+        Some(edits) => Value::Delta { edits, crc: crc32fast::hash(&entry.value) },
         None => Value::Whole(entry.value.clone()),
     }
 }

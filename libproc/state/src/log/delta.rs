@@ -42,12 +42,7 @@ pub(super) fn diff(old: &[u8], new: &[u8]) -> Option<Bytes> {
     let (old_end, new_end) = (old.len() - suffix, new.len() - suffix);
     let mut edits = Edits::new(limit);
     edits.copy(0, prefix);
-    blocks(
-        &old[prefix..old_end],
-        &new[prefix..new_end],
-        prefix,
-        &mut edits,
-    )?;
+    blocks(&old[prefix..old_end], &new[prefix..new_end], prefix, &mut edits)?;
     edits.copy(old_end, suffix);
     edits.finish()
 }
@@ -76,9 +71,7 @@ fn blocks(old: &[u8], new: &[u8], base: usize, edits: &mut Edits) -> Option<()> 
     let mut known: HashMap<u32, usize, BuildHasherDefault<Spread>> = HashMap::default();
     if new.len() >= BLOCK {
         for (number, block) in old.chunks_exact(BLOCK).enumerate() {
-            known
-                .entry(Rolling::of(block).value())
-                .or_insert(number * BLOCK);
+            known.entry(Rolling::of(block).value()).or_insert(number * BLOCK);
         }
     }
     // Everything before `done` is covered by edits.
@@ -151,10 +144,7 @@ impl Rolling {
     fn roll(&mut self, out: u8, into: u8) {
         let (out, into) = (u32::from(out), u32::from(into));
         self.a = self.a.wrapping_sub(out).wrapping_add(into);
-        self.b = self
-            .b
-            .wrapping_sub(out.wrapping_mul(BLOCK as u32))
-            .wrapping_add(self.a);
+        self.b = self.b.wrapping_sub(out.wrapping_mul(BLOCK as u32)).wrapping_add(self.a);
     }
 
     fn value(&self) -> u32 {
@@ -172,11 +162,7 @@ struct Edits {
 
 impl Edits {
     fn new(limit: usize) -> Edits {
-        Edits {
-            bytes: BytesMut::new(),
-            limit,
-            copying: None,
-        }
+        Edits { bytes: BytesMut::new(), limit, copying: None }
     }
 
     fn room(&self) -> usize {
@@ -267,9 +253,7 @@ mod tests {
     fn noise(count: usize) -> Vec<u8> {
         let mut state = 1_u64;
         let next = |_| {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1);
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             (state >> 33) as u8
         };
         (0..count).map(next).collect()

@@ -29,13 +29,7 @@ struct Pieces {
 impl Gathering {
     /// Adds a piece. Returns the message if it is complete.
     pub(super) fn add(&mut self, position: Position, piece: Piece) -> Option<Bytes> {
-        let Piece {
-            kind,
-            message,
-            index,
-            data,
-            ..
-        } = piece;
+        let Piece { kind, message, index, data, .. } = piece;
         match (kind, index) {
             (Kind::Begin, _) => return None,
             (Kind::Last, 0) => return Some(data),
@@ -44,10 +38,7 @@ impl Gathering {
         let mut pieces = match index {
             0 => {
                 self.give_up(message); // a second first piece replaces the message
-                Pieces {
-                    first: position,
-                    data: Vec::new(),
-                }
+                Pieces { first: position, data: Vec::new() }
             }
             _ => self.messages.remove(&message)?,
         };

@@ -149,9 +149,7 @@ impl LogStorage {
     pub async fn start(&self) -> Result<(), StorageError> {
         let shared = self.shared.clone();
         let background = shared.background.clone();
-        background
-            .finish(async move { shared.start().await.map(drop) })
-            .await
+        background.finish(async move { shared.start().await.map(drop) }).await
     }
 
     /// Stops being the writer. Further commits fail with [`StorageError::Superseded`] until it is
@@ -260,11 +258,6 @@ impl Storage for LogStorage {
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'static, Result<bool, StorageError>> {
         let shared = self.shared.clone();
         let background = shared.background.clone();
-        async move {
-            background
-                .finish(async move { shared.commit(changes).await })
-                .await
-        }
-        .boxed()
+        async move { background.finish(async move { shared.commit(changes).await }).await }.boxed()
     }
 }

@@ -83,9 +83,7 @@ impl Piece {
             return Err("it was not written by this program".to_owned());
         }
         if *format != FORMAT {
-            return Err(format!(
-                "its format is {format}, but only {FORMAT} is supported"
-            ));
+            return Err(format!("its format is {format}, but only {FORMAT} is supported"));
         }
         let kind = match kind {
             0 => Kind::Begin,
@@ -131,20 +129,9 @@ pub(super) enum Message {
 /// A logged change.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) enum Logged {
-    Set {
-        name: String,
-        expected: Option<Version>,
-        version: Version,
-        value: Value,
-    },
-    Expunge {
-        name: String,
-        expected: Version,
-    },
-    Check {
-        name: String,
-        expected: Option<Version>,
-    },
+    Set { name: String, expected: Option<Version>, version: Version, value: Value },
+    Expunge { name: String, expected: Version },
+    Check { name: String, expected: Option<Version> },
 }
 
 impl Logged {

@@ -243,10 +243,7 @@ impl Inner {
         &mut self,
         id: (SessionId, u64),
     ) -> Option<oneshot::Receiver<()>> {
-        let lives = self
-            .session
-            .as_ref()
-            .is_some_and(|session| session.id == id.0);
+        let lives = self.session.as_ref().is_some_and(|session| session.id == id.0);
         let awaited = self.awaited.get_mut(&id)?;
         if !lives || awaited.outcome.is_some() {
             return None;

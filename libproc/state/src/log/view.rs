@@ -57,11 +57,7 @@ enum Base {
     /// All variables are known.
     Known,
     /// The log is read from the middle: collects commits until a checkpoint contains all variables.
-    Awaited {
-        commits: Vec<Commit>,
-        of: Option<(SessionId, u64)>,
-        entries: Entries,
-    },
+    Awaited { commits: Vec<Commit>, of: Option<(SessionId, u64)>, entries: Entries },
 }
 
 /// A commit that cannot be applied before the next checkpoint.
@@ -77,11 +73,7 @@ impl View {
     pub(super) fn new(begin: Position) -> View {
         let base = match begin <= Position::FIRST {
             true => Base::Known,
-            false => Base::Awaited {
-                commits: Vec::new(),
-                of: None,
-                entries: Entries::new(),
-            },
+            false => Base::Awaited { commits: Vec::new(), of: None, entries: Entries::new() },
         };
         View {
             applied: begin.previous(),
@@ -178,12 +170,7 @@ impl View {
         match Message::decode(&bytes).map_err(damage)? {
             Message::Changes(changes) => {
                 self.grown += size as u64;
-                let commit = Commit {
-                    position,
-                    session,
-                    message,
-                    changes,
-                };
+                let commit = Commit { position, session, message, changes };
                 match &mut self.base {
                     Base::Known => Ok(vec![self.make(commit)?]),
                     Base::Awaited { commits, .. } => {
@@ -196,12 +183,7 @@ impl View {
                 self.keep((session, at), entries);
                 Ok(vec![((session, message), Outcome::Noted)])
             }
-            Message::Checkpoint {
-                at,
-                begin,
-                count,
-                session: then,
-            } => {
+            Message::Checkpoint { at, begin, count, session: then } => {
                 let mut completed = self.finish((session, at), count, then)?;
                 self.gathering.forget_before(Position(begin));
                 completed.push(((session, message), Outcome::Noted));
@@ -219,12 +201,7 @@ impl View {
 
     /// Applies a commit if all variables are at their expected versions.
     fn make(&mut self, commit: Commit) -> Result<Completed, Damage> {
-        let Commit {
-            position,
-            session,
-            message,
-            changes,
-        } = commit;
+        let Commit { position, session, message, changes } = commit;
         let id = (session, message);
         if self.session.is_some_and(|now| now > session) {
             return Ok((id, Outcome::Void));
@@ -241,22 +218,13 @@ impl View {
         let mut made = Vec::with_capacity(changes.len());
         for change in changes {
             match change {
-                Logged::Set {
-                    name,
-                    version,
-                    value,
-                    ..
-                } => {
+                Logged::Set { name, version, value, .. } => {
                     let value = self.value(&name, value);
                     let value = value.ok_or_else(|| Damage {
                         position,
                         why: format!("the logged difference does not fit the value of {name:?}"),
                     })?;
-                    let entry = Entry {
-                        name: name.clone(),
-                        version,
-                        value,
-                    };
+                    let entry = Entry { name: name.clone(), version, value };
                     made.push((name, Some(entry)));
                 }
                 Logged::Expunge { name, .. } => made.push((name, None)),
@@ -299,17 +267,8 @@ impl View {
             *of = Some(checkpoint);
             *entries = Entries::new();
         }
-        for Saved {
-            name,
-            version,
-            value,
-        } in saved
-        {
-            let entry = Entry {
-                name: name.clone(),
-                version,
-                value,
-            };
+        for Saved { name, version, value } in saved {
+            let entry = Entry { name: name.clone(), version, value };
             entries.insert(name, entry);
         }
     }
@@ -324,12 +283,7 @@ impl View {
         let began = self.saving.filter(|(saving, _)| *saving == checkpoint);
         self.saved = began.map_or(self.grown, |(_, grown)| grown);
         self.saving = None;
-        let Base::Awaited {
-            commits,
-            of,
-            entries,
-        } = &mut self.base
-        else {
+        let Base::Awaited { commits, of, entries } = &mut self.base else {
             return Ok(Vec::new());
         };
         let is_it = *of == Some(checkpoint) || count == 0;

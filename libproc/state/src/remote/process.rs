@@ -160,9 +160,7 @@ impl Handler<Read> for KeepingProcess {
             return KeepingProcess::refuse(refusal);
         }
         let read = self.state.storage().get(&self.own_name(&name));
-        KeepingProcess::answer(ctx, read, |entry| {
-            entry.map(|entry| Entry { name, ..entry })
-        })
+        KeepingProcess::answer(ctx, read, |entry| entry.map(|entry| Entry { name, ..entry }))
     }
 }
 

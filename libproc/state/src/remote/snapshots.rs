@@ -33,12 +33,7 @@ pub(super) struct Snapshots {
 
 impl Snapshots {
     pub(super) fn new(serving: Serving) -> Snapshots {
-        Snapshots {
-            serving,
-            last: 0,
-            upload: None,
-            kept: VecDeque::new(),
-        }
+        Snapshots { serving, last: 0, upload: None, kept: VecDeque::new() }
     }
 
     fn keep(&mut self, entries: Vec<Entry>) -> TakenSnapshot {
@@ -203,9 +198,7 @@ pub async fn replace_all(
         progress(sent);
     }
     let entries = count;
-    let replaced = node
-        .ask_within(process, ReplaceAll { id, entries }, ANSWER)
-        .await;
+    let replaced = node.ask_within(process, ReplaceAll { id, entries }, ANSWER).await;
     Ok(replaced.map_err(failed)?.map_err(refused)?)
 }
 
@@ -226,9 +219,7 @@ pub async fn fetch_snapshot(
     let mut entries: Vec<Entry> = Vec::new();
     while (entries.len() as u64) < taken.entries {
         let (id, from) = (taken.id, entries.len() as u64);
-        let read = node
-            .ask_within(process, ReadSnapshot { id, from }, ANSWER)
-            .await;
+        let read = node.ask_within(process, ReadSnapshot { id, from }, ANSWER).await;
         let read = read.map_err(failed)?.map_err(refused)?;
         if read.is_empty() {
             let reason = RejectReason::Again("the copy is incomplete".to_owned());
@@ -270,10 +261,7 @@ mod tests {
             };
             let process = serve_as(&node, "variables", &state, "v", serving);
             let taken = node.ask(&process, TakeSnapshot {}).await.unwrap().unwrap();
-            state
-                .store(Variable::absent("w").mutate(1_u8))
-                .await
-                .unwrap();
+            state.store(Variable::absent("w").mutate(1_u8)).await.unwrap();
             let read = |from| node.ask(&process, ReadSnapshot { id: taken.id, from });
             let first = read(0).await.unwrap().unwrap();
             assert!(!first.is_empty() && first.len() < before.len());
@@ -292,17 +280,10 @@ mod tests {
             let after = state.entries_at_once().await.unwrap();
             let values = |entries: &[Entry]| -> Vec<(String, usize)> {
                 let sizes = entries.iter();
-                sizes
-                    .map(|entry| (entry.name.clone(), entry.value.len()))
-                    .collect()
+                sizes.map(|entry| (entry.name.clone(), entry.value.len())).collect()
             };
             assert_eq!(values(&after), values(&before));
-            assert!(
-                after
-                    .iter()
-                    .zip(&before)
-                    .all(|(new, old)| new.version != old.version)
-            );
+            assert!(after.iter().zip(&before).all(|(new, old)| new.version != old.version));
             assert!(state.store(known.mutate(2)).await.unwrap().is_none());
             node.shutdown().await;
             Ok(())

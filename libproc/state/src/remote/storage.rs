@@ -200,16 +200,12 @@ impl Shared {
                 Ok(Err(error)) => return Ok(Err(error)),
                 // Nothing changes before all parts have arrived.
                 Err(miss) => {
-                    return Err(FailedAttempt {
-                        is_open: false,
-                        ..miss
-                    });
+                    return Err(FailedAttempt { is_open: false, ..miss });
                 }
             }
         }
         let bytes = encoded.len() as u64;
-        self.ask_within(CommitParts { id, bytes }, answer_time(encoded.len()))
-            .await
+        self.ask_within(CommitParts { id, bytes }, answer_time(encoded.len())).await
     }
 
     /// Makes one attempt at reading all entries whose names start with `prefix`.
@@ -225,10 +221,7 @@ impl Shared {
             match self.ask(ReadCopy { id, from }).await? {
                 Ok(part) if part.is_empty() => {
                     let why = "a part of the state is missing".to_owned();
-                    return Err(FailedAttempt {
-                        is_open: false,
-                        why,
-                    });
+                    return Err(FailedAttempt { is_open: false, why });
                 }
                 Ok(part) => encoded.extend_from_slice(&part),
                 Err(error) => return Ok(Err(error)),
@@ -326,10 +319,7 @@ impl Storage for RemoteStorage {
         let (shared, short) = (self.0.clone(), name.to_owned());
         async move {
             let found = shared.get(format!("{}{short}", shared.prefix)).await?;
-            Ok(found.map(|entry| Entry {
-                name: short,
-                ..entry
-            }))
+            Ok(found.map(|entry| Entry { name: short, ..entry }))
         }
         .boxed()
     }

@@ -44,9 +44,7 @@ impl Storage for Forgetful {
                 None => Ok(false),
             };
             match lost {
-                Some(_) => Err(StorageError::Unknown(Arc::new(std::io::Error::other(
-                    "lost",
-                )))),
+                Some(_) => Err(StorageError::Unknown(Arc::new(std::io::Error::other("lost")))),
                 None => answer,
             }
         }
@@ -82,22 +80,10 @@ fn remote_variables_are_separated_by_prefix() {
             let others = Variable::absent("agents/1").mutate(7_u64);
             assert!(kept.store(others).await.unwrap().is_some());
             assert_eq!(state.names().await.unwrap(), Vec::<String>::new());
-            let first = state
-                .store(Variable::absent("a").mutate(1_u64))
-                .await
-                .unwrap();
+            let first = state.store(Variable::absent("a").mutate(1_u64)).await.unwrap();
             let first = first.unwrap();
-            assert!(
-                state
-                    .store(first.clone().mutate(2))
-                    .await
-                    .unwrap()
-                    .is_some()
-            );
-            assert!(
-                state.store(first.mutate(3)).await.unwrap().is_none(),
-                "too late"
-            );
+            assert!(state.store(first.clone().mutate(2)).await.unwrap().is_some());
+            assert!(state.store(first.mutate(3)).await.unwrap().is_none(), "too late");
             assert_eq!(state.fetch::<u64>("a").await.unwrap().value(), Some(&2));
             assert_eq!(state.names().await.unwrap(), ["a"]);
             assert_eq!(kept.names().await.unwrap(), ["agents/1", "kept/jobs/a"]);
@@ -117,10 +103,7 @@ fn change_with_lost_response_is_applied_once() {
                 let stored = state.store(Variable::absent("a").mutate(1_u64)).await;
                 let stored = stored.unwrap().expect("nobody else has stored it");
                 assert_eq!(commits.load(Ordering::SeqCst), 2);
-                assert_eq!(
-                    state.fetch::<u64>("a").await.unwrap(),
-                    stored.clone().mutate(1)
-                );
+                assert_eq!(state.fetch::<u64>("a").await.unwrap(), stored.clone().mutate(1));
                 assert!(state.expunge(stored).await.unwrap());
             })
             .await;
@@ -133,10 +116,7 @@ fn overwritten_change_has_unknown_outcome() {
     run(async || {
         let storage = Forgetful::default();
         served(storage.clone(), async |state, kept| {
-            let stored = state
-                .store(Variable::absent("a").mutate(1_u64))
-                .await
-                .unwrap();
+            let stored = state.store(Variable::absent("a").mutate(1_u64)).await.unwrap();
             let fetched = kept.fetch::<u64>("kept/jobs/a").await.unwrap();
             assert!(kept.store(fetched.mutate(5)).await.unwrap().is_some());
             storage.lost.lock().unwrap().push(false);
@@ -188,10 +168,7 @@ fn large_commit_is_applied_as_a_whole_while_leaders_change() {
                     let value = variable.value().unwrap();
                     value.starts_with(&round.to_string())
                 };
-                assert!(
-                    stored.len() == 3 && stored.iter().all(starts),
-                    "seed {seed}"
-                );
+                assert!(stored.len() == 3 && stored.iter().all(starts), "seed {seed}");
             }
             here.shutdown().await;
         });
@@ -206,9 +183,7 @@ fn many_variables_are_committed_and_listed() {
             let name = |number: u32| format!("{}{number:08}", "n".repeat(480));
             let mut transaction = Transaction::default();
             for number in 0..36_000 {
-                transaction
-                    .store(Variable::absent(&name(number)).mutate(number))
-                    .unwrap();
+                transaction.store(Variable::absent(&name(number)).mutate(number)).unwrap();
             }
             assert!(state.commit(transaction).await.unwrap());
             assert_eq!(state.names().await.unwrap().len(), 36_000);

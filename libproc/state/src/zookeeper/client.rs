@@ -80,10 +80,7 @@ where
 /// to `/mesos` may still have it below.
 async fn make_parents(client: &Client, acls: &[Acl], path: &str) -> Result<(), KeeperError> {
     let ends = path.match_indices('/').map(|(end, _)| end);
-    let parents: Vec<&str> = ends
-        .filter(|end| *end > 0)
-        .map(|end| &path[..end])
-        .collect();
+    let parents: Vec<&str> = ends.filter(|end| *end > 0).map(|end| &path[..end]).collect();
     let mut missing = parents.len();
     while missing > 0 && !is_there(client, parents[missing - 1]).await? {
         missing -= 1;
@@ -100,8 +97,7 @@ async fn make_parents(client: &Client, acls: &[Acl], path: &str) -> Result<(), K
 
 async fn is_there(client: &Client, path: &str) -> Result<bool, KeeperError> {
     let stat = client.check_stat(path).await;
-    stat.map(|stat| stat.is_some())
-        .map_err(|error| error_of(error, path))
+    stat.map(|stat| stat.is_some()).map_err(|error| error_of(error, path))
 }
 
 impl Keeper for Session {
@@ -109,10 +105,7 @@ impl Keeper for Session {
         let path = path.to_owned();
         with(self, |client, _| async move {
             match client.get_data(&path).await {
-                Ok((data, stat)) => Ok(Some(Node {
-                    data,
-                    version: stat.version,
-                })),
+                Ok((data, stat)) => Ok(Some(Node { data, version: stat.version })),
                 Err(Error::NoNode) => Ok(None),
                 Err(error) => Err(error_of(error, &path)),
             }
@@ -174,11 +167,9 @@ impl Keeper for Session {
                 let added = match op {
                     Op::Check { path, version } => writer.add_check_version(path, *version),
                     Op::Create { path, data } => writer.add_create(path, data, &options),
-                    Op::Set {
-                        path,
-                        data,
-                        version,
-                    } => writer.add_set_data(path, data, Some(*version)),
+                    Op::Set { path, data, version } => {
+                        writer.add_set_data(path, data, Some(*version))
+                    }
                     Op::Delete { path, version } => writer.add_delete(path, Some(*version)),
                 };
                 added.map_err(|error| error_of(error, ""))?;

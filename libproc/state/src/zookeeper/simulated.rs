@@ -57,11 +57,7 @@ struct Living {
 impl SimulatedEnsemble {
     /// Creates an empty ensemble with this session timeout.
     pub fn new(timeout: Duration) -> SimulatedEnsemble {
-        SimulatedEnsemble {
-            shared: Arc::default(),
-            timeout,
-            client: 0,
-        }
+        SimulatedEnsemble { shared: Arc::default(), timeout, client: 0 }
     }
 
     /// Returns another client of the same ensemble.
@@ -69,10 +65,7 @@ impl SimulatedEnsemble {
     pub fn client(&self) -> SimulatedEnsemble {
         let mut tree = self.shared.lock();
         tree.last += 1;
-        SimulatedEnsemble {
-            client: tree.last,
-            ..self.clone()
-        }
+        SimulatedEnsemble { client: tree.last, ..self.clone() }
     }
 
     /// Disconnects this client. Its sessions expire after the timeout unless it is
@@ -94,9 +87,7 @@ impl SimulatedEnsemble {
     pub fn mend(&self) {
         let mut tree = self.shared.lock();
         tree.cut.remove(&self.client);
-        let deaf = tree
-            .deaf
-            .extract_if(.., |_, session| session.client == self.client);
+        let deaf = tree.deaf.extract_if(.., |_, session| session.client == self.client);
         deaf.for_each(|(_, session)| {
             session.expired.send_replace(true);
         });
@@ -147,10 +138,7 @@ impl Tree {
     }
 
     fn expire_all(&mut self, client: ClientId) {
-        let of_client = self
-            .sessions
-            .iter()
-            .filter(|(_, session)| session.client == client);
+        let of_client = self.sessions.iter().filter(|(_, session)| session.client == client);
         let ids: Vec<SessionId> = of_client.map(|(id, _)| *id).collect();
         ids.into_iter().for_each(|id| self.expire(id));
     }
@@ -205,11 +193,7 @@ impl Tree {
                 }
                 free
             }
-            Op::Set {
-                path,
-                data,
-                version,
-            } => match self.nodes.get_mut(&path) {
+            Op::Set { path, data, version } => match self.nodes.get_mut(&path) {
                 Some(node) if node.version == version => {
                     node.data = data;
                     node.version += 1;
@@ -247,9 +231,7 @@ impl Tree {
             counter: node.counter,
             changed: node.changed.clone(),
         };
-        paths
-            .map(|path| (path.clone(), self.nodes.get(&path).map(copy)))
-            .collect()
+        paths.map(|path| (path.clone(), self.nodes.get(&path).map(copy))).collect()
     }
 }
 
@@ -268,12 +250,8 @@ impl Ensemble for SimulatedEnsemble {
             let client = this.client;
             tree.sessions.insert(id, Living { client, expired });
             drop(tree);
-            Ok(Arc::new(Session {
-                id,
-                hears,
-                shared: this.shared.clone(),
-                timeout: this.timeout,
-            }) as Arc<dyn Keeper>)
+            Ok(Arc::new(Session { id, hears, shared: this.shared.clone(), timeout: this.timeout })
+                as Arc<dyn Keeper>)
         }
         .boxed()
     }
@@ -326,20 +304,17 @@ impl Keeper for Session {
     fn get(&self, path: &str) -> BoxFuture<'static, Result<Option<Node>, KeeperError>> {
         let path = path.to_owned();
         self.at(false, move |tree, _| {
-            Ok(tree.nodes.get(&path).map(|node| Node {
-                data: node.data.clone(),
-                version: node.version,
-            }))
+            Ok(tree
+                .nodes
+                .get(&path)
+                .map(|node| Node { data: node.data.clone(), version: node.version }))
         })
     }
 
     fn list(&self, path: &str) -> BoxFuture<'static, Result<Listing, KeeperError>> {
         let (path, ended) = (path.to_owned(), self.ended());
         self.at(false, move |tree, _| {
-            let node = tree
-                .nodes
-                .get(&path)
-                .ok_or_else(|| KeeperError::NoNode(path.clone()))?;
+            let node = tree.nodes.get(&path).ok_or_else(|| KeeperError::NoNode(path.clone()))?;
             // Registers the watch before any other request can run.
             let mut changed = Box::pin(node.changed.clone().notified_owned());
             changed.as_mut().enable();
@@ -371,10 +346,7 @@ impl Keeper for Session {
                 Ok(path)
             }
             Mode::EphemeralSequential => {
-                let above = path
-                    .rsplit_once('/')
-                    .map_or("", |(above, _)| above)
-                    .to_owned();
+                let above = path.rsplit_once('/').map_or("", |(above, _)| above).to_owned();
                 if !tree.nodes.contains_key(&above) {
                     tree.make(&above, Vec::new(), None);
                 }

@@ -73,9 +73,7 @@ impl ZooKeeperStorage {
             return Ok(session.clone());
         }
         let fresh = self.ensemble.connect().await?;
-        fresh
-            .create(&self.path, Vec::new(), Mode::Persistent)
-            .await?;
+        fresh.create(&self.path, Vec::new(), Mode::Persistent).await?;
         *session = Some(fresh.clone());
         Ok(fresh)
     }
@@ -140,20 +138,11 @@ impl ZooKeeperStorage {
         let above = above.ok_or_else(missing)?.version;
         let path = self.path.to_string();
         let mut ops = vec![match changes.iter().any(is_removal) {
-            true => Op::Set {
-                path,
-                data: Vec::new(),
-                version: above,
-            },
-            false => Op::Check {
-                path,
-                version: above,
-            },
+            true => Op::Set { path, data: Vec::new(), version: above },
+            false => Op::Check { path, version: above },
         }];
         let reads = changes.iter();
-        let reads: Vec<_> = reads
-            .map(|change| self.read_in(&session, change.name()))
-            .collect();
+        let reads: Vec<_> = reads.map(|change| self.read_in(&session, change.name())).collect();
         let reads = futures_util::stream::iter(reads).buffered(READS_AT_ONCE);
         let reads: Vec<Option<(Entry, i32)>> = reads.try_collect().await?;
         for (change, read) in changes.iter().zip(reads) {
@@ -202,11 +191,7 @@ impl ZooKeeperStorage {
             }
             (Change::Set { entry, .. }, Some(version)) => {
                 let data = entry.to_record();
-                ops.push(Op::Set {
-                    path,
-                    data,
-                    version,
-                });
+                ops.push(Op::Set { path, data, version });
             }
             (Change::Check { .. }, Some(version)) => ops.push(Op::Check { path, version }),
             // Creating and deleting the znode succeeds only if it does not exist.
@@ -283,10 +268,7 @@ impl ZooKeeperStorage {
 
 /// Returns true if an error proves that nothing has changed.
 fn is_refusal(error: &KeeperError) -> bool {
-    matches!(
-        error,
-        KeeperError::NoNode(_) | KeeperError::Denied | KeeperError::TooOld
-    )
+    matches!(error, KeeperError::NoNode(_) | KeeperError::Denied | KeeperError::TooOld)
 }
 
 fn is_removal(change: &Change) -> bool {

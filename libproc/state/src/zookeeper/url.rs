@@ -56,10 +56,7 @@ impl ZkUrl {
     #[must_use]
     pub fn below(&self, name: &str) -> ZkUrl {
         let path = format!("{}/{name}", self.path);
-        ZkUrl {
-            path,
-            ..self.clone()
-        }
+        ZkUrl { path, ..self.clone() }
     }
 }
 
@@ -73,9 +70,7 @@ impl FromStr for ZkUrl {
         let (credentials, servers) = match place.rsplit_once('@') {
             None => (None, place),
             Some((credentials, servers)) => {
-                let pair = credentials
-                    .split_once(':')
-                    .filter(|(user, _)| !user.is_empty());
+                let pair = credentials.split_once(':').filter(|(user, _)| !user.is_empty());
                 let (user, password) = pair.ok_or(BadUrl("the user has no password"))?;
                 (Some((user.to_owned(), password.to_owned())), servers)
             }
@@ -85,11 +80,7 @@ impl FromStr for ZkUrl {
         if servers.len() > SERVERS_MAX {
             return Err(BadUrl("it has more than 64 servers"));
         }
-        Ok(ZkUrl {
-            credentials,
-            servers,
-            path: clean(path)?,
-        })
+        Ok(ZkUrl { credentials, servers, path: clean(path)? })
     }
 }
 
@@ -100,16 +91,11 @@ fn server(text: &str) -> Result<String, BadUrl> {
         None => (text, PORT),
         Some((host, port)) => {
             let port = port.parse().ok().filter(|port| *port != 0);
-            (
-                host,
-                port.ok_or(BadUrl("a port is not a number from 1 to 65535"))?,
-            )
+            (host, port.ok_or(BadUrl("a port is not a number from 1 to 65535"))?)
         }
     };
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
-    let bracketed = host
-        .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'));
+    let bracketed = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     let is_host = match bracketed {
         Some(address) => address.parse::<Ipv6Addr>().is_ok(),
         None => !host.is_empty() && host.chars().all(good),
@@ -159,10 +145,7 @@ mod tests {
     #[test]
     fn url_is_parsed_and_normalized() {
         let url: ZkUrl = "zk://a:1,b/mesos/x/".parse().unwrap();
-        assert_eq!(
-            (url.servers().as_str(), url.path()),
-            ("a:1,b:2181", "/mesos/x")
-        );
+        assert_eq!((url.servers().as_str(), url.path()), ("a:1,b:2181", "/mesos/x"));
         assert_eq!(url.credentials(), None);
         let url: ZkUrl = "zk://me:p@ss:word@10.0.0.1:2181/mesos".parse().unwrap();
         assert_eq!(url.credentials(), Some(("me", "p@ss:word")));

@@ -33,33 +33,18 @@ impl Model for Register {
 }
 
 fn read(value: u32, called: u64, answered: u64) -> Operation<Call, Option<u32>> {
-    Operation {
-        call: Call::Read,
-        called,
-        answer: Some((Some(value), answered)),
-    }
+    Operation { call: Call::Read, called, answer: Some((Some(value), answered)) }
 }
 
 fn write(value: u32, called: u64, answered: u64) -> Operation<Call, Option<u32>> {
-    Operation {
-        call: Call::Write(value),
-        called,
-        answer: Some((None, answered)),
-    }
+    Operation { call: Call::Write(value), called, answer: Some((None, answered)) }
 }
 
 #[test]
 fn read_may_return_previous_or_concurrent_write() {
     assert!(is_linearizable::<Register>(&[]));
-    assert!(is_linearizable::<Register>(&[
-        write(1, 0, 1),
-        read(1, 2, 3)
-    ]));
-    assert!(is_linearizable::<Register>(&[
-        write(1, 0, 9),
-        read(0, 1, 2),
-        read(1, 3, 4)
-    ]));
+    assert!(is_linearizable::<Register>(&[write(1, 0, 1), read(1, 2, 3)]));
+    assert!(is_linearizable::<Register>(&[write(1, 0, 9), read(0, 1, 2), read(1, 3, 4)]));
     // Two concurrent writes whose values are read one after the other.
     let both = [write(1, 0, 9), write(2, 0, 9), read(2, 1, 2), read(1, 3, 4)];
     assert!(is_linearizable::<Register>(&both));
@@ -67,44 +52,23 @@ fn read_may_return_previous_or_concurrent_write() {
 
 #[test]
 fn stale_and_invented_reads_are_detected() {
-    assert!(!is_linearizable::<Register>(&[
-        write(1, 0, 1),
-        read(0, 2, 3)
-    ]));
+    assert!(!is_linearizable::<Register>(&[write(1, 0, 1), read(0, 2, 3)]));
     assert!(!is_linearizable::<Register>(&[read(1, 0, 1)]));
     // The write is visible to one read, and not to a later one.
-    assert!(!is_linearizable::<Register>(&[
-        write(1, 0, 9),
-        read(1, 1, 2),
-        read(0, 3, 4)
-    ]));
+    assert!(!is_linearizable::<Register>(&[write(1, 0, 9), read(1, 1, 2), read(0, 3, 4)]));
 }
 
 #[test]
 fn operation_without_response_is_optional() {
-    let lost = Operation {
-        call: Call::Write(1),
-        called: 0,
-        answer: None,
-    };
-    assert!(is_linearizable::<Register>(&[
-        lost.clone(),
-        read(0, 5, 6),
-        read(1, 7, 8)
-    ]));
+    let lost = Operation { call: Call::Write(1), called: 0, answer: None };
+    assert!(is_linearizable::<Register>(&[lost.clone(), read(0, 5, 6), read(1, 7, 8)]));
     assert!(is_linearizable::<Register>(&[lost.clone(), read(0, 5, 6)]));
-    assert!(!is_linearizable::<Register>(&[
-        lost,
-        read(1, 5, 6),
-        read(0, 7, 8)
-    ]));
+    assert!(!is_linearizable::<Register>(&[lost, read(1, 5, 6), read(0, 7, 8)]));
 }
 
 #[test]
 fn history_is_split_by_key() {
-    let parts = split([write(1, 0, 1), read(1, 2, 3)], |call| {
-        matches!(call, Call::Read)
-    });
+    let parts = split([write(1, 0, 1), read(1, 2, 3)], |call| matches!(call, Call::Read));
     assert_eq!(parts.values().map(Vec::len).collect::<Vec<_>>(), [1, 1]);
 }
 
@@ -128,14 +92,8 @@ fn row(steps: &[(usize, u32, bool)]) -> Row {
             continue;
         }
         let (call, answer) = match reads {
-            true => (
-                RegisterOperation::Read(None),
-                RegisterOperation::Read(Some(value)),
-            ),
-            false => (
-                RegisterOperation::Write(value),
-                RegisterOperation::Write(value),
-            ),
+            true => (RegisterOperation::Read(None), RegisterOperation::Read(Some(value))),
+            false => (RegisterOperation::Write(value), RegisterOperation::Write(value)),
         };
         row.push((process, Action::Call(call)));
         waiting[process] = Some(answer);
@@ -159,11 +117,7 @@ fn ours(row: &Row) -> Vec<Operation<Call, Option<u32>>> {
                     RegisterOperation::Read(_) => Call::Read,
                     RegisterOperation::Write(value) => Call::Write(*value),
                 };
-                history.push(Operation {
-                    call,
-                    called: at,
-                    answer: None,
-                });
+                history.push(Operation { call, called: at, answer: None });
             }
             Action::Response(operation) => {
                 let answer = match operation {

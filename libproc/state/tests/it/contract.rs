@@ -43,10 +43,7 @@ fn second_store_of_same_version_fails() {
         assert_eq!(lost, None, "{name}");
         // A stored variable can be stored again without fetching it.
         let agents = vec!["one".to_owned(), "three".to_owned()];
-        let stored = a
-            .store(mine.unwrap().mutate(Registry { agents }))
-            .await
-            .unwrap();
+        let stored = a.store(mine.unwrap().mutate(Registry { agents })).await.unwrap();
         let fetched = b.fetch::<Registry>("registry").await.unwrap();
         assert_eq!(Some(fetched), stored, "{name}");
     });
@@ -61,20 +58,12 @@ fn expunged_variable_can_be_created_again() {
         let stale = b.fetch::<u64>("x").await.unwrap();
         assert!(a.expunge(first.clone()).await.unwrap(), "{name}");
         assert!(!b.expunge(stale.clone()).await.unwrap(), "{name}");
-        assert_eq!(
-            b.store(stale.clone().mutate(2)).await.unwrap(),
-            None,
-            "{name}"
-        );
+        assert_eq!(b.store(stale.clone().mutate(2)).await.unwrap(), None, "{name}");
         let anew = b.fetch::<u64>("x").await.unwrap();
         assert_eq!(anew.value(), None, "{name}");
         b.store(anew.mutate(3)).await.unwrap().unwrap();
         assert_eq!(a.store(first.mutate(4)).await.unwrap(), None, "{name}");
-        assert_eq!(
-            a.fetch::<u64>("x").await.unwrap().value(),
-            Some(&3),
-            "{name}"
-        );
+        assert_eq!(a.fetch::<u64>("x").await.unwrap().value(), Some(&3), "{name}");
     });
 }
 
@@ -88,16 +77,9 @@ fn names_lists_stored_variables() {
             a.store(variable.mutate(value)).await.unwrap().unwrap();
         }
         let names = b.names().await.unwrap();
-        assert_eq!(
-            names,
-            ["a", "agents/%2F", "agents/one two", "b", "ünïcode"],
-            "{name}"
-        );
+        assert_eq!(names, ["a", "agents/%2F", "agents/one two", "b", "ünïcode"], "{name}");
         let agents = b.fetch_all::<String>("agents/").await.unwrap();
-        let values: Vec<_> = agents
-            .iter()
-            .filter_map(|variable| variable.value())
-            .collect();
+        let values: Vec<_> = agents.iter().filter_map(|variable| variable.value()).collect();
         assert_eq!(values, ["agents/%2F", "agents/one two"], "{name}");
     });
 }
@@ -106,10 +88,7 @@ fn names_lists_stored_variables() {
 fn value_of_another_type_is_an_error() {
     each(|a, b, name| async move {
         let variable = a.fetch::<String>("x").await.unwrap();
-        a.store(variable.mutate("text".to_owned()))
-            .await
-            .unwrap()
-            .unwrap();
+        a.store(variable.mutate("text".to_owned())).await.unwrap().unwrap();
         let error = b.fetch::<Registry>("x").await.unwrap_err();
         assert!(matches!(error, Error::Type { .. }), "{name}: {error}");
     });
@@ -124,20 +103,14 @@ fn invalid_name_is_rejected() {
         }
         let longest = "x".repeat(state::NAME_MAX);
         let variable = a.fetch::<u64>(&longest).await.unwrap();
-        assert!(
-            a.store(variable.mutate(1)).await.unwrap().is_some(),
-            "{name}"
-        );
+        assert!(a.store(variable.mutate(1)).await.unwrap().is_some(), "{name}");
     });
 }
 
 #[test]
 fn transaction_is_atomic() {
     each(|a, b, name| async move {
-        let (x, y) = (
-            a.fetch::<u64>("x").await.unwrap(),
-            a.fetch::<u64>("y").await.unwrap(),
-        );
+        let (x, y) = (a.fetch::<u64>("x").await.unwrap(), a.fetch::<u64>("y").await.unwrap());
         let epoch = a.fetch::<u64>("epoch").await.unwrap();
         let mut first = Transaction::default();
         first.check(&epoch);
@@ -239,10 +212,7 @@ async fn acknowledged_changes_survive_killed_process() {
         let count = state.fetch::<u64>("count").await.unwrap();
         let count = *count.value().expect("it was stored");
         // The last value may have been stored without being printed.
-        assert!(
-            (acknowledged..=acknowledged + 1).contains(&count),
-            "{count}"
-        );
+        assert!((acknowledged..=acknowledged + 1).contains(&count), "{count}");
         acknowledged = count;
     }
 }
@@ -290,10 +260,7 @@ async fn short_outage_of_ensemble_is_waited_for() {
 async fn expired_session_is_replaced() {
     let clients = zookeeper(1);
     let client = clients.ensemble.unwrap().client();
-    let state = State::new(state::zookeeper::ZooKeeperStorage::new(
-        client.clone(),
-        "/x",
-    ));
+    let state = State::new(state::zookeeper::ZooKeeperStorage::new(client.clone(), "/x"));
     let variable = state.fetch::<u64>("x").await.unwrap();
     client.expire();
     assert!(state.store(variable.mutate(1)).await.unwrap().is_some());
@@ -313,19 +280,12 @@ fn names_are_listed_by_range() {
                 state.store(variable.mutate(1)).await.unwrap().unwrap();
             }
             for prefix in ["", "b/", "d"] {
-                for (after, most) in [
-                    ("", 9),
-                    ("b", 2),
-                    ("b/", 9),
-                    ("b/1", 1),
-                    ("b/3", 9),
-                    ("z", 9),
-                    ("", 0),
-                ] {
+                for (after, most) in
+                    [("", 9), ("b", 2), ("b/", 9), ("b/1", 1), ("b/3", 9), ("z", 9), ("", 0)]
+                {
                     let listed = state::Storage::names_after(storage, prefix, after, most).await;
-                    let expected = names
-                        .into_iter()
-                        .filter(|name| name.starts_with(prefix) && *name > after);
+                    let expected =
+                        names.into_iter().filter(|name| name.starts_with(prefix) && *name > after);
                     let expected: Vec<&str> = expected.take(most).collect();
                     assert_eq!(listed.unwrap(), expected, "{kind}: {prefix}, {after}");
                 }

@@ -35,9 +35,7 @@ async fn file_of_earlier_release_is_read_and_written() {
     let path = directory.path().join("state");
     let packed = &include_bytes!("../released/state.gz")[..];
     let mut file = Vec::new();
-    flate2::read::GzDecoder::new(packed)
-        .read_to_end(&mut file)
-        .unwrap();
+    flate2::read::GzDecoder::new(packed).read_to_end(&mut file).unwrap();
     std::fs::write(&path, file).unwrap();
     let expected: Variables =
         serde_json::from_str(include_str!("../released/variables.json")).unwrap();
@@ -158,16 +156,9 @@ async fn full_disk_delays_commits_without_losing_data() {
             Err(silence) => break silence,
         }
     };
-    assert_eq!(
-        silence,
-        RecvTimeoutError::Timeout,
-        "it waits, and has not ended"
-    );
+    assert_eq!(silence, RecvTimeoutError::Timeout, "it waits, and has not ended");
     let pid = Pid::from_child(&child);
-    let room = Rlimit {
-        current: None,
-        maximum: None,
-    };
+    let room = Rlimit { current: None, maximum: None };
     prlimit(Some(pid), Resource::Fsize, room).unwrap();
     assert_eq!(stored.recv_timeout(Duration::from_secs(60)), Ok(last + 1));
     child.kill().unwrap();

@@ -68,9 +68,7 @@ async fn play(storage: Arc<dyn Storage>, steps: Vec<Step>, clock: Arc<AtomicU64>
                 vec![(0, Some(Version::fresh())), (1, Some(Version::fresh()))]
             }
         };
-        let asked = changes
-            .iter()
-            .map(|&(variable, to)| change(variable, known[variable], to));
+        let asked = changes.iter().map(|&(variable, to)| change(variable, known[variable], to));
         let answer = storage.commit(asked.collect()).await;
         let at = tick();
         let answer = match answer {
@@ -98,26 +96,16 @@ fn change(variable: usize, from: Option<Version>, to: Option<Version>) -> Change
     let name = NAMES[variable].to_owned();
     match to {
         Some(version) => Change::Set {
-            entry: Entry {
-                name,
-                version,
-                value: Default::default(),
-            },
+            entry: Entry { name, version, value: Default::default() },
             expected: from,
         },
-        None => Change::Expunge {
-            name,
-            expected: from.expect("only what is there is expunged"),
-        },
+        None => Change::Expunge { name, expected: from.expect("only what is there is expunged") },
     }
 }
 
 fn check(clients: Clients, scripts: Vec<Vec<Step>>, lost: u32) -> Result<(), TestCaseError> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .unwrap();
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let clock = Arc::new(AtomicU64::new(0));
     let seen: Vec<Seen> = runtime.block_on(async {
         if let Some(ensemble) = &clients.ensemble {
@@ -144,10 +132,7 @@ fn check(clients: Clients, scripts: Vec<Vec<Step>>, lost: u32) -> Result<(), Tes
             })
             .collect();
         let name = clients.name;
-        prop_assert!(
-            is_linearizable::<OneVariable>(&part),
-            "{name} {variable}: {part:#?}"
-        );
+        prop_assert!(is_linearizable::<OneVariable>(&part), "{name} {variable}: {part:#?}");
     }
     Ok(())
 }
@@ -173,8 +158,5 @@ fn storage_that_ignores_versions_is_detected() {
         answer: Some((VariableAnswer::Changed(true), answered)),
     };
     // Two concurrent commits that both create the variable.
-    assert!(!is_linearizable::<OneVariable>(&[
-        change(None, a, 0, 3),
-        change(None, b, 1, 2)
-    ]));
+    assert!(!is_linearizable::<OneVariable>(&[change(None, a, 0, 3), change(None, b, 1, 2)]));
 }

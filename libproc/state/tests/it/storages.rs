@@ -25,16 +25,8 @@ pub(crate) fn all(clients: usize) -> Vec<Clients> {
 }
 
 fn of<S: Storage>(name: &'static str, handles: Vec<S>) -> Clients {
-    let handles = handles
-        .into_iter()
-        .map(|handle| Arc::new(handle) as Arc<dyn Storage>);
-    Clients {
-        name,
-        handles: handles.collect(),
-        ensemble: None,
-        node: None,
-        _directory: None,
-    }
+    let handles = handles.into_iter().map(|handle| Arc::new(handle) as Arc<dyn Storage>);
+    Clients { name, handles: handles.collect(), ensemble: None, node: None, _directory: None }
 }
 
 fn memory(clients: usize) -> Clients {
@@ -44,10 +36,7 @@ fn memory(clients: usize) -> Clients {
 fn file(clients: usize) -> Clients {
     let directory = tempfile::tempdir().unwrap();
     let storage = FileStorage::open(directory.path().join("state")).unwrap();
-    Clients {
-        _directory: Some(directory),
-        ..of("file", vec![storage; clients])
-    }
+    Clients { _directory: Some(directory), ..of("file", vec![storage; clients]) }
 }
 
 /// Returns a log with one replica, whose clients take turns to write. Requires a runtime of
@@ -58,23 +47,14 @@ pub(crate) async fn log(clients: usize) -> Clients {
     let disk = Place::Disk(Arc::new(MemoryDisk::new()));
     let options = LogOptions::new("contract", NodeId(1), alone, disk);
     let log = Log::open(&node, options).await.unwrap();
-    let options = LogStorageOptions {
-        writing: Writing::InTurns,
-        ..LogStorageOptions::default()
-    };
+    let options = LogStorageOptions { writing: Writing::InTurns, ..LogStorageOptions::default() };
     let handles = (0..clients).map(|_| LogStorage::new(&node, log.clone(), options.clone()));
-    Clients {
-        node: Some(node.clone()),
-        ..of("log", handles.collect())
-    }
+    Clients { node: Some(node.clone()), ..of("log", handles.collect()) }
 }
 
 /// Returns a storage in which each client has its own ZooKeeper session.
 pub(crate) fn zookeeper(clients: usize) -> Clients {
     let ensemble = SimulatedEnsemble::new(Duration::from_secs(10));
     let handles = (0..clients).map(|_| ZooKeeperStorage::new(ensemble.client(), "/tepui/state"));
-    Clients {
-        ensemble: Some(ensemble.clone()),
-        ..of("zookeeper", handles.collect())
-    }
+    Clients { ensemble: Some(ensemble.clone()), ..of("zookeeper", handles.collect()) }
 }

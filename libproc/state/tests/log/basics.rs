@@ -34,19 +34,14 @@ fn transaction_is_atomic() {
         start(&world).await;
         let here = world.here().await;
         let (a, b) = (shared(&world, &here, "a"), shared(&world, &here, "b"));
-        let (x, y) = (
-            a.fetch::<u64>("x").await.unwrap(),
-            a.fetch::<u64>("y").await.unwrap(),
-        );
+        let (x, y) = (a.fetch::<u64>("x").await.unwrap(), a.fetch::<u64>("y").await.unwrap());
         let stale = y.clone();
         let mut first = Transaction::default();
         first.store(x.mutate(1)).unwrap();
         first.store(y.mutate(1)).unwrap();
         assert!(a.commit(first).await.unwrap());
         let mut second = Transaction::default();
-        second
-            .store(b.fetch::<u64>("x").await.unwrap().mutate(2))
-            .unwrap();
+        second.store(b.fetch::<u64>("x").await.unwrap().mutate(2)).unwrap();
         second.store(stale.mutate(2)).unwrap();
         assert!(!b.commit(second).await.unwrap());
         for name in ["x", "y"] {
@@ -66,13 +61,7 @@ fn concurrent_stores_succeed_unless_they_conflict() {
             let (state, race) = (state.clone(), race.clone());
             tokio::task::spawn_local(async move {
                 let variable = state.fetch::<u64>(&format!("{number}")).await.unwrap();
-                assert!(
-                    state
-                        .store(variable.mutate(number))
-                        .await
-                        .unwrap()
-                        .is_some()
-                );
+                assert!(state.store(variable.mutate(number)).await.unwrap().is_some());
                 state.store(race.mutate(number)).await.unwrap().is_some()
             })
         });
@@ -105,10 +94,7 @@ fn replaced_writer_fails_until_restarted() {
         assert!(!first.is_writing());
         // Reading still works.
         let b = State::new(second);
-        let x = b
-            .store(b.fetch::<u64>("x").await.unwrap().mutate(3))
-            .await
-            .unwrap();
+        let x = b.store(b.fetch::<u64>("x").await.unwrap().mutate(3)).await.unwrap();
         assert_eq!(Some(a.fetch::<u64>("x").await.unwrap()), x);
         first.start().await.unwrap();
         assert!(a.store(x.unwrap().mutate(4)).await.unwrap().is_some());
@@ -125,11 +111,7 @@ fn foreign_entry_is_reported_as_damage() {
         state.store(x.mutate(1)).await.unwrap().unwrap();
         let log = by(&world, &here, "b");
         // A valid entry with a truncated value.
-        let read = log
-            .reader()
-            .read(Position::FIRST, Position::MAX)
-            .await
-            .unwrap();
+        let read = log.reader().read(Position::FIRST, Position::MAX).await.unwrap();
         let mut damaged = read.last().unwrap().data.to_vec();
         let end = damaged.len() - 20;
         damaged.truncate(end);

@@ -35,11 +35,7 @@ impl Journal {
     fn note(&mut self, call: (usize, VariableCall), called: u64, answer: Option<VariableAnswer>) {
         let at = self.tick();
         let answer = answer.map(|answer| (answer, at));
-        self.seen.push(Operation {
-            call,
-            called,
-            answer,
-        });
+        self.seen.push(Operation { call, called, answer });
     }
 }
 
@@ -65,10 +61,7 @@ async fn use_always(world: World, storage: LogStorage, journal: Rc<RefCell<Journ
                 true => 5 * ENTRY,
                 false => chance.random_range(0..2000),
             };
-            let answer = match storage
-                .commit(vec![change(variable, from, to, length)])
-                .await
-            {
+            let answer = match storage.commit(vec![change(variable, from, to, length)]).await {
                 Ok(changed) => Some(VariableAnswer::Changed(changed)),
                 Err(StorageError::Unknown(_)) => None,
                 Err(StorageError::Superseded) => {
@@ -98,18 +91,11 @@ fn change(variable: usize, from: Option<Version>, to: Option<Version>, length: u
     let name = NAMES[variable].to_owned();
     match (to, from) {
         (Some(version), expected) => Change::Set {
-            entry: Entry {
-                name,
-                version,
-                value: Bytes::from(vec![7; length]),
-            },
+            entry: Entry { name, version, value: Bytes::from(vec![7; length]) },
             expected,
         },
         (None, Some(expected)) => Change::Expunge { name, expected },
-        (None, None) => Change::Check {
-            name,
-            expected: None,
-        },
+        (None, None) => Change::Check { name, expected: None },
     }
 }
 
@@ -174,10 +160,7 @@ fn race(seed: u64, writing: Writing) {
 
 /// Checks that the history is linearizable, and that something was stored since `before`.
 fn check(journal: &Journal, before: u64) {
-    assert!(
-        journal.stored > before,
-        "nothing was stored after the faults"
-    );
+    assert!(journal.stored > before, "nothing was stored after the faults");
     for (variable, seen) in split(journal.seen.clone(), |(variable, _)| *variable) {
         let seen: Vec<_> = seen
             .into_iter()
@@ -187,11 +170,7 @@ fn check(journal: &Journal, before: u64) {
                 answer: operation.answer,
             })
             .collect();
-        assert!(
-            is_linearizable::<OneVariable>(&seen),
-            "{}: {seen:#?}",
-            NAMES[variable]
-        );
+        assert!(is_linearizable::<OneVariable>(&seen), "{}: {seen:#?}", NAMES[variable]);
     }
 }
 

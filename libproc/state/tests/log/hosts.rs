@@ -33,9 +33,7 @@ fn options(world: &World, host: &str, disk: &MemoryDisk) -> LogOptions {
     let place = Place::Disk(Arc::new(disk.clone()));
     let mut options = LogOptions::new("state", number(host), replicas.into(), place);
     options.protocol.append_bytes = ENTRY;
-    options.store = StoreOptions {
-        segment_bytes: 64 << 10,
-    };
+    options.store = StoreOptions { segment_bytes: 64 << 10 };
     options.broken_disk = BrokenDisk::EndsReplica;
     options.commit_delay = Duration::from_millis(2);
     options

@@ -15,9 +15,8 @@ fn large_value_is_split_into_entries() {
         start(&world).await;
         let here = world.here().await;
         let state = shared(&world, &here, "a");
-        let large: Vec<u32> = (0..600_000_u32)
-            .map(|number| number.wrapping_mul(2_654_435_761))
-            .collect();
+        let large: Vec<u32> =
+            (0..600_000_u32).map(|number| number.wrapping_mul(2_654_435_761)).collect();
         let variable = state.fetch::<Vec<u32>>("large").await.unwrap();
         let stored = state.store(variable.mutate(large.clone())).await.unwrap();
         let fetched = shared(&world, &here, "b").fetch::<Vec<u32>>("large").await;
@@ -70,9 +69,8 @@ fn reader_recovers_after_truncation() {
         let mut x = writer.store(first.mutate(vec![0])).await.unwrap().unwrap();
         assert_eq!(reader.fetch::<Vec<u8>>("x").await.unwrap(), x);
         for round in 0..100_u32 {
-            let value: Vec<u8> = (0..4000_u32)
-                .map(|at| (at.wrapping_mul(round + 31) >> 4) as u8)
-                .collect();
+            let value: Vec<u8> =
+                (0..4000_u32).map(|at| (at.wrapping_mul(round + 31) >> 4) as u8).collect();
             x = writer.store(x.mutate(value)).await.unwrap().unwrap();
         }
         world.sleep(3 * SECOND).await;

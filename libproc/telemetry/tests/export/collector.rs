@@ -53,11 +53,7 @@ fn spans(request: ExportTraceServiceRequest, headers: &str) -> Vec<Exported> {
     let mut exported = Vec::new();
     for of_program in request.resource_spans {
         let attributes = fields(&of_program.resource.unwrap_or_default().attributes);
-        for span in of_program
-            .scope_spans
-            .into_iter()
-            .flat_map(|scope| scope.spans)
-        {
+        for span in of_program.scope_spans.into_iter().flat_map(|scope| scope.spans) {
             exported.push(Exported {
                 service: attributes["service.name"].clone(),
                 attributes: attributes.clone(),

@@ -25,10 +25,7 @@ impl Program {
             .env(ROLE, role)
             .env("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.endpoint)
             .env("OTEL_EXPORTER_OTLP_HEADERS", "x-tenant=seven")
-            .env(
-                "OTEL_RESOURCE_ATTRIBUTES",
-                "deployment.environment.name=test",
-            )
+            .env("OTEL_RESOURCE_ATTRIBUTES", "deployment.environment.name=test")
             .envs(variables.iter().copied())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -41,9 +38,7 @@ impl Program {
     /// Waits until the program has printed the address of a process.
     pub(crate) fn address(&mut self) -> String {
         let mut lines = self.output.by_ref().lines().map(Result::unwrap);
-        lines
-            .find_map(|line| line.strip_prefix("at ").map(str::to_owned))
-            .expect("an address")
+        lines.find_map(|line| line.strip_prefix("at ").map(str::to_owned)).expect("an address")
     }
 
     /// Ends the program, and waits until it has exported its spans.

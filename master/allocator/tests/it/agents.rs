@@ -8,31 +8,16 @@ use crate::helpers::*;
 fn resources_in_use_on_new_agent_are_charged_to_unknown_frameworks_too() {
     let mut allocator = allocator([("f", "*"), ("g", "*")]);
     let entry = AgentEntry::new(agent("a"), resources("cpus:4"));
-    allocator.add_agent(AgentEntry {
-        used: used("f", "*", "cpus:2"),
-        ..entry
-    });
+    allocator.add_agent(AgentEntry { used: used("f", "*", "cpus:2"), ..entry });
     let entry = AgentEntry::new(agent("b"), resources("cpus:4"));
-    allocator.add_agent(AgentEntry {
-        used: used("unknown", "r", "cpus:3"),
-        ..entry
-    });
-    assert_eq!(
-        allocator.framework_share_ppm(&framework("f"), &role("*")),
-        Some(250_000)
-    );
-    assert_eq!(
-        allocator.framework_share_ppm(&framework("unknown"), &role("r")),
-        Some(375_000)
-    );
+    allocator.add_agent(AgentEntry { used: used("unknown", "r", "cpus:3"), ..entry });
+    assert_eq!(allocator.framework_share_ppm(&framework("f"), &role("*")), Some(250_000));
+    assert_eq!(allocator.framework_share_ppm(&framework("unknown"), &role("r")), Some(375_000));
     assert_eq!(allocator.offered_or_allocated().to_string(), "cpus:5");
     assert_eq!(allocator.frameworks_count(), 3);
     let round = lines(&allocator.allocate(0));
     assert_eq!(round.len(), 2);
-    assert!(
-        round.iter().any(|line| line.starts_with("g gets")),
-        "{round:?}"
-    );
+    assert!(round.iter().any(|line| line.starts_with("g gets")), "{round:?}");
     allocator.recover(
         &framework("unknown"),
         &agent("b"),
@@ -90,10 +75,7 @@ fn additional_resources_of_an_agent_are_offered() {
     add_agent(&mut allocator, "a", "cpus:4");
     allocator.allocate(0);
     allocator.update_agent(&agent("a"), resources("cpus:6;mem:100"));
-    assert_eq!(
-        lines(&allocator.allocate(0)),
-        ["f gets cpus:2; mem:100 of a for *"]
-    );
+    assert_eq!(lines(&allocator.allocate(0)), ["f gets cpus:2; mem:100 of a for *"]);
 }
 
 #[test]
@@ -109,9 +91,6 @@ fn agent_smaller_than_its_allocations_is_not_offered() {
     back(&mut allocator, "cpus:2");
     assert_eq!(allocator.allocate(0), []);
     back(&mut allocator, "cpus:1;ports:[1-3]");
-    assert_eq!(
-        lines(&allocator.allocate(0)),
-        ["f gets cpus:1; ports:[1-3] of a for *"]
-    );
+    assert_eq!(lines(&allocator.allocate(0)), ["f gets cpus:1; ports:[1-3] of a for *"]);
     allocator.assert_consistent();
 }

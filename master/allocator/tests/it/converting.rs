@@ -71,9 +71,7 @@ fn volume_is_offered_with_the_path_of_its_creation() {
         Resources::try_from(vec![volume]).unwrap()
     };
     allocator.convert(&round[0], &reserve("disk:64"));
-    let create = Operation::Create {
-        volumes: volume("first"),
-    };
+    let create = Operation::Create { volumes: volume("first") };
     allocator.convert(&round[0], &conversion(&create));
     let used = resources("cpus:1") + volume("/of/the/task");
     recover(&mut allocator, &round[0], &used);

@@ -24,11 +24,7 @@ impl Cluster {
             allocator.add_agent(AgentEntry::new(agent(&format!("a{i}")), total.clone()));
         }
         let needs = frameworks.map(|(name, _, need)| (framework(name), resources(need)));
-        Self {
-            allocator,
-            needs: needs.into(),
-            tasks: BTreeMap::new(),
-        }
+        Self { allocator, needs: needs.into(), tasks: BTreeMap::new() }
     }
 
     /// Launches one task of the first framework in a round, and frees everything else. Returns
@@ -39,9 +35,7 @@ impl Cluster {
             return false;
         };
         let need = &self.needs[&first];
-        let place = round
-            .iter_mut()
-            .find(|a| a.framework == first && a.resources.contains(need));
+        let place = round.iter_mut().find(|a| a.framework == first && a.resources.contains(need));
         let fits = place.map(|place| place.resources -= need).is_some();
         if fits {
             *self.tasks.entry(first).or_default() += 1;
@@ -63,11 +57,7 @@ fn example_of_the_drf_paper_gives_three_and_two_tasks() {
     let mut cluster = Cluster::new([a, b], &agents);
     while cluster.launch_one() {}
     assert_eq!((cluster.tasks("a"), cluster.tasks("b")), (3, 2));
-    let share = |name| {
-        cluster
-            .allocator
-            .framework_share_ppm(&framework(name), &role("*"))
-    };
+    let share = |name| cluster.allocator.framework_share_ppm(&framework(name), &role("*"));
     assert_eq!((share("a"), share("b")), (Some(666_666), Some(666_666)));
     cluster.allocator.assert_consistent();
 }
@@ -87,9 +77,7 @@ fn role_with_double_weight_gets_double_share() {
     let agents = [resources("cpus:300;mem:1000")];
     let need = "cpus:1;mem:1";
     let mut cluster = Cluster::new([("f", "a", need), ("g", "b", need)], &agents);
-    cluster
-        .allocator
-        .update_weights([(role("b"), Weight::from_f64(2.0).unwrap())]);
+    cluster.allocator.update_weights([(role("b"), Weight::from_f64(2.0).unwrap())]);
     while cluster.launch_one() {}
     assert_eq!((cluster.tasks("f"), cluster.tasks("g")), (100, 200));
 }
@@ -98,24 +86,14 @@ fn role_with_double_weight_gets_double_share() {
 fn siblings_divide_the_share_of_their_parent() {
     let agents = [resources("cpus:400;mem:1000")];
     let need = "cpus:1;mem:1";
-    let frameworks = [
-        ("f", "a/x", need),
-        ("g", "a/y", need),
-        ("h", "a", need),
-        ("i", "b", need),
-    ];
+    let frameworks = [("f", "a/x", need), ("g", "a/y", need), ("h", "a", need), ("i", "b", need)];
     let mut cluster = Cluster::new(frameworks, &agents);
-    cluster
-        .allocator
-        .update_weights([(role("a/x"), Weight::from_f64(2.0).unwrap())]);
+    cluster.allocator.update_weights([(role("a/x"), Weight::from_f64(2.0).unwrap())]);
     while cluster.launch_one() {}
     let tasks = ["f", "g", "h", "i"].map(|name| cluster.tasks(name));
     assert_eq!(tasks, [100, 50, 50, 200]);
     assert_eq!(cluster.allocator.role_share_ppm(&role("a")), Some(500_000));
-    assert_eq!(
-        cluster.allocator.role_share_ppm(&role("a/x")),
-        Some(250_000)
-    );
+    assert_eq!(cluster.allocator.role_share_ppm(&role("a/x")), Some(250_000));
 }
 
 #[test]
@@ -127,32 +105,20 @@ fn child_role_without_allocations_comes_before_its_parent() {
     assert_eq!(lines(&allocator.allocate(0)), ["f gets cpus:1 of 1 for a"]);
     allocator.add_framework(FrameworkEntry::new(framework("g"), [role("a/x")]));
     allocator.activate_agent(&agent("2"));
-    assert_eq!(
-        lines(&allocator.allocate(0)),
-        ["g gets cpus:1 of 2 for a/x"]
-    );
+    assert_eq!(lines(&allocator.allocate(0)), ["g gets cpus:1 of 2 for a/x"]);
 }
 
 #[test]
 fn excluded_resources_do_not_count_in_shares() {
     let excluded_from_shares = vec![types::ResourceName::MEM];
-    let options = Options {
-        excluded_from_shares,
-        ..Options::default()
-    };
+    let options = Options { excluded_from_shares, ..Options::default() };
     let mut allocator = Allocator::new(options);
     for name in ["f", "g"] {
         allocator.add_framework(FrameworkEntry::new(framework(name), [role("*")]));
     }
     let entry = AgentEntry::new(agent("a"), resources("cpus:10;mem:10"));
-    allocator.add_agent(AgentEntry {
-        used: used("f", "*", "cpus:1;mem:9"),
-        ..entry
-    });
-    assert_eq!(
-        allocator.framework_share_ppm(&framework("f"), &role("*")),
-        Some(100_000)
-    );
+    allocator.add_agent(AgentEntry { used: used("f", "*", "cpus:1;mem:9"), ..entry });
+    assert_eq!(allocator.framework_share_ppm(&framework("f"), &role("*")), Some(100_000));
 }
 
 /// Returns the fraction of the cluster that one task adds to a dominant share, in parts per

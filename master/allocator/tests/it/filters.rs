@@ -25,10 +25,7 @@ fn agent_is_a_candidate_when_its_filter_ends() {
     assert!(!allocator.has_candidates());
     assert_eq!(allocator.next_expiry_ms(), Some(10_000));
     assert_eq!(allocator.active_filters(&role("*")), 1);
-    assert_eq!(
-        lines(&allocator.allocate(10_000)),
-        ["f gets cpus:2 of a for *"]
-    );
+    assert_eq!(lines(&allocator.allocate(10_000)), ["f gets cpus:2 of a for *"]);
     assert_eq!(allocator.next_expiry_ms(), None);
     assert_eq!(allocator.active_filters(&role("*")), 0);
 }
@@ -46,10 +43,7 @@ fn filter_excludes_the_same_or_fewer_resources() {
 fn filter_applies_to_one_agent_framework_and_role() {
     let mut allocator = refused("cpus:2");
     add_agent(&mut allocator, "b", "cpus:2");
-    assert_eq!(
-        lines(&allocator.allocate_all(1)),
-        ["f gets cpus:2 of b for *"]
-    );
+    assert_eq!(lines(&allocator.allocate_all(1)), ["f gets cpus:2 of b for *"]);
     let other = FrameworkEntry::new(framework("g"), [role("*")]);
     allocator.add_framework(other);
     assert_eq!(lines(&allocator.allocate(2)), ["g gets cpus:2 of a for *"]);
@@ -60,12 +54,7 @@ fn short_filter_lasts_until_the_next_round_and_zero_means_none() {
     let mut allocator = allocator([("f", "*")]);
     add_agent(&mut allocator, "a", "cpus:2");
     let round = allocator.allocate(0);
-    recover(
-        &mut allocator,
-        &round,
-        Some(Filters::refuse(Duration::from_millis(1))),
-        500,
-    );
+    recover(&mut allocator, &round, Some(Filters::refuse(Duration::from_millis(1))), 500);
     assert_eq!(allocator.next_expiry_ms(), Some(1_500));
     let round = allocator.allocate(1_500);
     recover(&mut allocator, &round, Some(Filters::NONE), 1_500);

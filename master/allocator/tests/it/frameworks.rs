@@ -13,10 +13,7 @@ fn suppressed_framework_gets_offers_again_when_revived() {
     add_agent(&mut allocator, "a", "cpus:1");
     add_agent(&mut allocator, "b", "cpus:1");
     let round = allocator.allocate(0);
-    assert_eq!(
-        lines(&round),
-        ["g gets cpus:1 of a for *", "g gets cpus:1 of b for *"]
-    );
+    assert_eq!(lines(&round), ["g gets cpus:1 of a for *", "g gets cpus:1 of b for *"]);
     allocator.suppress(&framework("g"), &roles(["*"]));
     recover(&mut allocator, &round, None, 0);
     assert_eq!(allocator.allocate_all(0), []);
@@ -29,10 +26,7 @@ fn suppressed_framework_gets_offers_again_when_revived() {
 fn each_role_is_suppressed_on_its_own() {
     let mut allocator = Allocator::new(Options::default());
     let entry = FrameworkEntry::new(framework("f"), [role("a"), role("b")]);
-    allocator.add_framework(FrameworkEntry {
-        suppressed: roles(["a"]),
-        ..entry
-    });
+    allocator.add_framework(FrameworkEntry { suppressed: roles(["a"]), ..entry });
     add_agent(&mut allocator, "1", "cpus:1");
     let round = allocator.allocate(0);
     assert_eq!(lines(&round), ["f gets cpus:1 of 1 for b"]);
@@ -74,17 +68,11 @@ fn returning_framework_is_charged_once() {
     let by_agent = BTreeMap::from([(agent("a"), by_role)]);
     let back = || {
         let entry = FrameworkEntry::new(framework("f"), [role("*")]);
-        FrameworkEntry {
-            used: by_agent.clone(),
-            ..entry
-        }
+        FrameworkEntry { used: by_agent.clone(), ..entry }
     };
     let with_tasks = || {
         let entry = AgentEntry::new(agent("a"), resources("cpus:4"));
-        AgentEntry {
-            used: used("f", "*", "cpus:2"),
-            ..entry
-        }
+        AgentEntry { used: used("f", "*", "cpus:2"), ..entry }
     };
     let mut agent_first = Allocator::new(Options::default());
     agent_first.add_agent(with_tasks());
@@ -96,10 +84,7 @@ fn returning_framework_is_charged_once() {
     add_agent(&mut empty_agent, "a", "cpus:4");
     empty_agent.add_framework(back());
     for mut allocator in [agent_first, framework_first, empty_agent] {
-        assert_eq!(
-            allocator.framework_share_ppm(&framework("f"), &role("*")),
-            Some(500_000)
-        );
+        assert_eq!(allocator.framework_share_ppm(&framework("f"), &role("*")), Some(500_000));
         assert_eq!(lines(&allocator.allocate(0)), ["f gets cpus:2 of a for *"]);
         allocator.assert_consistent();
     }

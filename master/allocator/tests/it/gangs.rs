@@ -14,10 +14,7 @@ use crate::helpers::*;
 use crate::requests::{request, set, tasks};
 
 fn gang(cpus: u64, count: u32) -> TaskRequest {
-    TaskRequest {
-        gang: true,
-        ..request("ranks", &format!("cpus:{cpus}"), count)
-    }
+    TaskRequest { gang: true, ..request("ranks", &format!("cpus:{cpus}"), count) }
 }
 
 #[test]
@@ -39,10 +36,8 @@ fn gang_gets_room_for_all_its_tasks_or_none() {
 #[test]
 fn part_of_a_gang_is_taken_back() {
     let mut allocator = allocator([("first", "*"), ("jobs", "*")]);
-    let of_rack = |rack: &str| TaskRequest {
-        constraints: vec![rack.parse().unwrap()],
-        ..gang(1, 4)
-    };
+    let of_rack =
+        |rack: &str| TaskRequest { constraints: vec![rack.parse().unwrap()], ..gang(1, 4) };
     crate::requests::add_with(&mut allocator, "a", "cpus:4", "rack:r1");
     crate::requests::add_with(&mut allocator, "b", "cpus:4", "rack:r1");
     set(&mut allocator, "first", [of_rack("rack:MAX_PER:3")]);
@@ -50,11 +45,7 @@ fn part_of_a_gang_is_taken_back() {
     let round = allocator.allocate(0);
     let all = BTreeMap::from([("a".to_owned(), 4), ("b".to_owned(), 4)]);
     assert_eq!(tasks(&round), all);
-    assert!(
-        round
-            .iter()
-            .all(|offer| offer.framework == framework("jobs"))
-    );
+    assert!(round.iter().all(|offer| offer.framework == framework("jobs")));
     allocator.assert_consistent();
 }
 
@@ -62,9 +53,8 @@ fn part_of_a_gang_is_taken_back() {
 fn fill(allocator: &mut Allocator, now_ms: u64) -> Vec<Allocation> {
     set(allocator, "jobs", [request("job", "cpus:1", 100)]);
     let round = allocator.allocate(now_ms);
-    let (small, large): (Vec<_>, Vec<_>) = round
-        .into_iter()
-        .partition(|offer| offer.framework == framework("jobs"));
+    let (small, large): (Vec<_>, Vec<_>) =
+        round.into_iter().partition(|offer| offer.framework == framework("jobs"));
     for offer in &small {
         let launched = offer.request.as_ref().unwrap().count;
         allocator.apply(use_all(offer, launched, Filters::default()), now_ms);
@@ -74,10 +64,7 @@ fn fill(allocator: &mut Allocator, now_ms: u64) -> Vec<Allocation> {
 
 /// Runs a busy cluster on which one small task ends every second, until a gang starts. Returns after how many seconds.
 fn seconds_until_gang_starts(gang_hold: Duration) -> Option<u64> {
-    let mut allocator = Allocator::new(Options {
-        gang_hold,
-        ..Options::default()
-    });
+    let mut allocator = Allocator::new(Options { gang_hold, ..Options::default() });
     for name in ["mpi", "jobs"] {
         allocator.add_framework(FrameworkEntry::new(framework(name), [role("*")]));
     }
@@ -90,14 +77,7 @@ fn seconds_until_gang_starts(gang_hold: Duration) -> Option<u64> {
         // Each task runs for 32 seconds.
         let ended = agent(&format!("n{}", second % 8));
         let one = resources("cpus:1");
-        allocator.recover(
-            &framework("jobs"),
-            &ended,
-            &role("*"),
-            &one,
-            None,
-            second * 1_000,
-        );
+        allocator.recover(&framework("jobs"), &ended, &role("*"), &one, None, second * 1_000);
         let offers = fill(&mut allocator, second * 1_000);
         allocator.assert_consistent();
         if !offers.is_empty() {
@@ -112,10 +92,7 @@ fn seconds_until_gang_starts(gang_hold: Duration) -> Option<u64> {
 fn agents_are_kept_for_the_gang_that_has_waited_longest() {
     assert_eq!(seconds_until_gang_starts(Duration::ZERO), None);
     let seconds = seconds_until_gang_starts(Duration::from_secs(1_800));
-    assert!(
-        seconds.is_some_and(|seconds| (10..60).contains(&seconds)),
-        "{seconds:?}"
-    );
+    assert!(seconds.is_some_and(|seconds| (10..60).contains(&seconds)), "{seconds:?}");
 }
 
 #[test]
@@ -129,14 +106,7 @@ fn kept_agents_are_free_again_when_the_gang_is_withdrawn() {
     assert_eq!(allocator.next_expiry_ms(), Some(10_000));
     allocator.allocate(10_000);
     let ended = resources("cpus:4");
-    allocator.recover(
-        &framework("jobs"),
-        &agent("a"),
-        &role("*"),
-        &ended,
-        None,
-        11_000,
-    );
+    allocator.recover(&framework("jobs"), &agent("a"), &role("*"), &ended, None, 11_000);
     set(&mut allocator, "mpi", []);
     let round = allocator.allocate(11_000);
     assert_eq!(tasks(&round), BTreeMap::from([("a".into(), 4)]));
@@ -165,10 +135,7 @@ fn urgent_requests_do_not_wait_for_a_gang() {
     let job = request("job", "cpus:1", 1);
     set(&mut allocator, "jobs", [job.clone()]);
     assert_eq!(allocator.allocate(11_000), []);
-    let urgent = TaskRequest {
-        priority: Priority::High,
-        ..job
-    };
+    let urgent = TaskRequest { priority: Priority::High, ..job };
     set(&mut allocator, "jobs", [urgent]);
     let round = allocator.allocate(11_000);
     assert_eq!(tasks(&round), BTreeMap::from([("a".into(), 1)]));
@@ -182,15 +149,11 @@ fn guarantees_do_not_wait_for_a_gang() {
         let limits = limits.iter();
         let quota = Quota {
             guarantees: "cpus:2".parse().unwrap(),
-            limits: limits.fold(ResourceLimits::new(), |all, (name, most)| {
-                all.with(name.clone(), most)
-            }),
+            limits: limits
+                .fold(ResourceLimits::new(), |all, (name, most)| all.with(name.clone(), most)),
         };
         allocator.set_quotas([(role("web"), quota)]);
-        let wanted = TaskRequest {
-            role: role("web"),
-            ..wanted
-        };
+        let wanted = TaskRequest { role: role("web"), ..wanted };
         set(&mut allocator, "web", [wanted]);
         tasks(&allocator.allocate(11_000)).remove("a")
     };
@@ -246,10 +209,7 @@ fn gang_that_its_constraints_exclude_keeps_no_agents() {
     let mut allocator = allocator([("mpi", "*"), ("jobs", "*")]);
     crate::requests::add_with(&mut allocator, "a", "cpus:4", "rack:r1");
     crate::requests::add_with(&mut allocator, "b", "cpus:4", "rack:r1");
-    let apart = TaskRequest {
-        constraints: vec!["rack:UNIQUE".parse().unwrap()],
-        ..gang(1, 2)
-    };
+    let apart = TaskRequest { constraints: vec!["rack:UNIQUE".parse().unwrap()], ..gang(1, 2) };
     set(&mut allocator, "jobs", []);
     set(&mut allocator, "mpi", [apart]);
     allocator.allocate(0);
@@ -263,10 +223,7 @@ fn gang_is_spread_evenly() {
     let mut allocator = allocator([("mpi", "*")]);
     crate::requests::add_with(&mut allocator, "a", "cpus:8", "rack:r1");
     crate::requests::add_with(&mut allocator, "b", "cpus:8", "rack:r2");
-    let even = TaskRequest {
-        constraints: vec!["rack:GROUP_BY:2".parse().unwrap()],
-        ..gang(1, 6)
-    };
+    let even = TaskRequest { constraints: vec!["rack:GROUP_BY:2".parse().unwrap()], ..gang(1, 6) };
     set(&mut allocator, "mpi", [even]);
     let round = allocator.allocate(0);
     let both = BTreeMap::from([("a".to_owned(), 3), ("b".to_owned(), 3)]);
@@ -280,10 +237,8 @@ fn gang_finds_the_rack_that_has_room_for_all_its_tasks() {
         let total = format!("cpus:{cpus}");
         crate::requests::add_with(&mut allocator, name, &total, &format!("rack:{rack}"));
     }
-    let together = TaskRequest {
-        constraints: vec!["rack:CLUSTER".parse().unwrap()],
-        ..gang(1, 12)
-    };
+    let together =
+        TaskRequest { constraints: vec!["rack:CLUSTER".parse().unwrap()], ..gang(1, 12) };
     set(&mut allocator, "mpi", [together]);
     let round = allocator.allocate(0);
     let both = BTreeMap::from([("b".to_owned(), 6), ("c".to_owned(), 6)]);
@@ -295,26 +250,19 @@ fn large_gang_gets_one_offer_of_each_agent() {
     let mut allocator = allocator([("mpi", "*")]);
     crate::requests::add_with(&mut allocator, "a", "cpus:700", "rack:r1");
     crate::requests::add_with(&mut allocator, "b", "cpus:900", "rack:r2");
-    let even = TaskRequest {
-        constraints: vec!["rack:GROUP_BY:2".parse().unwrap()],
-        ..gang(1, 1_000)
-    };
+    let even =
+        TaskRequest { constraints: vec!["rack:GROUP_BY:2".parse().unwrap()], ..gang(1, 1_000) };
     set(&mut allocator, "mpi", [even]);
     let round = allocator.allocate(0);
-    let counts: Vec<u32> = round
-        .iter()
-        .map(|it| it.request.as_ref().unwrap().count)
-        .collect();
+    let counts: Vec<u32> = round.iter().map(|it| it.request.as_ref().unwrap().count).collect();
     assert_eq!(counts, [500, 500]);
 }
 
 /// An allocator whose agent never has room for a gang, because a task runs there without a time limit. Agents are kept for
 /// 60 seconds at first.
 fn blocked<const N: usize>(gangs: [&str; N]) -> Allocator {
-    let mut allocator = Allocator::new(Options {
-        gang_hold: Duration::from_secs(60),
-        ..Options::default()
-    });
+    let mut allocator =
+        Allocator::new(Options { gang_hold: Duration::from_secs(60), ..Options::default() });
     for name in gangs.into_iter().chain(["jobs"]) {
         allocator.add_framework(FrameworkEntry::new(framework(name), [role("*")]));
         set(&mut allocator, name, []);
@@ -332,9 +280,7 @@ fn holders(allocator: &mut Allocator, seconds: u64) -> Vec<(u64, String)> {
         let now_ms = second * 1_000;
         allocator.allocate(now_ms);
         let job = request("other", "cpus:1", 1).into();
-        let check = allocator
-            .check_request(&framework("jobs"), &job, now_ms)
-            .remove(0);
+        let check = allocator.check_request(&framework("jobs"), &job, now_ms).remove(0);
         let holder = check.held_for.map(|(framework, _)| framework.to_string());
         let holder = holder.unwrap_or_default();
         if holders.last().is_some_and(|(_, before)| *before != holder) {
@@ -349,14 +295,8 @@ fn agents_are_kept_twice_as_long_after_each_turn_in_vain() {
     let mut allocator = blocked(["mpi"]);
     set(&mut allocator, "mpi", [gang(4, 1)]);
     let (kept, free) = ("mpi".to_owned(), String::new());
-    let expected = [
-        (10, &kept),
-        (70, &free),
-        (130, &kept),
-        (250, &free),
-        (370, &kept),
-        (610, &free),
-    ];
+    let expected =
+        [(10, &kept), (70, &free), (130, &kept), (250, &free), (370, &kept), (610, &free)];
     let expected = expected.map(|(second, holder)| (second, holder.clone()));
     assert_eq!(holders(&mut allocator, 700), expected);
 }
@@ -369,14 +309,8 @@ fn gangs_take_turns_in_the_order_in_which_they_came() {
         allocator.allocate(second * 1_000);
     }
     let turns = holders(&mut allocator, 400);
-    let turns: Vec<(u64, &str)> = turns
-        .iter()
-        .map(|(at, name)| (*at, name.as_str()))
-        .collect();
-    assert_eq!(
-        turns,
-        [(10, "b"), (70, "c"), (130, "a"), (190, "b"), (310, "c")]
-    );
+    let turns: Vec<(u64, &str)> = turns.iter().map(|(at, name)| (*at, name.as_str())).collect();
+    assert_eq!(turns, [(10, "b"), (70, "c"), (130, "a"), (190, "b"), (310, "c")]);
 }
 
 /// A cluster on which tasks with a time limit take whatever they are offered.
@@ -400,15 +334,13 @@ impl Busy {
             request: None,
         };
         for (agent, ..) in self.running.extract_if(.., |(_, end, _)| *end <= second) {
-            self.allocator
-                .apply(Command::Recover(freed(&agent)), now_ms);
+            self.allocator.apply(Command::Recover(freed(&agent)), now_ms);
         }
         let mut ending = BTreeMap::new();
         for (agent, _, latest) in &self.running {
-            let on_agent = ending.entry(agent.clone()).or_insert_with(|| Ending {
-                resources: resources("{}"),
-                within_ms: 0,
-            });
+            let on_agent = ending
+                .entry(agent.clone())
+                .or_insert_with(|| Ending { resources: resources("{}"), within_ms: 0 });
             on_agent.resources += &resources("cpus:1");
             on_agent.within_ms = on_agent.within_ms.max((latest - second) * 1_000);
         }
@@ -420,20 +352,14 @@ impl Busy {
         set(&mut self.allocator, "jobs", waiting);
         let round = self.allocator.allocate(now_ms);
         self.allocator.assert_consistent();
-        let (gang, others): (Vec<_>, Vec<_>) = round
-            .into_iter()
-            .partition(|offer| offer.framework == framework("mpi"));
+        let (gang, others): (Vec<_>, Vec<_>) =
+            round.into_iter().partition(|offer| offer.framework == framework("mpi"));
         for offer in others {
             let tasks = offer.request.clone().unwrap();
             self.early += usize::from(tasks.time_limit.is_some());
             let limit: u64 = tasks.request["job ".len()..].parse().unwrap();
-            let task = (
-                offer.agent.clone(),
-                second + limit.div_ceil(2),
-                second + limit,
-            );
-            self.running
-                .extend(std::iter::repeat_n(task, tasks.count as usize));
+            let task = (offer.agent.clone(), second + limit.div_ceil(2), second + limit);
+            self.running.extend(std::iter::repeat_n(task, tasks.count as usize));
             let used = use_all(&offer, tasks.count, Filters::default());
             self.allocator.apply(used, now_ms);
         }

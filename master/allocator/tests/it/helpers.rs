@@ -44,23 +44,13 @@ pub(crate) fn used(
     of_role: &str,
     text: &str,
 ) -> BTreeMap<FrameworkId, BTreeMap<Role, Resources>> {
-    BTreeMap::from([(
-        framework(name),
-        BTreeMap::from([(role(of_role), resources(text))]),
-    )])
+    BTreeMap::from([(framework(name), BTreeMap::from([(role(of_role), resources(text))]))])
 }
 
 /// Returns the command that launches tasks with all resources of an offer.
 pub(crate) fn use_all(offer: &Allocation, launched: u32, filters: Filters) -> Command {
-    let rest = Allocation {
-        resources: resources("{}"),
-        ..offer.clone()
-    };
-    Command::UseOffer {
-        rest,
-        launched,
-        filters,
-    }
+    let rest = Allocation { resources: resources("{}"), ..offer.clone() };
+    Command::UseOffer { rest, launched, filters }
 }
 
 /// Frees everything that was allocated in a round.
@@ -70,14 +60,7 @@ pub(crate) fn recover(
     filters: Option<Filters>,
     now_ms: u64,
 ) {
-    for Allocation {
-        framework,
-        role,
-        agent,
-        resources,
-        ..
-    } in round
-    {
+    for Allocation { framework, role, agent, resources, .. } in round {
         allocator.recover(framework, agent, role, resources, filters, now_ms);
     }
 }
@@ -86,10 +69,7 @@ pub(crate) fn recover(
 /// random.
 pub(crate) fn lines(round: &[Allocation]) -> Vec<String> {
     let line = |a: &Allocation| {
-        format!(
-            "{} gets {} of {} for {}",
-            a.framework, a.resources, a.agent, a.role
-        )
+        format!("{} gets {} of {} for {}", a.framework, a.resources, a.agent, a.role)
     };
     let mut lines: Vec<String> = round.iter().map(line).collect();
     lines.sort();

@@ -47,11 +47,7 @@ impl Cluster {
                 allocator.add_framework(FrameworkEntry::new(id.clone(), [role(kind.role)]));
                 let (tasks, per_offer) = (kind.tasks, kind.per_offer);
                 let need = kind.need.clone();
-                let of_framework = Waiting {
-                    tasks,
-                    per_offer,
-                    need,
-                };
+                let of_framework = Waiting { tasks, per_offer, need };
                 waiting.insert(id, of_framework);
             }
         }
@@ -60,28 +56,20 @@ impl Cluster {
 
     /// Launches what an offer has room for, and gives back the rest.
     fn answer(&mut self, offer: Allocation) {
-        let Allocation {
-            framework,
-            role,
-            agent,
-            mut resources,
-            ..
-        } = offer;
+        let Allocation { framework, role, agent, mut resources, .. } = offer;
         let waiting = self.waiting.get_mut(&framework).unwrap();
         let room = resources.count(&waiting.need);
         let launched = room.min(waiting.per_offer).min(waiting.tasks);
         waiting.tasks -= launched;
         if launched == 0 {
-            self.allocator
-                .offer_declined(&framework, &agent, &role, &resources);
+            self.allocator.offer_declined(&framework, &agent, &role, &resources);
         } else {
             self.allocator.offer_used(&framework, &agent, &role);
         }
         for _ in 0..launched {
             resources -= &waiting.need;
         }
-        self.allocator
-            .recover(&framework, &agent, &role, &resources, None, 0);
+        self.allocator.recover(&framework, &agent, &role, &resources, None, 0);
     }
 
     /// Runs rounds until all tasks run; returns the number of tasks that have yet to be launched.
@@ -127,13 +115,7 @@ fn idle_framework_gets_offers_when_it_revives_or_is_alone() {
     let mut allocator = allocator([("busy", "*"), ("idle", "*")]);
     let give_back = |allocator: &mut Allocator, round: &[Allocation]| {
         for offer in round {
-            let Allocation {
-                framework: id,
-                role,
-                agent,
-                resources,
-                ..
-            } = offer;
+            let Allocation { framework: id, role, agent, resources, .. } = offer;
             if *id == framework("idle") {
                 allocator.offer_declined(id, agent, role, resources)
             } else {
@@ -178,10 +160,7 @@ fn framework_that_declined_small_offers_gets_large_ones() {
         used: used("busy", "*", "cpus:1"),
         ..allocator::AgentEntry::new(agent("b"), resources("cpus:1"))
     });
-    assert_eq!(
-        lines(&allocator.allocate_all(0)),
-        ["large gets cpus:8; mem:64 of a for *"]
-    );
+    assert_eq!(lines(&allocator.allocate_all(0)), ["large gets cpus:8; mem:64 of a for *"]);
 }
 
 /// A framework that needs one particular agent, and starts each task when the one before has ended, declines all other
@@ -208,12 +187,7 @@ fn framework_that_needs_one_agent_starts_its_tasks_beside_idle_frameworks() {
                 cluster.answer(offer);
                 continue;
             }
-            let Allocation {
-                agent,
-                role,
-                resources,
-                ..
-            } = &offer;
+            let Allocation { agent, role, resources, .. } = &offer;
             let allocator = &mut cluster.allocator;
             if *agent == host && tasks > 0 {
                 tasks -= 1;

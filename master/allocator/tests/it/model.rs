@@ -88,27 +88,18 @@ fn agent_id(i: usize) -> AgentId {
 }
 
 fn some_roles(indices: &[usize]) -> BTreeSet<Role> {
-    indices
-        .iter()
-        .map(|i| role(ROLES[i % ROLES.len()]))
-        .collect()
+    indices.iter().map(|i| role(ROLES[i % ROLES.len()])).collect()
 }
 
 fn total(size: u64) -> Resources {
-    let plain = Resources::new()
-        .cpus(size as f64)
-        .mem_mib(size * 100)
-        .ports(1..=size);
+    let plain = Resources::new().cpus(size as f64).mem_mib(size * 100).ports(1..=size);
     plain + resources("cpus(a):2;cpus(a/x):1;mem(b):64")
 }
 
 impl Model {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
-            allocator: Allocator::new(Options {
-                seed,
-                ..Options::default()
-            }),
+            allocator: Allocator::new(Options { seed, ..Options::default() }),
             frameworks: BTreeMap::new(),
             agents: BTreeMap::new(),
             allocated: BTreeMap::new(),
@@ -127,11 +118,7 @@ impl Model {
 
     fn apply(&mut self, event: Event) {
         match event {
-            Event::AddFramework {
-                framework,
-                roles,
-                used,
-            } => {
+            Event::AddFramework { framework, roles, used } => {
                 self.add_framework(&framework_id(framework), some_roles(&roles), used);
             }
             Event::RemoveFramework(i) => {
@@ -161,8 +148,7 @@ impl Model {
                     &BTreeSet::new(),
                 );
                 if let Some(known) = self.frameworks.get_mut(&id) {
-                    self.filters
-                        .retain(|(party, ..)| party.0 != id || roles.contains(&party.1));
+                    self.filters.retain(|(party, ..)| party.0 != id || roles.contains(&party.1));
                     known.roles = roles;
                     known.suppressed.clear();
                 }
@@ -172,10 +158,7 @@ impl Model {
                 self.allocator.suppress(&id, &named);
                 if let Some(known) = self.frameworks.get_mut(&id) {
                     let all = named.is_empty();
-                    let theirs = known
-                        .roles
-                        .iter()
-                        .filter(|role| all || named.contains(*role));
+                    let theirs = known.roles.iter().filter(|role| all || named.contains(*role));
                     known.suppressed.extend(theirs.cloned());
                 }
             }
@@ -185,8 +168,7 @@ impl Model {
                 if let Some(known) = self.frameworks.get_mut(&id) {
                     let hit = |role: &Role| named.is_empty() || named.contains(role);
                     known.suppressed.retain(|role| !hit(role));
-                    self.filters
-                        .retain(|(party, ..)| party.0 != id || !hit(&party.1));
+                    self.filters.retain(|(party, ..)| party.0 != id || !hit(&party.1));
                 }
             }
             Event::AddAgent { agent, size, used } => {
@@ -215,16 +197,11 @@ impl Model {
                     known.total = total(size);
                 }
             }
-            Event::Recover {
-                which,
-                part,
-                refuse_s,
-            } => self.recover(which, part, refuse_s),
+            Event::Recover { which, part, refuse_s } => self.recover(which, part, refuse_s),
             Event::Reserve { which } => self.reserve(which),
             Event::Weigh(i, weight) => {
                 let weight = allocator::Weight::from_f64(f64::from(weight) + 1.0).unwrap();
-                self.allocator
-                    .update_weights([(role(ROLES[i % ROLES.len()]), weight)]);
+                self.allocator.update_weights([(role(ROLES[i % ROLES.len()]), weight)]);
             }
             Event::SetQuota(i, guaranteed, limit) => self.set_quota(i, guaranteed, limit),
             Event::Pass(ms) => self.now_ms += u64::from(ms),
@@ -248,47 +225,31 @@ impl Model {
         if limit < 9 {
             quota.limits = quota.limits.with(cpus, Scalar::from_units(limit));
         }
-        self.allocator
-            .set_quotas([(of_role.clone(), quota.clone())]);
+        self.allocator.set_quotas([(of_role.clone(), quota.clone())]);
         self.quotas.insert(of_role, quota);
     }
 
     fn add_framework(&mut self, id: &FrameworkId, roles: BTreeSet<Role>, used: Option<usize>) {
         let mut entry = FrameworkEntry::new(id.clone(), roles.clone());
-        let host = used
-            .map(agent_id)
-            .filter(|agent| self.agents.contains_key(agent));
+        let host = used.map(agent_id).filter(|agent| self.agents.contains_key(agent));
         if let (Some(host), Some(first)) = (host, roles.first()) {
             let party = (id.clone(), first.clone(), host.clone());
             let known = self.allocated.get(&party).cloned().unwrap_or_default();
             // What it has already, or a little of the free resources: nothing that others have.
             let free = self.free(&host).unreserved();
             let little = Resources::new().cpus(0.5);
-            let now = if free.contains(&little) {
-                known + little
-            } else {
-                known
-            };
+            let now = if free.contains(&little) { known + little } else { known };
             if !now.is_empty() {
-                entry
-                    .used
-                    .entry(host)
-                    .or_default()
-                    .insert(first.clone(), now.clone());
+                entry.used.entry(host).or_default().insert(first.clone(), now.clone());
                 self.allocated.insert(party, now);
             }
         }
         self.allocator.add_framework(entry);
         if let Some(known) = self.frameworks.get(id) {
             let left: Vec<Role> = known.roles.difference(&roles).cloned().collect();
-            self.filters
-                .retain(|(party, ..)| party.0 != *id || !left.contains(&party.1));
+            self.filters.retain(|(party, ..)| party.0 != *id || !left.contains(&party.1));
         }
-        let known = Framework {
-            roles,
-            suppressed: BTreeSet::new(),
-            active: true,
-        };
+        let known = Framework { roles, suppressed: BTreeSet::new(), active: true };
         self.frameworks.insert(id.clone(), known);
     }
 
@@ -300,17 +261,10 @@ impl Model {
             let taken = resources("cpus:1;ports:[1-1]");
             let by_role = BTreeMap::from([(of_role.clone(), taken.clone())]);
             entry.used.insert(framework_id(i), by_role);
-            self.allocated
-                .insert((framework_id(i), of_role, id.clone()), taken);
+            self.allocated.insert((framework_id(i), of_role, id.clone()), taken);
         }
         self.allocator.add_agent(entry);
-        self.agents.insert(
-            id.clone(),
-            Agent {
-                total: total(size),
-                active: true,
-            },
-        );
+        self.agents.insert(id.clone(), Agent { total: total(size), active: true });
     }
 
     fn forget_agent(&mut self, id: &AgentId) {
@@ -341,15 +295,13 @@ impl Model {
             Some(_) => self.allocator.offer_declined(framework, agent, role, &back),
             None => self.allocator.offer_used(framework, agent, role),
         }
-        self.allocator
-            .recover(framework, agent, role, &back, filters, self.now_ms);
+        self.allocator.recover(framework, agent, role, &back, filters, self.now_ms);
         *self.allocated.get_mut(&party).unwrap() -= &back;
         let refuse_ms = filters.map_or(0, |filters| filters.refuse_ms());
         let listens = self.frameworks.get(framework);
         let listens = listens.is_some_and(|f| f.active && f.roles.contains(role));
         if refuse_ms > 0 && listens && !back.is_empty() {
-            self.filters
-                .push((party, back, self.now_ms + refuse_ms.max(1_000)));
+            self.filters.push((party, back, self.now_ms + refuse_ms.max(1_000)));
         }
     }
 
@@ -365,17 +317,8 @@ impl Model {
         }
         let reservation = Reservation::dynamic(role.clone(), None);
         let converted = consumed.push_reservation(&reservation).unwrap();
-        let conversion = Conversion {
-            consumed,
-            converted,
-        };
-        let from = Allocation {
-            framework,
-            role,
-            agent: agent.clone(),
-            resources,
-            request: None,
-        };
+        let conversion = Conversion { consumed, converted };
+        let from = Allocation { framework, role, agent: agent.clone(), resources, request: None };
         self.allocator.convert(&from, &conversion);
         let total = &mut self.agents.get_mut(&agent).unwrap().total;
         if total.contains(&conversion.consumed) {
@@ -422,11 +365,7 @@ impl Model {
         if let Some((top, limit)) = limit {
             more = more.min(limit - self.consumed(top) - helps);
         }
-        let kept = self
-            .quotas
-            .iter()
-            .map(lacks)
-            .fold(Scalar::ZERO, |sum, lacks| sum + lacks);
+        let kept = self.quotas.iter().map(lacks).fold(Scalar::ZERO, |sum, lacks| sum + lacks);
         if !kept.is_zero() {
             let active = self.agents.iter().filter(|(_, agent)| agent.active);
             let all = active.fold(Scalar::ZERO, |sum, (id, _)| sum + free(id));
@@ -443,37 +382,21 @@ impl Model {
 
     /// Checks each allocation of a round against the model, and applies it.
     fn follow(&mut self, round: Vec<Allocation>) {
-        for Allocation {
-            framework,
-            role,
-            agent,
-            resources,
-            ..
-        } in &round
-        {
+        for Allocation { framework, role, agent, resources, .. } in &round {
             let known = &self.frameworks[framework];
             assert!(known.active, "{framework} is not active");
             assert!(known.roles.contains(role), "{framework} is not in {role}");
-            assert!(
-                !known.suppressed.contains(role),
-                "{framework} suppresses {role}"
-            );
+            assert!(!known.suppressed.contains(role), "{framework} suppresses {role}");
             assert!(self.agents[agent].active, "{agent} is not active");
             assert!(!resources.is_empty());
-            assert!(
-                self.free(agent).contains(resources),
-                "{resources} of {agent} are not free"
-            );
+            assert!(self.free(agent).contains(resources), "{resources} of {agent} are not free");
             assert_eq!(resources.allocatable_to(role), *resources);
             assert!(
                 resources.unreserved().total_cpus() <= self.allowed_cpus(role, agent),
                 "{resources} of {agent} are more than the quota of {role} allows"
             );
             let party = (framework.clone(), role.clone(), agent.clone());
-            assert!(
-                !self.is_blocked(&party, resources),
-                "{framework} refused {resources}"
-            );
+            assert!(!self.is_blocked(&party, resources), "{framework} refused {resources}");
             *self.allocated.entry(party).or_default() += resources;
         }
         self.history.push(round);
@@ -493,11 +416,7 @@ impl Model {
                         || offer.total_mem_mib().units() >= 32;
                     let party = (framework.clone(), role.clone(), agent.clone());
                     let passed_over = worthwhile && !self.is_blocked(&party, &offer);
-                    assert!(
-                        !passed_over,
-                        "{framework} could have {offer} of {}",
-                        known.total
-                    );
+                    assert!(!passed_over, "{framework} could have {offer} of {}", known.total);
                 }
             }
         }
@@ -516,11 +435,7 @@ impl Model {
         assert_eq!(*self.allocator.offered_or_allocated(), sum);
         for text in ROLES {
             let expected = by_role.remove(&role(text)).unwrap_or_default();
-            assert_eq!(
-                self.allocator.offered_or_allocated_to(&role(text)),
-                expected,
-                "{text}"
-            );
+            assert_eq!(self.allocator.offered_or_allocated_to(&role(text)), expected, "{text}");
         }
         let mut total = ResourceQuantities::new();
         self.agents.values().for_each(|agent| total += &agent.total);

@@ -47,18 +47,10 @@ fn task_avoids_agents_with_another_one() {
     add_with(&mut allocator, "n1", "cpus:8", "");
     add_with(&mut allocator, "n2", "cpus:8", "");
     run(&mut allocator, "n1", "batch", 3);
-    set(
-        &mut allocator,
-        "services",
-        [with("hostname:WITHOUT:batch", 1)],
-    );
+    set(&mut allocator, "services", [with("hostname:WITHOUT:batch", 1)]);
     let round = allocator.allocate(0);
     assert_eq!(tasks(&round), BTreeMap::from([("n2".into(), 1)]));
-    set(
-        &mut allocator,
-        "services",
-        [with("hostname:WITHOUT:web", 9)],
-    );
+    set(&mut allocator, "services", [with("hostname:WITHOUT:web", 9)]);
     let round = allocator.allocate(0);
     let one_each = BTreeMap::from([("n1".to_owned(), 1), ("n2".to_owned(), 1)]);
     assert_eq!(tasks(&round), one_each, "it can exclude others of its kind");

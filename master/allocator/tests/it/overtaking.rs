@@ -20,10 +20,7 @@ struct Busy {
 }
 
 fn of_team(name: &str, need: &str, count: u32) -> TaskRequest {
-    TaskRequest {
-        role: role("team"),
-        ..request(name, need, count)
-    }
+    TaskRequest { role: role("team"), ..request(name, need, count) }
 }
 
 fn small() -> TaskRequest {
@@ -72,10 +69,7 @@ impl Busy {
                 names.push("everything".to_owned());
                 continue;
             };
-            let of = |text| Allocation {
-                resources: resources(text),
-                ..offer.clone()
-            };
+            let of = |text| Allocation { resources: resources(text), ..offer.clone() };
             for _ in (0..tasks.count).filter(|_| tasks.request == "small") {
                 let end = second + self.random.random_range(5..=40);
                 self.running.push((end, of("cpus:1")));
@@ -108,24 +102,13 @@ impl Busy {
 
 #[test]
 fn large_task_starts_despite_a_stream_of_small_ones() {
-    let with = |priority, spread| TaskRequest {
-        priority,
-        spread,
-        ..large()
-    };
+    let with = |priority, spread| TaskRequest { priority, spread, ..large() };
     let cases = [
         vec![("jobs", vec![large(), small()])],
         vec![("jobs", vec![small(), with(Priority::High, false)])],
         vec![("jobs", vec![of_team("huge", "cpus:5", 1), large(), small()])],
-        vec![
-            ("jobs", vec![small()]),
-            ("web", vec![with(Priority::Normal, true)]),
-        ],
-        vec![
-            ("jobs", vec![small()]),
-            ("cron", vec![small()]),
-            ("web", vec![large()]),
-        ],
+        vec![("jobs", vec![small()]), ("web", vec![with(Priority::Normal, true)])],
+        vec![("jobs", vec![small()]), ("cron", vec![small()]), ("web", vec![large()])],
     ];
     for (case, lists) in cases.iter().enumerate() {
         for seed in 0..20 {
@@ -139,10 +122,7 @@ fn large_task_starts_despite_a_stream_of_small_ones() {
 fn guarantee_of_its_own_role_does_not_starve_a_large_task() {
     for seed in 0..20 {
         let mut busy = Busy::new(seed, 1, false);
-        let quota = Quota {
-            guarantees: "cpus:4".parse().unwrap(),
-            limits: ResourceLimits::new(),
-        };
+        let quota = Quota { guarantees: "cpus:4".parse().unwrap(), limits: ResourceLimits::new() };
         busy.allocator.set_quotas([(role("team"), quota)]);
         let lists = [("jobs", vec![large(), small()])];
         assert!(busy.starts_large(&lists, 100), "seed {seed}");
@@ -167,11 +147,7 @@ fn nothing_is_kept_for_a_task_that_cannot_start_or_comes_later() {
 
 #[test]
 fn kept_agent_is_open_to_tasks_that_have_not_overtaken() {
-    let one = |priority, spread| TaskRequest {
-        priority,
-        spread,
-        ..of_team("other", "cpus:1", 1)
-    };
+    let one = |priority, spread| TaskRequest { priority, spread, ..of_team("other", "cpus:1", 1) };
     let lists = [
         ("cron", vec![one(Priority::Normal, false)]),
         ("jobs", vec![large(), one(Priority::High, false)]),
@@ -198,20 +174,14 @@ fn kept_agent_is_released_when_the_task_is_withdrawn_or_waits_in_vain() {
 #[test]
 fn short_tasks_use_a_kept_agent() {
     let mut busy = Busy::kept();
-    let ending = Ending {
-        resources: resources("cpus:1"),
-        within_ms: 600_000,
-    };
+    let ending = Ending { resources: resources("cpus:1"), within_ms: 600_000 };
     let ending = [(agent("n0"), ending)].into();
     busy.allocator.set_ending(ending, busy.second * 1_000);
     let limited = |name, seconds| TaskRequest {
         time_limit: Some(Duration::from_secs(seconds)),
         ..of_team(name, "cpus:1", 1)
     };
-    let lists = [(
-        "jobs",
-        vec![large(), limited("long", 900), limited("short", 60)],
-    )];
+    let lists = [("jobs", vec![large(), limited("long", 900), limited("short", 60)])];
     let started = (0..12).map(|_| busy.step(&lists)).find(|it| !it.is_empty());
     assert_eq!(started.unwrap(), ["short"]);
 }

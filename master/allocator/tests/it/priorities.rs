@@ -9,11 +9,7 @@ use crate::helpers::*;
 use crate::requests::{request, tasks};
 
 fn with(name: &str, priority: Priority, of_role: &str, count: u32) -> TaskRequest {
-    TaskRequest {
-        priority,
-        role: role(of_role),
-        ..request(name, "cpus:1", count)
-    }
+    TaskRequest { priority, role: role(of_role), ..request(name, "cpus:1", count) }
 }
 
 fn set(allocator: &mut Allocator, name: &str, requests: impl IntoIterator<Item = TaskRequest>) {
@@ -37,17 +33,10 @@ fn urgent_tasks_come_first_in_their_role_only() {
     set(
         &mut allocator,
         "a1",
-        [
-            with("low", Priority::Low, "a", 9),
-            with("normal", Priority::Normal, "a", 9),
-        ],
+        [with("low", Priority::Low, "a", 9), with("normal", Priority::Normal, "a", 9)],
     );
     set(&mut allocator, "a2", [with("high", Priority::High, "a", 2)]);
-    set(
-        &mut allocator,
-        "b",
-        [with("other", Priority::Normal, "b", 9)],
-    );
+    set(&mut allocator, "b", [with("other", Priority::Normal, "b", 9)]);
     for number in 0..6 {
         add_agent(&mut allocator, &format!("n{number}"), "cpus:1");
     }
@@ -61,30 +50,13 @@ fn urgent_tasks_come_first_in_their_role_only() {
 fn free_guarantee_is_lent_to_low_tasks() {
     let mut allocator = allocator([("web", "web"), ("batch", "batch")]);
     add_agent(&mut allocator, "n", "cpus:10");
-    let quota = Quota {
-        guarantees: "cpus:6".parse().unwrap(),
-        ..Quota::default()
-    };
+    let quota = Quota { guarantees: "cpus:6".parse().unwrap(), ..Quota::default() };
     allocator.set_quotas([(role("web"), quota)]);
     set(&mut allocator, "web", []);
-    set(
-        &mut allocator,
-        "batch",
-        [with("normal", Priority::Normal, "batch", 9)],
-    );
-    assert_eq!(
-        placed(&mut allocator, 0),
-        BTreeMap::from([("normal".into(), (4, false))])
-    );
-    set(
-        &mut allocator,
-        "batch",
-        [with("low", Priority::Low, "batch", 9)],
-    );
-    assert_eq!(
-        placed(&mut allocator, 0),
-        BTreeMap::from([("low".into(), (6, true))])
-    );
+    set(&mut allocator, "batch", [with("normal", Priority::Normal, "batch", 9)]);
+    assert_eq!(placed(&mut allocator, 0), BTreeMap::from([("normal".into(), (4, false))]));
+    set(&mut allocator, "batch", [with("low", Priority::Low, "batch", 9)]);
+    assert_eq!(placed(&mut allocator, 0), BTreeMap::from([("low".into(), (6, true))]));
 }
 
 #[test]
@@ -94,10 +66,7 @@ fn kept_room_is_offered_to_its_request_only() {
     set(&mut allocator, "jobs", [request("job", "cpus:1", 4)]);
     let round = allocator.allocate(0);
     assert_eq!(tasks(&round), BTreeMap::from([("n".into(), 4)]));
-    let wanted = TaskRequest {
-        priority: Priority::High,
-        ..request("migration", "cpus:3", 1)
-    };
+    let wanted = TaskRequest { priority: Priority::High, ..request("migration", "cpus:3", 1) };
     set(&mut allocator, "urgent", [wanted]);
     let hold = Hold {
         framework: framework("urgent"),
@@ -120,11 +89,7 @@ fn kept_room_is_offered_to_its_request_only() {
     assert_eq!(end_one(&mut allocator), migration);
     let job = BTreeMap::from([("job".to_owned(), (1, false))]);
     assert_eq!(end_one(&mut allocator), job, "the hold has ended");
-    set(
-        &mut allocator,
-        "urgent",
-        [request("migration", "cpus:1", 2)],
-    );
+    set(&mut allocator, "urgent", [request("migration", "cpus:1", 2)]);
     allocator.apply(Command::Hold(hold), 0);
     allocator.recover(&framework("jobs"), &agent("n"), &role("*"), &one, None, 0);
     set(&mut allocator, "urgent", []);

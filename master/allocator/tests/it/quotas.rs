@@ -9,9 +9,7 @@ fn set_quota(allocator: &mut Allocator, of_role: &str, guarantees: &str, limits:
     let limits: types::ResourceQuantities = limits.parse().unwrap();
     let limits = limits
         .iter()
-        .fold(ResourceLimits::new(), |limits, (name, most)| {
-            limits.with(name.clone(), most)
-        });
+        .fold(ResourceLimits::new(), |limits, (name, most)| limits.with(name.clone(), most));
     let guarantees = guarantees.parse().unwrap();
     allocator.set_quotas([(role(of_role), Quota { guarantees, limits })]);
 }
@@ -25,9 +23,7 @@ fn role_at_its_limit_leaves_the_rest_to_others() {
     let round = allocator.allocate(0);
     let cpus = |name: &str| {
         let theirs = round.iter().filter(|a| a.framework == framework(name));
-        theirs
-            .fold(Scalar::ZERO, |sum, a| sum + a.resources.total_cpus())
-            .units()
+        theirs.fold(Scalar::ZERO, |sum, a| sum + a.resources.total_cpus()).units()
     };
     assert!(cpus("f") <= 3 && cpus("g") <= 6, "{:?}", lines(&round));
     assert!(cpus("f") == 3 || cpus("g") == 6, "{:?}", lines(&round));
@@ -59,10 +55,7 @@ fn reservations_count_and_are_offered_beyond_the_limit() {
     set_quota(&mut allocator, "a", "", "cpus:3");
     add_agent(&mut allocator, "x", "cpus(a):2;cpus:8;mem:64");
     let round = allocator.allocate(0);
-    assert_eq!(
-        lines(&round),
-        ["f gets cpus:1; cpus(a):2; mem:64 of x for a/b"]
-    );
+    assert_eq!(lines(&round), ["f gets cpus:1; cpus(a):2; mem:64 of x for a/b"]);
 }
 
 #[test]
@@ -77,11 +70,5 @@ fn headroom_is_offered_when_guarantees_are_met() {
     recover(&mut allocator, &first, Some(long), 0);
     assert_eq!(lines(&allocator.allocate(0)), ["f gets cpus:4 of y for a"]);
     allocator.set_quotas([(role("a"), Quota::default())]);
-    assert_eq!(
-        allocator
-            .offered_or_allocated()
-            .get(&ResourceName::CPUS)
-            .units(),
-        4
-    );
+    assert_eq!(allocator.offered_or_allocated().get(&ResourceName::CPUS).units(), 4);
 }

@@ -41,17 +41,10 @@ pub(crate) fn add_with(allocator: &mut Allocator, name: &str, total: &str, attri
 fn use_offer(allocator: &mut Allocator, offer: &Allocation, launched: u32, now_ms: u64) {
     let per_task = offer.request.as_ref().unwrap().count;
     let rest = match launched == per_task {
-        true => Allocation {
-            resources: resources("{}"),
-            ..offer.clone()
-        },
+        true => Allocation { resources: resources("{}"), ..offer.clone() },
         false => offer.clone(), // good enough: the tests look at the number of tasks
     };
-    let used = Command::UseOffer {
-        rest,
-        launched,
-        filters: Filters::default(),
-    };
+    let used = Command::UseOffer { rest, launched, filters: Filters::default() };
     allocator.apply(used, now_ms);
 }
 
@@ -81,18 +74,12 @@ fn all_requested_tasks_are_placed_in_one_round() {
         for number in 0..frameworks {
             let id = framework(&format!("{of_role}{number}"));
             allocator.add_framework(FrameworkEntry::new(id.clone(), [role(of_role)]));
-            let request = TaskRequest {
-                role: role(of_role),
-                ..request("tasks", need, tasks)
-            };
+            let request = TaskRequest { role: role(of_role), ..request("tasks", need, tasks) };
             allocator.set_requests(&id, vec![request.into()]);
         }
     }
     let round = allocator.allocate(0);
-    assert_eq!(
-        tasks(&round).values().sum::<u32>(),
-        4 * 4_000 + 500 * 5 + 50 * 20
-    );
+    assert_eq!(tasks(&round).values().sum::<u32>(), 4 * 4_000 + 500 * 5 + 50 * 20);
     assert_eq!(allocator.allocate_all(0), []);
     allocator.assert_consistent();
 }
@@ -110,10 +97,7 @@ fn framework_is_offered_what_its_tasks_need() {
     set(
         &mut allocator,
         "jobs",
-        [
-            request("big", "cpus:9", 1),
-            request("small", "cpus:2;mem:30", 9),
-        ],
+        [request("big", "cpus:9", 1), request("small", "cpus:2;mem:30", 9)],
     );
     let round = allocator.allocate(0);
     assert_eq!(lines(&round), ["jobs gets cpus:6; mem:90 of a for *"]);
@@ -181,10 +165,7 @@ fn task_gets_another_agent_when_the_constraint_allows_it_again() {
     add_with(&mut allocator, "b", "cpus:1", "zone:z1");
     let mut tasks = request("job", "cpus:1", 1);
     tasks.constraints = vec!["zone:MAX_PER:1".parse().unwrap()];
-    let with = |running: BTreeMap<_, _>| RequestEntry {
-        running,
-        ..tasks.clone().into()
-    };
+    let with = |running: BTreeMap<_, _>| RequestEntry { running, ..tasks.clone().into() };
     let before = with([(agent("a"), 1)].into());
     allocator.set_requests(&framework("jobs"), vec![before]);
     assert_eq!(allocator.allocate(0), []);
@@ -198,14 +179,8 @@ fn tasks_are_spread_over_agents_that_have_none() {
     for name in ["a", "b", "c"] {
         add_agent(&mut allocator, name, "cpus:64");
     }
-    let spread = |count| TaskRequest {
-        spread: true,
-        ..request("app /web", "cpus:1", count)
-    };
-    let running = RequestEntry {
-        tasks: spread(5),
-        running: BTreeMap::from([(agent("a"), 2)]),
-    };
+    let spread = |count| TaskRequest { spread: true, ..request("app /web", "cpus:1", count) };
+    let running = RequestEntry { tasks: spread(5), running: BTreeMap::from([(agent("a"), 2)]) };
     allocator.set_requests(&framework("services"), vec![running]);
     let round = allocator.allocate(0);
     let placed = tasks(&round);
@@ -229,10 +204,7 @@ fn constraints_decide_which_agents_are_offered() {
     assert_eq!(tasks(&round), BTreeMap::from([("n2".into(), 3)]));
     set(&mut allocator, "jobs", [with("hostname:UNIQUE", 5)]);
     let round = allocator.allocate(0);
-    assert_eq!(
-        tasks(&round),
-        BTreeMap::from([("n1".into(), 1), ("n2".into(), 1)])
-    );
+    assert_eq!(tasks(&round), BTreeMap::from([("n1".into(), 1), ("n2".into(), 1)]));
     let running = RequestEntry {
         tasks: with("rack:MAX_PER:2", 5),
         running: BTreeMap::from([(agent("n1"), 2), (agent("n2"), 1)]),
@@ -249,10 +221,7 @@ fn check_names_everything_that_keeps_a_task_from_an_agent() {
     add_with(&mut allocator, "small", "cpus:1", "rack:r2");
     add_with(&mut allocator, "reserved", "cpus:1;cpus(db):9", "rack:r2");
     add_with(&mut allocator, "drained", "cpus:8", "rack:r1");
-    let ports = TaskRequest {
-        ports: 3,
-        ..request("job 2", "cpus:1", 1)
-    };
+    let ports = TaskRequest { ports: 3, ..request("job 2", "cpus:1", 1) };
     add_with(&mut allocator, "few-ports", "cpus:8;ports:[1-2]", "rack:r1");
     let checks = allocator.check_request(&framework("jobs"), &ports.into(), 0);
     let few = checks.iter().find(|it| it.agent == agent("few-ports"));
@@ -275,12 +244,7 @@ fn check_names_everything_that_keeps_a_task_from_an_agent() {
         ("other-rack", vec![Obstacle::Constraint(Some(0))], 0, 4),
         ("small", vec![Obstacle::TooSmall], 0, 0),
         ("reserved", vec![Obstacle::Reserved], 0, 0),
-        (
-            "drained",
-            vec![Obstacle::Inactive, Obstacle::Constraint(Some(0))],
-            0,
-            4,
-        ),
+        ("drained", vec![Obstacle::Inactive, Obstacle::Constraint(Some(0))], 0, 4),
         ("full", vec![Obstacle::Full], 0, 4),
         ("free", vec![], 4, 4),
     ] {
@@ -298,10 +262,7 @@ fn removed_agent_causes_no_more_rounds() {
     let offer = allocator.allocate(0).remove(0);
     let filters = Filters::refuse(Duration::from_secs(5));
     allocator.apply(Command::DeclineOffer(offer, filters), 0);
-    let planned = Maintenance {
-        begins_ms: 3_000,
-        ends_ms: Some(4_000),
-    };
+    let planned = Maintenance { begins_ms: 3_000, ends_ms: Some(4_000) };
     allocator.set_maintenance(&agent("a"), Some(planned), 0);
     assert_eq!(allocator.next_expiry_ms(), Some(4_000));
     allocator.remove_agent(&agent("a"));
@@ -312,15 +273,9 @@ fn removed_agent_causes_no_more_rounds() {
 fn check_names_quotas() {
     let mut allocator = allocator([("jobs", "a")]);
     add_agent(&mut allocator, "n", "cpus:8");
-    let entry = RequestEntry::from(TaskRequest {
-        role: role("a"),
-        ..request("job 1", "cpus:4", 1)
-    });
-    let cpus = |cpus: u64| {
-        format!("cpus:{cpus}")
-            .parse::<types::ResourceQuantities>()
-            .unwrap()
-    };
+    let entry =
+        RequestEntry::from(TaskRequest { role: role("a"), ..request("job 1", "cpus:4", 1) });
+    let cpus = |cpus: u64| format!("cpus:{cpus}").parse::<types::ResourceQuantities>().unwrap();
     let mut check = |of_role: &str, quota: types::Quota| {
         allocator.set_quotas([(role(of_role), quota)]);
         let checks = allocator.check_request(&framework("jobs"), &entry, 0);
@@ -329,19 +284,10 @@ fn check_names_quotas() {
     };
     let limit =
         types::ResourceLimits::new().with(types::ResourceName::CPUS, types::Scalar::from_units(3));
-    let limited = types::Quota {
-        limits: limit,
-        ..types::Quota::default()
-    };
-    let guaranteed = types::Quota {
-        guarantees: cpus(5),
-        ..types::Quota::default()
-    };
+    let limited = types::Quota { limits: limit, ..types::Quota::default() };
+    let guaranteed = types::Quota { guarantees: cpus(5), ..types::Quota::default() };
     assert_eq!(check("a", limited), BTreeSet::from([Obstacle::Limit]));
-    assert_eq!(
-        check("b", guaranteed.clone()),
-        BTreeSet::from([Obstacle::Guaranteed])
-    );
+    assert_eq!(check("b", guaranteed.clone()), BTreeSet::from([Obstacle::Guaranteed]));
     assert_eq!(check("a", guaranteed), BTreeSet::new());
 }
 
@@ -350,11 +296,8 @@ fn quotas_have_to_allow_all_tasks_of_a_gang() {
     let mut allocator = allocator([("mpi", "a")]);
     add_agent(&mut allocator, "n1", "cpus:4");
     add_agent(&mut allocator, "n2", "cpus:3;cpus(a):1");
-    let gang = |count| TaskRequest {
-        role: role("a"),
-        gang: true,
-        ..request("ranks", "cpus:2", count)
-    };
+    let gang =
+        |count| TaskRequest { role: role("a"), gang: true, ..request("ranks", "cpus:2", count) };
     let mut check = |of_role: &str, quota: &types::Quota, count| {
         allocator.set_quotas([(role(of_role), quota.clone())]);
         let checks = allocator.check_request(&framework("mpi"), &gang(count).into(), 0);
@@ -365,14 +308,9 @@ fn quotas_have_to_allow_all_tasks_of_a_gang() {
     };
     let cpus = types::Scalar::from_units;
     let limits = types::ResourceLimits::new().with(types::ResourceName::CPUS, cpus(8));
-    let limited = types::Quota {
-        limits,
-        ..types::Quota::default()
-    };
-    let guaranteed = types::Quota {
-        guarantees: "cpus:1".parse().unwrap(),
-        ..types::Quota::default()
-    };
+    let limited = types::Quota { limits, ..types::Quota::default() };
+    let guaranteed =
+        types::Quota { guarantees: "cpus:1".parse().unwrap(), ..types::Quota::default() };
     // The reservation counts towards the limit, and can be used beyond it.
     assert_eq!(check("a", &limited, 4), [(2, vec![]), (2, vec![])]);
     assert_eq!(check("b", &guaranteed, 3), [(2, vec![]), (2, vec![])]);

@@ -8,13 +8,8 @@ use types::{Filters, TaskRequest};
 use crate::helpers::*;
 use crate::requests::{add_with, request, set};
 
-const CONSTRAINTS: [&str; 5] = [
-    "rack:IS:r1",
-    "rack:UNLIKE:r2",
-    "hostname:UNIQUE",
-    "rack:MAX_PER:2",
-    "rack:GROUP_BY",
-];
+const CONSTRAINTS: [&str; 5] =
+    ["rack:IS:r1", "rack:UNLIKE:r2", "hostname:UNIQUE", "rack:MAX_PER:2", "rack:GROUP_BY"];
 
 /// Requests of a framework: cpus and memory of a task, number of tasks, constraint, and whether they are spread.
 type Wanted = (u64, u64, u32, usize, bool);
@@ -27,11 +22,7 @@ fn requests(wanted: &[Wanted]) -> Vec<TaskRequest> {
         TaskRequest {
             constraints: constraint.iter().map(|it| it.parse().unwrap()).collect(),
             spread: *spread,
-            ..request(
-                &format!("job {number}"),
-                &format!("cpus:{cpus};mem:{mem}"),
-                *count,
-            )
+            ..request(&format!("job {number}"), &format!("cpus:{cpus};mem:{mem}"), *count)
         }
     };
     wanted.map(request).collect()

@@ -64,9 +64,9 @@ impl Entity {
         match (self, asked) {
             (Entity::Any | Entity::None, _) => true,
             (Entity::Some(_), Asked::Any) => false,
-            (Entity::Some(values), Asked::Names(names)) => names
-                .iter()
-                .any(|name| values.iter().any(|value| covers(value, name))),
+            (Entity::Some(values), Asked::Names(names)) => {
+                names.iter().any(|name| values.iter().any(|value| covers(value, name)))
+            }
         }
     }
 }
@@ -123,16 +123,8 @@ impl Acls {
             Objects::All => None,
         };
         let value = value.as_slice();
-        let objects = if value.is_empty() {
-            Asked::Any
-        } else {
-            Asked::Names(value)
-        };
-        let client = if names.is_empty() {
-            Asked::Any
-        } else {
-            Asked::Names(names)
-        };
+        let objects = if value.is_empty() { Asked::Any } else { Asked::Names(value) };
+        let client = if names.is_empty() { Asked::Any } else { Asked::Names(names) };
         let rules = self.lists.get(&permission).map_or(&[][..], Vec::as_slice);
         let found = rules
             .iter()
@@ -152,14 +144,12 @@ impl Acls {
         if is_allowed {
             return Ok(why);
         }
-        let on = value
-            .first()
-            .map_or_else(String::new, |value| match permission.objects() {
-                Objects::Roles => format!(" in the role {value}"),
-                Objects::Users => format!(" as {value}"),
-                Objects::Principals => format!(" of {value}"),
-                Objects::Paths | Objects::All => format!(" {value}"),
-            });
+        let on = value.first().map_or_else(String::new, |value| match permission.objects() {
+            Objects::Roles => format!(" in the role {value}"),
+            Objects::Users => format!(" as {value}"),
+            Objects::Principals => format!(" of {value}"),
+            Objects::Paths | Objects::All => format!(" {value}"),
+        });
         Err(Refusal {
             what: format!("{who} may not {}{on}", permission.words()),
             why: Some(format!("{why} (--acls)")),
@@ -180,11 +170,7 @@ impl FromStr for Acls {
     fn from_str(text: &str) -> Result<Acls, InvalidAcls> {
         let json: Map<String, Value> = serde_json::from_str(text)
             .map_err(|error| InvalidAcls(format!("expected a JSON object: {error}")))?;
-        let mut acls = Acls {
-            text: text.to_owned(),
-            permissive: true,
-            lists: BTreeMap::new(),
-        };
+        let mut acls = Acls { text: text.to_owned(), permissive: true, lists: BTreeMap::new() };
         for (name, value) in json {
             if name == "permissive" {
                 let permissive = value.as_bool();
@@ -196,15 +182,13 @@ impl FromStr for Acls {
             let permission = permission
                 .filter(|it| it.field().is_some())
                 .ok_or_else(|| InvalidAcls(format!("Apache Mesos has no list `{name}`")))?;
-            let rules = value
-                .as_array()
-                .ok_or_else(|| InvalidAcls(format!("`{name}` must be a list")))?;
+            let rules =
+                value.as_array().ok_or_else(|| InvalidAcls(format!("`{name}` must be a list")))?;
             let read = rules.iter().enumerate().map(|(i, rule)| {
                 read_rule(permission, rule)
                     .map_err(|error| InvalidAcls(format!("rule {} of `{name}`: {error}", i + 1)))
             });
-            acls.lists
-                .insert(permission, read.collect::<Result<_, _>>()?);
+            acls.lists.insert(permission, read.collect::<Result<_, _>>()?);
         }
         Ok(acls)
     }
@@ -224,9 +208,7 @@ fn read_rule(permission: Permission, rule: &Value) -> Result<Rule, String> {
     };
     let objects = entity(field)?;
     if let Entity::Some(values) = &objects {
-        let unknown = values
-            .iter()
-            .find(|path| !ENDPOINTS.contains(&path.as_str()));
+        let unknown = values.iter().find(|path| !ENDPOINTS.contains(&path.as_str()));
         match (permission.objects(), unknown) {
             (Objects::All, _) => {
                 return Err(format!("the type of `{field}` must be ANY or NONE"));
@@ -237,19 +219,13 @@ fn read_rule(permission: Permission, rule: &Value) -> Result<Rule, String> {
             _ => {}
         }
     }
-    Ok(Rule {
-        principals: entity("principals")?,
-        objects,
-    })
+    Ok(Rule { principals: entity("principals")?, objects })
 }
 
 fn read_entity(entity: &Value) -> Result<Entity, String> {
     let expected = r#"expected {"values": [NAME, …]}, {"type": "ANY"} or {"type": "NONE"}"#;
     let entity = entity.as_object().ok_or(expected)?;
-    if entity
-        .keys()
-        .any(|name| !["type", "values"].contains(&name.as_str()))
-    {
+    if entity.keys().any(|name| !["type", "values"].contains(&name.as_str())) {
         return Err(expected.to_owned());
     }
     match entity.get("type").map(Value::as_str) {
@@ -258,9 +234,7 @@ fn read_entity(entity: &Value) -> Result<Entity, String> {
         None | Some(Some("SOME")) => {}
         Some(_) => return Err(expected.to_owned()),
     }
-    let values = entity
-        .get("values")
-        .map_or(Some(&[][..]), |it| it.as_array().map(Vec::as_slice));
+    let values = entity.get("values").map_or(Some(&[][..]), |it| it.as_array().map(Vec::as_slice));
     let values = values.ok_or(expected)?.iter();
     let names = values.map(|value| value.as_str().map(str::to_owned).ok_or(expected.to_owned()));
     names.collect::<Result<_, _>>().map(Entity::Some)
@@ -374,10 +348,7 @@ mod tests {
             .collect();
         let all = acls(&format!(r#"{{"permissive": false, {}}}"#, lists.join(",")));
         for permission in Permission::ALL.iter().filter(|it| it.listed().is_some()) {
-            assert!(
-                all.check(&[], *permission, &Object::default()).is_ok(),
-                "{permission}"
-            );
+            assert!(all.check(&[], *permission, &Object::default()).is_ok(), "{permission}");
         }
         let copy: Acls = serde_json::from_value(serde_json::to_value(&all).unwrap()).unwrap();
         assert_eq!(copy, all);
@@ -386,10 +357,7 @@ mod tests {
             (r#"{"permissive": 1}"#, "true or false"),
             (r#"{"run_task": []}"#, "no list `run_task`"),
             (r#"{"kill_tasks": []}"#, "no list `kill_tasks`"),
-            (
-                r#"{"run_tasks": [{"users": {}}]}"#,
-                "with `principals` and `users`",
-            ),
+            (r#"{"run_tasks": [{"users": {}}]}"#, "with `principals` and `users`"),
             (
                 r#"{"run_tasks": [{"principals": {"type": "admin"}, "users": {}}]}"#,
                 r#"rule 1 of `run_tasks`: `principals`: expected {"values""#,

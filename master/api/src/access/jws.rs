@@ -86,20 +86,13 @@ impl Jws {
 impl JwsKey {
     /// Returns a key for Ed25519.
     pub fn ed25519(public: &[u8]) -> JwsKey {
-        JwsKey {
-            id: None,
-            key: Key::Ed25519(public.to_vec()),
-        }
+        JwsKey { id: None, key: Key::Ed25519(public.to_vec()) }
     }
 
     /// Reads a key of a JSON Web Key Set. `None`: it is not for signatures, or of another kind.
     pub fn from_json(json: &Value) -> Option<JwsKey> {
         let text = |name: &str| json.get(name).and_then(Value::as_str);
-        let bytes = |name: &str| {
-            URL_SAFE_NO_PAD
-                .decode(text(name)?.trim_end_matches('='))
-                .ok()
-        };
+        let bytes = |name: &str| URL_SAFE_NO_PAD.decode(text(name)?.trim_end_matches('=')).ok();
         if text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
@@ -108,25 +101,17 @@ impl JwsKey {
             ("OKP", Some("Ed25519")) => Key::Ed25519(bytes("x")?),
             ("EC", Some("P-256")) => Key::P256(point()?),
             ("EC", Some("P-384")) => Key::P384(point()?),
-            ("RSA", _) => Key::Rsa {
-                n: bytes("n")?,
-                e: bytes("e")?,
-            },
+            ("RSA", _) => Key::Rsa { n: bytes("n")?, e: bytes("e")? },
             _ => return None,
         };
-        Some(JwsKey {
-            id: text("kid").map(str::to_owned),
-            key,
-        })
+        Some(JwsKey { id: text("kid").map(str::to_owned), key })
     }
 
     /// Returns whether a text has a valid signature. The algorithm must be one for this kind of key: otherwise a public
     /// key could be used as a shared secret.
     fn has_signed(&self, algorithm: &str, text: &[u8], signature: &[u8]) -> bool {
         let check = |algorithm: &'static dyn VerificationAlgorithm, key: &[u8]| {
-            UnparsedPublicKey::new(algorithm, key)
-                .verify(text, signature)
-                .is_ok()
+            UnparsedPublicKey::new(algorithm, key).verify(text, signature).is_ok()
         };
         match (&self.key, algorithm) {
             (Key::Ed25519(key), "EdDSA" | "Ed25519") => check(&signature::ED25519, key),

@@ -84,11 +84,7 @@ struct Known {
 impl OidcIssuer {
     /// Creates an issuer whose keys are not known yet.
     pub fn new(settings: OidcSettings) -> OidcIssuer {
-        OidcIssuer {
-            settings,
-            known: Mutex::default(),
-            outdated: Condvar::new(),
-        }
+        OidcIssuer { settings, known: Mutex::default(), outdated: Condvar::new() }
     }
 
     /// Returns the settings.
@@ -103,9 +99,8 @@ impl OidcIssuer {
 
     /// Waits until a token names an unknown key, but not longer than this.
     pub fn wait_for_unknown_key(&self, at_most: Duration) {
-        let waited = self
-            .outdated
-            .wait_timeout_while(self.known(), at_most, |known| !known.are_outdated);
+        let waited =
+            self.outdated.wait_timeout_while(self.known(), at_most, |known| !known.are_outdated);
         let (mut known, _) = waited.unwrap_or_else(PoisonError::into_inner);
         known.are_outdated = false;
     }
@@ -123,13 +118,7 @@ impl OidcIssuer {
 
     fn verified(&self, token: &Jws, now: u64) -> Result<OidcUser, String> {
         let claims = self.claims(token)?;
-        let OidcSettings {
-            audience,
-            claim,
-            groups,
-            prefix,
-            ..
-        } = &self.settings;
+        let OidcSettings { audience, claim, groups, prefix, .. } = &self.settings;
         let time = |name: &str| {
             let seconds = claims.get(name).and_then(Value::as_f64)?;
             Some(Duration::try_from_secs_f64(seconds).ok()?.as_secs())
@@ -159,9 +148,7 @@ impl OidcIssuer {
         let groups = texts(claims.get(groups)).into_iter();
         Ok(OidcUser {
             name,
-            groups: groups
-                .map(|group| format!("{prefix}{GROUP}{group}"))
-                .collect(),
+            groups: groups.map(|group| format!("{prefix}{GROUP}{group}")).collect(),
             issued,
             expires,
         })
@@ -179,7 +166,7 @@ impl OidcIssuer {
             self.known().are_outdated = true;
             self.outdated.notify_all();
             return Err(
-                "the master does not know its key yet; try again in some seconds".to_owned(),
+                "the master does not know its key yet; try again in some seconds".to_owned()
             );
         }
         let claims = named.find_map(|key| token.verified(key));
@@ -301,13 +288,7 @@ mod tests {
             ("a@b", &["group:dev".to_owned()][..])
         );
         assert!(user(json!("true")).is_ok() && user(Value::Null).is_ok());
-        for denial in [
-            json!(false),
-            json!("false"),
-            json!("False"),
-            json!(0),
-            json!(""),
-        ] {
+        for denial in [json!(false), json!("false"), json!("False"), json!(0), json!("")] {
             assert!(user(denial).unwrap_err().contains("has not verified"));
         }
         let entra = json!({"iss": "i", "aud": "a", "exp": 9, "email": "a@b", "xms_edov": false});

@@ -257,10 +257,7 @@ pub struct Object<'a> {
 impl<'a> Object<'a> {
     /// Creates the object of an action that concerns this role.
     pub fn of(role: &'a Role) -> Object<'a> {
-        Object {
-            role: Some(role),
-            ..Object::default()
-        }
+        Object { role: Some(role), ..Object::default() }
     }
 
     /// Adds the user of the operating system that the object runs as.
@@ -389,9 +386,7 @@ pub(crate) fn check_grants<'g>(
             Some(lack) => lacking.push((lack, *grant)),
         }
     }
-    let nearest = lacking
-        .into_iter()
-        .max_by(|(a, x), (b, y)| (a, x.level).cmp(&(b, y.level)));
+    let nearest = lacking.into_iter().max_by(|(a, x), (b, y)| (a, x.level).cmp(&(b, y.level)));
     Err(refusal(&own, nearest, names, permission, object))
 }
 
@@ -406,26 +401,17 @@ fn refusal(
     let who = names.first().copied().unwrap_or("an unnamed client");
     let (words, needed) = (permission.words(), permission.level());
     let place = object.role.map_or_else(String::new, |role| {
-        if role.is_any() {
-            " in the role *".to_owned()
-        } else {
-            format!(" in the role {role}")
-        }
+        if role.is_any() { " in the role *".to_owned() } else { format!(" in the role {role}") }
     });
     let what = format!("{who} may not {words}{place}");
-    let because = |why: String| Refusal {
-        what: what.clone(),
-        why: Some(why),
-    };
+    let because = |why: String| Refusal { what: what.clone(), why: Some(why) };
     let roles: Vec<String> = own
         .iter()
         .filter(|grant| grant.level >= needed && !grant.role.is_any())
         .map(|grant| grant.role.to_string())
         .collect();
     // The role for which a grant would be sufficient. `None`: only one for all roles is.
-    let scope = object
-        .role
-        .filter(|role| !role.is_any() && needed < Level::Admin);
+    let scope = object.role.filter(|role| !role.is_any() && needed < Level::Admin);
     let of_roles = own.iter().filter(|grant| !grant.role.is_any());
     let of_role = of_roles.max_by_key(|grant| grant.level);
     match nearest {
@@ -442,10 +428,9 @@ fn refusal(
                 why: None,
             }
         }
-        Some(_) if !roles.is_empty() && object.role.is_some() => Refusal {
-            what: format!("{what}, only in {}", roles.join(", ")),
-            why: None,
-        },
+        Some(_) if !roles.is_empty() && object.role.is_some() => {
+            Refusal { what: format!("{what}, only in {}", roles.join(", ")), why: None }
+        }
         // A grant that would allow it reaches beyond the roles of the client, so no command is recommended.
         _ if scope.is_none()
             && let Some(grant) = of_role =>
@@ -515,10 +500,8 @@ mod tests {
 
     #[test]
     fn grants_are_valid_in_their_role_and_below_it() {
-        let grants = [
-            grant("ci", "shop", Level::Run, &["shop"]),
-            grant("*", "*", Level::View, &[]),
-        ];
+        let grants =
+            [grant("ci", "shop", Level::Run, &["shop"]), grant("*", "*", Level::View, &[])];
         let run = |role: &str, user| {
             let role = role.parse().unwrap();
             let object = Object::of(&role).run_by(user);
@@ -565,10 +548,8 @@ mod tests {
 
     #[test]
     fn cluster_needs_an_operator() {
-        let grants = [
-            grant("ops", "*", Level::Admin, &[]),
-            grant("lead", "shop", Level::Manage, &[]),
-        ];
+        let grants =
+            [grant("ops", "*", Level::Admin, &[]), grant("lead", "shop", Level::Manage, &[])];
         let drain = |who| check(&grants, who, Permission::DrainAgents, Object::default());
         assert!(drain("ops").is_ok() && drain("lead ops").is_ok());
         assert_eq!(
@@ -577,10 +558,7 @@ mod tests {
              Ask an operator to do it"
         );
         let unnamed = drain("").unwrap_err();
-        assert!(
-            unnamed.starts_with("an unnamed client may not drain agents"),
-            "{unnamed}"
-        );
+        assert!(unnamed.starts_with("an unnamed client may not drain agents"), "{unnamed}");
     }
 
     #[test]
@@ -610,32 +588,24 @@ mod tests {
         );
         assert_eq!(rules.revoke("shop-ci", Some(&Role::any())), 1);
         assert_eq!(rules.revoke("shop-ci", None), 1);
-        for (who, role, level) in [
-            ("secret", "a", Level::Run),
-            ("a b", "a", Level::Run),
-            ("a", "a", Level::Admin),
-        ] {
+        for (who, role, level) in
+            [("secret", "a", Level::Run), ("a b", "a", Level::Run), ("a", "a", Level::Admin)]
+        {
             assert!(grant(who, role, level, &[]).validate().is_err(), "{who}");
         }
     }
 
     #[test]
     fn advice_names_the_role_of_a_member_and_says_when_it_reaches_further() {
-        let roles: Vec<Role> = ["*", "shop", "shop/web", "ads"]
-            .map(|it| it.parse().unwrap())
-            .into();
+        let roles: Vec<Role> =
+            ["*", "shop", "shop/web", "ads"].map(|it| it.parse().unwrap()).into();
         for level in [Level::View, Level::Run, Level::Manage] {
-            let grants = [
-                grant("sam", "shop", level, &["shop"]),
-                grant("*", "*", Level::View, &[]),
-            ];
+            let grants =
+                [grant("sam", "shop", level, &["shop"]), grant("*", "*", Level::View, &[])];
             for grants in [&grants[..1], &grants[..]] {
                 for permission in Permission::ALL {
                     for role in roles.iter().map(Some).chain([None]) {
-                        let object = Object {
-                            role,
-                            ..Object::default()
-                        };
+                        let object = Object { role, ..Object::default() };
                         let Err(text) = check(grants, "sam", *permission, object) else {
                             continue;
                         };

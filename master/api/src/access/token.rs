@@ -87,11 +87,7 @@ impl TokenSeed {
 impl TokenIssuer {
     /// Returns a token that identifies a client. `from` and `until`: when it is issued and expires, in seconds since 1970.
     pub fn issue(&self, who: &str, from: u64, until: u64) -> String {
-        let claims = Claims {
-            sub: who.to_owned(),
-            iat: from,
-            exp: until,
-        };
+        let claims = Claims { sub: who.to_owned(), iat: from, exp: until };
         let claims = serde_json::to_vec(&claims).unwrap_or_default();
         let signed = format!("{HEADER}.{}", URL_SAFE_NO_PAD.encode(claims));
         let signature = self.0.sign(signed.as_bytes());
@@ -101,10 +97,7 @@ impl TokenIssuer {
     /// Returns what recognizes the tokens. `revoked`: time before which those of a client are invalid, in seconds since
     /// 1970.
     pub fn keys(&self, revoked: BTreeMap<String, u64>) -> TokenKeys {
-        TokenKeys {
-            public: self.0.public_key().as_ref().to_vec(),
-            revoked,
-        }
+        TokenKeys { public: self.0.public_key().as_ref().to_vec(), revoked }
     }
 }
 
@@ -139,10 +132,7 @@ impl TokenKeys {
     ) -> Option<Result<(String, TokenLifetime), TokenEnded>> {
         let token = self.token(authorization)?;
         let Claims { sub, iat, exp } = token.verified(&JwsKey::ed25519(&self.public))?;
-        let lifetime = TokenLifetime {
-            issued: Some(iat),
-            expires: exp,
-        };
+        let lifetime = TokenLifetime { issued: Some(iat), expires: exp };
         let checked = self.check(&sub, lifetime, now_ms);
         Some(checked.map(|()| (sub, lifetime)))
     }
@@ -186,10 +176,7 @@ mod tests {
         assert_eq!(who(&keys, 86_404_999), ci());
         assert_eq!(who(&keys, 86_405_000), Some(Err(TokenEnded::Expired)));
         let revoked = |who: &str, at| issuer.keys(BTreeMap::from([(who.to_owned(), at)]));
-        assert_eq!(
-            who(&revoked("ci", 5), 6_000),
-            Some(Err(TokenEnded::Revoked))
-        );
+        assert_eq!(who(&revoked("ci", 5), 6_000), Some(Err(TokenEnded::Revoked)));
         assert_eq!(who(&revoked("ci", 4), 6_000), ci());
         assert_eq!(who(&revoked("ops", 9), 6_000), ci());
         assert_eq!(who(&TokenKeys::default(), 5_000), None);

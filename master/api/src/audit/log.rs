@@ -117,14 +117,7 @@ struct Accesses(HashMap<String, u64>);
 impl Accesses {
     /// Returns whether an access was not recorded recently.
     fn is_new(&mut self, entry: &Entry) -> bool {
-        let Entry {
-            at_ms: now_ms,
-            by,
-            action,
-            on,
-            outcome,
-            ..
-        } = entry;
+        let Entry { at_ms: now_ms, by, action, on, outcome, .. } = entry;
         let is_recent = |at_ms: &u64| now_ms.abs_diff(*at_ms) < REPEATED_MS;
         let key = format!("{by:?} {action} {outcome:?} {on}");
         if self.0.get(&key).is_some_and(is_recent) {
@@ -148,10 +141,7 @@ mod tests {
 
     fn entry(on: &str, at_ms: u64) -> Entry {
         let action = Action::access("read_file", on);
-        Entry {
-            at_ms,
-            ..Entry::new(Identity::default(), "agent", action, Ok(()))
-        }
+        Entry { at_ms, ..Entry::new(Identity::default(), "agent", action, Ok(())) }
     }
 
     #[test]

@@ -60,12 +60,7 @@ pub struct Identity {
 impl Default for Identity {
     /// The identity of this program.
     fn default() -> Identity {
-        Identity {
-            name: None,
-            proof: proof::PROGRAM.into(),
-            ip: None,
-            via: None,
-        }
+        Identity { name: None, proof: proof::PROGRAM.into(), ip: None, via: None }
     }
 }
 
@@ -317,10 +312,8 @@ mod tests {
         let action = Action::change("drain_agent", "S3").labelled("n2\n");
         let why = Rejected::Refused("ops may not".to_owned());
         let by = identity(Some("ops"), Some("10.0.0.7"));
-        let entry = Entry {
-            at_ms: 1_700_000_000_007,
-            ..Entry::new(by, "master", action, Err(why))
-        };
+        let entry =
+            Entry { at_ms: 1_700_000_000_007, ..Entry::new(by, "master", action, Err(why)) };
         assert_eq!(
             entry.json(),
             r#"{"time":"2023-11-14T22:13:20.007Z","who":"ops","by":"program","from":"10.0.0.7","program":"master","action":"drain_agent","on":"S3","label":"n2\n","result":"refused","detail":"ops may not"}"#

@@ -122,12 +122,7 @@ pub fn hears_executors(process: &str, message: &str) -> bool {
 
 /// Processes on the node of a master that accept messages of all users of the machine, and check
 /// permissions themselves.
-const FOR_USERS: [&str; 4] = [
-    crate::MASTER,
-    "election",
-    "variables",
-    crate::uploads::KEEPER,
-];
+const FOR_USERS: [&str; 4] = [crate::MASTER, "election", "variables", crate::uploads::KEEPER];
 /// Messages about the state of a master's replicated log and node, which change nothing.
 const STATUS: [(&str, &str); 6] = [
     ("registry", "AskEnd"),

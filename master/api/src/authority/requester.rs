@@ -162,10 +162,7 @@ impl Requester {
             has_token: true,
             lifetime: Some(token.lifetime),
             groups: token.groups.clone(),
-            identity: Identity {
-                proof,
-                ..self.identity
-            },
+            identity: Identity { proof, ..self.identity },
             ..self
         }
     }
@@ -221,10 +218,7 @@ impl Requester {
     pub fn identity(&self) -> Identity {
         let identity = self.identity.clone();
         let user = || self.user.and_then(LocalUser::name);
-        Identity {
-            name: identity.name.or_else(user),
-            ..identity
-        }
+        Identity { name: identity.name.or_else(user), ..identity }
     }
 
     /// Returns the header [`IDENTITY`](crate::audit::IDENTITY) for a request that is forwarded for this caller.
@@ -240,10 +234,7 @@ impl Requester {
         if known.is_none() || caller.map(Caller::local_user) != known {
             return self;
         }
-        Requester {
-            origin: Origin::Own,
-            ..self
-        }
+        Requester { origin: Origin::Own, ..self }
     }
 
     /// Returns true if no check can fail: the caller is root, or the user running this program.
@@ -329,11 +320,7 @@ impl Requester {
             return Ok(()); // without looking up the name of the user
         }
         let user = &*user.map_or_else(own_user, str::to_owned);
-        let object = Object {
-            role,
-            user: Some(user),
-            ..Object::default()
-        };
+        let object = Object { role, user: Some(user), ..Object::default() };
         self.check_permission(permission, &object, |it| it.check_user(user))
     }
 
@@ -375,11 +362,7 @@ impl Requester {
         if rules.mode == Mode::Observe {
             let refusal = self.decide(&rules, permission, object).err();
             let objection = refusal.map(|refusal| refusal.to_string()).or(earlier);
-            *self
-                .objection
-                .0
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner) = objection;
+            *self.objection.0.lock().unwrap_or_else(PoisonError::into_inner) = objection;
         }
         Ok(())
     }
@@ -435,12 +418,7 @@ fn identity_of(caller: Option<&Caller>, principal: Option<&Principal>) -> Identi
         (None, Some(Shown::Secret | Shown::Delegated(_))) => (None, proof::SECRET),
         (None, Some(Shown::Nothing)) => (None, proof::NONE),
     };
-    Identity {
-        name,
-        proof: proof.into(),
-        ip: None,
-        via: None,
-    }
+    Identity { name, proof: proof.into(), ip: None, via: None }
 }
 
 #[cfg(test)]

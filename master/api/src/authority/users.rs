@@ -95,10 +95,7 @@ impl fmt::Display for Grants {
 
 impl Grants {
     fn of_users(users: BTreeMap<String, BTreeSet<String>>) -> Grants {
-        Grants {
-            users,
-            rules: Arc::default(),
-        }
+        Grants { users, rules: Arc::default() }
     }
 
     /// Returns a copy with rules of its own, for a program that shares a process with others.
@@ -185,10 +182,7 @@ mod tests {
             level: Level::View,
             users: BTreeSet::new(),
         };
-        let rules = Rules {
-            grants: vec![everyone],
-            ..Rules::default()
-        };
+        let rules = Rules { grants: vec![everyone], ..Rules::default() };
         let shop: Role = "shop".parse().unwrap();
         let run = |who, user| {
             let object = Object::of(&shop).run_by(Some(user));
@@ -196,17 +190,9 @@ mod tests {
             decided.unwrap_or_else(|refusal| refusal.to_string())
         };
         for (who, user, answer) in [
-            (
-                "alice",
-                "www",
-                "alice has \"admin\" in all roles (--allow-users)",
-            ),
+            ("alice", "www", "alice has \"admin\" in all roles (--allow-users)"),
             ("bob", "www", "bob has \"run\" in all roles (--allow-users)"),
-            (
-                "bob",
-                "root",
-                "bob may not run tasks as root in the role shop, only as the user www",
-            ),
+            ("bob", "root", "bob may not run tasks as root in the role shop, only as the user www"),
         ] {
             assert_eq!(run(who, user), answer);
         }

@@ -21,9 +21,7 @@ impl Facts {
             }
             let (id, hostname) = (agent.agent_id.as_str(), &agent.hostname);
             let (condition, aside) = (&agent.condition, &agent.condition.set_aside);
-            let since_ms = condition
-                .missing_since_ms
-                .or(aside.as_ref().and_then(|it| it.since_ms));
+            let since_ms = condition.missing_since_ms.or(aside.as_ref().and_then(|it| it.since_ms));
             let it = Subject {
                 name: hostname,
                 since_ms: since_ms.unwrap_or(0),
@@ -33,11 +31,8 @@ impl Facts {
                 since_ms.map(|since_ms| format!(" for {}", elapsed(self.now_ms, since_ms)));
             let lasting = lasting.unwrap_or_default();
             let away = |why: &str, group, text: String| {
-                let problem = it.problem(
-                    &format!("agent-{why}"),
-                    group,
-                    format!("agent {hostname} {text}"),
-                );
+                let problem =
+                    it.problem(&format!("agent-{why}"), group, format!("agent {hostname} {text}"));
                 problem.with_key(format!("away/{why}/{id}"))
             };
             let remedy = format!("Start it, or remove it with `tepui admin gone {id}`");
@@ -90,10 +85,7 @@ impl Facts {
             };
             for problem in &condition.problems {
                 let rank = if problem.blocks_tasks { 3 } else { 4 };
-                found.push((
-                    rank,
-                    sick(&problem.code, format!("reports: {}", problem.text)),
-                ));
+                found.push((rank, sick(&problem.code, format!("reports: {}", problem.text))));
             }
             if let Some(difference) = clock(condition.clock_ahead_ms) {
                 let text = format!("has a clock that is {difference} the master's. {SYNC}");

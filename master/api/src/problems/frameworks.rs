@@ -16,11 +16,7 @@ const RECONNECTION_MS: u64 = 60_000;
 const WAITING_MS: u64 = 60_000;
 
 fn subject<'a>(id: &'a str, name: &'a str, framework_id: Option<&'a FrameworkId>) -> Subject<'a> {
-    Subject {
-        name,
-        framework_id,
-        ..Subject::new("framework", id)
-    }
+    Subject { name, framework_id, ..Subject::new("framework", id) }
 }
 
 impl Facts {
@@ -87,16 +83,12 @@ impl Facts {
         );
         let it = subject(id.as_str(), name, Some(id));
         let problem = match scheduler_kind(framework) {
-            Some(_) => it.problem(
-                "scheduler-missing",
-                group::SCHEDULER,
-                format!("scheduler {text}"),
-            ),
-            None => it.notice(
-                "framework-disconnected",
-                group::FRAMEWORK,
-                format!("framework {text}"),
-            ),
+            Some(_) => {
+                it.problem("scheduler-missing", group::SCHEDULER, format!("scheduler {text}"))
+            }
+            None => {
+                it.notice("framework-disconnected", group::FRAMEWORK, format!("framework {text}"))
+            }
         };
         Some(problem.with_key(format!("framework/{id}")))
     }
@@ -127,25 +119,17 @@ impl Facts {
 
     /// Returns the tasks that have waited long for resources. Services report that themselves.
     pub(super) fn of_requests(&self) -> Vec<Problem> {
-        let services = self
-            .frameworks
-            .iter()
-            .filter(|it| scheduler_kind(it) == Some("services"));
+        let services = self.frameworks.iter().filter(|it| scheduler_kind(it) == Some("services"));
         let services: Vec<_> = services.filter_map(|it| it.info.id.as_ref()).collect();
         let found = self.requests.iter().filter_map(|(id, request)| {
-            let since_ms = request
-                .since_ms
-                .filter(|it| self.now_ms >= it + WAITING_MS)?;
+            let since_ms = request.since_ms.filter(|it| self.now_ms >= it + WAITING_MS)?;
             if request.count == 0 || request.waits_for.is_some() || services.contains(&id) {
                 return None;
             }
             let (name, time) = (&request.name, elapsed(self.now_ms, since_ms));
             let text =
                 format!("{name} has been waiting for {time}. `tepui explain '{name}'` says why");
-            let it = Subject {
-                since_ms,
-                ..subject(name, name, Some(id))
-            };
+            let it = Subject { since_ms, ..subject(name, name, Some(id)) };
             let problem = it.notice("work-waiting", group::WAITING, text);
             Some(problem.with_key(format!("waiting/{id}/{name}")))
         });

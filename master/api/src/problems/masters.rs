@@ -26,10 +26,7 @@ impl Facts {
         let mut found = Vec::new();
         for master in &self.masters {
             let name = master.name();
-            let (it, key) = (
-                Subject::new("master", &name),
-                format!("master/{}", master.address),
-            );
+            let (it, key) = (Subject::new("master", &name), format!("master/{}", master.address));
             if master.damaged > 0 {
                 let text = format!(
                     "master {name} restores damaged entries of its log from the others: check its disk"

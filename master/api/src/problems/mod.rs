@@ -130,12 +130,7 @@ impl SchedulerReport {
         name: String,
         answer: Result<WorkReport, Unlisted>,
     ) -> Self {
-        SchedulerReport {
-            framework_id,
-            name,
-            answer,
-            stores: BTreeMap::new(),
-        }
+        SchedulerReport { framework_id, name, answer, stores: BTreeMap::new() }
     }
 }
 
@@ -212,9 +207,8 @@ impl Facts {
     /// Adds the role of its framework to each text, if the frameworks have different ones: teams may use the same names.
     fn name_roles(&self, problems: &mut [Problem]) {
         let infos = self.frameworks.iter().map(|it| &it.info);
-        let roles: std::collections::HashMap<_, _> = infos
-            .filter_map(|it| Some((it.id.as_ref()?, it.roles.first()?)))
-            .collect();
+        let roles: std::collections::HashMap<_, _> =
+            infos.filter_map(|it| Some((it.id.as_ref()?, it.roles.first()?))).collect();
         let any = roles.values().next();
         if roles.values().all(|role| Some(role) == any) {
             return;
@@ -229,10 +223,7 @@ impl Facts {
 
     /// Returns the problems with the state of the masters.
     pub fn list(self) -> ProblemList {
-        ProblemList {
-            problems: self.problems(),
-            masters: self.masters,
-        }
+        ProblemList { problems: self.problems(), masters: self.masters }
     }
 
     /// Returns the work that schedulers have reported.
@@ -255,13 +246,7 @@ struct Subject<'a> {
 
 impl<'a> Subject<'a> {
     fn new(kind: &'a str, id: &'a str) -> Subject<'a> {
-        Subject {
-            kind,
-            id,
-            name: id,
-            framework_id: None,
-            since_ms: 0,
-        }
+        Subject { kind, id, name: id, framework_id: None, since_ms: 0 }
     }
 
     fn problem(&self, code: &str, group: &str, text: String) -> Problem {
@@ -281,10 +266,7 @@ impl<'a> Subject<'a> {
     }
 
     fn notice(&self, code: &str, group: &str, text: String) -> Problem {
-        Problem {
-            severity: Severity::Notice,
-            ..self.problem(code, group, text)
-        }
+        Problem { severity: Severity::Notice, ..self.problem(code, group, text) }
     }
 }
 

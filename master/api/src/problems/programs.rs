@@ -32,22 +32,12 @@ pub enum StoreState {
 impl StoreState {
     /// Describes how full the store is. `None`: it does not serve.
     pub fn usage(&self) -> Option<String> {
-        let StoreState::Serving {
-            bytes,
-            limit,
-            mail_bytes,
-            ..
-        } = *self
-        else {
+        let StoreState::Serving { bytes, limit, mail_bytes, .. } = *self else {
             return None;
         };
-        let of_limit = limit.filter(|limit| *limit > 0).map(|limit| {
-            format!(
-                " of {} ({} %)",
-                size(limit),
-                bytes.saturating_mul(100) / limit
-            )
-        });
+        let of_limit = limit
+            .filter(|limit| *limit > 0)
+            .map(|limit| format!(" of {} ({} %)", size(limit), bytes.saturating_mul(100) / limit));
         Some(format!(
             "{}{}, with {} of posts",
             size(bytes),
@@ -59,10 +49,7 @@ impl StoreState {
     /// Says what is wrong with the store of a program, and what to do. `None`: nothing is.
     pub fn trouble(&self, name: &str, group: &str) -> Option<String> {
         Some(match self {
-            StoreState::Serving {
-                is_nearly_full: false,
-                ..
-            } => return None,
+            StoreState::Serving { is_nearly_full: false, .. } => return None,
             StoreState::Serving { .. } => format!(
                 "the store of {name} is nearly full: {}. Posts may take a quarter. Delete entities, resolve the failed posts in \
                  `tepui actors show {name}`, or run `tepui actors deploy` with a larger --store-size",
@@ -127,10 +114,7 @@ impl Facts {
                     "replica {replica} waits for its data on {hostname}. If that is lost for good, `tepui services abandon {replica}` \
                      starts a new replica {effect}"
                 );
-                let it = Subject {
-                    id: &replica,
-                    ..subject(name)
-                };
+                let it = Subject { id: &replica, ..subject(name) };
                 found.push(it.problem("replica-absent", group::OTHER, text));
             }
         }

@@ -12,9 +12,7 @@ fn agent(name: &str, state: AgentState, condition: AgentCondition) -> AgentSumma
     AgentSummary {
         agent_id: format!("S-{name}").parse().unwrap(),
         hostname: name.to_owned(),
-        pid: format!("agent@10.0.0.{}:5051", name.as_bytes()[0])
-            .parse()
-            .unwrap(),
+        pid: format!("agent@10.0.0.{}:5051", name.as_bytes()[0]).parse().unwrap(),
         state,
         total: Resources::new(),
         used: Resources::new(),
@@ -47,11 +45,7 @@ fn failed(id: &str, ready: u64, deploying: bool, count: u64) -> WorkStatus {
 
 fn answered(answer: Result<WorkReport, Unlisted>) -> Facts {
     let report = SchedulerReport::new("f".parse().unwrap(), "marathon".to_owned(), answer);
-    Facts {
-        schedulers: vec![report],
-        now_ms: NOW_MS,
-        ..Facts::default()
-    }
+    Facts { schedulers: vec![report], now_ms: NOW_MS, ..Facts::default() }
 }
 
 pub(super) fn reported(work: impl Into<Vec<WorkStatus>>) -> Facts {
@@ -124,47 +118,27 @@ fn work_is_judged_by_its_state_and_not_by_its_texts() {
     let other = |kind, state| WorkStatus::new(kind, "7", state);
     for (mut work, verdict) in [
         (service("/web", 0, false), "! service-below-instances down"),
-        (
-            service("/web", 2, false),
-            "! service-below-instances degraded",
-        ),
-        (
-            service("/web", 0, true),
-            "! service-below-instances starting",
-        ),
+        (service("/web", 2, false), "! service-below-instances degraded"),
+        (service("/web", 0, true), "! service-below-instances starting"),
         (service("/web", 2, true), "- service-below-instances note"),
         (service("/web", 3, true), ""),
         (late(0, Wait::RESOURCES), "! service-below-instances down"),
         (late(3, Wait::RESOURCES), "- deployment-stuck stuck"),
         (late(3, Wait::TURN), ""),
         (outdated, "- service-outdated stuck"),
-        (
-            failed("/web", 3, true, 1),
-            "! service-below-instances stuck",
-        ),
+        (failed("/web", 3, true, 1), "! service-below-instances stuck"),
         (failed("/web", 3, false, 2), ""),
         (failed("/web", 3, false, 3), "- service-unstable degraded"),
         (volume(false), "! volume-undecided other"),
         (volume(true), "- volume-undecided note"),
         (other(kind::JOB, state::FAILED), "- job-failed job"),
-        (
-            other(kind::JOB, state::CANCELLED),
-            "- job-cancelled cancelled",
-        ),
+        (other(kind::JOB, state::CANCELLED), "- job-cancelled cancelled"),
         (other(kind::CRON, state::FAILING), "- cron-failing cron"),
         (other("stream", "lagging"), "- work-reported other"),
     ] {
-        for text in [
-            "",
-            "failed (x), next attempt in 2 s",
-            "/db, which is deployed first",
-        ] {
-            work.waits
-                .iter_mut()
-                .for_each(|it| it.text = text.to_owned());
-            work.failure
-                .iter_mut()
-                .for_each(|it| it.text = text.to_owned());
+        for text in ["", "failed (x), next attempt in 2 s", "/db, which is deployed first"] {
+            work.waits.iter_mut().for_each(|it| it.text = text.to_owned());
+            work.failure.iter_mut().for_each(|it| it.text = text.to_owned());
             assert_eq!(verdicts(&reported([work.clone()])), verdict, "{work:?}");
         }
     }
@@ -176,10 +150,7 @@ fn work_is_judged_by_its_state_and_not_by_its_texts() {
 fn scheduler_whose_work_is_unknown_never_counts_as_healthy() {
     for (why, verdict) in [
         (Unlisted::Late, "! scheduler-silent scheduler"),
-        (
-            Unlisted::Failed("500".to_owned()),
-            "! scheduler-error scheduler",
-        ),
+        (Unlisted::Failed("500".to_owned()), "! scheduler-error scheduler"),
         (Unlisted::Forbidden, "- scheduler-unchecked other"),
         (Unlisted::Unsupported, "- scheduler-unchecked other"),
     ] {
@@ -195,10 +166,7 @@ fn tasks_that_lack_resources_for_a_minute_are_a_notice() {
         let mut request = TaskRequest::new("job 3", Resources::new(), 1);
         (request.since_ms, request.waits_for) = (Some(NOW_MS - age_ms), waits_for.map(Into::into));
         let requests = vec![("f".parse().unwrap(), request)];
-        verdicts(&Facts {
-            requests,
-            ..reported([])
-        })
+        verdicts(&Facts { requests, ..reported([]) })
     };
     assert_eq!(waiting(60_000, None), "- work-waiting waiting");
     assert_eq!(waiting(59_000, None), "");
@@ -228,32 +196,22 @@ fn masters_that_will_fail_are_problems() {
     ];
     assert_eq!(codes(&facts), expected);
     let text = lines(&facts.problems()).join("\n");
-    for part in [
-        "n2:5050 does not receive",
-        "n3:5050: its disk has taken 6.2 s",
-        "expires in 3 days",
-    ] {
+    for part in
+        ["n2:5050 does not receive", "n3:5050: its disk has taken 6.2 s", "expires in 3 days"]
+    {
         assert!(text.contains(part), "{text}");
     }
     // A single master.
-    let facts = Facts {
-        certificate_expires: Some(NOW_MS / 1_000 - 1),
-        now_ms: NOW_MS,
-        ..Facts::default()
-    };
+    let facts =
+        Facts { certificate_expires: Some(NOW_MS / 1_000 - 1), now_ms: NOW_MS, ..Facts::default() };
     assert_eq!(codes(&facts), ["master-certificate"]);
 }
 
 #[test]
 fn problems_with_the_largest_impact_come_first() {
-    let missing = AgentCondition {
-        missing_since_ms: Some(NOW_MS - 180_000),
-        ..AgentCondition::default()
-    };
-    let awaited = AgentCondition {
-        awaited: true,
-        ..missing.clone()
-    };
+    let missing =
+        AgentCondition { missing_since_ms: Some(NOW_MS - 180_000), ..AgentCondition::default() };
+    let awaited = AgentCondition { awaited: true, ..missing.clone() };
     let full = AgentCondition {
         problems: vec![AgentProblem {
             code: "disk-full".to_owned(),
@@ -302,11 +260,8 @@ fn problems_with_the_largest_impact_come_first() {
         agents: agents.to_vec(),
         frameworks: frameworks.to_vec(),
         masters: masters.to_vec(),
-        schedulers: [
-            reported(services).schedulers,
-            answered(Err(Unlisted::Late)).schedulers,
-        ]
-        .concat(),
+        schedulers: [reported(services).schedulers, answered(Err(Unlisted::Late)).schedulers]
+            .concat(),
         ..reported([])
     };
     let problems = facts.problems();
@@ -342,23 +297,11 @@ fn problems_with_the_largest_impact_come_first() {
         assert!(text.contains(part), "{part:?} is missing in:\n{text}");
     }
     assert!(text.contains("tepui cron start"), "{text}");
-    let successor = FrameworkSummary {
-        state: FrameworkState::Active,
-        ..frameworks[0].clone()
-    };
-    let replaced = Facts {
-        frameworks: vec![frameworks[0].clone(), successor],
-        ..facts.clone()
-    };
+    let successor = FrameworkSummary { state: FrameworkState::Active, ..frameworks[0].clone() };
+    let replaced = Facts { frameworks: vec![frameworks[0].clone(), successor], ..facts.clone() };
     let text = lines(&replaced.problems()).join("\n");
-    assert!(
-        text.contains("end this one with `tepui teardown f`"),
-        "{text}"
-    );
-    let after_failover = Facts {
-        master_started_ms: NOW_MS - 30_000,
-        ..facts
-    };
+    assert!(text.contains("end this one with `tepui teardown f`"), "{text}");
+    let after_failover = Facts { master_started_ms: NOW_MS - 30_000, ..facts };
     let text = lines(&after_failover.problems()).join("\n");
     assert!(!text.contains("tepui teardown"), "{text}");
     assert!(any_failed(&problems));
@@ -367,21 +310,13 @@ fn problems_with_the_largest_impact_come_first() {
 
 #[test]
 fn framework_that_holds_offers_is_named_once() {
-    let condition = AgentCondition {
-        held_by: vec!["greedy".to_owned()],
-        ..AgentCondition::default()
-    };
+    let condition =
+        AgentCondition { held_by: vec!["greedy".to_owned()], ..AgentCondition::default() };
     let agents = ["a", "b"].map(|name| agent(name, AgentState::Active, condition.clone()));
-    let facts = Facts {
-        agents: agents.to_vec(),
-        ..Facts::default()
-    };
+    let facts = Facts { agents: agents.to_vec(), ..Facts::default() };
     let problems = facts.problems();
     assert_eq!(codes(&facts), ["framework-holds-offers"]);
-    assert!(
-        problems[0].text.contains("greedy holds offers on 2 agents"),
-        "{problems:?}"
-    );
+    assert!(problems[0].text.contains("greedy holds offers on 2 agents"), "{problems:?}");
 }
 
 #[test]
@@ -390,10 +325,7 @@ fn lost_agent_is_no_problem_once_its_machine_has_a_new_one() {
         agent("a1", AgentState::Unreachable, AgentCondition::default()),
         agent("a2", AgentState::Active, AgentCondition::default()),
     ];
-    let facts = Facts {
-        agents: agents.to_vec(),
-        ..Facts::default()
-    };
+    let facts = Facts { agents: agents.to_vec(), ..Facts::default() };
     assert_eq!(facts.problems(), []);
     let agents = agents[..1].to_vec();
     assert_eq!(codes(&Facts { agents, ..facts }), ["agent-unreachable"]);
@@ -402,10 +334,7 @@ fn lost_agent_is_no_problem_once_its_machine_has_a_new_one() {
 #[test]
 fn many_problems_of_one_kind_are_counted() {
     let lost = agent("a", AgentState::Unreachable, AgentCondition::default());
-    let facts = Facts {
-        agents: vec![lost; 2_000],
-        ..Facts::default()
-    };
+    let facts = Facts { agents: vec![lost; 2_000], ..Facts::default() };
     let lines = lines(&facts.problems());
     assert_eq!(lines.len(), PRINTED_MAX + 1);
     assert_eq!(lines[PRINTED_MAX], "! and 1995 more (agent-unreachable)");
@@ -419,10 +348,7 @@ fn closed_port_is_a_problem() {
         state: Some(state),
     };
     let open = PublishedSummary {
-        port: PortOfMachines {
-            number: 8000,
-            protocol: crate::services::Protocol::Tcp,
-        },
+        port: PortOfMachines { number: 8000, protocol: crate::services::Protocol::Tcp },
         taken_by: None,
         used_by: None,
         machines: vec![machine(PortState::Open)],
@@ -433,10 +359,8 @@ fn closed_port_is_a_problem() {
     taken.taken_by = Some("/other".to_owned());
     elsewhere.others.closed = 2;
     for port in [closed, taken, elsewhere] {
-        let web = WorkStatus {
-            closed_ports: vec![open.clone(), port],
-            ..service("/web", 3, false)
-        };
+        let web =
+            WorkStatus { closed_ports: vec![open.clone(), port], ..service("/web", 3, false) };
         assert_eq!(verdicts(&reported([web])), "! service-port-closed degraded");
     }
 }

@@ -22,10 +22,7 @@ impl Facts {
             };
             it.problem("upload-lost", group::OTHER, text)
         });
-        let it = Subject {
-            name: "uploads",
-            ..Subject::new("upload", "")
-        };
+        let it = Subject { name: "uploads", ..Subject::new("upload", "") };
         let uncopied = |why: &String| it.problem("upload-not-copied", group::OTHER, why.clone());
         lost.chain(list.problems.iter().map(uncopied)).collect()
     }
@@ -49,10 +46,7 @@ mod tests {
             summary.needed_by = Vec::from_iter(is_needed.then(|| "services".to_owned()));
             list.uploads.push(summary);
         }
-        let facts = Facts {
-            uploads: list,
-            ..Facts::default()
-        };
+        let facts = Facts { uploads: list, ..Facts::default() };
         let lines = super::super::lines(&facts.problems());
         let lost = "! no running master has the upload a1a1a1a1a1a1 (bank), so tasks of services";
         assert!(lines.len() == 1 && lines[0].starts_with(lost), "{lines:?}");

@@ -43,11 +43,7 @@ impl Facts {
         };
         for master in &self.masters {
             let name = master.name();
-            compare(
-                "master",
-                Subject::new("master", &name),
-                master.version.as_deref(),
-            );
+            compare("master", Subject::new("master", &name), master.version.as_deref());
         }
         for scheduler in &self.schedulers {
             let version = match &scheduler.answer {
@@ -107,11 +103,7 @@ mod tests {
         let agent = |name: &str, version| AgentVersion::new(&name.parse().unwrap(), name, version);
         let facts = Facts {
             version: Some("0.1.7".to_owned()),
-            masters: vec![
-                master(1, Some("0.1.7")),
-                master(2, Some("0.1.8")),
-                master(3, None),
-            ],
+            masters: vec![master(1, Some("0.1.7")), master(2, Some("0.1.8")), master(3, None)],
             schedulers: vec![
                 scheduler("marathon", Ok(report("0.1.7"))),
                 scheduler("jobs", Ok(report("0.1.6"))),

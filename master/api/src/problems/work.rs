@@ -119,11 +119,7 @@ fn of_job(it: &Subject<'_>, work: &WorkStatus) -> Option<Problem> {
             it.notice("cron-failing", group::CRON, text)
         }
         (_, state::RUNNING | state::SUSPENDED | state::COMPLETE) => return None,
-        _ => it.notice(
-            "work-reported",
-            group::OTHER,
-            format!("{kind} {id}: {state}{why}"),
-        ),
+        _ => it.notice("work-reported", group::OTHER, format!("{kind} {id}: {state}{why}")),
     })
 }
 

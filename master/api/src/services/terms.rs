@@ -66,11 +66,7 @@ impl HeldRoutes {
         for service in routes.services().values() {
             frameworks.insert(service.framework_id.clone(), service.number);
         }
-        HeldRoutes {
-            frameworks,
-            scopes: scopes_digest(scopes),
-            withheld: withheld.clone(),
-        }
+        HeldRoutes { frameworks, scopes: scopes_digest(scopes), withheld: withheld.clone() }
     }
 }
 
@@ -102,11 +98,7 @@ impl Routes {
             kept.contains(&backend.service) || terms.keeps_places && is_same(&backend.service)
         };
         let added = held.backends.iter().filter(stays).cloned().collect();
-        self.apply(super::Changes {
-            services,
-            added,
-            removed: Vec::new(),
-        });
+        self.apply(super::Changes { services, added, removed: Vec::new() });
         self
     }
 }
@@ -126,10 +118,7 @@ mod tests {
         );
         let services = [service(2, 8002), renamed, service(4, 8000)];
         let of_master = Routes::new(services.clone(), [backend(4, 4)]);
-        let terms = Terms {
-            keeps_places: true,
-            ..Terms::default()
-        };
+        let terms = Terms { keeps_places: true, ..Terms::default() };
         let expected = Routes::new(services, [backend(2, 2), backend(4, 4)]);
         assert_eq!(of_master.clone().keeping(&held, &terms), expected);
         let complete = of_master.clone().keeping(&held, &Terms::default());
@@ -142,19 +131,11 @@ mod tests {
             [service(1, 8001), service(2, 8002), service(3, 8003)],
             [backend(1, 1), backend(2, 2), backend(3, 3)],
         );
-        let terms = Terms {
-            kept_frameworks: [FrameworkId::new("f").unwrap()].into(),
-            ..Terms::default()
-        };
+        let terms =
+            Terms { kept_frameworks: [FrameworkId::new("f").unwrap()].into(), ..Terms::default() };
         assert_eq!(Routes::default().keeping(&held, &terms), held);
-        let new = Service {
-            framework_id: FrameworkId::new("new").unwrap(),
-            ..service(1, 8002)
-        };
+        let new = Service { framework_id: FrameworkId::new("new").unwrap(), ..service(1, 8002) };
         let merged = Routes::new([new.clone()], []).keeping(&held, &terms);
-        assert_eq!(
-            merged,
-            Routes::new([new, service(3, 8003)], [backend(3, 3)])
-        );
+        assert_eq!(merged, Routes::new([new, service(3, 8003)], [backend(3, 3)]));
     }
 }

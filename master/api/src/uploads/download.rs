@@ -73,11 +73,7 @@ impl Download {
             for _ in 0..self.location.sources.len() {
                 let (keeper, ticket) = self.location.sources[self.source].clone();
                 let offset = self.offset;
-                let request = ReadPiece {
-                    digest,
-                    ticket,
-                    offset,
-                };
+                let request = ReadPiece { digest, ticket, offset };
                 let reason = match self.node.ask_within(&keeper, request, ANSWER).await {
                     Ok(Ok(Piece(bytes))) if bytes.is_empty() => {
                         self.complain(self.source);

@@ -115,12 +115,7 @@ pub struct UploadInfo {
 impl UploadInfo {
     /// Describes an upload.
     pub fn new(role: Role, digest: UploadDigest, size: u64, name: String) -> UploadInfo {
-        UploadInfo {
-            role,
-            digest,
-            size,
-            name,
-        }
+        UploadInfo { role, digest, size, name }
     }
 }
 
@@ -274,13 +269,7 @@ pub struct UploadSummary {
 impl UploadSummary {
     /// Describes an upload that no master has, and no framework needs.
     pub fn new(upload: UploadInfo, by: String, used_ms: u64) -> UploadSummary {
-        UploadSummary {
-            upload,
-            by,
-            used_ms,
-            copies: 0,
-            needed_by: Vec::new(),
-        }
+        UploadSummary { upload, by, used_ms, copies: 0, needed_by: Vec::new() }
     }
 }
 
@@ -340,11 +329,7 @@ pub struct Location {
 impl Location {
     /// Describes where an upload can be read.
     pub fn new(digest: UploadDigest, size: u64, sources: Vec<(Pid<Keeping>, Ticket)>) -> Location {
-        Location {
-            digest,
-            size,
-            sources,
-        }
+        Location { digest, size, sources }
     }
 }
 
@@ -383,13 +368,7 @@ pub struct KeeperReport {
 impl KeeperReport {
     /// Creates the report of a keeper that copies nothing.
     pub fn new(keeper: Pid<Keeping>, key: KeeperKey, held: Vec<UploadDigest>) -> KeeperReport {
-        KeeperReport {
-            keeper,
-            key,
-            held,
-            copying: Vec::new(),
-            failed: Vec::new(),
-        }
+        KeeperReport { keeper, key, held, copying: Vec::new(), failed: Vec::new() }
     }
 }
 

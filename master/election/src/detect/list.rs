@@ -33,12 +33,7 @@ impl Search {
         missed: Arc<Notify>,
         found: watch::Sender<Option<Leader>>,
     ) -> Search {
-        Search {
-            masters,
-            node,
-            missed,
-            found,
-        }
+        Search { masters, node, missed, found }
     }
 
     /// Searches until all receivers are dropped.

@@ -36,10 +36,7 @@ impl Leader {
     pub fn of(info: MasterInfo) -> Option<Leader> {
         let address = info.address.parse().ok()?;
         let upid = Upid::new(api::MASTER, address).ok()?;
-        Some(Leader {
-            pid: Pid::assume(upid),
-            info: Some(info),
-        })
+        Some(Leader { pid: Pid::assume(upid), info: Some(info) })
     }
 }
 
@@ -121,10 +118,7 @@ impl Detector {
 
     /// Waits until the leader differs from `known`, and returns it.
     pub async fn other_than(&mut self, known: Option<&Leader>) -> Option<Leader> {
-        let other = self
-            .leader
-            .wait_for(|leader| leader.as_ref() != known)
-            .await;
+        let other = self.leader.wait_for(|leader| leader.as_ref() != known).await;
         let other = other.map(|leader| leader.clone());
         match other {
             Ok(leader) => leader,

@@ -31,10 +31,7 @@ pub(super) async fn follow(
         };
         // While the name cannot be resolved, the last address remains.
         let addresses = master.look_up_all().await.unwrap_or_default();
-        let known = found
-            .borrow()
-            .as_ref()
-            .map(|leader| leader.pid.upid().address());
+        let known = found.borrow().as_ref().map(|leader| leader.pid.upid().address());
         let next = next(&addresses, known, is_missed);
         if let Some(leader) = next.and_then(Leader::at) {
             tracing::info!(master = %master, leader = %leader.pid, "the master has a new address");

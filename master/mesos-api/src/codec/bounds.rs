@@ -56,10 +56,7 @@ pub struct Bounds {
 
 impl Bounds {
     pub(crate) fn new() -> Self {
-        Self {
-            memory_bytes: Cell::new(MAX_MEMORY_BYTES),
-            fault: RefCell::new(None),
-        }
+        Self { memory_bytes: Cell::new(MAX_MEMORY_BYTES), fault: RefCell::new(None) }
     }
 
     /// Returns the stored error. Needed because the errors of a serde deserializer can only carry a
@@ -92,37 +89,19 @@ enum Step<'a> {
 
 impl<'a> Position<'a> {
     pub(crate) fn root(bounds: &'a Bounds) -> Self {
-        Self {
-            above: None,
-            step: Step::Root,
-            depth: 0,
-            bounds,
-        }
+        Self { above: None, step: Step::Root, depth: 0, bounds }
     }
 
     pub(crate) fn field(&'a self, name: &'static str) -> Position<'a> {
-        Self {
-            above: Some(self),
-            step: Step::Field(name),
-            depth: self.depth + 1,
-            ..*self
-        }
+        Self { above: Some(self), step: Step::Field(name), depth: self.depth + 1, ..*self }
     }
 
     pub(crate) fn item(&'a self, index: usize) -> Position<'a> {
-        Self {
-            above: Some(self),
-            step: Step::Item(index),
-            ..*self
-        }
+        Self { above: Some(self), step: Step::Item(index), ..*self }
     }
 
     pub(crate) fn key(&'a self, key: &'a str) -> Position<'a> {
-        Self {
-            above: Some(self),
-            step: Step::Key(key),
-            ..*self
-        }
+        Self { above: Some(self), step: Step::Key(key), ..*self }
     }
 
     /// Returns an error if the nesting is too deep.
@@ -187,11 +166,7 @@ impl<'a> Position<'a> {
     }
 
     fn fault(&self, kind: FaultKind, text: String) -> Fault {
-        Fault {
-            kind,
-            field: self.to_string(),
-            text,
-        }
+        Fault { kind, field: self.to_string(), text }
     }
 }
 
@@ -205,9 +180,7 @@ impl fmt::Display for Position<'_> {
         match self.step {
             Step::Root => Ok(()),
             Step::Field(name) => {
-                let first = self
-                    .above
-                    .is_none_or(|above| matches!(above.step, Step::Root));
+                let first = self.above.is_none_or(|above| matches!(above.step, Step::Root));
                 write!(f, "{}{name}", if first { "" } else { "." })
             }
             Step::Item(index) => write!(f, "[{index}]"),

@@ -104,11 +104,7 @@ impl<T: Value> Field for Option<T> {
 
     fn holder(&mut self) -> Holder<'_> {
         let there = self.is_some();
-        Holder {
-            values: Values::One(self, there),
-            wire: T::WIRE,
-            bytes: T::BESIDE,
-        }
+        Holder { values: Values::One(self, there), wire: T::WIRE, bytes: T::BESIDE }
     }
 }
 
@@ -131,11 +127,7 @@ impl<T: Value> Field for Vec<T> {
     }
 
     fn holder(&mut self) -> Holder<'_> {
-        Holder {
-            values: Values::Many(self),
-            wire: T::WIRE,
-            bytes: size_of::<T>() + T::BESIDE,
-        }
+        Holder { values: Values::Many(self), wire: T::WIRE, bytes: size_of::<T>() + T::BESIDE }
     }
 }
 
@@ -176,9 +168,7 @@ impl<T: Value> Field for BTreeMap<String, T> {
 impl<T: Value> Map for BTreeMap<String, T> {
     fn show(&self) -> Vec<(&str, Shown<'_>)> {
         let pairs = self.iter();
-        pairs
-            .map(|(name, value)| (name.as_str(), value.show()))
-            .collect()
+        pairs.map(|(name, value)| (name.as_str(), value.show())).collect()
     }
 
     fn has(&self, name: &str) -> bool {

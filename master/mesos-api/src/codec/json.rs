@@ -83,9 +83,7 @@ fn read_fields(
     let table = message.table();
     let (mut seen, mut next) = (0, 0);
     while let Some(name) = entries.name()? {
-        let today = name
-            .strip_prefix("slave_")
-            .map(|rest| format!("agent_{rest}"));
+        let today = name.strip_prefix("slave_").map(|rest| format!("agent_{rest}"));
         let name = today.as_deref().unwrap_or(&name);
         let known = position(table, next, |field| field.name == name).and_then(|index| {
             next = index + 1;
@@ -129,12 +127,7 @@ fn read_field(
             Ok(true)
         }
         Values::Named(map) => {
-            let mut named = Named {
-                map,
-                bytes,
-                at,
-                is_there: false,
-            };
+            let mut named = Named { map, bytes, at, is_there: false };
             entries.value(&mut named)?;
             Ok(named.is_there)
         }
@@ -201,11 +194,7 @@ struct Whole<'m, 'p> {
 
 impl<'m, 'p> Whole<'m, 'p> {
     fn new(message: &'m mut dyn Fields, at: &'p Position<'p>) -> Self {
-        Whole {
-            message,
-            at,
-            is_there: false,
-        }
+        Whole { message, at, is_there: false }
     }
 }
 
@@ -245,11 +234,7 @@ struct Single<'a> {
 
 impl<'a> Single<'a> {
     fn new(opening: Opening<'a>, at: &'a Position<'a>) -> Self {
-        Single {
-            opening,
-            at,
-            is_there: false,
-        }
+        Single { opening, at, is_there: false }
     }
 }
 

@@ -322,8 +322,7 @@ macro_rules! parse_calls {
             /// The missing field.
             pub fn check(&self) -> Result<(), $crate::body::BadCall> {
                 let kind = self.body_kind();
-                kind.map(|_| ())
-                    .map_err(|fault| $crate::body::BadCall::invalid($name, fault))
+                kind.map(|_| ()).map_err(|fault| $crate::body::BadCall::invalid($name, fault))
             }
         }
     };

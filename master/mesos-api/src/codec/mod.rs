@@ -122,9 +122,5 @@ fn position(table: &[Info], next: usize, is_meant: impl Fn(&Info) -> bool) -> Op
 /// Returns the name of the first required field whose bit in `seen` is not set. Fields are numbered by their position.
 fn first_missing(table: &[Info], seen: u64) -> Option<&'static str> {
     let is_missing = |(index, field): &(usize, &Info)| field.required && seen >> index & 1 == 0;
-    table
-        .iter()
-        .enumerate()
-        .find(is_missing)
-        .map(|(_, field)| field.name)
+    table.iter().enumerate().find(is_missing).map(|(_, field)| field.name)
 }

@@ -242,9 +242,7 @@ fn read_value(
 fn check_wire(key: Key, expected: WireType, at: &Position<'_>) -> Result<(), Fault> {
     if key.wire != expected {
         let (found, expected) = (key.wire, expected);
-        return Err(at.convert(format_args!(
-            "has the wire type {found:?} instead of {expected:?}"
-        )));
+        return Err(at.convert(format_args!("has the wire type {found:?} instead of {expected:?}")));
     }
     Ok(())
 }

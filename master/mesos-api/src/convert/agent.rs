@@ -56,15 +56,9 @@ impl TryFrom<AgentInfo> for types::AgentInfo {
 
 impl From<&types::FaultDomain> for DomainInfo {
     fn from(domain: &types::FaultDomain) -> Self {
-        let region = RegionInfo {
-            name: domain.region.clone(),
-        };
-        let zone = ZoneInfo {
-            name: domain.zone.clone(),
-        };
-        Self {
-            fault_domain: Some(FaultDomain { region, zone }),
-        }
+        let region = RegionInfo { name: domain.region.clone() };
+        let zone = ZoneInfo { name: domain.zone.clone() };
+        Self { fault_domain: Some(FaultDomain { region, zone }) }
     }
 }
 

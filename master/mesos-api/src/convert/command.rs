@@ -19,9 +19,8 @@ impl From<&types::CommandInfo> for CommandInfo {
         });
         Self {
             uris: uris.collect(),
-            environment: (!command.environment.0.is_empty()).then(|| Environment {
-                variables: variables.collect(),
-            }),
+            environment: (!command.environment.0.is_empty())
+                .then(|| Environment { variables: variables.collect() }),
             shell: command.shell,
             value: super::text(&command.value),
             arguments: command.arguments.clone(),
@@ -45,11 +44,7 @@ impl TryFrom<CommandInfo> for types::CommandInfo {
             shell: message.shell,
             value: message.value.unwrap_or_default(),
             arguments: message.arguments,
-            environment: message
-                .environment
-                .unwrap_or_default()
-                .try_into()
-                .at("environment")?,
+            environment: message.environment.unwrap_or_default().try_into().at("environment")?,
             user: message.user,
             uris: uris.collect(),
         })
@@ -70,17 +65,13 @@ impl TryFrom<Environment> for types::Environment {
                 Err(FieldError::new("secret", text))
             }
         });
-        Ok(types::Environment(
-            variables.at("variables")?.into_iter().collect(),
-        ))
+        Ok(types::Environment(variables.at("variables")?.into_iter().collect()))
     }
 }
 
 impl From<&types::KillPolicy> for KillPolicy {
     fn from(policy: &types::KillPolicy) -> Self {
-        Self {
-            grace_period: Some(policy.grace_period.into()),
-        }
+        Self { grace_period: Some(policy.grace_period.into()) }
     }
 }
 

@@ -8,10 +8,7 @@ pub(super) fn labels(labels: &types::Labels) -> Option<Labels> {
     (!labels.is_empty()).then(|| Labels {
         labels: labels
             .iter()
-            .map(|label| Label {
-                key: label.key.clone(),
-                value: label.value.clone(),
-            })
+            .map(|label| Label { key: label.key.clone(), value: label.value.clone() })
             .collect(),
     })
 }
@@ -21,10 +18,7 @@ impl TryFrom<Labels> for types::Labels {
 
     fn try_from(message: Labels) -> Result<Self, FieldError> {
         let labels = message.labels.into_iter();
-        let labels = labels.map(|label| types::Label {
-            key: label.key,
-            value: label.value,
-        });
+        let labels = labels.map(|label| types::Label { key: label.key, value: label.value });
         types::Labels::try_from(labels.collect::<Vec<_>>()).at("labels")
     }
 }
@@ -44,9 +38,7 @@ impl From<&types::DiscoveryInfo> for DiscoveryInfo {
             environment: discovery.environment.clone(),
             location: discovery.location.clone(),
             version: discovery.version.clone(),
-            ports: (!discovery.ports.is_empty()).then(|| Ports {
-                ports: ports.collect(),
-            }),
+            ports: (!discovery.ports.is_empty()).then(|| Ports { ports: ports.collect() }),
             labels: labels(&discovery.labels),
         }
     }

@@ -41,9 +41,7 @@ impl TryFrom<Call> for ExecutorCall {
     fn try_from(call: Call) -> Result<Self, FieldError> {
         let framework_id = FrameworkId::try_from(call.framework_id.clone()).at("framework_id")?;
         let executor_id = ExecutorId::try_from(call.executor_id.clone()).at("executor_id")?;
-        let body = call
-            .into_body()
-            .map_err(|fault| FieldError::new(fault.field, fault.text))?;
+        let body = call.into_body().map_err(|fault| FieldError::new(fault.field, fault.text))?;
         Ok(match body {
             CallBody::Subscribe(subscribe) => {
                 let tasks = all(subscribe.unacknowledged_tasks, types::TaskInfo::try_from);
@@ -62,11 +60,9 @@ impl TryFrom<Call> for ExecutorCall {
                 executor_id,
                 status: update.status.try_into().at("update.status")?,
             }),
-            CallBody::Message(message) => Self::Message(ToFramework {
-                framework_id,
-                executor_id,
-                data: message.data.into(),
-            }),
+            CallBody::Message(message) => {
+                Self::Message(ToFramework { framework_id, executor_id, data: message.data.into() })
+            }
             CallBody::Heartbeat => Self::Heartbeat,
         })
     }
@@ -86,10 +82,7 @@ impl From<&page::Registered> for Event {
 
 impl From<&page::Launch> for Event {
     fn from(launch: &page::Launch) -> Self {
-        EventBody::Launch(event::Launch {
-            task: task_of(&launch.task, &launch.role),
-        })
-        .into()
+        EventBody::Launch(event::Launch { task: task_of(&launch.task, &launch.role) }).into()
     }
 }
 
@@ -112,9 +105,7 @@ pub fn executor_of(executor: &types::ExecutorInfo, role: &Role) -> ExecutorInfo 
 
 fn allocate(resources: &mut [Resource], role: &Role) {
     for resource in resources {
-        resource.allocation_info = Some(AllocationInfo {
-            role: Some(role.to_string()),
-        });
+        resource.allocation_info = Some(AllocationInfo { role: Some(role.to_string()) });
     }
 }
 
@@ -122,21 +113,14 @@ impl From<&page::LaunchGroup> for Event {
     fn from(launch: &page::LaunchGroup) -> Self {
         let tasks = launch.tasks.iter();
         let tasks = tasks.map(|task| task_of(task, &launch.role)).collect();
-        EventBody::LaunchGroup(event::LaunchGroup {
-            task_group: TaskGroupInfo { tasks },
-        })
-        .into()
+        EventBody::LaunchGroup(event::LaunchGroup { task_group: TaskGroupInfo { tasks } }).into()
     }
 }
 
 impl From<&page::Kill> for Event {
     fn from(kill: &page::Kill) -> Self {
         let kill_policy = kill.kill_policy.as_ref().map(Into::into);
-        EventBody::Kill(event::Kill {
-            task_id: (&kill.task_id).into(),
-            kill_policy,
-        })
-        .into()
+        EventBody::Kill(event::Kill { task_id: (&kill.task_id).into(), kill_policy }).into()
     }
 }
 
@@ -152,10 +136,7 @@ impl From<&page::Acknowledged> for Event {
 
 impl From<&page::FromFramework> for Event {
     fn from(message: &page::FromFramework) -> Self {
-        EventBody::Message(event::Message {
-            data: message.data.clone().into(),
-        })
-        .into()
+        EventBody::Message(event::Message { data: message.data.clone().into() }).into()
     }
 }
 

@@ -27,11 +27,7 @@ impl From<&types::FrameworkInfo> for FrameworkInfo {
         } else {
             role = Some(framework.roles.first().map_or("*", Role::as_str).to_owned());
         }
-        let capabilities = framework
-            .capabilities
-            .iter()
-            .copied()
-            .filter_map(capability);
+        let capabilities = framework.capabilities.iter().copied().filter_map(capability);
         Self {
             user: framework.user.clone().unwrap_or_default(),
             name: framework.name.clone(),
@@ -58,11 +54,8 @@ impl TryFrom<FrameworkInfo> for types::FrameworkInfo {
     /// Unknown capabilities are ignored. An empty id is treated as missing, because some clients
     /// use it to request a new one.
     fn try_from(message: FrameworkInfo) -> Result<Self, FieldError> {
-        let capabilities: BTreeSet<_> = message
-            .capabilities
-            .iter()
-            .filter_map(|capability| known(capability.kind?))
-            .collect();
+        let capabilities: BTreeSet<_> =
+            message.capabilities.iter().filter_map(|capability| known(capability.kind?)).collect();
         let roles = if capabilities.contains(&Capability::MultiRole) {
             if message.role.is_some() {
                 let text =
@@ -75,12 +68,7 @@ impl TryFrom<FrameworkInfo> for types::FrameworkInfo {
                 let text = "a framework without the capability MULTI_ROLE must use 'role' instead of 'roles'";
                 return Err(FieldError::new("roles", text));
             }
-            vec![
-                message
-                    .role
-                    .map_or_else(|| Ok(Role::any()), Role::new)
-                    .at("role")?,
-            ]
+            vec![message.role.map_or_else(|| Ok(Role::any()), Role::new).at("role")?]
         };
         let seconds = message.failover_timeout;
         let no_time = |_| {
@@ -91,12 +79,8 @@ impl TryFrom<FrameworkInfo> for types::FrameworkInfo {
         };
         // Ignores digits after the millisecond, which are rounding errors.
         let failover_timeout = Duration::try_from_secs_f64(seconds).map_err(no_time)?;
-        let rounded_ms = failover_timeout
-            .saturating_add(HALF_MILLISECOND)
-            .as_millis();
-        let rest = FrameworkRest {
-            offer_filters: message.offer_filters,
-        };
+        let rounded_ms = failover_timeout.saturating_add(HALF_MILLISECOND).as_millis();
+        let rest = FrameworkRest { offer_filters: message.offer_filters };
         Ok(Self {
             id: optional(message.id.filter(|id| !id.value.is_empty()), "id")?,
             name: message.name,

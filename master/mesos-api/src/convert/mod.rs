@@ -69,23 +69,13 @@ pub type Unfit = FieldError;
 
 impl FieldError {
     pub(crate) fn new(field: impl Into<String>, text: impl Into<String>) -> Self {
-        Self {
-            field: field.into(),
-            text: text.into(),
-        }
+        Self { field: field.into(), text: text.into() }
     }
 
     /// Adds the name of the enclosing field to the path.
     pub(crate) fn under(self, above: &str) -> Self {
-        let dot = if self.field.is_empty() || self.field.starts_with('[') {
-            ""
-        } else {
-            "."
-        };
-        Self {
-            field: format!("{above}{dot}{}", self.field),
-            ..self
-        }
+        let dot = if self.field.is_empty() || self.field.starts_with('[') { "" } else { "." };
+        Self { field: format!("{above}{dot}{}", self.field), ..self }
     }
 }
 
@@ -140,9 +130,7 @@ fn all<T, U, E: Into<ConvertError>>(
     convert: impl Fn(T) -> Result<U, E>,
 ) -> Result<Vec<U>, FieldError> {
     let items = items.into_iter().enumerate();
-    items
-        .map(|(i, item)| convert(item).at(&format!("[{i}]")))
-        .collect()
+    items.map(|(i, item)| convert(item).at(&format!("[{i}]"))).collect()
 }
 
 macro_rules! ids {
@@ -188,9 +176,7 @@ fn update_id(bytes: &[u8]) -> Result<UpdateId, FieldError> {
 impl From<Duration> for DurationInfo {
     /// Limited to 292 years, the maximum of the public API.
     fn from(duration: Duration) -> Self {
-        Self {
-            nanoseconds: i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX),
-        }
+        Self { nanoseconds: i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX) }
     }
 }
 

@@ -16,11 +16,8 @@ impl Offer {
         use types::FrameworkCapability::{MultiRole, ReservationRefinement};
 
         let refinement = framework.has(ReservationRefinement);
-        let format = if refinement {
-            ResourceFormat::PostRefinement
-        } else {
-            ResourceFormat::PreRefinement
-        };
+        let format =
+            if refinement { ResourceFormat::PostRefinement } else { ResourceFormat::PreRefinement };
         let role = framework.has(MultiRole).then_some(&offer.role);
         let executor_ids = offer.executor_ids.iter().map(ExecutorId::from);
         let (domain, mut attributes) = FaultDomain::from_offer(&offer.attributes);
@@ -38,9 +35,7 @@ impl Offer {
             attributes: resource::attributes(&attributes),
             domain: domain.as_ref().map(Into::into),
             executor_ids: executor_ids.collect(),
-            allocation_info: role.map(|role| AllocationInfo {
-                role: Some(role.to_string()),
-            }),
+            allocation_info: role.map(|role| AllocationInfo { role: Some(role.to_string()) }),
             unavailability: offer.unavailability.map(Into::into),
             request: offer.request.as_ref().map(|tasks| OfferedTasks {
                 name: tasks.request.clone(),
@@ -62,12 +57,7 @@ fn url(hostname: &str, address: &str) -> Option<Box<Url>> {
         port: i32::from(address.port()),
     };
     let path = Some("/slave(1)".to_owned());
-    Some(Box::new(Url {
-        scheme: "http".to_owned(),
-        address,
-        path,
-        ..Url::default()
-    }))
+    Some(Box::new(Url { scheme: "http".to_owned(), address, path, ..Url::default() }))
 }
 
 impl TryFrom<Offer> for types::Offer {
@@ -75,28 +65,22 @@ impl TryFrom<Offer> for types::Offer {
 
     /// Without a role, the offer is for the role `*`.
     fn try_from(message: Offer) -> Result<Self, FieldError> {
-        let role = message
-            .allocation_info
-            .and_then(|allocation| allocation.role);
+        let role = message.allocation_info.and_then(|allocation| allocation.role);
         let address = message.url.and_then(|url| {
             let address = url.address;
             let port = u16::try_from(address.port).ok()?;
             Some(SocketAddr::new(address.ip?.parse().ok()?, port).to_string())
         });
         let domain = message.domain.and_then(|domain| domain.fault_domain);
-        let domain = domain.map(|domain| FaultDomain {
-            region: domain.region.name,
-            zone: domain.zone.name,
-        });
+        let domain =
+            domain.map(|domain| FaultDomain { region: domain.region.name, zone: domain.zone.name });
         let attributes = resource::attributes_from(message.attributes).at("attributes")?;
         Ok(Self {
             id: message.id.try_into().at("id")?,
             framework_id: message.framework_id.try_into().at("framework_id")?,
             agent_id: message.agent_id.try_into().at("agent_id")?,
             hostname: message.hostname,
-            role: role
-                .map_or_else(|| Ok(Role::any()), Role::new)
-                .at("allocation_info.role")?,
+            role: role.map_or_else(|| Ok(Role::any()), Role::new).at("allocation_info.role")?,
             resources: resource::resources(message.resources).at("resources")?,
             attributes: FaultDomain::in_offer(domain.as_ref(), &attributes),
             executor_ids: all(message.executor_ids, types::ExecutorId::try_from)
@@ -142,12 +126,10 @@ impl From<types::Unavailability> for Unavailability {
     fn from(unavailability: types::Unavailability) -> Self {
         let nanoseconds = |time: Duration| i64::try_from(time.as_nanos()).unwrap_or(i64::MAX);
         Self {
-            start: TimeInfo {
-                nanoseconds: unavailability.start_ns,
-            },
-            duration: unavailability.duration.map(|time| DurationInfo {
-                nanoseconds: nanoseconds(time),
-            }),
+            start: TimeInfo { nanoseconds: unavailability.start_ns },
+            duration: unavailability
+                .duration
+                .map(|time| DurationInfo { nanoseconds: nanoseconds(time) }),
         }
     }
 }
@@ -163,18 +145,13 @@ impl TryFrom<Unavailability> for types::Unavailability {
             })?;
             Ok::<_, FieldError>(Duration::from_nanos(nanoseconds))
         });
-        Ok(Self {
-            start_ns: message.start.nanoseconds,
-            duration: duration.transpose()?,
-        })
+        Ok(Self { start_ns: message.start.nanoseconds, duration: duration.transpose()? })
     }
 }
 
 impl From<&OfferFilters> for Filters {
     fn from(filters: &OfferFilters) -> Self {
-        Self {
-            refuse_seconds: filters.refuse.as_secs_f64(),
-        }
+        Self { refuse_seconds: filters.refuse.as_secs_f64() }
     }
 }
 

@@ -24,15 +24,15 @@ impl From<&types::Operation> for OfferOperation {
                 source: Vec::new(),
                 resources: all(resources),
             }),
-            types::Operation::Unreserve { resources } => OfferOperationBody::Unreserve(Unreserve {
-                resources: all(resources),
-            }),
-            types::Operation::Create { volumes } => OfferOperationBody::Create(Create {
-                volumes: all(volumes),
-            }),
-            types::Operation::Destroy { volumes } => OfferOperationBody::Destroy(Destroy {
-                volumes: all(volumes),
-            }),
+            types::Operation::Unreserve { resources } => {
+                OfferOperationBody::Unreserve(Unreserve { resources: all(resources) })
+            }
+            types::Operation::Create { volumes } => {
+                OfferOperationBody::Create(Create { volumes: all(volumes) })
+            }
+            types::Operation::Destroy { volumes } => {
+                OfferOperationBody::Destroy(Destroy { volumes: all(volumes) })
+            }
             types::Operation::Resize { volume, size } => {
                 let before = volume.value.as_scalar().unwrap_or_default();
                 match size.checked_sub(before) {
@@ -42,9 +42,7 @@ impl From<&types::Operation> for OfferOperation {
                     })),
                     None => OfferOperationBody::ShrinkVolume(Box::new(ShrinkVolume {
                         volume: volume.into(),
-                        subtract: Scalar {
-                            value: (before - *size).as_f64(),
-                        },
+                        subtract: Scalar { value: (before - *size).as_f64() },
                     })),
                 }
             }
@@ -127,10 +125,7 @@ pub fn shrink_volume(volume: Resource, subtract: &Scalar) -> Result<types::Opera
 /// Converts a task group. Its executor must have a type. A task may repeat this executor, as
 /// masters of Apache Mesos do, but must not contain another one.
 fn launch_group(group: LaunchGroup) -> Result<types::Operation, FieldError> {
-    let LaunchGroup {
-        executor,
-        task_group,
-    } = group;
+    let LaunchGroup { executor, task_group } = group;
     match executor.kind {
         Some(ExecutorType::Default | ExecutorType::Custom) => {}
         Some(ExecutorType::Unknown) => {
@@ -159,9 +154,7 @@ fn launch_group(group: LaunchGroup) -> Result<types::Operation, FieldError> {
 
 impl From<&types::OperationId> for OperationId {
     fn from(id: &types::OperationId) -> Self {
-        Self {
-            value: id.to_string(),
-        }
+        Self { value: id.to_string() }
     }
 }
 
@@ -229,11 +222,7 @@ impl TryFrom<OperationStatus> for types::OperationStatus {
         let absent = || FieldError::new("operation_id", "is missing");
         let converted = resource::resources(message.converted_resources);
         Ok(Self {
-            operation_id: message
-                .operation_id
-                .ok_or_else(absent)?
-                .try_into()
-                .at("operation_id")?,
+            operation_id: message.operation_id.ok_or_else(absent)?.try_into().at("operation_id")?,
             state: message.state.into(),
             message: message.message,
             agent_id: optional(message.agent_id, "agent_id")?,

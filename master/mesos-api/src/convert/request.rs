@@ -39,10 +39,7 @@ pub(super) fn requests(
     }
     let requests = all(counted.into_iter().enumerate().collect(), request);
     let requests = requests.at("request.requests")?;
-    Ok(Some(SetRequests {
-        framework_id,
-        requests,
-    }))
+    Ok(Some(SetRequests { framework_id, requests }))
 }
 
 fn request((index, message): (usize, Request)) -> Result<TaskRequest, FieldError> {
@@ -51,9 +48,7 @@ fn request((index, message): (usize, Request)) -> Result<TaskRequest, FieldError
     let constraints = constraints.chain(message.agent_id.map(on_agent));
     let constraints = constraints.collect::<Result<Vec<Constraint>, _>>();
     let need = resource::resources(message.resources).at("resources")?;
-    let name = message
-        .name
-        .unwrap_or_else(|| format!("request {}", index + 1));
+    let name = message.name.unwrap_or_else(|| format!("request {}", index + 1));
     let role = message.role.map(types::Role::new).transpose();
     let priority = message.priority.map(|text| text.parse::<types::Priority>());
     let priority = priority.transpose().at("priority")?;

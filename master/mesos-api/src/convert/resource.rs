@@ -30,9 +30,7 @@ pub fn resources_for(
     format: ResourceFormat,
     allocated_to: Option<&Role>,
 ) -> Vec<Resource> {
-    let allocation = allocated_to.map(|role| AllocationInfo {
-        role: Some(role.to_string()),
-    });
+    let allocation = allocated_to.map(|role| AllocationInfo { role: Some(role.to_string()) });
     let resources = resources.iter().map(|resource| Resource {
         allocation_info: allocation.clone(),
         ..formatted(resource, format)
@@ -50,10 +48,7 @@ fn formatted(resource: &types::Resource, format: ResourceFormat) -> Resource {
     if pre {
         let role = resource.reservation_role().map_or("*", Role::as_str);
         message.role = Some(role.to_owned());
-        let dynamic = message
-            .reservations
-            .first()
-            .filter(|_| resource.is_dynamically_reserved());
+        let dynamic = message.reservations.first().filter(|_| resource.is_dynamically_reserved());
         message.reservation = dynamic.map(|reservation| ReservationInfo {
             kind: None,
             role: None,
@@ -71,14 +66,11 @@ impl From<&types::Resource> for Resource {
     fn from(resource: &types::Resource) -> Self {
         let mut message = Resource {
             name: resource.name.to_string(),
-            provider_id: resource.provider.as_ref().map(|id| ResourceProviderId {
-                value: id.to_string(),
-            }),
-            reservations: resource
-                .reservations
-                .iter()
-                .map(ReservationInfo::from)
-                .collect(),
+            provider_id: resource
+                .provider
+                .as_ref()
+                .map(|id| ResourceProviderId { value: id.to_string() }),
+            reservations: resource.reservations.iter().map(ReservationInfo::from).collect(),
             disk: resource.disk.as_deref().map(DiskInfo::from),
             revocable: resource.revocable.then_some(RevocableInfo {}),
             shared: resource.shared.then_some(SharedInfo {}),
@@ -87,9 +79,7 @@ impl From<&types::Resource> for Resource {
         match &resource.value {
             types::Value::Scalar(amount) => {
                 message.kind = ValueType::Scalar;
-                message.scalar = Some(Scalar {
-                    value: amount.as_f64(),
-                });
+                message.scalar = Some(Scalar { value: amount.as_f64() });
             }
             types::Value::Ranges(ranges) => {
                 message.kind = ValueType::Ranges;
@@ -97,9 +87,7 @@ impl From<&types::Resource> for Resource {
             }
             types::Value::Set(set) => {
                 message.kind = ValueType::Set;
-                message.set = Some(Set {
-                    item: set.iter().map(str::to_owned).collect(),
-                });
+                message.set = Some(Set { item: set.iter().map(str::to_owned).collect() });
             }
         }
         message
@@ -126,10 +114,7 @@ impl TryFrom<Resource> for types::Resource {
                 types::Value::Set(types::Set::try_from(set.item).at("set.item")?)
             }
             ValueType::Text => {
-                return Err(FieldError::new(
-                    "type",
-                    "a resource cannot have the type TEXT",
-                ));
+                return Err(FieldError::new("type", "a resource cannot have the type TEXT"));
             }
         };
         let resource = types::Resource {
@@ -160,17 +145,12 @@ fn reservations(
     if !stack.is_empty() {
         return all(stack, types::Reservation::try_from).at("reservations");
     }
-    let role = role
-        .map(Role::new)
-        .transpose()
-        .at("role")?
-        .filter(|role| !role.is_any());
+    let role = role.map(Role::new).transpose().at("role")?.filter(|role| !role.is_any());
     match (role, reservation) {
         (None, None) => Ok(Vec::new()),
-        (None, Some(_)) => Err(FieldError::new(
-            "reservation",
-            "resources cannot be reserved for the role *",
-        )),
+        (None, Some(_)) => {
+            Err(FieldError::new("reservation", "resources cannot be reserved for the role *"))
+        }
         (Some(role), None) => Ok(vec![types::Reservation::fixed(role)]),
         (Some(role), Some(reservation)) => {
             let labels = reservation.labels.unwrap_or_default().try_into();
@@ -239,10 +219,7 @@ impl From<&types::DiskInfo> for DiskInfo {
                 principal: persistence.principal.clone(),
             }),
             volume,
-            source: disk
-                .source
-                .as_ref()
-                .map(|source| Box::new(DiskSource::from(source))),
+            source: disk.source.as_ref().map(|source| Box::new(DiskSource::from(source))),
         }
     }
 }
@@ -263,11 +240,7 @@ impl TryFrom<DiskInfo> for types::DiskInfo {
                 VolumeMode::Ro => types::VolumeMode::ReadOnly,
             };
             let (container_path, host_path) = (volume.container_path, volume.host_path);
-            Ok(types::Volume {
-                mode,
-                container_path,
-                host_path,
-            })
+            Ok(types::Volume { mode, container_path, host_path })
         });
         Ok(Self {
             persistence: message.persistence.map(|persistence| types::Persistence {
@@ -321,10 +294,7 @@ impl TryFrom<DiskSource> for types::DiskSource {
             DiskSourceType::Block => (DiskSourceKind::Block, None),
             DiskSourceType::Raw => (DiskSourceKind::Raw, None),
             DiskSourceType::Unknown => {
-                return Err(FieldError::new(
-                    "type",
-                    "expected PATH, MOUNT, BLOCK or RAW",
-                ));
+                return Err(FieldError::new("type", "expected PATH, MOUNT, BLOCK or RAW"));
             }
         };
         Ok(Self {
@@ -333,11 +303,7 @@ impl TryFrom<DiskSource> for types::DiskSource {
             id: message.id,
             profile: message.profile,
             vendor: message.vendor,
-            metadata: message
-                .metadata
-                .unwrap_or_default()
-                .try_into()
-                .at("metadata")?,
+            metadata: message.metadata.unwrap_or_default().try_into().at("metadata")?,
         })
     }
 }
@@ -360,14 +326,7 @@ pub(super) fn resources(messages: Vec<Resource>) -> Result<types::Resources, Fie
 impl From<&types::Ranges> for Ranges {
     fn from(ranges: &types::Ranges) -> Self {
         let range = ranges.as_slice().iter();
-        Self {
-            range: range
-                .map(|range| Range {
-                    begin: range.begin,
-                    end: range.end,
-                })
-                .collect(),
-        }
+        Self { range: range.map(|range| Range { begin: range.begin, end: range.end }).collect() }
     }
 }
 
@@ -376,10 +335,7 @@ impl TryFrom<Ranges> for types::Ranges {
 
     fn try_from(message: Ranges) -> Result<Self, FieldError> {
         let ranges = message.range.iter();
-        let ranges = ranges.map(|range| types::Range {
-            begin: range.begin,
-            end: range.end,
-        });
+        let ranges = ranges.map(|range| types::Range { begin: range.begin, end: range.end });
         types::Ranges::try_from(ranges.collect::<Vec<_>>()).at("range")
     }
 }
@@ -419,22 +375,15 @@ pub(super) fn limits_from(message: BTreeMap<String, Scalar>) -> Result<ResourceL
 /// Converts the attributes of an agent.
 pub(super) fn attributes(attributes: &types::Attributes) -> Vec<Attribute> {
     let attributes = attributes.iter().map(|attribute| {
-        let mut message = Attribute {
-            name: attribute.name.clone(),
-            ..Attribute::default()
-        };
+        let mut message = Attribute { name: attribute.name.clone(), ..Attribute::default() };
         match &attribute.value {
             AttributeValue::Text(value) => {
                 message.kind = ValueType::Text;
-                message.text = Some(Text {
-                    value: value.clone(),
-                });
+                message.text = Some(Text { value: value.clone() });
             }
             AttributeValue::Scalar(value) => {
                 message.kind = ValueType::Scalar;
-                message.scalar = Some(Scalar {
-                    value: value.as_f64(),
-                });
+                message.scalar = Some(Scalar { value: value.as_f64() });
             }
             AttributeValue::Ranges(value) => {
                 message.kind = ValueType::Ranges;
@@ -465,16 +414,10 @@ pub(super) fn attributes_from(messages: Vec<Attribute>) -> Result<types::Attribu
                 AttributeValue::Ranges(ranges.try_into().at("ranges")?)
             }
             ValueType::Set => {
-                return Err(FieldError::new(
-                    "type",
-                    "an attribute cannot have the type SET",
-                ));
+                return Err(FieldError::new("type", "an attribute cannot have the type SET"));
             }
         };
-        Ok(types::Attribute {
-            name: message.name,
-            value,
-        })
+        Ok(types::Attribute { name: message.name, value })
     });
     types::Attributes::try_from(attributes?).at("")
 }

@@ -95,38 +95,23 @@ impl TryFrom<Call> for SchedulerCall {
             let id = named.clone().ok_or_else(absent)?;
             FrameworkId::try_from(id).at("framework_id")
         };
-        let body = call
-            .into_body()
-            .map_err(|fault| FieldError::new(fault.field, fault.text))?;
+        let body = call.into_body().map_err(|fault| FieldError::new(fault.field, fault.text))?;
         Ok(match body {
             CallBody::Subscribe(subscribe) => Self::Subscribe(Registration {
-                info: subscribe
-                    .framework_info
-                    .try_into()
-                    .at("subscribe.framework_info")?,
+                info: subscribe.framework_info.try_into().at("subscribe.framework_info")?,
                 suppressed: roles(subscribe.suppressed_roles, "subscribe.suppressed_roles")?,
                 offer_constraints: subscribe.offer_constraints,
             }),
             CallBody::UpdateFramework(update) => Self::UpdateFramework(Registration {
-                info: update
-                    .framework_info
-                    .try_into()
-                    .at("update_framework.framework_info")?,
+                info: update.framework_info.try_into().at("update_framework.framework_info")?,
                 suppressed: roles(update.suppressed_roles, "update_framework.suppressed_roles")?,
                 offer_constraints: update.offer_constraints,
             }),
-            CallBody::Teardown => Self::Teardown(Teardown {
-                framework_id: framework_id()?,
-            }),
+            CallBody::Teardown => Self::Teardown(Teardown { framework_id: framework_id()? }),
             CallBody::Accept(accept) => Self::Accept(Accept {
                 framework_id: framework_id()?,
                 offer_ids: all(accept.offer_ids, OfferId::try_from).at("accept.offer_ids")?,
-                operations: accept
-                    .operations
-                    .into_iter()
-                    .enumerate()
-                    .map(operation)
-                    .collect(),
+                operations: accept.operations.into_iter().enumerate().map(operation).collect(),
                 filters: accept.filters.map(Filters::from).unwrap_or_default(),
             }),
             CallBody::Decline(decline) => Self::Decline(Decline {
@@ -185,10 +170,7 @@ impl TryFrom<Call> for SchedulerCall {
                     })
                 });
                 let tasks = tasks.at("reconcile.tasks")?;
-                Self::Reconcile(Reconcile {
-                    framework_id: framework_id()?,
-                    tasks,
-                })
+                Self::Reconcile(Reconcile { framework_id: framework_id()?, tasks })
             }
             CallBody::Message(message) => Self::Message(ToExecutor {
                 framework_id: framework_id()?,
@@ -216,10 +198,7 @@ fn roles(roles: Vec<String>, field: &str) -> Result<Vec<Role>, FieldError> {
 
 fn operation((i, message): (usize, OfferOperation)) -> AskedOperation {
     let launched = message.launch.iter().flat_map(|launch| &launch.task_infos);
-    let grouped = message
-        .launch_group
-        .iter()
-        .flat_map(|group| &group.task_group.tasks);
+    let grouped = message.launch_group.iter().flat_map(|group| &group.task_group.tasks);
     let (mut tasks, mut nameless) = (Vec::new(), Vec::new());
     for task in launched.chain(grouped) {
         match task.task_id.value.parse() {
@@ -233,13 +212,7 @@ fn operation((i, message): (usize, OfferOperation)) -> AskedOperation {
         None => Reason::TaskInvalid,
     };
     let operation = Operation::try_from(message).at(&format!("accept.operations[{i}]"));
-    AskedOperation {
-        id,
-        tasks,
-        nameless,
-        reason,
-        operation,
-    }
+    AskedOperation { id, tasks, nameless, reason, operation }
 }
 
 impl From<&page::Subscribed> for Event {
@@ -257,23 +230,14 @@ impl From<&page::Subscribed> for Event {
 impl Event {
     /// Converts offers for their framework.
     pub fn offers(offers: &page::Offers, framework: &FrameworkInfo) -> Self {
-        let offers = offers
-            .offers
-            .iter()
-            .map(|offer| Offer::for_framework(offer, framework));
-        EventBody::Offers(event::Offers {
-            offers: offers.collect(),
-        })
-        .into()
+        let offers = offers.offers.iter().map(|offer| Offer::for_framework(offer, framework));
+        EventBody::Offers(event::Offers { offers: offers.collect() }).into()
     }
 }
 
 impl From<&page::Rescind> for Event {
     fn from(rescind: &page::Rescind) -> Self {
-        EventBody::Rescind(event::Rescind {
-            offer_id: (&rescind.offer_id).into(),
-        })
-        .into()
+        EventBody::Rescind(event::Rescind { offer_id: (&rescind.offer_id).into() }).into()
     }
 }
 
@@ -297,10 +261,7 @@ impl From<&page::RescindInverseOffer> for Event {
 
 impl From<&page::Update> for Event {
     fn from(update: &page::Update) -> Self {
-        EventBody::Update(event::Update {
-            status: (&update.status).into(),
-        })
-        .into()
+        EventBody::Update(event::Update { status: (&update.status).into() }).into()
     }
 }
 
@@ -346,9 +307,6 @@ impl From<&page::FromExecutor> for Event {
 
 impl From<&page::Rejected> for Event {
     fn from(rejected: &page::Rejected) -> Self {
-        EventBody::Error(event::Error {
-            message: rejected.reason.clone(),
-        })
-        .into()
+        EventBody::Error(event::Error { message: rejected.reason.clone() }).into()
     }
 }

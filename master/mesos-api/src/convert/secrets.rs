@@ -39,15 +39,10 @@ impl UsedSecrets {
         let variables = command.and_then(|command| command.environment.as_ref());
         let variables = variables.into_iter().flat_map(|all| &all.variables);
         let variable = |it: &Variable| Some((it.name.clone(), reference(it.secret.as_ref()?)?));
-        let volumes = container
-            .into_iter()
-            .flat_map(|container| &container.volumes);
+        let volumes = container.into_iter().flat_map(|container| &container.volumes);
         let file = |it: &Volume| {
             let source = it.source.as_ref()?;
-            Some((
-                it.container_path.clone(),
-                reference(source.secret.as_ref()?)?,
-            ))
+            Some((it.container_path.clone(), reference(source.secret.as_ref()?)?))
         };
         let mesos = container.and_then(|container| container.mesos.as_ref());
         let docker = mesos.and_then(|mesos| mesos.image.as_ref()?.docker.as_ref());
@@ -87,23 +82,18 @@ impl UsedSecrets {
         }
         if !self.files.is_empty() {
             let container = rest.container.get_or_insert_with(|| {
-                Box::new(ContainerInfo {
-                    kind: ContainerType::Mesos,
-                    ..ContainerInfo::default()
-                })
+                Box::new(ContainerInfo { kind: ContainerType::Mesos, ..ContainerInfo::default() })
             });
-            container
-                .volumes
-                .extend(self.files.iter().map(|(path, secret)| Volume {
-                    mode: VolumeMode::Ro,
-                    container_path: path.clone(),
-                    source: Some(Box::new(VolumeSource {
-                        kind: Some(VolumeSourceType::Secret),
-                        secret: Some(referring_to(secret)),
-                        ..VolumeSource::default()
-                    })),
-                    ..Volume::default()
-                }));
+            container.volumes.extend(self.files.iter().map(|(path, secret)| Volume {
+                mode: VolumeMode::Ro,
+                container_path: path.clone(),
+                source: Some(Box::new(VolumeSource {
+                    kind: Some(VolumeSourceType::Secret),
+                    secret: Some(referring_to(secret)),
+                    ..VolumeSource::default()
+                })),
+                ..Volume::default()
+            }));
         }
         let mesos = rest.container.as_mut().and_then(|it| it.mesos.as_mut());
         let docker = mesos.and_then(|mesos| mesos.image.as_mut()?.docker.as_mut());
@@ -117,20 +107,14 @@ impl UsedSecrets {
 fn referring_to(name: &str) -> Secret {
     Secret {
         kind: Some(SecretType::Reference),
-        reference: Some(SecretReference {
-            name: name.to_owned(),
-            key: None,
-        }),
+        reference: Some(SecretReference { name: name.to_owned(), key: None }),
         value: None,
     }
 }
 
 /// Returns the name in a secret of type REFERENCE.
 fn reference(secret: &Secret) -> Option<String> {
-    let name = secret
-        .reference
-        .as_ref()
-        .map(|reference| reference.name.clone());
+    let name = secret.reference.as_ref().map(|reference| reference.name.clone());
     name.filter(|_| secret.kind == Some(SecretType::Reference))
 }
 

@@ -22,10 +22,7 @@ message! {
 /// Adds the result of a check to the opaque fields of a status.
 pub fn add_check_status(opaque: &mut types::Opaque, found: CheckStatusInfo) {
     let rest: StatusRest = from_opaque(opaque);
-    let rest = StatusRest {
-        check_status: Some(found),
-        ..rest
-    };
+    let rest = StatusRest { check_status: Some(found), ..rest };
     if let Ok(bytes) = to_opaque(&rest) {
         *opaque = bytes; // otherwise the fields already have the maximum size
     }
@@ -47,14 +44,8 @@ pub fn add_address(opaque: &mut types::Opaque, address: IpAddr) {
         IpAddr::V4(_) => NetworkProtocol::Ipv4,
         IpAddr::V6(_) => NetworkProtocol::Ipv6,
     };
-    let address = IpAddress {
-        protocol,
-        ip_address: Some(address.to_string()),
-    };
-    rest.network_infos.push(NetworkInfo {
-        ip_addresses: vec![address],
-        ..NetworkInfo::default()
-    });
+    let address = IpAddress { protocol, ip_address: Some(address.to_string()) };
+    rest.network_infos.push(NetworkInfo { ip_addresses: vec![address], ..NetworkInfo::default() });
     // Omitted if the fields would become too large.
     if let Ok(more) = to_opaque(&rest) {
         *opaque = more;
@@ -69,10 +60,7 @@ impl From<&types::TaskStatus> for TaskStatus {
         let container_status = (known || rest.cgroup_info.is_some()).then(|| ContainerStatus {
             container_id: container
                 .and_then(|c| c.container_id.as_ref())
-                .map(|id| ContainerId {
-                    value: id.to_string(),
-                    parent: rest.parent,
-                }),
+                .map(|id| ContainerId { value: id.to_string(), parent: rest.parent }),
             network_infos: rest.network_infos,
             cgroup_info: rest.cgroup_info,
             executor_pid: container.and_then(|container| container.pid),
@@ -120,10 +108,7 @@ impl TryFrom<TaskStatus> for types::TaskStatus {
                 id.try_into()
             });
             let container_id = container_id.transpose().at("container_id")?;
-            Ok::<_, FieldError>(types::ContainerStatus {
-                container_id,
-                pid: status.executor_pid,
-            })
+            Ok::<_, FieldError>(types::ContainerStatus { container_id, pid: status.executor_pid })
         });
         let update_id = message.uuid.as_deref().map(super::update_id);
         Ok(Self {

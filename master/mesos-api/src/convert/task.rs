@@ -38,10 +38,7 @@ impl From<&types::TaskInfo> for TaskInfo {
             task_id: (&task.task_id).into(),
             agent_id: (&task.agent_id).into(),
             resources: super::resources_for(&task.resources, ResourceFormat::PostRefinement, None),
-            executor: task
-                .executor
-                .as_ref()
-                .map(|executor| Box::new(executor.into())),
+            executor: task.executor.as_ref().map(|executor| Box::new(executor.into())),
             command: secrets::join(
                 task.command.as_ref().map(Into::into),
                 secrets::variables(rest.command),
@@ -52,10 +49,7 @@ impl From<&types::TaskInfo> for TaskInfo {
             kill_policy: task.kill_policy.as_ref().map(Into::into),
             data: super::bytes(&task.data),
             labels: discovery::labels(&task.labels),
-            discovery: task
-                .discovery
-                .as_ref()
-                .map(|discovery| Box::new(discovery.into())),
+            discovery: task.discovery.as_ref().map(|discovery| Box::new(discovery.into())),
             max_completion_time: task.max_completion_time.map(Into::into),
             limits: resource::limits(&task.limits),
         }
@@ -107,10 +101,7 @@ pub fn checks(task: &types::TaskInfo) -> Checks {
 /// Returns the checks of a task with these opaque fields.
 pub fn checks_of(opaque: &types::Opaque) -> Checks {
     let rest: TaskRest = from_opaque(opaque);
-    Checks {
-        health: rest.health_check.map(|check| *check),
-        check: rest.check.map(|check| *check),
-    }
+    Checks { health: rest.health_check.map(|check| *check), check: rest.check.map(|check| *check) }
 }
 
 /// Returns the opaque fields of a task with these checks and this container.
@@ -175,10 +166,7 @@ impl From<&types::Task> for Task {
             status_update_state: task.status_update_state.map(Into::into),
             status_update_uuid: task.status_update_id.as_ref().map(super::update_bytes),
             labels: discovery::labels(&task.labels),
-            discovery: task
-                .discovery
-                .as_ref()
-                .map(|discovery| Box::new(discovery.into())),
+            discovery: task.discovery.as_ref().map(|discovery| Box::new(discovery.into())),
             container: rest.container,
             health_check: rest.health_check,
             kill_policy: task.kill_policy.as_ref().map(Into::into),
@@ -203,10 +191,7 @@ impl TryFrom<Task> for types::Task {
         let mut roles = allocations.filter_map(|r| r.allocation_info.as_ref()?.role.as_deref());
         let update_id = message.status_update_uuid.as_deref().map(super::update_id);
         Ok(Self {
-            role: roles
-                .next()
-                .map_or_else(|| Ok(Role::any()), str::parse)
-                .at("resources")?,
+            role: roles.next().map_or_else(|| Ok(Role::any()), str::parse).at("resources")?,
             task_id: message.task_id.try_into().at("task_id")?,
             framework_id: message.framework_id.try_into().at("framework_id")?,
             agent_id: message.agent_id.try_into().at("agent_id")?,

@@ -168,9 +168,6 @@ impl TtyInfo {
     pub fn size(&self) -> Option<Window> {
         let size = self.window_size.as_ref()?;
         let length = |length| u16::try_from(length).unwrap_or(u16::MAX);
-        Some(Window {
-            rows: length(size.rows),
-            columns: length(size.columns),
-        })
+        Some(Window { rows: length(size.rows), columns: length(size.columns) })
     }
 }

@@ -15,10 +15,7 @@ fn bad<C: std::fmt::Debug>(
     text: &str,
 ) {
     let bad = call.unwrap_err();
-    assert_eq!(
-        (bad.status, bad.field.as_str(), bad.text.as_str()),
-        (status, field, text)
-    );
+    assert_eq!((bad.status, bad.field.as_str(), bad.text.as_str()), (status, field, text));
 }
 
 #[test]
@@ -26,18 +23,8 @@ fn call_requires_type_body_and_framework() {
     let scheduler = |text: &str| Call::from_bytes(JSON, text.as_bytes());
     assert!(scheduler(r#"{"framework_id":{"value":"f"},"type":"REVIVE"}"#).is_ok());
     let no_type = "Failed to validate scheduler::Call: Expecting 'type' to be present";
-    bad(
-        scheduler(r#"{"framework_id":{"value":"f"}}"#),
-        400,
-        "type",
-        no_type,
-    );
-    bad(
-        scheduler(r#"{"framework_id":{"value":"f"},"type":"NOPE"}"#),
-        400,
-        "type",
-        no_type,
-    );
+    bad(scheduler(r#"{"framework_id":{"value":"f"}}"#), 400, "type", no_type);
+    bad(scheduler(r#"{"framework_id":{"value":"f"},"type":"NOPE"}"#), 400, "type", no_type);
     bad(
         scheduler(r#"{"type":"REVIVE"}"#),
         400,
@@ -92,27 +79,12 @@ fn invalid_body_is_reported_with_its_position() {
         "",
         "Failed to convert JSON into Call protobuf: Expecting a JSON object",
     );
-    let text = Call::from_bytes(JSON, br#"{"type": "REVIVE", "#)
-        .unwrap_err()
-        .text;
-    assert!(
-        text.starts_with("Failed to parse body into JSON: "),
-        "{text}"
-    );
-    let text = Call::from_bytes(PROTOBUF, b"\xff\xff\xffgarbage")
-        .unwrap_err()
-        .text;
-    assert!(
-        text.starts_with("Failed to parse body into Call protobuf: "),
-        "{text}"
-    );
+    let text = Call::from_bytes(JSON, br#"{"type": "REVIVE", "#).unwrap_err().text;
+    assert!(text.starts_with("Failed to parse body into JSON: "), "{text}");
+    let text = Call::from_bytes(PROTOBUF, b"\xff\xff\xffgarbage").unwrap_err().text;
+    assert!(text.starts_with("Failed to parse body into Call protobuf: "), "{text}");
     assert_eq!(Call::from_bytes(None, b"{}").unwrap_err().status, 400);
-    assert_eq!(
-        Call::from_bytes(Some("text/plain"), b"{}")
-            .unwrap_err()
-            .status,
-        415
-    );
+    assert_eq!(Call::from_bytes(Some("text/plain"), b"{}").unwrap_err().status, 415);
     let large = vec![b' '; MAX_MESSAGE_BYTES + 1];
     assert_eq!(Call::from_bytes(JSON, &large).unwrap_err().status, 413);
 }
@@ -128,16 +100,8 @@ fn body_determines_type_of_message() {
     assert_eq!(Encoding::Protobuf.encode(&heartbeat), [8, 8][..]);
     assert_eq!(event.clone().into_body().map(Event::from), Ok(event));
 
-    let framework_id = Some(FrameworkId {
-        value: "f".to_owned(),
-    });
-    let call = Call {
-        framework_id,
-        ..CallBody::Teardown.into()
-    };
-    assert_eq!(
-        call.to_json(),
-        r#"{"framework_id":{"value":"f"},"type":"TEARDOWN"}"#
-    );
+    let framework_id = Some(FrameworkId { value: "f".to_owned() });
+    let call = Call { framework_id, ..CallBody::Teardown.into() };
+    assert_eq!(call.to_json(), r#"{"framework_id":{"value":"f"},"type":"TEARDOWN"}"#);
     assert_eq!(call.into_body(), Ok(CallBody::Teardown));
 }

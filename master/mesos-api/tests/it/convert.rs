@@ -95,9 +95,7 @@ proptest! {
 }
 
 fn read_resources(messages: Vec<Resource>) -> types::Resources {
-    let resources = messages
-        .into_iter()
-        .map(|message| types::Resource::try_from(message).unwrap());
+    let resources = messages.into_iter().map(|message| types::Resource::try_from(message).unwrap());
     types::Resources::try_from(resources.collect::<Vec<_>>()).unwrap()
 }
 
@@ -105,32 +103,19 @@ fn read_resources(messages: Vec<Resource>) -> types::Resources {
 fn tasks() -> Vec<TaskInfo> {
     let launches = corpus::calls().into_iter().filter_map(|call| call.accept);
     let operations = launches.flat_map(|accept| accept.operations);
-    operations
-        .filter_map(|operation| operation.launch)
-        .flat_map(|l| l.task_infos)
-        .collect()
+    operations.filter_map(|operation| operation.launch).flat_map(|l| l.task_infos).collect()
 }
 
 #[test]
 fn opaque_fields_are_preserved() {
     let tasks = tasks();
+    assert!(tasks.iter().any(|task| task.health_check.is_some() && task.check.is_some()));
     assert!(
-        tasks
-            .iter()
-            .any(|task| task.health_check.is_some() && task.check.is_some())
+        tasks.iter().any(|task| { task.executor.as_ref().is_some_and(|e| e.container.is_some()) })
     );
-    assert!(tasks.iter().any(|task| {
-        task.executor
-            .as_ref()
-            .is_some_and(|e| e.container.is_some())
-    }));
     for task in tasks {
         let mut expected = task.clone();
-        if let Some(uri) = expected
-            .command
-            .as_mut()
-            .and_then(|command| command.uris.first_mut())
-        {
+        if let Some(uri) = expected.command.as_mut().and_then(|command| command.uris.first_mut()) {
             uri.executable = Some(uri.executable.unwrap_or_default());
         }
         let noun = types::TaskInfo::try_from(task).unwrap();
@@ -221,9 +206,7 @@ fn conversion_errors_contain_the_field() {
         "'kill.task_id.value': an id may not contain '/'"
     );
     let subscribe = |info: &str| {
-        call(&format!(
-            r#"{{"type":"SUBSCRIBE","subscribe":{{"framework_info":{info}}}}}"#
-        ))
+        call(&format!(r#"{{"type":"SUBSCRIBE","subscribe":{{"framework_info":{info}}}}}"#))
     };
     assert_eq!(
         subscribe(
@@ -306,20 +289,13 @@ fn offer_format_depends_on_framework() {
 fn master_messages_are_converted_to_events() {
     let agent_id = types::AgentId::new("a").unwrap();
     let exit = Some(executor::Exit::Code(3));
-    let failure = scheduler::Failure {
-        agent_id,
-        executor_id: None,
-        exit,
-    };
+    let failure = scheduler::Failure { agent_id, executor_id: None, exit };
     assert_eq!(
         Event::from(&failure).to_json(),
         r#"{"type":"FAILURE","failure":{"agent_id":{"value":"a"},"status":768}}"#
     );
     let rejected = scheduler::Rejected::from_reason("no");
-    assert_eq!(
-        Event::from(&rejected).to_json(),
-        r#"{"type":"ERROR","error":{"message":"no"}}"#
-    );
+    assert_eq!(Event::from(&rejected).to_json(), r#"{"type":"ERROR","error":{"message":"no"}}"#);
     let master = types::MasterInfo {
         id: "m".to_owned(),
         hostname: "localhost".to_owned(),
@@ -328,51 +304,29 @@ fn master_messages_are_converted_to_events() {
         takes_requests: false,
     };
     let framework_id = types::FrameworkId::new("f").unwrap();
-    let subscribed = scheduler::Subscribed {
-        framework_id,
-        master,
-    };
+    let subscribed = scheduler::Subscribed { framework_id, master };
     let subscribed = serde_json::to_value(Event::from(&subscribed)).unwrap();
     let info = &subscribed["subscribed"]["master_info"];
-    assert_eq!(
-        (&info["ip"], &info["pid"]),
-        (&16_777_343.into(), &"master@127.0.0.1:5050".into())
-    );
+    assert_eq!((&info["ip"], &info["pid"]), (&16_777_343.into(), &"master@127.0.0.1:5050".into()));
 }
 
 #[test]
 fn executor_calls_are_converted() {
     let calls = include_str!("../fixtures/executor_calls.jsonl").lines();
     let calls = calls.map(|line| v1::executor::Call::from_json(line.as_bytes()).unwrap());
-    let calls: Vec<_> = calls
-        .map(|call| ExecutorCall::try_from(call).unwrap())
-        .collect();
-    let [
-        ExecutorCall::Subscribe(again),
-        ExecutorCall::Subscribe(first),
-        rest @ ..,
-    ] = &calls[..]
+    let calls: Vec<_> = calls.map(|call| ExecutorCall::try_from(call).unwrap()).collect();
+    let [ExecutorCall::Subscribe(again), ExecutorCall::Subscribe(first), rest @ ..] = &calls[..]
     else {
         panic!("two subscriptions come first: {calls:?}");
     };
     assert_eq!((again.tasks.len(), again.updates.len()), (1, 1));
     assert_eq!((first.tasks.len(), first.updates.len()), (0, 0));
-    let [
-        ExecutorCall::Update(update),
-        ExecutorCall::Message(message),
-        ExecutorCall::Heartbeat,
-    ] = rest
+    let [ExecutorCall::Update(update), ExecutorCall::Message(message), ExecutorCall::Heartbeat] =
+        rest
     else {
         panic!("an update, a message and a heartbeat follow: {rest:?}");
     };
-    let agent::ExecutorUpdate {
-        executor_id,
-        status,
-        ..
-    } = update;
-    assert_eq!(
-        (executor_id.as_str(), status.task_id.as_str()),
-        ("exec-1", "t1")
-    );
+    let agent::ExecutorUpdate { executor_id, status, .. } = update;
+    assert_eq!((executor_id.as_str(), status.task_id.as_str()), ("exec-1", "t1"));
     assert_eq!(message.data, b"hi");
 }

@@ -10,26 +10,16 @@ use crate::corpus;
 /// Returns the id of a nested container, as JSON.
 fn nested(levels: u32) -> String {
     let open = r#"{"value":"c","parent":"#.repeat(levels as usize);
-    format!(
-        "{open}{}{}",
-        r#"{"value":"c"}"#,
-        "}".repeat(levels as usize)
-    )
+    format!("{open}{}{}", r#"{"value":"c"}"#, "}".repeat(levels as usize))
 }
 
 #[test]
 fn nesting_depth_is_limited() {
     let fits = ContainerId::from_json(nested(MAX_DEPTH).as_bytes()).unwrap();
-    assert_eq!(
-        ContainerId::from_protobuf(&fits.to_protobuf()),
-        Ok(fits.clone())
-    );
+    assert_eq!(ContainerId::from_protobuf(&fits.to_protobuf()), Ok(fits.clone()));
     let fault = ContainerId::from_json(nested(MAX_DEPTH + 1).as_bytes()).unwrap_err();
     assert_eq!(fault.kind, FaultKind::Limit);
-    let deeper = ContainerId {
-        value: "c".into(),
-        parent: Some(Box::new(fits)),
-    };
+    let deeper = ContainerId { value: "c".into(), parent: Some(Box::new(fits)) };
     let fault = ContainerId::from_protobuf(&deeper.to_protobuf()).unwrap_err();
     assert_eq!(fault.kind, FaultKind::Limit);
 
@@ -51,22 +41,14 @@ fn memory_of_decoded_message_is_limited() {
     let fault = Call::from_protobuf(&body).unwrap_err();
     assert_eq!(fault.kind, FaultKind::Limit, "{fault}");
 
-    let body = format!(
-        r#"{{"accept":{{"operations":[{}{{}}]}}}}"#,
-        "{},".repeat(4 << 20)
-    );
+    let body = format!(r#"{{"accept":{{"operations":[{}{{}}]}}}}"#, "{},".repeat(4 << 20));
     let fault = Call::from_json(body.as_bytes()).unwrap_err();
     assert_eq!(fault.kind, FaultKind::Limit, "{fault}");
 }
 
 #[test]
 fn wrong_length_is_an_error() {
-    for body in [
-        &[0x0a, 0xff, 0xff, 0xff, 0xff, 0x0f][..],
-        &[0x0a, 5, b'x'],
-        &[0x0a],
-        &[0x11, 1],
-    ] {
+    for body in [&[0x0a, 0xff, 0xff, 0xff, 0xff, 0x0f][..], &[0x0a, 5, b'x'], &[0x0a], &[0x11, 1]] {
         assert!(Call::from_protobuf(body).is_err(), "{body:?}");
         assert!(Event::from_protobuf(body).is_err(), "{body:?}");
     }

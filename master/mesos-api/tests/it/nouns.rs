@@ -73,10 +73,8 @@ pub(crate) fn resources() -> impl Strategy<Value = Resources> {
                 format!("cpus{role}:{cpus};mem{role}:{port};{ports};names{role}:{{x{word}}}");
             resources += text.parse::<Resources>().unwrap();
         }
-        let parent = Reservation {
-            labels,
-            ..Reservation::dynamic(Role::new("a").unwrap(), principal)
-        };
+        let parent =
+            Reservation { labels, ..Reservation::dynamic(Role::new("a").unwrap(), principal) };
         let mut reserved = Resource::scalar(ResourceName::CPUS, Scalar::from_units(1));
         reserved.reservations.push(parent);
         if refined {
@@ -109,50 +107,32 @@ fn uri() -> impl Strategy<Value = Uri> {
 
 fn command() -> impl Strategy<Value = CommandInfo> {
     let environment = prop::collection::btree_map(word(), ".{0,8}", 0..3);
-    (
-        any::<bool>(),
-        ".{0,9}",
-        vec(word(), 0..3),
-        environment,
-        of(word()),
-        vec(uri(), 0..3),
-    )
-        .prop_map(
-            |(shell, value, arguments, environment, user, uris)| CommandInfo {
-                shell,
-                value,
-                arguments,
-                environment: Environment(environment),
-                user,
-                uris,
-            },
-        )
+    (any::<bool>(), ".{0,9}", vec(word(), 0..3), environment, of(word()), vec(uri(), 0..3))
+        .prop_map(|(shell, value, arguments, environment, user, uris)| CommandInfo {
+            shell,
+            value,
+            arguments,
+            environment: Environment(environment),
+            user,
+            uris,
+        })
 }
 
 fn visibility() -> impl Strategy<Value = Visibility> {
-    let all = vec![
-        Visibility::Framework,
-        Visibility::Cluster,
-        Visibility::External,
-    ];
+    let all = vec![Visibility::Framework, Visibility::Cluster, Visibility::External];
     prop::sample::select(all)
 }
 
 fn discovery() -> impl Strategy<Value = DiscoveryInfo> {
-    let port = (
-        any::<u16>(),
-        of(word()),
-        of(word()),
-        of(visibility()),
-        labels(),
-    )
-        .prop_map(|(number, name, protocol, visibility, labels)| Port {
+    let port = (any::<u16>(), of(word()), of(word()), of(visibility()), labels()).prop_map(
+        |(number, name, protocol, visibility, labels)| Port {
             number,
             name,
             protocol,
             visibility,
             labels,
-        });
+        },
+    );
     let texts = (of(word()), of(word()), of(word()), of(word()));
     (visibility(), texts, vec(port, 0..3), labels()).prop_map(
         |(visibility, (name, environment, location, version), ports, labels)| DiscoveryInfo {
@@ -172,30 +152,21 @@ pub(crate) fn executor() -> impl Strategy<Value = ExecutorInfo> {
     let kind = prop::sample::select(vec![ExecutorKind::Default, ExecutorKind::Custom]);
     let texts = (".{0,9}", ".{0,9}", vec(any::<u8>(), 0..9));
     let rest = (of(duration()), labels());
-    (
-        executor_id(),
-        of(framework_id()),
-        kind,
-        of(command()),
-        resources(),
-        texts,
-        rest,
+    (executor_id(), of(framework_id()), kind, of(command()), resources(), texts, rest).prop_map(
+        |(executor_id, framework_id, kind, command, resources, texts, rest)| ExecutorInfo {
+            executor_id,
+            framework_id,
+            kind,
+            command,
+            resources,
+            name: texts.0,
+            source: texts.1,
+            data: texts.2,
+            shutdown_grace: rest.0,
+            labels: rest.1,
+            opaque: Opaque::new(),
+        },
     )
-        .prop_map(
-            |(executor_id, framework_id, kind, command, resources, texts, rest)| ExecutorInfo {
-                executor_id,
-                framework_id,
-                kind,
-                command,
-                resources,
-                name: texts.0,
-                source: texts.1,
-                data: texts.2,
-                shutdown_grace: rest.0,
-                labels: rest.1,
-                opaque: Opaque::new(),
-            },
-        )
 }
 
 fn kill_policy() -> impl Strategy<Value = KillPolicy> {
@@ -203,12 +174,7 @@ fn kill_policy() -> impl Strategy<Value = KillPolicy> {
 }
 
 pub(crate) fn task_info() -> impl Strategy<Value = TaskInfo> {
-    let what = (
-        of(command()),
-        of(executor()),
-        vec(any::<u8>(), 0..9),
-        labels(),
-    );
+    let what = (of(command()), of(executor()), vec(any::<u8>(), 0..9), labels());
     let how = (of(kill_policy()), of(duration()), of(discovery()), limits());
     (".{0,9}", task_id(), agent_id(), resources(), what, how).prop_map(
         |(name, task_id, agent_id, resources, what, how)| TaskInfo {
@@ -239,13 +205,7 @@ fn source() -> impl Strategy<Value = Source> {
 
 fn reason() -> impl Strategy<Value = Reason> {
     let told = |reason: &Reason| *reason != Reason::ExecutorPreempted;
-    prop::sample::select(
-        Reason::all()
-            .iter()
-            .copied()
-            .filter(told)
-            .collect::<Vec<_>>(),
-    )
+    prop::sample::select(Reason::all().iter().copied().filter(told).collect::<Vec<_>>())
 }
 
 fn container() -> impl Strategy<Value = ContainerStatus> {
@@ -257,21 +217,9 @@ fn container() -> impl Strategy<Value = ContainerStatus> {
 pub(crate) fn status() -> impl Strategy<Value = TaskStatus> {
     let why = (source(), of(reason()), of(".{1,9}"));
     let place = (of(agent_id()), of(executor_id()), of(container()));
-    let rest = (
-        of(update_id()),
-        vec(any::<u8>(), 0..9),
-        of(any::<bool>()),
-        labels(),
-    );
-    (
-        task_id(),
-        state(),
-        why,
-        place,
-        (time_ms(), of(time_ms())),
-        rest,
-    )
-        .prop_map(|(task_id, state, why, place, times, rest)| TaskStatus {
+    let rest = (of(update_id()), vec(any::<u8>(), 0..9), of(any::<bool>()), labels());
+    (task_id(), state(), why, place, (time_ms(), of(time_ms())), rest).prop_map(
+        |(task_id, state, why, place, times, rest)| TaskStatus {
             reason: why.1,
             message: why.2,
             agent_id: place.0,
@@ -283,7 +231,8 @@ pub(crate) fn status() -> impl Strategy<Value = TaskStatus> {
             healthy: rest.2,
             labels: rest.3,
             ..TaskStatus::new(task_id, state, why.0, times.0)
-        })
+        },
+    )
 }
 
 /// Always has resources, since they contain the role. Without a time limit, which does not exist in the public API.
@@ -316,12 +265,7 @@ pub(crate) fn framework() -> impl Strategy<Value = FrameworkInfo> {
         0..=8,
     );
     let texts = (of(word()), of(word()), of(word()), of(word()), ".{0,9}");
-    let rest = (
-        of(framework_id()),
-        labels(),
-        any::<bool>(),
-        0u64..315_360_000_000,
-    );
+    let rest = (of(framework_id()), labels(), any::<bool>(), 0u64..315_360_000_000);
     (capabilities, vec(role(), 1..4), texts, rest).prop_map(
         |(capabilities, mut roles, texts, rest)| {
             let capabilities: BTreeSet<_> = capabilities.into_iter().collect();
@@ -378,12 +322,7 @@ pub(crate) fn master() -> impl Strategy<Value = MasterInfo> {
 }
 
 pub(crate) fn offer() -> impl Strategy<Value = Offer> {
-    let ids = (
-        offer_id(),
-        framework_id(),
-        agent_id(),
-        vec(executor_id(), 0..3),
-    );
+    let ids = (offer_id(), framework_id(), agent_id(), vec(executor_id(), 0..3));
     let address = any::<std::net::SocketAddrV4>().prop_map(|address| address.to_string());
     let unavailability = (any::<i64>(), of(any::<u32>()));
     let unavailability = unavailability.prop_map(|(start_ns, nanos)| Unavailability {
@@ -412,10 +351,7 @@ pub(crate) fn operation() -> impl Strategy<Value = Operation> {
     prop_oneof![
         vec(task_info(), 0..3).prop_map(|tasks| Operation::Launch { tasks }),
         (executor(), vec(task_info(), 0..3)).prop_map(|(executor, tasks)| {
-            let member = |task| TaskInfo {
-                executor: None,
-                ..task
-            };
+            let member = |task| TaskInfo { executor: None, ..task };
             let tasks = tasks.into_iter().map(member).collect();
             Operation::LaunchGroup { executor, tasks }
         }),

@@ -10,18 +10,12 @@ fn unchanged<M: Message>(fixture: &str, lines: &str) {
         let told = |what: &str| panic!("{fixture}: {what}: {line}");
         let message = M::from_json(line.as_bytes()).unwrap_or_else(|fault| told(&fault.text));
         let written = message.to_json();
-        let (ours, theirs): (Value, Value) = (
-            serde_json::from_slice(&written).unwrap(),
-            serde_json::from_str(line).unwrap(),
-        );
+        let (ours, theirs): (Value, Value) =
+            (serde_json::from_slice(&written).unwrap(), serde_json::from_str(line).unwrap());
         assert_eq!(ours, theirs, "{fixture}");
         assert_eq!(written, line, "{fixture}: the order of the fields");
         let binary = message.to_protobuf();
-        assert_eq!(
-            M::from_protobuf(&binary),
-            Ok(message.clone()),
-            "{fixture}: {line}"
-        );
+        assert_eq!(M::from_protobuf(&binary), Ok(message.clone()), "{fixture}: {line}");
         // Also test deserialization with serde.
         let read: M = M::from_json(serde_json::to_string(&message).unwrap().as_bytes()).unwrap();
         assert_eq!(read, message);

@@ -5,16 +5,12 @@ use std::ptr;
 use types::{Labels, Resources};
 
 fn labels(number: usize) -> Labels {
-    Labels::new()
-        .with("service", format!("search-{number}"))
-        .with("stage", "live")
+    Labels::new().with("service", format!("search-{number}")).with("stage", "live")
 }
 
 fn resources(number: usize) -> Resources {
     let port = 31_000 + number as u64;
-    Resources::new()
-        .cpus(0.1 * number as f64)
-        .ports(port..=port)
+    Resources::new().cpus(0.1 * number as f64).ports(port..=port)
 }
 
 #[test]
@@ -31,8 +27,5 @@ fn cached_values_round_trip() {
 fn equal_labels_of_a_message_share_memory() {
     let bytes = rmp_serde::to_vec_named(&vec![labels(7); 2]).unwrap();
     let read: Vec<Labels> = libproc::decode(&bytes).unwrap();
-    assert!(ptr::eq(
-        read[0].iter().next().unwrap(),
-        read[1].iter().next().unwrap()
-    ));
+    assert!(ptr::eq(read[0].iter().next().unwrap(), read[1].iter().next().unwrap()));
 }

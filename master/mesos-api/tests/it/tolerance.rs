@@ -13,11 +13,7 @@ fn read<M: Message>(text: &str) -> M {
 #[track_caller]
 fn refused<M: Message>(text: &str, field: &str, message: &str) {
     let fault = M::from_json(text.as_bytes()).expect_err(text);
-    assert_eq!(
-        (fault.field.as_str(), fault.text.as_str()),
-        (field, message),
-        "{text}"
-    );
+    assert_eq!((fault.field.as_str(), fault.text.as_str()), (field, message), "{text}");
 }
 
 #[test]
@@ -25,10 +21,7 @@ fn null_and_unknown_fields_are_ignored() {
     let full = r#"{"type":"REVIVE","revive":null,"id":null,"bogus":[{"deep":[1,{}]}],
                    "framework_id":{"value":"f","parent":null}}"#;
     let call: Call = read(full);
-    assert_eq!(
-        call,
-        read(r#"{"framework_id":{"value":"f"},"type":"REVIVE"}"#)
-    );
+    assert_eq!(call, read(r#"{"framework_id":{"value":"f"},"type":"REVIVE"}"#));
     refused::<TaskStatus>(
         r#"{"task_id":null,"state":"TASK_LOST"}"#,
         "task_id",
@@ -39,10 +32,7 @@ fn null_and_unknown_fields_are_ignored() {
 #[test]
 fn single_value_is_accepted_as_list() {
     let one: Call = read(r#"{"decline":{"offer_ids":{"value":"o1"}}}"#);
-    assert_eq!(
-        one,
-        read(r#"{"decline":{"offer_ids":[null,{"value":"o1"}]}}"#)
-    );
+    assert_eq!(one, read(r#"{"decline":{"offer_ids":[null,{"value":"o1"}]}}"#));
     let one: Call = read(r#"{"revive":{"roles":"web"}}"#);
     assert_eq!(one.revive.unwrap().roles, ["web"]);
     refused::<Call>(
@@ -61,18 +51,9 @@ fn single_value_is_accepted_as_list() {
 fn numbers_and_booleans_may_be_strings() {
     let amount = |text: &str| {
         let resource = r#"{"name":"cpus","type":"SCALAR","scalar":{"value":VALUE}}"#;
-        read::<Resource>(&resource.replace("VALUE", text))
-            .scalar
-            .unwrap()
-            .value
+        read::<Resource>(&resource.replace("VALUE", text)).scalar.unwrap().value
     };
-    for (text, number) in [
-        ("1", 1.0),
-        ("0.5", 0.5),
-        ("\"0.5\"", 0.5),
-        ("-1", -1.0),
-        ("1e3", 1e3),
-    ] {
+    for (text, number) in [("1", 1.0), ("0.5", 0.5), ("\"0.5\"", 0.5), ("-1", -1.0), ("1e3", 1e3)] {
         assert_eq!(amount(text), number, "{text}");
     }
     assert_eq!(amount("\"Infinity\""), f64::INFINITY);
@@ -86,17 +67,7 @@ fn numbers_and_booleans_may_be_strings() {
     for same in ["7", "7.0", "\"7\"", "\"7.0\"", "7e0"] {
         assert_eq!(pid(same), Ok(Some(7)), "{same}");
     }
-    for bad in [
-        "7.5",
-        "-1",
-        "4294967296",
-        "1e99",
-        "\"seven\"",
-        "true",
-        "{}",
-        "[7]",
-        "\"\"",
-    ] {
+    for bad in ["7.5", "-1", "4294967296", "1e99", "\"seven\"", "true", "{}", "[7]", "\"\""] {
         assert_eq!(pid(bad).unwrap_err().field, "executor_pid", "{bad}");
     }
 
@@ -123,11 +94,7 @@ fn large_integers_are_exact_and_not_quoted() {
 
 #[test]
 fn enums_are_names() {
-    refused::<Call>(
-        r#"{"type":3}"#,
-        "type",
-        "Not expecting a JSON number for field 'type'",
-    );
+    refused::<Call>(r#"{"type":3}"#, "type", "Not expecting a JSON number for field 'type'");
     assert_eq!(read::<Call>(r#"{"type":"NO_SUCH_CALL"}"#).kind, None);
     assert_eq!(read::<Call>(r#"{"type":"subscribe"}"#).kind, None);
     refused::<TaskStatus>(
@@ -170,25 +137,17 @@ fn bytes_are_base64() {
     for bad in ["a", "aGVsbG8*", "="] {
         assert_eq!(message(bad).unwrap_err().field, "data", "{bad}");
     }
-    let written = mesos_api::executor::call::Message {
-        data: vec![0xfb, 0xff, 0xfe].into(),
-    };
+    let written = mesos_api::executor::call::Message { data: vec![0xfb, 0xff, 0xfe].into() };
     assert_eq!(written.to_json(), r#"{"data":"+//+"}"#);
 }
 
 #[test]
 fn defaults_are_included_and_empty_lists_omitted() {
-    let command = mesos_api::CommandInfo {
-        value: Some("true".to_owned()),
-        ..Default::default()
-    };
+    let command = mesos_api::CommandInfo { value: Some("true".to_owned()), ..Default::default() };
     assert_eq!(command.to_json(), r#"{"shell":true,"value":"true"}"#);
     let filters = mesos_api::Filters::default();
     assert_eq!(filters.to_json(), r#"{"refuse_seconds":5.0}"#);
-    let framework = mesos_api::FrameworkInfo {
-        user: "u".into(),
-        ..Default::default()
-    };
+    let framework = mesos_api::FrameworkInfo { user: "u".into(), ..Default::default() };
     let expected = r#"{"user":"u","name":"","failover_timeout":0.0,"checkpoint":false}"#;
     assert_eq!(framework.to_json(), expected);
     // Tools require these lists.
@@ -198,9 +157,7 @@ fn defaults_are_included_and_empty_lists_omitted() {
 
 #[test]
 fn infinite_numbers_are_strings() {
-    let scalar = mesos_api::Scalar {
-        value: f64::INFINITY,
-    };
+    let scalar = mesos_api::Scalar { value: f64::INFINITY };
     assert_eq!(scalar.to_json(), r#"{"value":"Infinity"}"#);
     assert_eq!(read::<mesos_api::Scalar>(r#"{"value":"Infinity"}"#), scalar);
 }
@@ -229,22 +186,12 @@ fn missing_protobuf_field_is_reported_with_its_path() {
     let bytes = [0x22, 6, 0x12, 4, 0x12, 2, 0x0a, 0];
     let fault = Call::from_protobuf(&bytes).unwrap_err();
     assert_eq!(fault.kind, FaultKind::Missing);
-    assert_eq!(
-        fault.field,
-        "accept.operations[0].launch.task_infos[0].name"
-    );
+    assert_eq!(fault.field, "accept.operations[0].launch.task_infos[0].name");
 }
 
 #[test]
 fn invalid_json_is_reported_with_its_position() {
-    for bad in [
-        "",
-        "{",
-        "{x",
-        r#"{"type":"REVIVE","#,
-        "{} {}",
-        r#"{"a":NaN}"#,
-    ] {
+    for bad in ["", "{", "{x", r#"{"type":"REVIVE","#, "{} {}", r#"{"a":NaN}"#] {
         let fault = Call::from_json(bad.as_bytes()).unwrap_err();
         assert_eq!(fault.kind, FaultKind::Syntax, "{bad}");
         assert!(fault.text.contains("line 1"), "{fault}");
@@ -265,9 +212,6 @@ fn field_names_are_not_converted() {
     assert_eq!(container.to_json(), text);
     assert_eq!(ValueType::Ranges.to_string(), "RANGES");
     assert_eq!(TaskState::GoneByOperator.as_str(), "TASK_GONE_BY_OPERATOR");
-    let snmp = mesos_api::IpStatistics {
-        default_ttl: Some(64),
-        ..Default::default()
-    };
+    let snmp = mesos_api::IpStatistics { default_ttl: Some(64), ..Default::default() };
     assert_eq!(snmp.to_json(), r#"{"DefaultTTL":64}"#);
 }

@@ -33,9 +33,7 @@ struct Twin {
 #[test]
 fn messages_are_compatible_with_prost() {
     let twin = Twin {
-        task_id: Value {
-            value: "t1".to_owned(),
-        },
+        task_id: Value { value: "t1".to_owned() },
         state: 8,
         data: Some(vec![0; 300]),
         message: Some("é".repeat(100)),
@@ -46,23 +44,15 @@ fn messages_are_compatible_with_prost() {
     };
     let status = TaskStatus::from_protobuf(&twin.encode_to_vec()).unwrap();
     assert_eq!(status.state, TaskState::Killing);
-    let expected = Twin {
-        unknown: Vec::new(),
-        ..twin
-    };
+    let expected = Twin { unknown: Vec::new(), ..twin };
     assert_eq!(Twin::decode(status.to_protobuf()).unwrap(), expected);
 }
 
 #[test]
 fn length_prefixes_match_prost() {
-    for length in [
-        0, 1, 120, 123, 124, 125, 126, 127, 128, 129, 200, 16_383, 16_384, 300_000,
-    ] {
+    for length in [0, 1, 120, 123, 124, 125, 126, 127, 128, 129, 200, 16_383, 16_384, 300_000] {
         let value = "x".repeat(length);
-        let twin = Twin {
-            task_id: Value { value },
-            ..Twin::default()
-        };
+        let twin = Twin { task_id: Value { value }, ..Twin::default() };
         let status = TaskStatus::from_protobuf(&twin.encode_to_vec()).unwrap();
         assert_eq!(status.to_protobuf(), twin.encode_to_vec(), "{length}");
     }
@@ -90,18 +80,11 @@ struct Amount {
 fn maps_match_prost() {
     let amount = |value| Amount { value };
     let maps = Maps {
-        limits: [
-            ("cpus".to_owned(), amount(0.5)),
-            ("mem".to_owned(), amount(f64::INFINITY)),
-        ]
-        .into(),
+        limits: [("cpus".to_owned(), amount(0.5)), ("mem".to_owned(), amount(f64::INFINITY))]
+            .into(),
         name: "n".to_owned(),
-        task_id: Value {
-            value: "t".to_owned(),
-        },
-        agent_id: Value {
-            value: "a".to_owned(),
-        },
+        task_id: Value { value: "t".to_owned() },
+        agent_id: Value { value: "a".to_owned() },
     };
     let task = mesos_api::TaskInfo::from_protobuf(&maps.encode_to_vec()).unwrap();
     assert_eq!(task.limits["cpus"].value, 0.5);
@@ -118,10 +101,7 @@ struct Numbers {
 
 #[test]
 fn packed_and_unpacked_numbers_are_decoded() {
-    let numbers = Numbers {
-        port: 80,
-        statuses: vec![200, 204, 301],
-    };
+    let numbers = Numbers { port: 80, statuses: vec![200, 204, 301] };
     let check = mesos_api::HttpHealthCheck::from_protobuf(&numbers.encode_to_vec()).unwrap();
     assert_eq!(check.statuses, [200, 204, 301]);
     let again = mesos_api::HttpHealthCheck::from_protobuf(&check.to_protobuf()).unwrap();
@@ -133,40 +113,19 @@ fn packed_and_unpacked_numbers_are_decoded() {
 #[test]
 fn message_in_two_parts_is_merged() {
     let part = |ids: &[&str]| {
-        let offer_ids = ids
-            .iter()
-            .map(|id| OfferId {
-                value: (*id).to_owned(),
-            })
-            .collect();
-        let decline = call::Decline {
-            offer_ids,
-            ..call::Decline::default()
-        };
-        Call {
-            decline: Some(decline),
-            ..Call::default()
-        }
-        .to_protobuf()
+        let offer_ids = ids.iter().map(|id| OfferId { value: (*id).to_owned() }).collect();
+        let decline = call::Decline { offer_ids, ..call::Decline::default() };
+        Call { decline: Some(decline), ..Call::default() }.to_protobuf()
     };
     let call = Call::from_protobuf(&[part(&["a"]), part(&["b", "c"])].concat()).unwrap();
     let ids = call.decline.unwrap().offer_ids;
-    assert_eq!(
-        ids.iter().map(|id| id.value.as_str()).collect::<Vec<_>>(),
-        ["a", "b", "c"]
-    );
+    assert_eq!(ids.iter().map(|id| id.value.as_str()).collect::<Vec<_>>(), ["a", "b", "c"]);
 }
 
 #[test]
 fn negative_numbers_use_ten_bytes() {
-    let failure = mesos_api::scheduler::event::Failure {
-        status: Some(-1),
-        ..Default::default()
-    };
-    assert_eq!(
-        failure.to_protobuf(),
-        [0x18, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1][..]
-    );
+    let failure = mesos_api::scheduler::event::Failure { status: Some(-1), ..Default::default() };
+    assert_eq!(failure.to_protobuf(), [0x18, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1][..]);
     let read = mesos_api::scheduler::event::Failure::from_protobuf(&failure.to_protobuf());
     assert_eq!(read, Ok(failure));
 }
@@ -174,13 +133,8 @@ fn negative_numbers_use_ten_bytes() {
 #[test]
 fn unknown_enum_value_is_ignored() {
     let mut bytes = Vec::from(
-        Call {
-            framework_id: Some(FrameworkId {
-                value: "f".to_owned(),
-            }),
-            ..Call::default()
-        }
-        .to_protobuf(),
+        Call { framework_id: Some(FrameworkId { value: "f".to_owned() }), ..Call::default() }
+            .to_protobuf(),
     );
     bytes.extend([0x10, 99]);
     let call = Call::from_protobuf(&bytes).unwrap();

@@ -59,19 +59,13 @@ pub(crate) fn all(call: &Value) -> Vec<Strange> {
         for other in others(&there) {
             let mut call = call.clone();
             *at(&mut call, &path).expect("it was found") = other;
-            all.push(Strange {
-                call,
-                place: place(),
-            });
+            all.push(Strange { call, place: place() });
         }
         let (last, outer) = path.split_last().expect("no place is the call itself");
         let mut call = call.clone();
         if let Some(Value::Object(map)) = at(&mut call, outer) {
             map.remove(last);
-            all.push(Strange {
-                call,
-                place: place(),
-            });
+            all.push(Strange { call, place: place() });
         }
     }
     all
@@ -82,15 +76,10 @@ fn find(value: &Value, path: &mut Vec<String>, places: &mut Vec<Vec<String>>) {
         places.push(path.clone());
     }
     let inner: Vec<(String, &Value)> = match value {
-        Value::Object(map) => map
-            .iter()
-            .map(|(name, value)| (name.clone(), value))
-            .collect(),
+        Value::Object(map) => map.iter().map(|(name, value)| (name.clone(), value)).collect(),
         Value::Array(items) => {
             let items = items.iter().enumerate();
-            items
-                .map(|(number, item)| (number.to_string(), item))
-                .collect()
+            items.map(|(number, item)| (number.to_string(), item)).collect()
         }
         _ => Vec::new(),
     };

@@ -33,18 +33,11 @@ impl Simulation {
         if group.waiting.is_empty() {
             return None;
         }
-        let request = TaskRequest {
-            count: group.waits(),
-            ..group.request.clone()
-        };
+        let request = TaskRequest { count: group.waits(), ..group.request.clone() };
         let consumed = |role: &Role| self.allocator.offered_or_allocated_to(role);
         let nothing = ResourceQuantities::new();
         let (scope, most) = Scope::of(&request, &self.quotas, consumed, &nothing)?;
-        Some(Claim {
-            request,
-            scope,
-            most,
-        })
+        Some(Claim { request, scope, most })
     }
 
     /// Stops tasks for each request that may claim their room, urgent ones first. Returns false if no task was stopped.
@@ -74,22 +67,13 @@ impl Simulation {
 
     /// Stops tasks to make room for a request. Returns false if that is impossible.
     fn stop_for(&mut self, id: &FrameworkId, claim: &Claim) -> bool {
-        let Claim {
-            request,
-            scope,
-            most,
-        } = claim;
-        let entry = RequestEntry {
-            tasks: request.clone(),
-            running: self.running_of(id, &request.name),
-        };
+        let Claim { request, scope, most } = claim;
+        let entry =
+            RequestEntry { tasks: request.clone(), running: self.running_of(id, &request.name) };
         let checks = self.allocator.check_request(id, &entry, self.now_ms);
         let mut running: BTreeMap<&AgentId, Vec<(u64, &Running)>> = BTreeMap::new();
         for (number, task) in self.running.iter().rev() {
-            running
-                .entry(&task.agent)
-                .or_default()
-                .push((*number, task)); // the youngest first
+            running.entry(&task.agent).or_default().push((*number, task)); // the youngest first
         }
         let nothing = Vec::new();
         let mut constraints = request.constraints.iter();
@@ -97,21 +81,13 @@ impl Simulation {
         let candidates = checks.iter().filter_map(|check| {
             let here = running.get(&check.agent).unwrap_or(&nothing);
             let mut candidate = self.candidate(check, here, scope)?;
-            candidate.most = if compares {
-                candidate.most.min(1)
-            } else {
-                candidate.most
-            };
+            candidate.most = if compares { candidate.most.min(1) } else { candidate.most };
             Some(candidate)
         });
         let candidates: Vec<Candidate<u64>> = candidates.collect();
         // One after the other, if constraints compare the tasks. Those of a gang start together.
         let is_single = compares && !request.gang;
-        let wanted = if is_single {
-            1
-        } else {
-            request.count.min(*most)
-        };
+        let wanted = if is_single { 1 } else { request.count.min(*most) };
         let rooms = preempt(&request.amounts(), wanted, candidates, false, &mut ());
         let all: u32 = rooms.iter().map(|room| room.tasks).sum();
         let stops = rooms.iter().any(|room| !room.stopped.is_empty());
@@ -189,14 +165,10 @@ mod tests {
             for number in 0..random.random_range(1..6) {
                 let cpus: u32 = random.random_range(1..9);
                 total += cpus;
-                trace.push(format!(
-                    r#"{{"agent": "n{number}", "resources": "cpus:{cpus}"}}"#
-                ));
+                trace.push(format!(r#"{{"agent": "n{number}", "resources": "cpus:{cpus}"}}"#));
             }
             let guarantee = random.random_range(1..=total);
-            trace.push(format!(
-                r#"{{"role": "web", "guarantee": "cpus:{guarantee}"}}"#
-            ));
+            trace.push(format!(r#"{{"role": "web", "guarantee": "cpus:{guarantee}"}}"#));
             for number in 0..8 {
                 let priority = ["low", "normal"][number % 2];
                 let (at, tasks) = (random.random_range(0..60), random.random_range(1..9));

@@ -23,15 +23,13 @@ impl Simulation {
             let Some(ends_by_ms) = task.ends_by_ms else {
                 continue;
             };
-            let on_agent = ending.entry(task.agent.clone()).or_insert_with(|| Ending {
-                resources: Resources::new(),
-                within_ms: 0,
-            });
+            let on_agent = ending
+                .entry(task.agent.clone())
+                .or_insert_with(|| Ending { resources: Resources::new(), within_ms: 0 });
             let within_ms = ends_by_ms.saturating_sub(self.now_ms);
             on_agent.resources += &task.resources;
             on_agent.within_ms = on_agent.within_ms.max(within_ms);
         }
-        self.allocator
-            .apply(Command::SetEnding(ending), self.now_ms);
+        self.allocator.apply(Command::SetEnding(ending), self.now_ms);
     }
 }

@@ -45,11 +45,7 @@ pub(super) fn chosen<'s>(
         let tasks = framework.completed_tasks();
         tasks.map(|entry| Ended {
             name: (&*framework.info.name, &*entry.task.name),
-            at_ms: entry
-                .task
-                .statuses
-                .last()
-                .map_or(0, |last| last.timestamp_ms),
+            at_ms: entry.task.statuses.last().map_or(0, |last| last.timestamp_ms),
             has_failed: !matches!(entry.task.state, TaskState::Finished | TaskState::Killed),
             task: entry,
         })
@@ -128,12 +124,7 @@ mod tests {
         ago_ms: u64,
         has_failed: bool,
     ) -> Ended<'static, (&'static str, u64)> {
-        Ended {
-            name: ("jobs", name),
-            at_ms: NOW - ago_ms,
-            has_failed,
-            task: (name, ago_ms),
-        }
+        Ended { name: ("jobs", name), at_ms: NOW - ago_ms, has_failed, task: (name, ago_ms) }
     }
 
     #[test]

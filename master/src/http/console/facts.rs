@@ -71,11 +71,7 @@ pub(super) fn events(
     if accepts_gzip(request.headers()) {
         master.page_writer.compress_events(&mut response);
     }
-    master.pages.open.push(OpenPage {
-        sink: sink.downgrade(),
-        viewer: viewer.clone(),
-        told: 0,
-    });
+    master.pages.open.push(OpenPage { sink: sink.downgrade(), viewer: viewer.clone(), told: 0 });
     master.gather(ctx, move |master, taking, ctx| {
         let facts = master.facts_for(&viewer, &taking, ctx);
         // A client that does not read is dropped with its stream.
@@ -166,8 +162,7 @@ impl MasterProcess {
         let numbers = |amounts: &ResourceQuantities| -> Value {
             let number = |amount: Scalar| amount.thousandths() as f64 / 1_000.0;
             let all = amounts.iter();
-            all.map(|(name, amount)| (name.to_string(), number(amount)))
-                .collect()
+            all.map(|(name, amount)| (name.to_string(), number(amount))).collect()
         };
         let (mut total, mut agents) = (ResourceQuantities::new(), serde_json::Map::new());
         for agent in self.cluster.agents() {
@@ -193,10 +188,7 @@ impl MasterProcess {
             facts["used"] = self.used_of_agents();
         }
         // Null until schedulers and masters have answered.
-        let examination = self
-            .shared_survey
-            .last()
-            .map(|it| self.examine(viewer, it, ctx));
+        let examination = self.shared_survey.last().map(|it| self.examine(viewer, it, ctx));
         facts["problems"] = json!(examination.map(|it| it.problems().problems));
         facts["last_change"] = self.last_change().into();
         facts["taking_offers"] = taking.collect();
@@ -259,9 +251,7 @@ impl Snapshot {
                 "resources": v0::flat(&offer.resources),
             })
         });
-        let active = cluster
-            .frameworks()
-            .filter(|framework| framework.is_active());
+        let active = cluster.frameworks().filter(|framework| framework.is_active());
         let waiting = active.filter_map(|framework| {
             let requests = framework.requests.iter().flat_map(|all| all.iter());
             let requests = requests.filter(|request| request.count > 0);

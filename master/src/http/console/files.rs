@@ -54,9 +54,7 @@ static HASHES: LazyLock<[String; 2]> = LazyLock::new(|| {
 /// reachable when this master is not.
 fn policy(masters: &BTreeMap<SocketAddr, String>) -> String {
     let others = masters.iter();
-    let others: String = others
-        .map(|(address, name)| format!(" {address} {name}"))
-        .collect();
+    let others: String = others.map(|(address, name)| format!(" {address} {name}")).collect();
     let [style, script] = &*HASHES;
     format!(
         "default-src 'none'; script-src 'self'{script}; style-src 'self'{style}; img-src 'self'{others}; \
@@ -68,18 +66,16 @@ fn policy(masters: &BTreeMap<SocketAddr, String>) -> String {
 fn named(path: &str) -> (Option<&str>, &str) {
     let below = path.strip_prefix("/console/");
     let named = below.and_then(|below| below.split_once('/'));
-    named.map_or((None, path), |(build, name)| {
-        (Some(build), &path[path.len() - name.len() - 1..])
-    })
+    named.map_or((None, path), |(build, name)| (Some(build), &path[path.len() - name.len() - 1..]))
 }
 
 impl File {
     fn at(path: &str) -> Option<&'static File> {
         match named(path) {
             (None, path) => FILES.iter().find(|file| file.path == path),
-            (Some(_), name) => FILES
-                .iter()
-                .find(|file| file.path.strip_prefix("/console") == Some(name)),
+            (Some(_), name) => {
+                FILES.iter().find(|file| file.path.strip_prefix("/console") == Some(name))
+            }
         }
     }
 
@@ -241,19 +237,11 @@ mod tests {
         let kept = |path: &str| {
             let file = File::at(path).expect("a file");
             let answer = file.answer(&HeaderMap::new(), None, named(path).0);
-            answer.headers()[header::CACHE_CONTROL]
-                .to_str()
-                .unwrap()
-                .contains("immutable")
+            answer.headers()[header::CACHE_CONTROL].to_str().unwrap().contains("immutable")
         };
         assert!(kept(&format!("/console/{}/main.js", *BUILD)));
         assert!(!kept("/console/main.js") && !kept("/console/0/main.js") && !kept("/"));
-        for path in [
-            "/console/0/0/main.js",
-            "/console/0/",
-            "/main.js",
-            "/console/",
-        ] {
+        for path in ["/console/0/0/main.js", "/console/0/", "/main.js", "/console/"] {
             assert!(File::at(path).is_none(), "{path}");
         }
     }

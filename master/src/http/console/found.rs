@@ -166,14 +166,8 @@ fn agents_of<'s>(
 ) -> Vec<&'s Agent> {
     let used: BTreeSet<&AgentId> = tasks.iter().map(|entry| &entry.task.agent_id).collect();
     let named = cluster.agents().filter(|agent| match filter {
-        Filter {
-            agent: Some(id), ..
-        } => agent.id.as_str() == id,
-        Filter {
-            framework: None,
-            text: Some(text),
-            ..
-        } => is_named(agent, text),
+        Filter { agent: Some(id), .. } => agent.id.as_str() == id,
+        Filter { framework: None, text: Some(text), .. } => is_named(agent, text),
         Filter { .. } => false,
     });
     let named: BTreeSet<&AgentId> = named.take(MACHINES_MAX).map(|agent| &agent.id).collect();
@@ -235,12 +229,7 @@ mod tests {
 
     #[test]
     fn names_are_found_by_any_part() {
-        for (text, is_found) in [
-            ("", true),
-            ("WEB", true),
-            ("web.12", true),
-            ("web.123", false),
-        ] {
+        for (text, is_found) in [("", true), ("WEB", true), ("web.12", true), ("web.123", false)] {
             assert_eq!(contains("shop-Web.12", text), is_found, "{text}");
         }
         assert!(contains("", "") && !contains("", "a"));

@@ -100,17 +100,11 @@ fn follow(names: &mut BTreeMap<SocketAddr, String>, masters: &[One]) {
 
 async fn all(node: Node, names: BTreeMap<SocketAddr, String>) -> Vec<One> {
     let here = node.address();
-    let Some(seen) = (if names.is_empty() {
-        None
-    } else {
-        replica_status(&node, here).await
-    }) else {
+    let Some(seen) = (if names.is_empty() { None } else { replica_status(&node, here).await })
+    else {
         return Vec::new();
     };
-    let places: Vec<HostPort> = names
-        .values()
-        .filter_map(|name| name.parse().ok())
-        .collect();
+    let places: Vec<HostPort> = names.values().filter_map(|name| name.parse().ok()).collect();
     // Addresses of masters can change, but not their names.
     let others = seen.members.iter().filter_map(|member| {
         let place = places.iter().find(|place| place.replica() == member.node);
@@ -150,10 +144,7 @@ mod tests {
             leads: false,
             replica: None,
         };
-        follow(
-            &mut names,
-            &[one(1, "n1:5050"), one(7, "n2:5050"), one(9, "")],
-        );
+        follow(&mut names, &[one(1, "n1:5050"), one(7, "n2:5050"), one(9, "")]);
         let known: Vec<_> = names.into_iter().collect();
         let expected = [(address(1), "n1:5050"), (address(7), "n2:5050")];
         assert_eq!(known, expected.map(|(at, name)| (at, name.to_owned())));

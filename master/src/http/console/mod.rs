@@ -40,20 +40,12 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
     )
     .number("tasks", WHOLE)
     .returns("application/json");
-    api.get(
-        "/console/facts",
-        facts::facts,
-        "The facts that the events of SUBSCRIBE lack",
-    )
-    .json(DATA);
-    api.get(
-        "/console/ended",
-        ended::serve,
-        "Ended tasks of a framework or an agent",
-    )
-    .text("framework", FRAMEWORK)
-    .text("agent", AGENT)
-    .json(DATA);
+    api.get("/console/facts", facts::facts, "The facts that the events of SUBSCRIBE lack")
+        .json(DATA);
+    api.get("/console/ended", ended::serve, "Ended tasks of a framework or an agent")
+        .text("framework", FRAMEWORK)
+        .text("agent", AGENT)
+        .json(DATA);
     api.get(
         "/console/overview",
         overview::serve,
@@ -61,50 +53,25 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
     )
     .number("tasks", WHOLE)
     .json(DATA);
-    api.get(
-        "/console/tasks",
-        found::tasks,
-        "Tasks that match all parameters, and their agents",
-    )
-    .text("framework", FRAMEWORK)
-    .text("agent", AGENT)
-    .text("text", "Text to search for")
-    .json(DATA);
+    api.get("/console/tasks", found::tasks, "Tasks that match all parameters, and their agents")
+        .text("framework", FRAMEWORK)
+        .text("agent", AGENT)
+        .text("text", "Text to search for")
+        .json(DATA);
     api.get("/console/machines", found::machines, "Machines, by name")
         .text("text", "Text to search for")
         .text("order", "`fullest`: the most used ones first")
         .json(DATA);
-    api.get(
-        "/console/changes",
-        changes::serve,
-        "The history of the cluster, oldest change first",
-    )
-    .number("after", "Only changes after the one with this number")
-    .json(DATA);
-    api.get(
-        "/console/course",
-        usage_history::serve,
-        "Use of the cluster during the last day",
-    )
-    .json(DATA);
-    api.get(
-        "/console/masters",
-        masters::serve,
-        "All masters, and the state of their logs",
-    )
-    .json(DATA);
-    api.get(
-        "/console/survey",
-        masters::survey,
-        "The state of all masters, as in `/problems`",
-    )
-    .json(DATA);
-    api.get(
-        "/console/rights",
-        super::rights::serve,
-        "What the client may do",
-    )
-    .json(DATA);
+    api.get("/console/changes", changes::serve, "The history of the cluster, oldest change first")
+        .number("after", "Only changes after the one with this number")
+        .json(DATA);
+    api.get("/console/course", usage_history::serve, "Use of the cluster during the last day")
+        .json(DATA);
+    api.get("/console/masters", masters::serve, "All masters, and the state of their logs")
+        .json(DATA);
+    api.get("/console/survey", masters::survey, "The state of all masters, as in `/problems`")
+        .json(DATA);
+    api.get("/console/rights", super::rights::serve, "What the client may do").json(DATA);
     api.get(
         "/console/terminal",
         super::terminal::serve,
@@ -121,19 +88,15 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
         .needs("task", TASK)
         .returns("text/plain")
         .error(404, "The task is unknown");
-    api.post(
-        "/console/mute",
-        mute::serve,
-        "Hides an alert from all consoles",
-    )
-    .needs("alert", "The `key` of a problem")
-    .needs("name", "Name of the alert in the history")
-    .number(
-        "minutes",
-        "Duration, at most 31 days. 0 shows it again (default: until the work succeeds)",
-    )
-    .returns("text/plain")
-    .error(400, "A parameter is invalid");
+    api.post("/console/mute", mute::serve, "Hides an alert from all consoles")
+        .needs("alert", "The `key` of a problem")
+        .needs("name", "Name of the alert in the history")
+        .number(
+            "minutes",
+            "Duration, at most 31 days. 0 shows it again (default: until the work succeeds)",
+        )
+        .returns("text/plain")
+        .error(400, "A parameter is invalid");
 }
 
 /// `POST /console/kill?framework=ID&task=ID`
@@ -156,14 +119,7 @@ fn kill(
             .ok_or_else(missing)?;
         let change = Action::KillTask(framework.clone(), task.clone());
         let change = master.change(&request, change)?;
-        master.kill(
-            &framework,
-            task,
-            None,
-            None,
-            KilledBy::Operator(Box::new(change)),
-            ctx,
-        );
+        master.kill(&framework, task, None, None, KilledBy::Operator(Box::new(change)), ctx);
         Ok(Response::text(""))
     });
     master.debug_check_invariants();

@@ -67,12 +67,9 @@ mod tests {
         };
         assert_eq!(minutes("alert=cron/a&name=a"), Some(None));
         assert_eq!(minutes("alert=cron/a&name=a&minutes=60"), Some(Some(60)));
-        for wrong in [
-            "name=a",
-            "alert=a&name=",
-            "alert=a&name=a&minutes=-1",
-            "alert=a&name=a&minutes=99999",
-        ] {
+        for wrong in
+            ["name=a", "alert=a&name=", "alert=a&name=a&minutes=-1", "alert=a&name=a&minutes=99999"]
+        {
             assert_eq!(minutes(wrong), None, "{wrong}");
         }
     }

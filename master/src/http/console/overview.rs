@@ -238,11 +238,7 @@ impl<'s> Totals<'s> {
         }
         let states = sums.states.iter();
         let states = states.map(|(state, count)| (state.to_string(), *count));
-        let totals = FrameworkTotals {
-            whole,
-            states: states.collect(),
-            used,
-        };
+        let totals = FrameworkTotals { whole, states: states.collect(), used };
         self.frameworks.insert(framework.id.as_str(), totals);
     }
 }
@@ -308,11 +304,7 @@ mod tests {
     #[test]
     fn small_frameworks_are_complete() {
         let sizes = [("etl", 900_000), ("web", 30), ("cron", 2), ("jobs", 70)];
-        let whole = |max| {
-            smallest(sizes.into_iter(), max)
-                .into_iter()
-                .collect::<Vec<_>>()
-        };
+        let whole = |max| smallest(sizes.into_iter(), max).into_iter().collect::<Vec<_>>();
         assert_eq!(whole(101), ["cron", "web"]);
         assert_eq!(whole(102), ["cron", "jobs", "web"]);
         assert!(whole(1).is_empty());
@@ -337,11 +329,7 @@ mod tests {
             let status = TaskStatus::new(info.task_id.clone(), state, Source::Executor, 0);
             task.remember(&TaskStatus { healthy, ..status });
             task.state = state;
-            assert_eq!(
-                needs_attention(&task, age_ms),
-                expected,
-                "{state} {healthy:?}"
-            );
+            assert_eq!(needs_attention(&task, age_ms), expected, "{state} {healthy:?}");
         }
     }
 }

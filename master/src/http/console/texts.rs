@@ -55,16 +55,8 @@ files! {
 }
 /// Style and script that are inserted into the page.
 pub(super) const WITHIN: &[(&str, &str, &str)] = &[
-    (
-        "/console/style.css",
-        r#"<link rel="stylesheet" href="console/style.css">"#,
-        "style",
-    ),
-    (
-        "/console/early.js",
-        r#"<script src="console/early.js"></script>"#,
-        "script",
-    ),
+    ("/console/style.css", r#"<link rel="stylesheet" href="console/style.css">"#, "style"),
+    ("/console/early.js", r#"<script src="console/early.js"></script>"#, "script"),
 ];
 
 /// Scripts for the first screen, each after those that it imports. They are served as the last of
@@ -195,9 +187,7 @@ mod tests {
         let first = served("/console/main.js");
         assert!(!first.contains("\nimport ") && !first.starts_with("import "));
         let mut names = BTreeSet::new();
-        let lines = JOINED
-            .iter()
-            .flat_map(|name| written(&of_script(name)).lines());
+        let lines = JOINED.iter().flat_map(|name| written(&of_script(name)).lines());
         for line in lines {
             let line = line.strip_prefix("export ").unwrap_or(line);
             let line = line.strip_prefix("async ").unwrap_or(line);
@@ -214,10 +204,7 @@ mod tests {
                 lines.filter_map(|line| line.strip_suffix(".js';")?.split_once(" from './"));
             for (_, other) in imports {
                 let is_before = JOINED[..at].contains(&other);
-                assert!(
-                    is_before,
-                    "{name}.js comes before {other}.js, which it imports"
-                );
+                assert!(is_before, "{name}.js comes before {other}.js, which it imports");
             }
         }
         let later = served("/console/work.js");
@@ -228,9 +215,6 @@ mod tests {
     fn served_scripts_have_no_comments() {
         let script = "// @ts-check\n/** @file What. */\n\n/**\n * More.\n */\nlet a = 1; // one\n  \
                       /** @type {X} */ let b;\n/** @type {X} */ (a).b = '/**';\n";
-        assert_eq!(
-            without_comments(script),
-            "let a = 1; // one\nlet b;\n(a).b = '/**';\n"
-        );
+        assert_eq!(without_comments(script), "let a = 1; // one\nlet b;\n(a).b = '/**';\n");
     }
 }

@@ -196,10 +196,7 @@ mod tests {
     use super::*;
 
     fn cpus(cpus: f32) -> Amounts {
-        Amounts {
-            cpus,
-            ..Amounts::default()
-        }
+        Amounts { cpus, ..Amounts::default() }
     }
 
     #[test]

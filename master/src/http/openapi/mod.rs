@@ -51,11 +51,7 @@ struct Parameter {
 impl<'a> Endpoints<'a> {
     pub(super) fn new(routes: Option<&'a mut Routes<MasterProcess>>) -> Self {
         let (operations, tag) = (Vec::new(), "");
-        Endpoints {
-            routes,
-            operations,
-            tag,
-        }
+        Endpoints { routes, operations, tag }
     }
 
     /// Sets the heading of the following endpoints: one of the tags in `frame.json`.
@@ -144,12 +140,7 @@ impl Operation {
         text: &str,
     ) -> &mut Self {
         let text = text.to_owned();
-        self.parameters.push(Parameter {
-            name,
-            kind,
-            is_required,
-            text,
-        });
+        self.parameters.push(Parameter { name, kind, is_required, text });
         self
     }
 
@@ -174,10 +165,7 @@ impl Operation {
     /// Declares that the response opens a WebSocket.
     pub(super) fn web_socket(&mut self) -> &mut Self {
         self.is_web_socket = true;
-        self.error(
-            426,
-            "The request is not for a WebSocket with this subprotocol",
-        )
+        self.error(426, "The request is not for a WebSocket with this subprotocol")
     }
 
     /// Adds an error, beyond those that all endpoints have.
@@ -208,10 +196,7 @@ impl Operation {
             responses[status.to_string()] =
                 json!({"description": text, "content": {"text/plain": {}}});
         }
-        let words = self
-            .path
-            .split(|it: char| !it.is_alphanumeric())
-            .filter(|it| !it.is_empty());
+        let words = self.path.split(|it: char| !it.is_alphanumeric()).filter(|it| !it.is_empty());
         let id = words.fold(self.method.to_owned(), |id, word| id + "_" + word);
         let mut operation = json!({
             "operationId": id, "summary": self.summary, "tags": [self.tag],
@@ -245,53 +230,37 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
         "Time to wait for processes, such as `500ms` (default: 5 s, at most a minute)";
     const FORMAT: &str = "`text`, `html` or `json` (default: by the header `Accept`, text or HTML)";
     const INVALID: &str = "A parameter is invalid";
-    api.get("/openapi.json", serve, "This description, as OpenAPI")
-        .returns("application/json");
+    api.get("/openapi.json", serve, "This description, as OpenAPI").returns("application/json");
     api.describe("get", "/metrics", "Metrics for Prometheus")
         .text("prefix", "Only metrics whose names begin with this text")
         .text("timeout", TIMEOUT)
         .returns("text/plain")
         .returns("application/openmetrics-text")
         .error(400, INVALID);
-    api.describe(
-        "get",
-        "/processes",
-        "The processes of the node. `/__processes__` is the same",
-    )
-    .text("prefix", "Only processes whose ids begin with this text")
-    .text("sort", "`busy`, `mailbox` or `handled`, the highest first")
-    .number(
-        "limit",
-        "Maximum number of processes. With `sort` at most 10,000 (default: 1,000)",
-    )
-    .json("ProcessList")
-    .error(400, INVALID);
-    api.describe(
-        "get",
-        "/processes/{id}",
-        "One process, with its queued messages",
-    )
-    .needs("id", "Id of the process, such as `master`")
-    .json("Process")
-    .error(404, "The process does not exist");
+    api.describe("get", "/processes", "The processes of the node. `/__processes__` is the same")
+        .text("prefix", "Only processes whose ids begin with this text")
+        .text("sort", "`busy`, `mailbox` or `handled`, the highest first")
+        .number("limit", "Maximum number of processes. With `sort` at most 10,000 (default: 1,000)")
+        .json("ProcessList")
+        .error(400, INVALID);
+    api.describe("get", "/processes/{id}", "One process, with its queued messages")
+        .needs("id", "Id of the process, such as `master`")
+        .json("Process")
+        .error(404, "The process does not exist");
     api.describe("get", "/help", "All routes of the node")
         .text("format", FORMAT)
         .json("Help")
         .returns("text/plain")
         .returns("text/html")
         .error(400, INVALID);
-    api.describe(
-        "get",
-        "/help/{id}",
-        "The routes and messages of one process",
-    )
-    .needs("id", "Id of the process")
-    .text("format", FORMAT)
-    .json("Help")
-    .returns("text/plain")
-    .returns("text/html")
-    .error(400, INVALID)
-    .error(404, "The process does not exist");
+    api.describe("get", "/help/{id}", "The routes and messages of one process")
+        .needs("id", "Id of the process")
+        .text("format", FORMAT)
+        .json("Help")
+        .returns("text/plain")
+        .returns("text/html")
+        .error(400, INVALID)
+        .error(404, "The process does not exist");
 }
 
 fn serve(master: &mut MasterProcess, request: Request, _: &mut Context<MasterProcess>) -> Response {

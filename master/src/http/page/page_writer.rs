@@ -59,9 +59,7 @@ impl PageWriter {
         let (parts, body) = mpsc::channel(PARTS_WAITING);
         let unread = Arc::new(Notify::new());
         let mut writing = Box::pin(write(Page::new(Some(parts.clone()), unread.clone())));
-        let first = writing
-            .as_mut()
-            .poll(&mut Context::from_waker(Waker::noop()));
+        let first = writing.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         let mut response = match first {
             // libproc compresses complete pages.
             Poll::Ready(page) => Response::new(Body::Full(page.out.into())),
@@ -78,9 +76,7 @@ impl PageWriter {
             }
         };
         let content_type = header::HeaderValue::from_static(content_type);
-        response
-            .headers_mut()
-            .insert(header::CONTENT_TYPE, content_type);
+        response.headers_mut().insert(header::CONTENT_TYPE, content_type);
         Ok(response)
     }
 
@@ -121,9 +117,7 @@ impl PageWriter {
                 // The thread lives as long as the channel.
                 let _ = jobs.send(Box::pin(compress(events, short, true)));
                 let gzip = header::HeaderValue::from_static("gzip");
-                response
-                    .headers_mut()
-                    .insert(header::CONTENT_ENCODING, gzip);
+                response.headers_mut().insert(header::CONTENT_ENCODING, gzip);
             }
             whole => *response.body_mut() = whole,
         }
@@ -161,18 +155,14 @@ impl PageWriter {
         let _ = jobs.send(Box::pin(compress(body, short, false)));
         let mut response = Response::new(Body::Stream(shortened));
         let gzip = header::HeaderValue::from_static("gzip");
-        response
-            .headers_mut()
-            .insert(header::CONTENT_ENCODING, gzip);
+        response.headers_mut().insert(header::CONTENT_ENCODING, gzip);
         Ok(response)
     }
 }
 
 /// Starts the thread. `None`: the system has no resources for it.
 fn start_thread() -> Option<mpsc::UnboundedSender<PageJob>> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .build();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let (jobs, mut pages) = mpsc::unbounded_channel::<PageJob>();
     let mut work = move |runtime: tokio::runtime::Runtime| {
         runtime.block_on(async {

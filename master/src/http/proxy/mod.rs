@@ -46,17 +46,8 @@ const OF_AGENTS: [&str; 10] = [
 /// Pages among these that the node of the agent serves, which does not know the rules for clients.
 const OF_NODES: [&str; 2] = ["metrics", "processes"];
 /// First components of the paths that schedulers serve.
-const OF_SCHEDULERS: [&str; 9] = [
-    "help",
-    "job",
-    "jobs",
-    MESSAGES,
-    "metrics",
-    "processes",
-    "status",
-    "v1",
-    "v2",
-];
+const OF_SCHEDULERS: [&str; 9] =
+    ["help", "job", "jobs", MESSAGES, "metrics", "processes", "status", "v1", "v2"];
 /// First component of the path for messages of clients that are not nodes.
 const MESSAGES: &str = "messages";
 /// Pages of the queue of jobs with files of tasks: `job/ID/file`, `dir` and `download`.
@@ -83,11 +74,7 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
     const AGENT_ID: &str = "Id of the agent, or its address as `ip:port`";
     const UNKNOWN: &str = "The receiver is not connected, or the master does not forward this path";
     const SILENT: &str = "The receiver does not answer";
-    api.any(
-        "/agents",
-        serve_agent,
-        "Forwards /agents/ID/PAGE to an agent",
-    );
+    api.any("/agents", serve_agent, "Forwards /agents/ID/PAGE to an agent");
     let pages = OF_AGENTS.join("`, `");
     api.describe(
         "get",
@@ -95,10 +82,7 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
         "Returns a page of an agent. The query is passed on",
     )
     .needs("agent", AGENT_ID)
-    .needs(
-        "page",
-        &format!("One of `{pages}`. Slashes are not encoded"),
-    )
+    .needs("page", &format!("One of `{pages}`. Slashes are not encoded"))
     .returns("*/*")
     .error(404, UNKNOWN)
     .error(502, SILENT);
@@ -196,9 +180,7 @@ impl MasterProcess {
     /// Checks a request to an agent, which checks the permissions of the client.
     fn proxy_to_agent(&self, request: &Request, ctx: &Context<Self>) -> ProxyResult {
         let (id, page) = below(request, "/agents/")?;
-        let message = page
-            .strip_prefix(MESSAGES)
-            .map(|name| name.trim_matches('/'));
+        let message = page.strip_prefix(MESSAGES).map(|name| name.trim_matches('/'));
         let right = AGENT.iter().find(|(name, _)| Some(*name) == message);
         self.admit_client(
             request,
@@ -208,11 +190,7 @@ impl MasterProcess {
             },
         )?;
         let is_message = matches!(right, Some((_, Right::Read | Right::Write)));
-        let method = if is_message {
-            Method::POST
-        } else {
-            Method::GET
-        };
+        let method = if is_message { Method::POST } else { Method::GET };
         only(request, &[method])?;
         if !is_message && !OF_AGENTS.contains(&page) {
             let text = format!(
@@ -252,11 +230,7 @@ impl MasterProcess {
         let reads = matches!(*request.method(), Method::GET | Method::HEAD);
         self.admit_client(
             request,
-            if reads {
-                Realm::MasterReadOnly
-            } else {
-                Realm::MasterReadWrite
-            },
+            if reads { Realm::MasterReadOnly } else { Realm::MasterReadWrite },
         )?;
         // Names of apps can contain encoded slashes, so the path is not decoded.
         let (id, page) = below(request, "/schedulers/")?;
@@ -289,8 +263,7 @@ impl MasterProcess {
             return Err(too_old("scheduler"));
         }
         if !checks_clients && (!reads || shows_files(page)) {
-            self.change(request, Action::UseScheduler(framework.id.clone()))?
-                .done();
+            self.change(request, Action::UseScheduler(framework.id.clone()))?.done();
         }
         let query = request.uri().query();
         let query = query.map_or_else(String::new, |query| format!("?{query}"));
@@ -342,9 +315,7 @@ fn shows_files(page: &str) -> bool {
 fn upstream_request(request: &Request, target: &str) -> Result<hyper::Request<Body>, ApiError> {
     let mut proxied = hyper::Request::new(Body::Full(request.body().clone()));
     proxied.method_mut().clone_from(request.method());
-    *proxied.uri_mut() = target
-        .parse()
-        .map_err(|_| ApiError::bad("The path is invalid.\n"))?;
+    *proxied.uri_mut() = target.parse().map_err(|_| ApiError::bad("The path is invalid.\n"))?;
     for name in [header::CONTENT_TYPE, header::ACCEPT] {
         if let Some(value) = request.headers().get(&name) {
             proxied.headers_mut().insert(name, value.clone());
@@ -366,9 +337,7 @@ impl ProxyRequest {
         };
         let asked = timeout(PATIENCE, self.upstream.ask(self.request)).await;
         let asked = asked.map_err(|_| failed("it takes longer than 10 s".to_owned()))?;
-        let (head, body) = asked
-            .map_err(|error| failed(error.to_string()))?
-            .into_parts();
+        let (head, body) = asked.map_err(|error| failed(error.to_string()))?.into_parts();
         if head.status == StatusCode::UNAUTHORIZED {
             // The client is authenticated at the master, so asking it for other credentials would
             // not help.
@@ -386,10 +355,7 @@ impl ProxyRequest {
         // Output of tasks must not be interpreted as a page.
         for (name, value) in [
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-            (
-                header::CONTENT_SECURITY_POLICY,
-                "default-src 'none'; sandbox",
-            ),
+            (header::CONTENT_SECURITY_POLICY, "default-src 'none'; sandbox"),
         ] {
             headers.insert(name, header::HeaderValue::from_static(value));
         }

@@ -74,10 +74,7 @@ async fn serve(connection: Upgraded, upstream: Upstream, node: Node) {
     let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
     let (mut sink, messages) = socket.split();
     let (sender, mut outgoing) = mpsc::channel::<Outgoing>(WAITING_MAX);
-    let client = node.spawn_anonymous(StandIn {
-        agent: upstream.to,
-        client: sender.clone(),
-    });
+    let client = node.spawn_anonymous(StandIn { agent: upstream.to, client: sender.clone() });
     // The first output can arrive before the agent has answered.
     let (answered, opened) = oneshot::channel();
     let sending = async {
@@ -128,10 +125,7 @@ async fn forward(
     let opened = match timeout(PATIENCE, next(&mut messages)).await?? {
         Some(ToSession::Exec(exec)) => {
             let started = ask(upstream, &Exec { client, ..exec }).await;
-            started.map(|session| Attached {
-                session,
-                terminal: false,
-            })
+            started.map(|session| Attached { session, terminal: false })
         }
         Some(ToSession::Attach(attach)) => ask(upstream, &Attach { client, ..attach }).await,
         Some(_) => return Err("the first message must start the session".into()),

@@ -74,10 +74,7 @@ impl ShellSession {
     async fn run(&self, screen: &mut Screen, keys: SplitStream<Socket>) -> Result<(), Failure> {
         let id = ContainerId {
             value: uuid::Uuid::new_v4().to_string(),
-            parent: Some(Box::new(ContainerId {
-                value: self.container.clone(),
-                parent: None,
-            })),
+            parent: Some(Box::new(ContainerId { value: self.container.clone(), parent: None })),
         };
         let output = tokio::time::timeout(PATIENCE, self.launch(&id)).await;
         let output = output.map_err(|_| "the agent has not started a shell in time")??;
@@ -136,19 +133,14 @@ fn request(content_type: &'static str, body: Body) -> Result<hyper::Request<Body
         .header(header::CONTENT_TYPE, content_type);
     request = match content_type {
         RECORDIO => request.header("Message-Content-Type", message),
-        _ => request
-            .header(header::ACCEPT, RECORDIO)
-            .header("Message-Accept", message),
+        _ => request.header(header::ACCEPT, RECORDIO).header("Message-Accept", message),
     };
     Ok(request.body(body)?)
 }
 
 fn terminal(window: Window) -> TtyInfo {
     TtyInfo {
-        window_size: Some(WindowSize {
-            rows: window.rows.into(),
-            columns: window.columns.into(),
-        }),
+        window_size: Some(WindowSize { rows: window.rows.into(), columns: window.columns.into() }),
     }
 }
 
@@ -204,10 +196,7 @@ async fn type_in(
         next = match message? {
             Message::Binary(typed) => Some(input(ProcessIo {
                 kind: Some(ProcessIoType::Data),
-                data: Some(ProcessIoData {
-                    kind: Some(ProcessIoStream::Stdin),
-                    data: Some(typed),
-                }),
+                data: Some(ProcessIoData { kind: Some(ProcessIoStream::Stdin), data: Some(typed) }),
                 control: None,
             })),
             Message::Text(text) => resized(&text).map(|window| {
@@ -231,10 +220,7 @@ async fn type_in(
 fn resized(text: &str) -> Option<Window> {
     let said: Value = serde_json::from_str(text).ok()?;
     let length = |name: &str| u16::try_from(said[name].as_u64()?).ok();
-    Some(Window {
-        rows: length("rows")?,
-        columns: length("columns")?,
-    })
+    Some(Window { rows: length("rows")?, columns: length("columns")? })
 }
 
 fn input(io: ProcessIo) -> call::AttachContainerInput {
@@ -260,17 +246,9 @@ mod tests {
 
     #[test]
     fn invalid_window_size_is_ignored() {
-        let window = Window {
-            rows: 24,
-            columns: 80,
-        };
+        let window = Window { rows: 24, columns: 80 };
         assert_eq!(resized(r#"{"columns":80,"rows":24}"#), Some(window));
-        for other in [
-            "",
-            "{}",
-            r#"{"columns":80}"#,
-            r#"{"columns":-1,"rows":70000}"#,
-        ] {
+        for other in ["", "{}", r#"{"columns":80}"#, r#"{"columns":-1,"rows":70000}"#] {
             assert_eq!(resized(other), None, "{other}");
         }
     }

@@ -41,13 +41,7 @@ pub(super) fn routes(routes: &mut Routes<MasterProcess>) {
         change_holdings(master, &request, "resources", HoldingsChange::Reserve, ctx)
     });
     routes.any("unreserve", |master, request, ctx| {
-        change_holdings(
-            master,
-            &request,
-            "resources",
-            HoldingsChange::Unreserve,
-            ctx,
-        )
+        change_holdings(master, &request, "resources", HoldingsChange::Unreserve, ctx)
     });
     routes.any("create-volumes", |master, request, ctx| {
         change_holdings(master, &request, "volumes", HoldingsChange::Create, ctx)
@@ -182,12 +176,5 @@ fn quota(
         let role = path.into_iter().skip_while(|part| part != "quota").skip(1);
         return master.drop_quota(&role.collect::<Vec<_>>().join("/"), request, ctx);
     }
-    Ok(json(
-        request,
-        &master
-            .snapshot_for(master.client(request))
-            .outline()
-            .quota_status(),
-    )?
-    .into())
+    Ok(json(request, &master.snapshot_for(master.client(request)).outline().quota_status())?.into())
 }

@@ -113,9 +113,7 @@ impl<'a> AgentView<'a> {
             drain_info: drain.map(drain_info),
             estimated_drain_start_time_seconds: drain.map(|drain| seconds(drain.since_ms)),
             version: mesos_api::VERSION,
-            capabilities: capabilities(agent)
-                .filter_map(|it| Some(it.kind?.as_str()))
-                .collect(),
+            capabilities: capabilities(agent).filter_map(|it| Some(it.kind?.as_str())).collect(),
         }
     }
 }

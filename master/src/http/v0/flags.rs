@@ -69,39 +69,15 @@ fn of(options: &Options) -> Flags {
     } = options;
     let mut flags = Flags::from([
         ("agent_ping_timeout", format_duration(*agent_ping_timeout)),
-        (
-            "agent_reregister_timeout",
-            format_duration(*agent_reregister_timeout),
-        ),
+        ("agent_reregister_timeout", format_duration(*agent_reregister_timeout)),
         ("filter_gpu_resources", gpus_for_gpu_frameworks.to_string()),
-        (
-            "max_agent_ping_timeouts",
-            max_agent_ping_timeouts.to_string(),
-        ),
-        (
-            "max_completed_frameworks",
-            max_completed_frameworks.to_string(),
-        ),
-        (
-            "max_completed_tasks_per_framework",
-            max_completed_tasks_per_framework.to_string(),
-        ),
-        (
-            "max_unreachable_tasks_per_framework",
-            max_unreachable_tasks_per_framework.to_string(),
-        ),
-        (
-            "min_allocatable_resources",
-            joined(min_allocatable.iter().map(quantities), "|"),
-        ),
-        (
-            "recovery_agent_removal_limit",
-            format!("{recovery_agent_removal_limit_percent}%"),
-        ),
-        (
-            "registry_max_agent_age",
-            format_duration(*registry_max_agent_age),
-        ),
+        ("max_agent_ping_timeouts", max_agent_ping_timeouts.to_string()),
+        ("max_completed_frameworks", max_completed_frameworks.to_string()),
+        ("max_completed_tasks_per_framework", max_completed_tasks_per_framework.to_string()),
+        ("max_unreachable_tasks_per_framework", max_unreachable_tasks_per_framework.to_string()),
+        ("min_allocatable_resources", joined(min_allocatable.iter().map(quantities), "|")),
+        ("recovery_agent_removal_limit", format!("{recovery_agent_removal_limit_percent}%")),
+        ("registry_max_agent_age", format_duration(*registry_max_agent_age)),
         ("registry_max_agent_count", max_removed_agents.to_string()),
     ]);
     flags.extend(guards(authentication));
@@ -116,36 +92,17 @@ fn of(options: &Options) -> Flags {
         ("secrets_key_file", key_file),
         ("allow_users", grants.to_string()),
         ("acls", acls.iter().map(ToString::to_string).collect()),
-        (
-            "oidc",
-            oidc.iter()
-                .map(|it| it.settings().issuer.as_str())
-                .collect(),
-        ),
+        ("oidc", oidc.iter().map(|it| it.settings().issuer.as_str()).collect()),
         ("access", access.iter().map(ToString::to_string).collect()),
         ("cluster", cluster.clone().unwrap_or_default()),
-        (
-            "console_read_only",
-            console_read_only
-                .then(|| true.to_string())
-                .unwrap_or_default(),
-        ),
+        ("console_read_only", console_read_only.then(|| true.to_string()).unwrap_or_default()),
         ("masters", joined(masters.values(), ",")),
         (
             "external_log_file",
-            external_log_file
-                .iter()
-                .map(|file| file.display().to_string())
-                .collect(),
+            external_log_file.iter().map(|file| file.display().to_string()).collect(),
         ),
-        (
-            "fair_sharing_excluded_resource_names",
-            joined(excluded_from_shares, ","),
-        ),
-        (
-            "offer_timeout",
-            offer_timeout.map(format_duration).unwrap_or_default(),
-        ),
+        ("fair_sharing_excluded_resource_names", joined(excluded_from_shares, ",")),
+        ("offer_timeout", offer_timeout.map(format_duration).unwrap_or_default()),
         // A single master has no time limit for its disk.
         (
             "registry_store_timeout",
@@ -173,12 +130,7 @@ fn guards(authentication: &Authentication) -> impl Iterator<Item = (&'static str
 }
 
 fn quantities(quantities: &ResourceQuantities) -> String {
-    joined(
-        quantities
-            .iter()
-            .map(|(name, amount)| format!("{name}:{amount}")),
-        ";",
-    )
+    joined(quantities.iter().map(|(name, amount)| format!("{name}:{amount}")), ";")
 }
 
 fn joined<T: ToString>(all: impl IntoIterator<Item = T>, between: &str) -> String {

@@ -7,12 +7,8 @@ use serde::{Serialize, Serializer};
 use types::{AttributeValue, Attributes, ResourceName, Resources, Scalar, Value};
 
 /// Resources that are listed even if there are none.
-const ALWAYS: [ResourceName; 4] = [
-    ResourceName::CPUS,
-    ResourceName::DISK,
-    ResourceName::GPUS,
-    ResourceName::MEM,
-];
+const ALWAYS: [ResourceName; 4] =
+    [ResourceName::CPUS, ResourceName::DISK, ResourceName::GPUS, ResourceName::MEM];
 
 /// Resources by name, over all roles: `{"cpus": 2.0, "ports": "[31000-32000]"}`.
 #[derive(Debug, Clone, Copy)]
@@ -60,11 +56,8 @@ pub(super) struct AttributesByName<'a>(pub(super) &'a Attributes);
 
 impl Serialize for AttributesByName<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let by_name: BTreeMap<&str, &AttributeValue> = self
-            .0
-            .iter()
-            .map(|attribute| (attribute.name.as_str(), &attribute.value))
-            .collect();
+        let by_name: BTreeMap<&str, &AttributeValue> =
+            self.0.iter().map(|attribute| (attribute.name.as_str(), &attribute.value)).collect();
         let mut map = serializer.serialize_map(Some(by_name.len()))?;
         for (name, value) in by_name {
             match value {

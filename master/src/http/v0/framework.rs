@@ -143,9 +143,7 @@ impl<'a> From<&'a Offer> for OfferView<'a> {
         Self {
             id: offer.id.as_str(),
             framework_id: offer.framework_id.as_str(),
-            allocation_info: Allocation {
-                role: offer.role.as_str(),
-            },
+            allocation_info: Allocation { role: offer.role.as_str() },
             slave_id: offer.agent_id.as_str(),
             resources: Flat(&offer.resources),
         }

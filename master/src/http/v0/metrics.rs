@@ -21,12 +21,8 @@ use crate::snapshot::Snapshot;
 pub(in crate::http) const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Resources with metrics of their own.
-const RESOURCES: [ResourceName; 4] = [
-    ResourceName::CPUS,
-    ResourceName::DISK,
-    ResourceName::GPUS,
-    ResourceName::MEM,
-];
+const RESOURCES: [ResourceName; 4] =
+    [ResourceName::CPUS, ResourceName::DISK, ResourceName::GPUS, ResourceName::MEM];
 
 /// States with the number of tasks that are in them.
 const GAUGES: [TaskState; 5] = [
@@ -46,10 +42,7 @@ const MESSAGES: [(&str, &str); 23] = [
     ("messages_kill_task", "Kill"),
     ("messages_launch_tasks", "Accept"),
     ("messages_operation_status_update", "Converted"),
-    (
-        "messages_operation_status_update_acknowledgement",
-        "AcknowledgeOperationStatus",
-    ),
+    ("messages_operation_status_update_acknowledgement", "AcknowledgeOperationStatus"),
     ("messages_reconcile_operations", "ReconcileOperations"),
     ("messages_reconcile_tasks", "Reconcile"),
     ("messages_register_framework", "Subscribe"),
@@ -73,10 +66,7 @@ const MESSAGES: [(&str, &str); 23] = [
 const CHECKED: [(&str, &str); 6] = [
     ("executor_to_framework_messages", "ToFramework"),
     ("framework_to_executor_messages", "ToExecutor"),
-    (
-        "operation_status_update_acknowledgements",
-        "AcknowledgeOperationStatus",
-    ),
+    ("operation_status_update_acknowledgements", "AcknowledgeOperationStatus"),
     ("operation_status_updates", "Converted"),
     ("status_update_acknowledgements", "Acknowledge"),
     ("status_updates", "UpdateStatus"),
@@ -151,12 +141,7 @@ impl Metering {
     /// Returns the selected metrics of the master and its node. Yields to the work on other pages.
     pub(in crate::http) async fn values(self, page: &mut Page) -> BTreeMap<String, f64> {
         let Wanted { prefix, patience } = &self.wanted;
-        let numbers = self
-            .node
-            .daemon()
-            .numbers(prefix, *patience)
-            .await
-            .into_iter();
+        let numbers = self.node.daemon().numbers(prefix, *patience).await.into_iter();
         let numbers = numbers.filter_map(|(name, number)| Some((name, number.as_f64()?)));
         let mut values: BTreeMap<String, f64> = numbers.collect();
         self.rename_log(&mut values).await;
@@ -200,10 +185,7 @@ impl Metering {
         put("slaves_disconnected", agents - connected);
         put("slaves_active", serving);
         put("slaves_inactive", agents - serving);
-        put(
-            "slaves_unreachable",
-            cluster.unreachable_agents().count() as f64,
-        );
+        put("slaves_unreachable", cluster.unreachable_agents().count() as f64);
         let frameworks = cluster.frameworks().count() as f64;
         let active = cluster.frameworks().filter(|f| f.is_active()).count() as f64;
         put("frameworks_connected", active);
@@ -278,15 +260,10 @@ impl Metering {
         let Some(allocator) = allocator.filter(|_| self.wants("allocator/mesos/")) else {
             return;
         };
-        let asked = self
-            .node
-            .ask_within(&allocator, GetRoles {}, self.wanted.patience);
+        let asked = self.node.ask_within(&allocator, GetRoles {}, self.wanted.patience);
         for standing in asked.await.unwrap_or_default() {
             let (role, share) = (standing.role, standing.share_ppm as f64 / 1e6);
-            values.insert(
-                format!("allocator/mesos/roles/{role}/shares/dominant"),
-                share,
-            );
+            values.insert(format!("allocator/mesos/roles/{role}/shares/dominant"), share);
             let filters = format!("allocator/mesos/offer_filters/roles/{role}/active");
             values.insert(filters, standing.filters as f64);
         }
@@ -299,11 +276,7 @@ impl Metering {
             let number = match values.get(shown) {
                 Some(number) => Some(*number),
                 None => {
-                    let numbers = self
-                        .node
-                        .daemon()
-                        .numbers(shown, self.wanted.patience)
-                        .await;
+                    let numbers = self.node.daemon().numbers(shown, self.wanted.patience).await;
                     numbers.get(shown).and_then(serde_json::Number::as_f64)
                 }
             };
@@ -322,17 +295,12 @@ impl Metering {
         let is_dispatch = |name: &str| name.starts_with('(') && name != "(http)";
         let letters = self.node.daemon().waiting_for(api::MASTER);
         let allocator = self.allocator.as_ref().map(|upid| upid.id());
-        let allocating = allocator
-            .map(|id| self.node.daemon().waiting_for(id))
-            .unwrap_or_default();
+        let allocating = allocator.map(|id| self.node.daemon().waiting_for(id)).unwrap_or_default();
         let allocating = of(&allocating, |_| true);
         for (name, value) in [
             ("master/event_queue_messages", of(&letters, is_message)),
             ("master/event_queue_dispatches", of(&letters, is_dispatch)),
-            (
-                "master/event_queue_http_requests",
-                of(&letters, |name| name == "(http)"),
-            ),
+            ("master/event_queue_http_requests", of(&letters, |name| name == "(http)")),
             ("allocator/event_queue_dispatches", allocating),
             ("allocator/mesos/event_queue_dispatches", allocating),
             ("registrar/queued_operations", self.registry.queued as f64),
@@ -364,14 +332,8 @@ impl Metering {
         }
         let known = self.snapshot.known_roles();
         for (role, quota) in &self.snapshot.quotas {
-            let mut has = known
-                .get(role)
-                .map(|role| role.consumed())
-                .unwrap_or_default();
-            has += &known
-                .get(role)
-                .map(|role| role.offered.clone())
-                .unwrap_or_default();
+            let mut has = known.get(role).map(|role| role.consumed()).unwrap_or_default();
+            has += &known.get(role).map(|role| role.offered.clone()).unwrap_or_default();
             let mut put = |name: &ResourceName, what: &str, amount: Scalar| {
                 let of = format!("allocator/mesos/quota/roles/{role}/resources/{name}/{what}");
                 values.insert(of, amount.as_f64());
@@ -425,10 +387,7 @@ impl Metering {
             ("slave_removals", metrics.agents_removed + unreachable),
             ("slave_removals/reason_unhealthy", unreachable),
             ("slave_removals/reason_registered", metrics.agents_replaced),
-            (
-                "slave_removals/reason_unregistered",
-                metrics.agents_unregistered,
-            ),
+            ("slave_removals/reason_unregistered", metrics.agents_unregistered),
             ("recovery_slave_removals", metrics.agents_missing),
             ("slave_unreachable_scheduled", silent),
             ("slave_unreachable_completed", unreachable),

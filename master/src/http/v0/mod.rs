@@ -191,7 +191,5 @@ fn argument<'r>(request: &'r Request, name: &str) -> Option<Cow<'r, str>> {
 /// ones are ignored.
 fn count(request: &Request, name: &str, default: usize) -> usize {
     let said = argument(request, name).and_then(|text| text.parse::<i64>().ok());
-    said.map_or(default, |count| {
-        usize::try_from(count).unwrap_or(usize::MAX)
-    })
+    said.map_or(default, |count| usize::try_from(count).unwrap_or(usize::MAX))
 }

@@ -63,14 +63,8 @@ const NONE: [(); 0] = [];
 /// `GET /state`
 pub(super) fn state(master: &MasterProcess, request: &Request, _: &Ctx) -> ApiResult {
     let may_see = client_sees_flags(master, request).is_ok();
-    let flags = if may_see {
-        master.flags()
-    } else {
-        BTreeMap::new()
-    };
-    page(master, request, |snapshot, page| {
-        write_state(snapshot, flags, page)
-    })
+    let flags = if may_see { master.flags() } else { BTreeMap::new() };
+    page(master, request, |snapshot, page| write_state(snapshot, flags, page))
 }
 
 async fn write_state(
@@ -234,11 +228,7 @@ async fn write_summary(snapshot: Snapshot, mut page: Page) -> Page {
     page.list("slaves");
     for agent in cluster.agents() {
         let (tasks, framework_ids) = on.remove(&agent.id).unwrap_or_default();
-        page.item(&AgentCounted {
-            agent: AgentView::new(agent, cluster),
-            tasks,
-            framework_ids,
-        });
+        page.item(&AgentCounted { agent: AgentView::new(agent, cluster), tasks, framework_ids });
         page.pause().await;
     }
     page.end(']');
@@ -247,10 +237,7 @@ async fn write_summary(snapshot: Snapshot, mut page: Page) -> Page {
 }
 
 fn all_tasks(framework: &Framework) -> impl Iterator<Item = &TaskEntry> {
-    framework
-        .tasks()
-        .chain(framework.unreachable_tasks())
-        .chain(framework.completed_tasks())
+    framework.tasks().chain(framework.unreachable_tasks()).chain(framework.completed_tasks())
 }
 
 /// `GET /slaves`, with an optional `slave_id`
@@ -313,9 +300,7 @@ pub(super) fn tasks(master: &MasterProcess, request: &Request, _: &Ctx) -> ApiRe
             Some(_) => return Err(ApiError::bad("Expecting 'order' to be 'asc' or 'des'")),
         },
     };
-    page(master, request, |snapshot, page| {
-        write_asked(snapshot, asked, page)
-    })
+    page(master, request, |snapshot, page| write_asked(snapshot, asked, page))
 }
 
 async fn write_asked(snapshot: Snapshot, asked: TaskQuery, mut page: Page) -> Page {
@@ -323,11 +308,7 @@ async fn write_asked(snapshot: Snapshot, asked: TaskQuery, mut page: Page) -> Pa
     let mut entries: Vec<&TaskEntry> = Vec::new();
     for framework in cluster.frameworks().chain(cluster.completed_frameworks()) {
         let id = framework.id.as_str();
-        if asked
-            .framework_id
-            .as_deref()
-            .is_some_and(|asked| asked != id)
-        {
+        if asked.framework_id.as_deref().is_some_and(|asked| asked != id) {
             continue;
         }
         for entry in all_tasks(framework) {
@@ -384,13 +365,7 @@ struct Version {
 
 /// `GET /version`
 pub(super) fn version(_: &MasterProcess, request: &Request, _: &Ctx) -> ApiResult {
-    json(
-        request,
-        &Version {
-            version: mesos_api::VERSION,
-            tepui_version: api::VERSION,
-        },
-    )
+    json(request, &Version { version: mesos_api::VERSION, tepui_version: api::VERSION })
 }
 
 /// `GET /metrics/snapshot`, with an optional `prefix` and `timeout`
@@ -401,10 +376,8 @@ pub(super) fn metrics(master: &MasterProcess, request: &Request, ctx: &Ctx) -> A
         Some(said) => types::parse_duration(&said)
             .map_err(|error| ApiError::bad(format!("Invalid timeout '{said}': {error}.")))?,
     };
-    let wanted = Wanted {
-        prefix: argument(request, "prefix").unwrap_or_default().into_owned(),
-        patience,
-    };
+    let wanted =
+        Wanted { prefix: argument(request, "prefix").unwrap_or_default().into_owned(), patience };
     let metering = master.metering(ctx.node(), wanted);
     page(master, request, |_, mut page| async move {
         let values = metering.values(&mut page).await;

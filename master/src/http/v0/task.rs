@@ -89,10 +89,7 @@ impl<'a> From<&'a TaskStatus> for StatusView<'a> {
         let container_status = known.then(|| v1::TaskStatus::from(status).container_status);
         let container_status = container_status
             .flatten()
-            .map(|status| v1::ContainerStatus {
-                executor_pid: None,
-                ..status
-            });
+            .map(|status| v1::ContainerStatus { executor_pid: None, ..status });
         Self {
             state: name(status.state),
             timestamp: seconds(status.timestamp_ms),

@@ -28,12 +28,8 @@ struct Chaos {
 
 impl Chaos {
     fn new(seed: u64) -> Chaos {
-        let node = |i| Node {
-            name: format!("agent-{i}"),
-            stand: None,
-            id: None,
-            tasks: BTreeMap::new(),
-        };
+        let node =
+            |i| Node { name: format!("agent-{i}"), stand: None, id: None, tasks: BTreeMap::new() };
         let client = |i| Client {
             name: format!("client-{i}"),
             stand: None,
@@ -50,10 +46,7 @@ impl Chaos {
     }
 
     async fn step(&mut self, world: &mut World) {
-        let (node, client) = (
-            self.random.random_range(0..3),
-            self.random.random_range(0..3),
-        );
+        let (node, client) = (self.random.random_range(0..3), self.random.random_range(0..3));
         match self.random.random_range(0..100) {
             0..15 => self.nodes[node].come(world).await,
             15..17 => self.nodes[node].leave().await,
@@ -87,10 +80,9 @@ impl Chaos {
             TaskState::Failed,
         ];
         let all: Vec<_> = node.tasks.keys().cloned().collect();
-        if let (Some(key), Some(state)) = (
-            all.choose(&mut self.random),
-            states.choose(&mut self.random),
-        ) {
+        if let (Some(key), Some(state)) =
+            (all.choose(&mut self.random), states.choose(&mut self.random))
+        {
             node.report_state(key, *state, world);
         }
     }
@@ -105,32 +97,19 @@ impl Chaos {
         }
         let i = self.random.random_range(0..client.offers.len());
         let keep = self.random.random_bool(0.1); // it uses the offer again, which is an error
-        let offer = if keep {
-            client.offers[i].clone()
-        } else {
-            client.offers.remove(i)
-        };
+        let offer = if keep { client.offers[i].clone() } else { client.offers.remove(i) };
         let filters = Filters::refuse(Duration::from_secs(self.random.random_range(0..3)));
         if self.random.random_bool(0.3) {
             let offer_ids = vec![offer.id.clone()];
             let framework_id = id.clone();
-            return stand.say(
-                &world.master,
-                master::Decline {
-                    framework_id,
-                    offer_ids,
-                    filters,
-                },
-            );
+            return stand.say(&world.master, master::Decline { framework_id, offer_ids, filters });
         }
         let mut tasks = Vec::new();
         for _ in 0..self.random.random_range(0..4) {
             self.tasks += 1;
             let mut info = task(&format!("t{}", self.tasks % 40), &offer);
             let cpus = f64::from(self.random.random_range(0..20_u32)) / 8.0;
-            info.resources = Resources::new()
-                .cpus(cpus)
-                .mem_mib(self.random.random_range(0..300));
+            info.resources = Resources::new().cpus(cpus).mem_mib(self.random.random_range(0..300));
             client.launched.push(info.task_id.clone());
             tasks.push(info);
         }
@@ -144,50 +123,21 @@ impl Chaos {
         };
         let (framework_id, roles) = (id.clone(), Vec::new());
         match self.random.random_range(0..5) {
-            0 => stand.say(
-                &world.master,
-                master::Revive {
-                    framework_id,
-                    roles,
-                },
-            ),
-            1 => stand.say(
-                &world.master,
-                master::Suppress {
-                    framework_id,
-                    roles,
-                },
-            ),
-            2 => stand.say(
-                &world.master,
-                master::Reconcile {
-                    framework_id,
-                    tasks: vec![],
-                },
-            ),
+            0 => stand.say(&world.master, master::Revive { framework_id, roles }),
+            1 => stand.say(&world.master, master::Suppress { framework_id, roles }),
+            2 => stand.say(&world.master, master::Reconcile { framework_id, tasks: vec![] }),
             3 => {
-                let asked = client.launched.iter().map(|task_id| ReconcileTask {
-                    task_id: task_id.clone(),
-                    agent_id: None,
-                });
+                let asked = client
+                    .launched
+                    .iter()
+                    .map(|task_id| ReconcileTask { task_id: task_id.clone(), agent_id: None });
                 let tasks = asked.collect();
-                stand.say(
-                    &world.master,
-                    master::Reconcile {
-                        framework_id,
-                        tasks,
-                    },
-                );
+                stand.say(&world.master, master::Reconcile { framework_id, tasks });
             }
             _ => {
                 if let Some(task_id) = client.launched.choose(&mut self.random).cloned() {
                     let (agent_id, kill_policy) = (None, None);
-                    let kill = master::Kill {
-                        framework_id,
-                        task_id,
-                        agent_id,
-                        kill_policy,
-                    };
+                    let kill = master::Kill { framework_id, task_id, agent_id, kill_policy };
                     stand.say(&world.master, kill);
                 }
             }
@@ -201,13 +151,9 @@ impl Chaos {
         let any_agent = self.nodes[(node + 1) % 3].id.clone();
         let agent_id = any_agent.unwrap_or_else(|| "nowhere".parse().unwrap());
         if let Some(stand) = &self.clients[client].stand {
-            let teardown = master::Teardown {
-                framework_id: framework_id.clone(),
-            };
+            let teardown = master::Teardown { framework_id: framework_id.clone() };
             stand.say(&world.master, teardown);
-            let unregister = master::Unregister {
-                agent_id: agent_id.clone(),
-            };
+            let unregister = master::Unregister { agent_id: agent_id.clone() };
             stand.say(&world.master, unregister);
             let acknowledge = master::Acknowledge {
                 framework_id: framework_id.clone(),
@@ -218,12 +164,7 @@ impl Chaos {
             stand.say(&world.master, acknowledge);
         }
         if let Some(stand) = &self.nodes[node].stand {
-            stand.say(
-                &world.master,
-                master::Unregister {
-                    agent_id: agent_id.clone(),
-                },
-            );
+            stand.say(&world.master, master::Unregister { agent_id: agent_id.clone() });
             world.update(stand, &agent_id, (&framework_id, "t1"), TaskState::Failed);
         }
     }
@@ -252,9 +193,7 @@ impl Chaos {
     /// Agents end their tasks, and frameworks decline their offers. Each is notified only once.
     async fn let_go(&mut self, world: &World) {
         let here = world.get_agents().await;
-        let here = here
-            .iter()
-            .filter(|a| a.state == master::AgentState::Active);
+        let here = here.iter().filter(|a| a.state == master::AgentState::Active);
         let here: Vec<_> = here.map(|agent| Some(agent.agent_id.clone())).collect();
         for node in &mut self.nodes {
             if node.stand.is_none() || !here.contains(&node.id) {
@@ -282,29 +221,17 @@ impl Chaos {
                 continue;
             };
             let roles = Vec::new();
-            let suppress = master::Suppress {
-                framework_id: framework_id.clone(),
-                roles,
-            };
+            let suppress = master::Suppress { framework_id: framework_id.clone(), roles };
             stand.say(&world.master, suppress);
             let offer_ids = client.offers.drain(..).map(|offer| offer.id).collect();
             let filters = Filters::NONE;
-            stand.say(
-                &world.master,
-                master::Decline {
-                    framework_id,
-                    offer_ids,
-                    filters,
-                },
-            );
+            stand.say(&world.master, master::Decline { framework_id, offer_ids, filters });
         }
     }
 
     fn hear(&mut self, world: &World) {
         self.nodes.iter_mut().for_each(|node| node.hear(world));
-        self.clients
-            .iter_mut()
-            .for_each(|client| client.hear(world));
+        self.clients.iter_mut().for_each(|client| client.hear(world));
     }
 
     /// Gives up all tasks and offers, and checks that a new framework is offered all resources.
@@ -319,17 +246,13 @@ impl Chaos {
         let mut offered: BTreeMap<AgentId, Resources> = BTreeMap::new();
         tokio::time::sleep(Duration::from_secs(10)).await;
         for message in stranger.take() {
-            let offers = message
-                .downcast::<scheduler::Offers>()
-                .expect("nothing but offers");
+            let offers = message.downcast::<scheduler::Offers>().expect("nothing but offers");
             for offer in offers.offers {
                 *offered.entry(offer.agent_id).or_default() += offer.resources;
             }
         }
         let agents = world.get_agents().await;
-        let here = agents
-            .iter()
-            .filter(|a| a.state == master::AgentState::Active);
+        let here = agents.iter().filter(|a| a.state == master::AgentState::Active);
         let mut count = 0;
         for agent in here {
             assert_eq!(agent.used, Resources::new());

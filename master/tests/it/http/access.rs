@@ -80,23 +80,13 @@ async fn grant(world: &World, who: &str, role: &str, level: Level, user: &[&str]
 fn hidden_things_appear_nowhere() {
     http_with(enforcing(), async |world, address| {
         let (mut agent, agent_id) = world.agent("agent").await;
-        let info = FrameworkInfo {
-            roles: vec![HIDDEN.parse().unwrap()],
-            ..framework_info(HIDDEN)
-        };
+        let info = FrameworkInfo { roles: vec![HIDDEN.parse().unwrap()], ..framework_info(HIDDEN) };
         let (mut scheduler, id) = world.scheduler_of(HIDDEN, info).await;
-        let offer = scheduler
-            .expect::<scheduler::Offers>()
-            .await
-            .offers
-            .remove(0);
+        let offer = scheduler.expect::<scheduler::Offers>().await.offers.remove(0);
         let names = ["zebra-1", "zebra-2"];
         let tasks = names.map(|name| task(name, &offer)).to_vec();
         world.accept(&scheduler, &id, &[&offer], tasks);
-        for (name, state) in names
-            .into_iter()
-            .zip([TaskState::Running, TaskState::Finished])
-        {
+        for (name, state) in names.into_iter().zip([TaskState::Running, TaskState::Finished]) {
             agent.pick::<agent::RunTask>().await;
             world.update(&agent, &agent_id, (&id, name), state);
             scheduler.pick::<scheduler::Update>().await;
@@ -117,20 +107,14 @@ fn hidden_things_appear_nowhere() {
         let offer = both.expect::<scheduler::Offers>().await.offers.remove(0);
         assert_eq!(offer.role.as_str(), HIDDEN);
         world.accept(&both, &both_id, &[&offer], vec![task("zebra-3", &offer)]);
-        let wait = master::Wait {
-            framework_id: both_id.clone(),
-            reasons: vec!["a zebra".to_owned()],
-        };
+        let wait =
+            master::Wait { framework_id: both_id.clone(), reasons: vec!["a zebra".to_owned()] };
         both.say(&world.master, wait);
         let need = Resources::new().cpus(100.0);
-        let request = TaskRequest {
-            role: HIDDEN.parse().unwrap(),
-            ..TaskRequest::new("zebra job", need, 1)
-        };
-        let requests = master::SetRequests {
-            framework_id: both_id.clone(),
-            requests: vec![request],
-        };
+        let request =
+            TaskRequest { role: HIDDEN.parse().unwrap(), ..TaskRequest::new("zebra job", need, 1) };
+        let requests =
+            master::SetRequests { framework_id: both_id.clone(), requests: vec![request] };
         both.say(&world.master, requests);
         both.said().await;
         grant(&world, "guest", "shop", Level::View, &[]).await;
@@ -142,20 +126,13 @@ fn hidden_things_appear_nowhere() {
         for (line, body) in pages.into_iter().chain(calls) {
             let seen = ask(address, &line, Some("guest:secret"), &body).await;
             assert!([200, 403].contains(&seen.status), "{line} {body}: {seen:?}");
-            assert!(
-                !seen.text().contains(HIDDEN),
-                "{line} {body}: {}",
-                seen.text()
-            );
+            assert!(!seen.text().contains(HIDDEN), "{line} {body}: {}", seen.text());
             let all = ask(address, &line, Some("other:secret"), &body).await;
             shown += usize::from(all.text().contains(HIDDEN));
         }
         assert!(shown >= 12, "only {shown} answers contain it for others");
         for (line, status) in [
-            (
-                format!("POST /console/kill?framework={id}&task=zebra-1"),
-                404,
-            ),
+            (format!("POST /console/kill?framework={id}&task=zebra-1"), 404),
             (format!("GET /schedulers/{id}/status"), 404),
             ("GET /explain?name=zebra-3".to_owned(), 404),
             ("GET /explain?name=zebra+job".to_owned(), 404),
@@ -174,10 +151,7 @@ fn hidden_things_appear_nowhere() {
         world.update(&agent, &agent_id, (&id, "zebra-1"), TaskState::Finished);
         scheduler.pick::<scheduler::Update>().await;
         // A framework with a hidden task is updated.
-        let info = FrameworkInfo {
-            id: Some(both_id),
-            ..info
-        };
+        let info = FrameworkInfo { id: Some(both_id), ..info };
         let _again = world.scheduler_of("again", info).await;
         let mut shop = FrameworkInfo {
             roles: vec!["shop".parse().unwrap(), HIDDEN.parse().unwrap()],
@@ -205,10 +179,8 @@ fn hidden_reservations_of_missing_agents_appear_nowhere() {
     http_with(enforcing(), async |mut world, address| {
         let state = State::new(MemoryStorage::default());
         world.master_from(&state, enforcing()).await;
-        let info = AgentInfo {
-            resources: format!("cpus({HIDDEN}):4").parse().unwrap(),
-            ..agent_info()
-        };
+        let info =
+            AgentInfo { resources: format!("cpus({HIDDEN}):4").parse().unwrap(), ..agent_info() };
         let (agent, _) = world.agent_of("agent", info).await;
         agent.end().await;
         world.master_from(&state, enforcing()).await;
@@ -248,18 +220,12 @@ fn limit_of_a_role_is_explained_to_clients_that_see_a_part_of_it() {
             role: "shop/web".parse().unwrap(),
             ..TaskRequest::new("job 7", Resources::new().cpus(1.0), 1)
         };
-        let requests = master::SetRequests {
-            framework_id,
-            requests: vec![request],
-        };
+        let requests = master::SetRequests { framework_id, requests: vec![request] };
         web.say(&world.master, requests);
         web.said().await;
         for (who, reason) in [
             ("guest:secret", "the role shop has reached its limit"),
-            (
-                "other:secret",
-                "the role shop uses 1 of its limit of 1 cpu;",
-            ),
+            ("other:secret", "the role shop uses 1 of its limit of 1 cpu;"),
         ] {
             let answer = ask(address, "GET /explain?name=7", Some(who), &Value::Null).await;
             assert!(answer.text().contains(reason), "{}", answer.text());

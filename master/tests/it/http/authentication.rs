@@ -28,26 +28,15 @@ pub(super) fn basic(text: &str) -> String {
 /// Sends a request with or without credentials.
 pub(super) async fn ask(to: SocketAddr, line: &str, who: Option<&str>, body: &Value) -> Message {
     let who = who.map(basic);
-    let mut headers = vec![
-        ("Content-Type", "application/json"),
-        ("Accept", "application/json"),
-    ];
+    let mut headers = vec![("Content-Type", "application/json"), ("Accept", "application/json")];
     headers.extend(who.iter().map(|who| ("Authorization", who.as_str())));
-    let body = if body.is_null() {
-        String::new()
-    } else {
-        body.to_string()
-    };
+    let body = if body.is_null() { String::new() } else { body.to_string() };
     request(to, line, &headers, body.as_bytes()).await
 }
 
 #[test]
 fn authentication_challenge_names_the_realm() {
-    let all = [
-        Realm::MasterReadOnly,
-        Realm::MasterReadWrite,
-        Realm::MasterScheduler,
-    ];
+    let all = [Realm::MasterReadOnly, Realm::MasterReadWrite, Realm::MasterScheduler];
     let doors = [
         ("GET /state", Realm::MasterReadOnly),
         ("GET /master/state.json", Realm::MasterReadOnly),
@@ -110,9 +99,7 @@ fn framework_has_the_authenticated_principal() {
         ];
         let body = subscribe(&nameless).to_string();
         connection.send(&line, &headers, body.as_bytes()).await;
-        let Message {
-            status, headers, ..
-        } = connection.head().await;
+        let Message { status, headers, .. } = connection.head().await;
         assert_eq!(status, 200);
         let frameworks = world.get_frameworks().await;
         assert_eq!(frameworks[0].info.principal.as_deref(), Some("operator"));

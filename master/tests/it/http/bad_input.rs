@@ -63,9 +63,7 @@ async fn throw(address: SocketAddr, path: &str, headers: &[(&str, &str)], body: 
     let shown = || String::from_utf8_lossy(&body[..body.len().min(600)]).into_owned();
     let thrown = async {
         let mut connection = Connection::open(address).await;
-        connection
-            .send(&format!("POST {path}"), headers, body)
-            .await;
+        connection.send(&format!("POST {path}"), headers, body).await;
         let head = connection.head().await;
         let (status, heads) = (head.status, head.headers);
         if status < 300 {
@@ -104,11 +102,7 @@ impl Target {
     async fn new(address: SocketAddr) -> Target {
         let before = cluster(address).await;
         let open = Vec::new();
-        Target {
-            address,
-            before,
-            open,
-        }
+        Target { address, before, open }
     }
 
     /// Sends a call. If it is rejected, returns the message after a check that the state is
@@ -140,11 +134,7 @@ fn alone<T>(_: T) -> bool {
     }
     let (_, name) = std::any::type_name::<T>().split_once("::").unwrap();
     let mut own = std::process::Command::new(std::env::current_exe().unwrap());
-    let done = own
-        .args([name, "--exact"])
-        .env(ALONE, "1")
-        .output()
-        .unwrap();
+    let done = own.args([name, "--exact"]).env(ALONE, "1").output().unwrap();
     let said = String::from_utf8_lossy(&done.stdout);
     assert!(said.contains("1 passed"), "{said}");
     false
@@ -194,19 +184,12 @@ fn errors_in_scheduler_calls_name_the_field() {
         let (_agent, _) = world.agent("agent").await;
         let scheduler = Scheduler::subscribe(address, &framework()).await;
         let stream_id = scheduler.stream_id.clone();
-        let named = [
-            ("Content-Type", JSON),
-            ("Mesos-Stream-Id", stream_id.as_str()),
-        ];
+        let named = [("Content-Type", JSON), ("Mesos-Stream-Id", stream_id.as_str())];
         let mut target = Target::new(address).await;
         let (memory, mut refused) = (resident_kib(), 0);
         for (seed, call) in as_scheduler(&scheduler).iter().enumerate() {
             let mut rng = StdRng::seed_from_u64(seed as u64);
-            let headers = if call["type"] == "SUBSCRIBE" {
-                &named[..1]
-            } else {
-                &named
-            };
+            let headers = if call["type"] == "SUBSCRIBE" { &named[..1] } else { &named };
             for strange in some(call, &mut rng) {
                 let body = strange.call.to_string();
                 let text = target.throw(SCHEDULER, headers, body.as_bytes()).await;
@@ -263,10 +246,7 @@ fn damaged_protobuf_is_accepted_or_rejected() {
         let (_agent, _) = world.agent("agent").await;
         let scheduler = Scheduler::subscribe(address, &framework()).await;
         let stream_id = scheduler.stream_id.clone();
-        let named = [
-            ("Content-Type", PROTOBUF),
-            ("Mesos-Stream-Id", stream_id.as_str()),
-        ];
+        let named = [("Content-Type", PROTOBUF), ("Mesos-Stream-Id", stream_id.as_str())];
         let mut target = Target::new(address).await;
         let ours = as_scheduler(&scheduler);
         let ours = ours.iter().filter(|call| call["type"] != "SUBSCRIBE");
@@ -278,11 +258,7 @@ fn damaged_protobuf_is_accepted_or_rejected() {
             .filter_map(|call| Some(("/api/v1", bytes::<master::Call>(call)?)));
         for (seed, (path, call)) in ours.chain(theirs).enumerate() {
             let mut rng = StdRng::seed_from_u64(seed as u64);
-            let headers = if path == SCHEDULER {
-                &named[..]
-            } else {
-                &named[..1]
-            };
+            let headers = if path == SCHEDULER { &named[..] } else { &named[..1] };
             for _ in 0..20 {
                 let mut body = call.clone();
                 if rng.random_bool(0.3) {
@@ -332,10 +308,7 @@ fn framework_cannot_act_for_another_one() {
         let running = Running::new(&world).await;
         let scheduler = Scheduler::subscribe(address, &framework()).await;
         let mut victim = Scheduler::subscribe(address, &framework()).await;
-        let headers = [
-            ("Content-Type", JSON),
-            ("Mesos-Stream-Id", scheduler.stream_id.as_str()),
-        ];
+        let headers = [("Content-Type", JSON), ("Mesos-Stream-Id", scheduler.stream_id.as_str())];
         let mut target = Target::new(address).await;
         // Ids of frameworks that are connected over HTTP, connected by messages, and unknown.
         let names = [
@@ -366,10 +339,8 @@ fn framework_cannot_act_for_another_one() {
         // In its own name, but about a task of another framework: the calls are accepted without
         // effect.
         scheduler.accepted("SUPPRESS", Value::Null).await;
-        let suppress = api::master::Suppress {
-            framework_id: running.framework_id.clone(),
-            roles: Vec::new(),
-        };
+        let suppress =
+            api::master::Suppress { framework_id: running.framework_id.clone(), roles: Vec::new() };
         running.scheduler.say(&world.master, suppress);
         running.scheduler.said().await;
         let _another = world.agent("another").await;
@@ -388,9 +359,7 @@ fn framework_cannot_act_for_another_one() {
         let tasks = [task_on(&offer, "stolen")];
         scheduler.accepted("ACCEPT", accept(&offer, &tasks)).await;
         assert_eq!(cluster(address).await, before);
-        victim
-            .accepted("ACCEPT", accept(&offer, &[task_on(&offer, "own")]))
-            .await;
+        victim.accepted("ACCEPT", accept(&offer, &[task_on(&offer, "own")])).await;
         let after = cluster(address).await;
         assert!(after["get_tasks"].to_string().contains("\"own\""));
         assert!(!after["get_tasks"].to_string().contains("stolen"));
@@ -468,13 +437,7 @@ fn invalid_page_queries_are_rejected_without_effect() {
             assert_contains!(answer.text(), &format!("'{name}'"));
         }
         let form = [("Content-Type", "application/x-www-form-urlencoded")];
-        for body in [
-            "",
-            "frameworkId",
-            "frameworkId=",
-            "frameworkId=%ff",
-            "\u{0}=1&&&=",
-        ] {
+        for body in ["", "frameworkId", "frameworkId=", "frameworkId=%ff", "\u{0}=1&&&="] {
             let answer = request(address, "POST /teardown", &form, body.as_bytes()).await;
             assert_eq!(answer.status, 400, "{body}");
             assert!(answer.text().contains("ramework"), "{}", answer.text());
@@ -483,17 +446,9 @@ fn invalid_page_queries_are_rejected_without_effect() {
         for strange in strange::all(&weights) {
             let body = strange.call.to_string();
             let answer = request(address, "PUT /weights", &[], body.as_bytes()).await;
-            assert!(
-                [200, 400].contains(&answer.status),
-                "{}: {body}",
-                answer.status
-            );
+            assert!([200, 400].contains(&answer.status), "{}: {body}", answer.status);
             if answer.status == 400 {
-                assert!(
-                    answer.text().contains("weight"),
-                    "{}: {body}",
-                    answer.text()
-                );
+                assert!(answer.text().contains("weight"), "{}: {body}", answer.text());
             }
         }
         assert_eq!(cluster(address).await, before);

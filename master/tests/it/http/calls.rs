@@ -41,10 +41,8 @@ fn connection_is_reused_for_calls() {
         let scheduler = Scheduler::subscribe(address, &framework()).await;
         let mut connection = Connection::open(address).await;
         let call = json!({"type": "REVIVE", "framework_id": scheduler.id}).to_string();
-        let headers = [
-            ("Content-Type", "application/json"),
-            ("Mesos-Stream-Id", &scheduler.stream_id),
-        ];
+        let headers =
+            [("Content-Type", "application/json"), ("Mesos-Stream-Id", &scheduler.stream_id)];
         for path in [SCHEDULER, "/master/api/v1/scheduler", "/api/v1/scheduler/"] {
             let line = format!("POST {path}");
             connection.send(&line, &headers, call.as_bytes()).await;
@@ -66,9 +64,7 @@ fn revive_brings_declined_offers_back() {
             json!({"offer_ids": offer["id"], "filters": {"refuse_seconds": 4294967295u32}});
         scheduler.accepted("DECLINE", decline).await;
         scheduler.accepted("DECLINE", json!({})).await;
-        scheduler
-            .accepted("SUPPRESS", json!({"roles": ["*"]}))
-            .await;
+        scheduler.accepted("SUPPRESS", json!({"roles": ["*"]})).await;
         scheduler.accepted("REVIVE", Value::Null).await;
         let again = scheduler.offer().await;
         assert_ne!(again["id"], offer["id"]);
@@ -90,11 +86,9 @@ fn invalid_task_is_rejected_and_others_run() {
         let tasks = [wrong, nameless, huge, task_on(&offer, "good")];
         scheduler.accepted("ACCEPT", accept(&offer, &tasks)).await;
         // A task with an invalid id is rejected before the others are checked.
-        for (task, text) in [
-            ("a/b", "task_id.value"),
-            ("wrong", "scalar.value"),
-            ("huge", "cpus:1000"),
-        ] {
+        for (task, text) in
+            [("a/b", "task_id.value"), ("wrong", "scalar.value"), ("huge", "cpus:1000")]
+        {
             let status = scheduler.events.skip_to("UPDATE").await["update"]["status"].clone();
             assert_eq!(status["task_id"]["value"], task);
             assert_eq!(status["state"], "TASK_ERROR");
@@ -145,12 +139,7 @@ fn unsupported_operations_are_rejected_with_reason() {
         }
         assert_eq!(operation["operation_id"]["value"], "op-1");
         assert_eq!(operation["state"], "OPERATION_ERROR");
-        assert!(
-            operation["message"]
-                .as_str()
-                .unwrap()
-                .contains("with role 'dev'")
-        );
+        assert!(operation["message"].as_str().unwrap().contains("with role 'dev'"));
         assert_eq!(task["task_id"]["value"], "in-a-pod");
         assert_eq!(task["state"], "TASK_ERROR");
         assert!(!task["message"].as_str().unwrap().is_empty());
@@ -276,12 +265,8 @@ fn protobuf_and_json_are_equivalent() {
         let mut connection = Connection::open(address).await;
         let line = format!("POST {SCHEDULER}");
         let headers = [("Content-Type", PROTOBUF), ("Accept", PROTOBUF)];
-        connection
-            .send(&line, &headers, &subscribe.to_protobuf())
-            .await;
-        let Message {
-            status, headers, ..
-        } = connection.head().await;
+        connection.send(&line, &headers, &subscribe.to_protobuf()).await;
+        let Message { status, headers, .. } = connection.head().await;
         assert_eq!((status, headers["content-type"].as_str()), (200, PROTOBUF));
         let chunk = connection.chunk().await.unwrap();
         let newline = chunk.iter().position(|byte| *byte == b'\n').unwrap();
@@ -300,10 +285,6 @@ fn protobuf_and_json_are_equivalent() {
         assert_eq!(answer.status, 202, "{}", answer.text());
         let garbage = request(address, &line, &headers, b"\xff\xff\xff\xff").await;
         assert_eq!(garbage.status, 400);
-        assert!(
-            garbage
-                .text()
-                .contains("Failed to parse body into Call protobuf")
-        );
+        assert!(garbage.text().contains("Failed to parse body into Call protobuf"));
     });
 }

@@ -26,24 +26,17 @@ impl Events {
         who: Option<&str>,
     ) -> Events {
         let mut connection = Connection::open(address).await;
-        let mut headers = vec![
-            ("Content-Type", "application/json"),
-            ("Accept", "application/json"),
-        ];
+        let mut headers =
+            vec![("Content-Type", "application/json"), ("Accept", "application/json")];
         headers.extend(who.map(|who| ("Authorization", who)));
         let body = body.to_string();
         let line = format!("POST {path}");
         connection.send(&line, &headers, body.as_bytes()).await;
-        let Message {
-            status, headers, ..
-        } = connection.head().await;
+        let Message { status, headers, .. } = connection.head().await;
         assert_eq!(status, 200);
         assert_eq!(headers["transfer-encoding"], "chunked");
         assert_eq!(headers["content-type"], "application/json");
-        Events {
-            connection,
-            headers,
-        }
+        Events { connection, headers }
     }
 
     /// Returns the next event, or `None` at the end of the stream.

@@ -82,12 +82,7 @@ fn metrics_follow_agents_tasks_and_quotas() {
             ],
         );
         let of = (&running.framework_id, "t");
-        world.update(
-            &running.agent,
-            &running.agent_id,
-            of,
-            types::TaskState::Failed,
-        );
+        world.update(&running.agent, &running.agent_id, of, types::TaskState::Failed);
         running.agent.said().await;
         running.agent.end().await;
         running.scheduler.end().await;

@@ -43,10 +43,7 @@ fn console_page_is_self_contained_and_cached() {
         let page = get(address, "/").await;
         assert_eq!(page.status, 200);
         assert!(page.headers["content-type"].starts_with("text/html"));
-        assert!(
-            page.text()
-                .contains("<h1>0 tasks running on 0 machines</h1>")
-        );
+        assert!(page.text().contains("<h1>0 tasks running on 0 machines</h1>"));
         let policy = &page.headers["content-security-policy"];
         assert!(policy.contains("default-src 'none'") && !policy.contains("unsafe"));
         for part in page.text().split("\"console/").skip(1) {
@@ -123,10 +120,7 @@ fn master_forwards_only_reads_to_agents() {
         let answer = request(address, &line, &[shown], b"").await;
         assert_eq!(answer.status, 200, "{}", answer.text());
         let asked = "GET /agent/files/read?path=%2Fa+b&offset=-1";
-        assert_eq!(
-            answer.json(),
-            json!({"asked": asked, "shown": "Bearer token"})
-        );
+        assert_eq!(answer.json(), json!({"asked": asked, "shown": "Bearer token"}));
         assert_eq!(answer.headers["x-content-type-options"], "nosniff");
         for (line, status) in [
             (format!("GET /agents/{id}/logging/toggle?level=9"), 404),
@@ -150,11 +144,7 @@ fn master_forwards_requests_to_schedulers_for_authorized_users() {
         // In this test, the agent's process runs on the master's node.
         world.node.spawn("v2", Pages);
         for (line, status, asked) in [
-            (
-                "GET ID/v2/apps/a%2Fb?embed=x",
-                200,
-                "GET /v2/apps/a%2Fb?embed=x",
-            ),
+            ("GET ID/v2/apps/a%2Fb?embed=x", 200, "GET /v2/apps/a%2Fb?embed=x"),
             ("PUT ID/v2/apps//web", 200, "PUT /v2/apps//web"),
             ("GET ID/teardown", 404, ""),
             ("GET nobody/v2/apps", 404, ""),
@@ -195,10 +185,7 @@ fn terminal_opens_only_for_pages_of_the_master() {
 
 #[test]
 fn read_only_console_cannot_change_anything() {
-    let shows = master::Options {
-        console_read_only: true,
-        ..options()
-    };
+    let shows = master::Options { console_read_only: true, ..options() };
     http_with(shows, async |_, address| {
         let page = ("Origin", &*format!("http://{address}"));
         let call = br#"{"type": "GET_HEALTH"}"#;
@@ -207,20 +194,13 @@ fn read_only_console_cannot_change_anything() {
             ("POST /api/v1", &[json, page][..], 403),
             ("POST /api/v1", &[json], 200),
             ("GET /console/facts", &[page], 200),
-            (
-                "GET /console/terminal",
-                &[page, ("Upgrade", "websocket")],
-                403,
-            ),
+            ("GET /console/terminal", &[page, ("Upgrade", "websocket")], 403),
         ] {
             let body: &[u8] = if line.starts_with("POST") { call } else { b"" };
             let answer = request(address, line, headers, body).await;
             assert_eq!(answer.status, status, "{line}: {}", answer.text());
         }
-        assert_eq!(
-            get(address, "/console/facts").await.json()["read_only"],
-            true
-        );
+        assert_eq!(get(address, "/console/facts").await.json()["read_only"], true);
     });
 }
 
@@ -228,14 +208,9 @@ fn read_only_console_cannot_change_anything() {
 fn waiting_reasons_are_listed_while_they_last() {
     http(async |world, address| {
         let (scheduler, framework_id) = world.scheduler("s").await;
-        for reasons in [
-            vec!["2 wait for room: no agent has cpus:3.5 free".to_owned()],
-            vec![],
-        ] {
-            let wait = api::master::Wait {
-                framework_id: framework_id.clone(),
-                reasons: reasons.clone(),
-            };
+        for reasons in [vec!["2 wait for room: no agent has cpus:3.5 free".to_owned()], vec![]] {
+            let wait =
+                api::master::Wait { framework_id: framework_id.clone(), reasons: reasons.clone() };
             scheduler.say(&world.master, wait);
             // The scheduler reports it to the master with a message of its own.
             let told = json!([{"framework_id": framework_id, "reasons": reasons, "requests": []}]);
@@ -263,9 +238,8 @@ fn console_gets_sums_and_problems_of_a_large_cluster() {
         }
         let ids = |tasks: &Value| {
             let tasks = tasks.as_array().unwrap().iter();
-            let mut ids: Vec<String> = tasks
-                .map(|task| task["task_id"]["value"].as_str().unwrap().to_owned())
-                .collect();
+            let mut ids: Vec<String> =
+                tasks.map(|task| task["task_id"]["value"].as_str().unwrap().to_owned()).collect();
             ids.sort();
             ids
         };
@@ -286,17 +260,12 @@ fn console_gets_sums_and_problems_of_a_large_cluster() {
             (format!("agent={agent_id}"), &names[..]),
             ("framework=other".to_owned(), &names[..0]),
         ] {
-            let page = get(address, &format!("/console/tasks?{query}"))
-                .await
-                .json();
+            let page = get(address, &format!("/console/tasks?{query}")).await.json();
             assert_eq!(ids(&page["tasks"]), found, "{query}");
             assert_eq!(page["found"], found.len(), "{query}");
         }
         let page = get(address, "/console/machines?order=fullest").await.json();
-        assert_eq!(
-            (&page["found"], &page["agents"][0]["tasks"]),
-            (&json!(1), &json!(3))
-        );
+        assert_eq!((&page["found"], &page["agents"][0]["tasks"]), (&json!(1), &json!(3)));
     });
 }
 

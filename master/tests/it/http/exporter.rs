@@ -19,18 +19,9 @@ const READ: &[(&str, &str)] = &[
         "allocator/mesos",
         "allocation_run_latency_ms allocation_run_ms allocation_runs event_queue_dispatches",
     ),
-    (
-        "allocator/mesos/resources/cpus",
-        "offered_or_allocated total",
-    ),
-    (
-        "allocator/mesos/resources/disk",
-        "offered_or_allocated total",
-    ),
-    (
-        "allocator/mesos/resources/mem",
-        "offered_or_allocated total",
-    ),
+    ("allocator/mesos/resources/cpus", "offered_or_allocated total"),
+    ("allocator/mesos/resources/disk", "offered_or_allocated total"),
+    ("allocator/mesos/resources/mem", "offered_or_allocated total"),
     (
         "master",
         "cpus_percent cpus_revocable_percent cpus_revocable_total cpus_revocable_used cpus_total \
@@ -59,10 +50,7 @@ const READ: &[(&str, &str)] = &[
          valid_status_updates",
     ),
     ("registrar/log", "ensemble_size recovered"),
-    (
-        "registrar",
-        "queued_operations registry_size_bytes state_fetch_ms state_store_ms",
-    ),
+    ("registrar", "queued_operations registry_size_bytes state_fetch_ms state_store_ms"),
 ];
 
 /// Durations with percentiles.
@@ -202,10 +190,8 @@ fn metrics_that_mesos_exporter_reads_follow_the_cluster() {
             ("gone_by_operator", TaskState::GoneByOperator),
         ];
         let need = Resources::new().cpus(1.0).mem_mib(64).disk_mib(64).gpus(1);
-        let tasks = states.map(|(name, _)| TaskInfo {
-            resources: need.clone(),
-            ..task(name, &offers[0])
-        });
+        let tasks =
+            states.map(|(name, _)| TaskInfo { resources: need.clone(), ..task(name, &offers[0]) });
         world.accept(&scheduler, &id, &[&offers[0]], tasks.into());
         agent.expect::<RunTask>().await;
         seen.look(address).await;
@@ -223,27 +209,9 @@ fn metrics_that_mesos_exporter_reads_follow_the_cluster() {
         let unknown = AgentStand::start(&world.node, "unknown", Mute::No).await;
         for scheduler in [&scheduler, &stranger] {
             let framework_id = || id.clone();
-            scheduler.say(
-                &world.master,
-                Revive {
-                    framework_id: framework_id(),
-                    roles: vec![],
-                },
-            );
-            scheduler.say(
-                &world.master,
-                Suppress {
-                    framework_id: framework_id(),
-                    roles: vec![],
-                },
-            );
-            scheduler.say(
-                &world.master,
-                Reconcile {
-                    framework_id: framework_id(),
-                    tasks: vec![],
-                },
-            );
+            scheduler.say(&world.master, Revive { framework_id: framework_id(), roles: vec![] });
+            scheduler.say(&world.master, Suppress { framework_id: framework_id(), roles: vec![] });
+            scheduler.say(&world.master, Reconcile { framework_id: framework_id(), tasks: vec![] });
             let kill = Kill {
                 framework_id: framework_id(),
                 task_id: "running".parse().unwrap(),
@@ -294,10 +262,7 @@ fn metrics_that_mesos_exporter_reads_follow_the_cluster() {
         }
         let v1 = Scheduler::subscribe(address, &framework()).await;
         v1.accepted("REQUEST", json!({"requests": []})).await;
-        let same = FrameworkInfo {
-            id: Some(id.clone()),
-            ..info
-        };
+        let same = FrameworkInfo { id: Some(id.clone()), ..info };
         world.subscribe(&scheduler, same);
         scheduler.skip_to::<Subscribed>().await;
         seen.look(address).await;
@@ -309,10 +274,7 @@ fn metrics_that_mesos_exporter_reads_follow_the_cluster() {
         world.register(&other, agent_info());
         other.said().await;
         let named = json!({"agent_id": {"value": agent_id.as_str()}});
-        assert_eq!(
-            operate(address, "DEACTIVATE_AGENT", named).await.status,
-            200
-        );
+        assert_eq!(operate(address, "DEACTIVATE_AGENT", named).await.status, 200);
         seen.look(address).await;
         let (mut back, back_id) = world.agent("back").await;
         world.reregister(&back, &back_id, Report::default());
@@ -331,12 +293,7 @@ fn metrics_that_mesos_exporter_reads_follow_the_cluster() {
             seen.look(address).await;
         }
         let (leaving, leaving_id) = world.scheduler("leaving").await;
-        leaving.say(
-            &world.master,
-            Teardown {
-                framework_id: leaving_id,
-            },
-        );
+        leaving.say(&world.master, Teardown { framework_id: leaving_id });
         leaving.said().await;
         seen.look(address).await;
 
@@ -353,8 +310,7 @@ fn metrics_that_mesos_exporter_reads_follow_the_cluster() {
         }
 
         let read = READ.iter().flat_map(|(first, rest)| {
-            rest.split_whitespace()
-                .map(move |rest| format!("{first}/{rest}"))
+            rest.split_whitespace().map(move |rest| format!("{first}/{rest}"))
         });
         let read = read.filter(|name| !MOMENTARY.contains(&name.as_str()));
         let constant: BTreeSet<String> = read.filter(|name| seen.values(name) < 2).collect();

@@ -75,16 +75,8 @@ fn invalid_task_rejects_its_whole_group() {
         commanding["command"] = json!({"value": "x"});
         for (executor, wrong, text) in [
             (executor(), nothing, "Task 'b' is invalid"),
-            (
-                typeless,
-                task_on(&json!({}), "b"),
-                "'ExecutorInfo.type' must be set",
-            ),
-            (
-                commanding,
-                task_on(&json!({}), "b"),
-                "must not be set for 'DEFAULT'",
-            ),
+            (typeless, task_on(&json!({}), "b"), "'ExecutorInfo.type' must be set"),
+            (commanding, task_on(&json!({}), "b"), "must not be set for 'DEFAULT'"),
         ] {
             let offer = scheduler.offer().await;
             let mut wrong = wrong;
@@ -115,17 +107,12 @@ fn default_executor_accepts_only_groups() {
         accept["operations"][0]["id"] = json!({"value": "op"});
         scheduler.accepted("ACCEPT", accept).await;
         let status = scheduler.events.skip_to("UPDATE").await["update"]["status"].clone();
-        assert_eq!(
-            status["message"],
-            "The `id` field cannot be set on LAUNCH_GROUP operations"
-        );
+        assert_eq!(status["message"], "The `id` field cannot be set on LAUNCH_GROUP operations");
         let offer = scheduler.offer().await;
         let mut task = task_on(&offer, "a");
         task.as_object_mut().unwrap().remove("command");
         task["executor"] = executor();
-        scheduler
-            .accepted("ACCEPT", super::accept(&offer, &[task]))
-            .await;
+        scheduler.accepted("ACCEPT", super::accept(&offer, &[task])).await;
         let status = scheduler.events.skip_to("UPDATE").await["update"]["status"].clone();
         let message = status["message"].as_str().unwrap();
         assert_contains!(message, "'ExecutorInfo.type' must be 'CUSTOM'");

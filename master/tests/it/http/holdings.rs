@@ -56,10 +56,7 @@ fn operators_change_reservations_and_volumes() {
     http(|world, address| async move {
         let (mut agent, agent_id) = world.agent_of("agent", with_disk()).await;
         let mut total = with_disk().resources;
-        let (disk, data) = (
-            json!([reserved("disk", 10.0)]),
-            json!([volume("data", 10.0)]),
-        );
+        let (disk, data) = (json!([reserved("disk", 10.0)]), json!([volume("data", 10.0)]));
         let steps = [
             ("RESERVE_RESOURCES", ("resources", disk.clone())),
             ("CREATE_VOLUMES", ("volumes", data.clone())),
@@ -85,10 +82,7 @@ fn operators_change_reservations_and_volumes() {
 
         // A volume that grows gets its space reserved.
         for (kind, body) in [
-            (
-                "RESERVE_RESOURCES",
-                ("resources", json!([reserved("disk", 6.0)])),
-            ),
+            ("RESERVE_RESOURCES", ("resources", json!([reserved("disk", 6.0)]))),
             ("CREATE_VOLUMES", ("volumes", json!([volume("data", 6.0)]))),
             ("GROW_VOLUME", ("addition", reserved("disk", 4.0))),
             ("DESTROY_VOLUMES", ("volumes", data.clone())),
@@ -140,19 +134,13 @@ fn impossible_changes_of_operators_are_refused() {
         };
         let (status, text) = refused("RESERVE_RESOURCES", "resources", reserved("cpus", 5.0)).await;
         assert_eq!(status, 409, "{text}");
-        assert!(
-            text.starts_with("RESERVE needs cpus:5, but only "),
-            "{text}"
-        );
+        assert!(text.starts_with("RESERVE needs cpus:5, but only "), "{text}");
         let (status, text) = refused("CREATE_VOLUMES", "volumes", reserved("disk", 1.0)).await;
         assert_eq!(status, 400, "{text}");
         let nobody = AgentId::new("nobody").unwrap();
         let body = ("resources", json!([reserved("cpus", 1.0)]));
         let answer = change(address, &nobody, "RESERVE_RESOURCES", body.clone()).await;
-        assert_eq!(
-            (answer.status, answer.text()),
-            (400, "No agent found with specified ID")
-        );
+        assert_eq!((answer.status, answer.text()), (400, "No agent found with specified ID"));
         // A running request ends when the agent reports a failure.
         let answered = change(address, &agent_id, "RESERVE_RESOURCES", body);
         let failed = async {
@@ -181,10 +169,7 @@ fn offers_are_rescinded_for_operators() {
         assert_eq!(answer.status, 202, "{}", answer.text());
         scheduler.expect::<Rescind>().await;
         let offers = scheduler.expect::<Offers>().await.offers;
-        assert_eq!(
-            offers[0].resources,
-            "cpus:3;mem:1024;disk:100".parse().unwrap()
-        );
+        assert_eq!(offers[0].resources, "cpus:3;mem:1024;disk:100".parse().unwrap());
     });
 }
 
@@ -213,9 +198,7 @@ fn limit_of_a_role_applies_to_reservations_volumes_and_open_offers() {
             let refused = change(address, &agent_id, kind, body).await;
             assert_eq!(refused.status, 409, "{kind}");
             assert!(
-                refused
-                    .text()
-                    .starts_with("the role db has a limit of disk:8"),
+                refused.text().starts_with("the role db has a limit of disk:8"),
                 "{}",
                 refused.text()
             );

@@ -14,10 +14,7 @@ fn apart<F: Future<Output = ()>>(test: impl FnOnce(Agent, Scheduler) -> F) {
         let builder = Node::builder().peer_buffer(::master::PEER_BUFFER);
         let node = builder.bind("127.0.0.1:0").await?;
         let there = Node::bind("127.0.0.1:0").await?;
-        let world = World {
-            master: master::start(&node, options()),
-            node: there.clone(),
-        };
+        let world = World { master: master::start(&node, options()), node: there.clone() };
         let (agent, _) = world.agent("agent").await;
         let scheduler = Scheduler::subscribe(node.address(), &framework()).await;
         test(agent, scheduler).await;
@@ -57,10 +54,7 @@ fn task_data_is_limited_to_12_mib() {
     apart(|mut agent, mut scheduler| async move {
         let offer = scheduler.offer().await;
         let most = 12 * MIB;
-        let tasks = [
-            with_data(&offer, "most", most),
-            with_data(&offer, "more", most + 1),
-        ];
+        let tasks = [with_data(&offer, "most", most), with_data(&offer, "more", most + 1)];
         scheduler.accepted("ACCEPT", accept(&offer, &tasks)).await;
         let run = agent.expect::<RunTask>().await;
         assert_eq!(run.task.task_id.as_str(), "most");

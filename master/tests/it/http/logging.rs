@@ -15,10 +15,7 @@ use crate::world::options;
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
 async fn call(to: std::net::SocketAddr, call: &Value) -> Message {
-    let headers = [
-        ("Content-Type", "application/json"),
-        ("Accept", "application/json"),
-    ];
+    let headers = [("Content-Type", "application/json"), ("Accept", "application/json")];
     request(to, "POST /api/v1", &headers, call.to_string().as_bytes()).await
 }
 
@@ -39,10 +36,7 @@ fn recording_levels() -> (master::Options, Arc<Mutex<Vec<Option<u32>>>>) {
         turns.lock().unwrap().push(level);
         Ok(())
     });
-    let with_log = master::Options {
-        log: Some(log),
-        ..options()
-    };
+    let with_log = master::Options { log: Some(log), ..options() };
     (with_log, turned)
 }
 
@@ -95,18 +89,12 @@ fn log_level_can_be_set_with_get() {
 fn log_page_shows_the_log_file() {
     let directory = std::env::temp_dir().join(format!("log-{}", std::process::id()));
     std::fs::write(&directory, "first\nsecond\n").unwrap();
-    let with_log = master::Options {
-        external_log_file: Some(directory.clone()),
-        ..options()
-    };
+    let with_log = master::Options { external_log_file: Some(directory.clone()), ..options() };
     http_with(with_log, async |_, address| {
         let list = json!({"type": "LIST_FILES", "list_files": {"path": "/master/log"}});
         let list = call(address, &list).await.json();
         let file = &list["list_files"]["file_infos"][0];
-        assert_eq!(
-            (&file["path"], &file["size"]),
-            (&json!("/master/log"), &json!(13))
-        );
+        assert_eq!((&file["path"], &file["size"]), (&json!("/master/log"), &json!(13)));
         let read = json!({
             "type": "READ_FILE",
             "read_file": {"path": "/master/log", "offset": 6, "length": 6},

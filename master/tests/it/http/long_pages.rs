@@ -28,10 +28,7 @@ async fn many_tasks(world: &World) -> Agent {
         task.state = TaskState::Running;
         task
     };
-    let info = FrameworkInfo {
-        id: Some(framework_id.clone()),
-        ..framework_info(FRAMEWORK)
-    };
+    let info = FrameworkInfo { id: Some(framework_id.clone()), ..framework_info(FRAMEWORK) };
     let report = Report {
         frameworks: vec![info],
         executors: Vec::new(),

@@ -40,10 +40,7 @@ fn frameworks_get_inverse_offers_before_maintenance() {
         assert!(scheduler.offer().await.get("unavailability").is_none());
         let done = update(address, schedule()).await;
         assert_eq!((done.status, done.text()), (200, ""));
-        assert_eq!(
-            ask(address, "GET_MAINTENANCE_SCHEDULE").await["schedule"],
-            schedule()
-        );
+        assert_eq!(ask(address, "GET_MAINTENANCE_SCHEDULE").await["schedule"], schedule());
 
         // Offers of the machine are rescinded, and inverse offers follow.
         scheduler.events.skip_to("RESCIND").await;
@@ -62,9 +59,7 @@ fn frameworks_get_inverse_offers_before_maintenance() {
         let answer = json!({
             "inverse_offer_ids": [inverse["id"]], "filters": {"refuse_seconds": 0.0},
         });
-        scheduler
-            .accepted("ACCEPT_INVERSE_OFFERS", answer.clone())
-            .await;
+        scheduler.accepted("ACCEPT_INVERSE_OFFERS", answer.clone()).await;
         let status = ask(address, "GET_MAINTENANCE_STATUS").await;
         let machine = &status["status"]["draining_machines"][0];
         assert_eq!(machine["id"], self::machine());
@@ -76,10 +71,7 @@ fn frameworks_get_inverse_offers_before_maintenance() {
         assert_ne!(again["id"], inverse["id"]);
         assert_eq!(update(address, json!({})).await.status, 200);
         let void = scheduler.events.skip_to("RESCIND_INVERSE_OFFER").await;
-        assert_eq!(
-            void["rescind_inverse_offer"]["inverse_offer_id"],
-            again["id"]
-        );
+        assert_eq!(void["rescind_inverse_offer"]["inverse_offer_id"], again["id"]);
         assert!(scheduler.offer().await.get("unavailability").is_none());
     });
 }
@@ -99,13 +91,8 @@ fn tasks_that_would_not_end_before_maintenance_are_not_offered_the_agent() {
             ..TaskRequest::new(name, Resources::new().cpus(1.0), 1)
         };
         let requests = [("any", None), ("long", Some(700)), ("short", Some(500))];
-        let requests = requests
-            .map(|(name, seconds)| request(name, seconds))
-            .into();
-        let requests = SetRequests {
-            framework_id,
-            requests,
-        };
+        let requests = requests.map(|(name, seconds)| request(name, seconds)).into();
+        let requests = SetRequests { framework_id, requests };
         scheduler.say(&world.master, requests);
         scheduler.said().await;
         let _agent = world.agent("agent").await;
@@ -146,26 +133,15 @@ fn agents_on_machine_that_is_down_are_rejected() {
         running.scheduler.skip_to::<RescindInverseOffer>().await;
         let status = get(address, "/maintenance/status").await.json();
         assert_eq!(status["down_machines"], json!([machine()]));
-        assert_eq!(
-            status["draining_machines"],
-            json!([{"id": {"hostname": "other"}}])
-        );
+        assert_eq!(status["draining_machines"], json!([{"id": {"hostname": "other"}}]));
 
         world.register(&running.agent, agent_info());
         let refused = running.agent.expect::<Refused>().await;
         assert_eq!(refused.reason, "Machine is `DOWN`");
         let without = post("/maintenance/schedule", json!({})).await;
-        assert_eq!(
-            without.status, 400,
-            "a machine that is down stays scheduled"
-        );
+        assert_eq!(without.status, 400, "a machine that is down stays scheduled");
 
-        let done = operate(
-            address,
-            "STOP_MAINTENANCE",
-            json!({"machines": [machine()]}),
-        )
-        .await;
+        let done = operate(address, "STOP_MAINTENANCE", json!({"machines": [machine()]})).await;
         assert_eq!(done.status, 200);
         world.register(&running.agent, agent_info());
         running.agent.expect::<Registered>().await;
@@ -185,38 +161,20 @@ fn invalid_values_are_rejected() {
             }]})
         };
         for (schedule, text) in [
-            (
-                window(json!([]), 1),
-                "List of machines in the maintenance window is empty",
-            ),
+            (window(json!([]), 1), "List of machines in the maintenance window is empty"),
             (window(json!([machine()]), -1), "'duration' is negative"),
-            (
-                window(json!([{}]), 1),
-                "Both 'hostname' and 'ip' for a machine are empty",
-            ),
-            (
-                window(json!([{"ip": "1.2.3"}]), 1),
-                "windows[0].machine_ids[0].ip",
-            ),
-            (
-                window(json!([machine(), machine()]), 1),
-                "appears more than once",
-            ),
+            (window(json!([{}]), 1), "Both 'hostname' and 'ip' for a machine are empty"),
+            (window(json!([{"ip": "1.2.3"}]), 1), "windows[0].machine_ids[0].ip"),
+            (window(json!([machine(), machine()]), 1), "appears more than once"),
         ] {
             let answer = update(address, schedule).await;
             assert_eq!(answer.status, 400);
             assert!(answer.text().contains(text), "{}", answer.text());
         }
         let none = operate(address, "START_MAINTENANCE", json!({})).await;
-        assert_eq!(
-            (none.status, none.text()),
-            (400, "List of machines is empty")
-        );
+        assert_eq!((none.status, none.text()), (400, "List of machines is empty"));
         let wrong = request(address, "DELETE /maintenance/schedule", &[], b"").await;
-        assert_eq!(
-            (wrong.status, wrong.headers["allow"].as_str()),
-            (405, "GET, POST")
-        );
+        assert_eq!((wrong.status, wrong.headers["allow"].as_str()), (405, "GET, POST"));
     });
 }
 
@@ -224,28 +182,16 @@ fn invalid_values_are_rejected() {
 fn machines_and_quotas_are_stored() {
     http(async |mut world, address| {
         let state = State::new(MemoryStorage::default());
-        let life = |seed| ::master::Options {
-            seed: Some(seed),
-            ..options()
-        };
+        let life = |seed| ::master::Options { seed: Some(seed), ..options() };
         world.master_from(&state, life(10)).await;
         assert_eq!(update(address, schedule()).await.status, 200);
         let down = json!({"machines": [machine()]});
-        assert_eq!(
-            operate(address, "START_MAINTENANCE", down).await.status,
-            200
-        );
+        assert_eq!(operate(address, "START_MAINTENANCE", down).await.status, 200);
         let quota = json!({"quota_configs": [{"role": "a", "limits": {"cpus": {"value": 2.0}}}]});
-        assert_eq!(
-            operate(address, "UPDATE_QUOTA", quota.clone()).await.status,
-            200
-        );
+        assert_eq!(operate(address, "UPDATE_QUOTA", quota.clone()).await.status, 200);
 
         world.master_from(&state, life(11)).await;
-        assert_eq!(
-            ask(address, "GET_MAINTENANCE_SCHEDULE").await["schedule"],
-            schedule()
-        );
+        assert_eq!(ask(address, "GET_MAINTENANCE_SCHEDULE").await["schedule"], schedule());
         let agent = AgentStand::start(&world.node, "agent", Mute::No).await;
         world.register(&agent, agent_info());
         let mut agent = agent;

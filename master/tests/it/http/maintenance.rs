@@ -20,10 +20,7 @@ pub(super) async fn operate(to: SocketAddr, kind: &str, body: Value) -> Message 
     if !body.is_null() {
         call[kind.to_lowercase()] = body;
     }
-    let headers = [
-        ("Content-Type", "application/json"),
-        ("Accept", "application/json"),
-    ];
+    let headers = [("Content-Type", "application/json"), ("Accept", "application/json")];
     request(to, "POST /api/v1", &headers, call.to_string().as_bytes()).await
 }
 
@@ -46,26 +43,15 @@ fn deactivated_agent_is_offered_after_reactivation() {
         let rescinded = scheduler.expect::<scheduler::Rescind>().await;
         assert_eq!(rescinded.offer_id, offers[0].id);
         let view = agent_view(address).await;
-        assert_eq!(
-            (&view["active"], &view["deactivated"]),
-            (&json!(false), &json!(true))
-        );
+        assert_eq!((&view["active"], &view["deactivated"]), (&json!(false), &json!(true)));
         let (mut other, _) = world.scheduler("other").await;
-        other
-            .expect_nothing(std::time::Duration::from_millis(100))
-            .await;
+        other.expect_nothing(std::time::Duration::from_millis(100)).await;
         let done = operate(address, "REACTIVATE_AGENT", named(&id)).await;
         assert_eq!(done.status, 200);
         let again = operate(address, "REACTIVATE_AGENT", named(&id)).await;
-        assert_eq!(
-            (again.status, again.text()),
-            (400, "Agent is not deactivated")
-        );
+        assert_eq!((again.status, again.text()), (400, "Agent is not deactivated"));
         let view = agent_view(address).await;
-        assert_eq!(
-            (&view["active"], &view["deactivated"]),
-            (&json!(true), &json!(false))
-        );
+        assert_eq!((&view["active"], &view["deactivated"]), (&json!(true), &json!(false)));
         let offered = async {
             tokio::select! {
                 offers = scheduler.expect::<scheduler::Offers>() => offers,
@@ -97,12 +83,9 @@ fn deactivated_agent_counts_as_inactive() {
         assert_eq!(active.iter().filter(|active| **active).count(), 1);
         let page = "/metrics/snapshot?prefix=master/slaves_";
         let metrics = get(address, page).await.json();
-        for (name, count) in [
-            ("active", 1.0),
-            ("inactive", 1.0),
-            ("connected", 2.0),
-            ("disconnected", 0.0),
-        ] {
+        for (name, count) in
+            [("active", 1.0), ("inactive", 1.0), ("connected", 2.0), ("disconnected", 0.0)]
+        {
             let name = format!("master/slaves_{name}");
             assert_eq!(metrics[&name], json!(count), "{name}");
         }
@@ -112,9 +95,7 @@ fn deactivated_agent_counts_as_inactive() {
         let agents = &subscribed["subscribed"]["get_state"]["get_agents"]["agents"];
         let deactivated = agents.as_array().unwrap().iter();
         let deactivated = deactivated.filter(|agent| agent["deactivated"] == true);
-        let found: Vec<_> = deactivated
-            .map(|agent| &agent["agent_info"]["id"]["value"])
-            .collect();
+        let found: Vec<_> = deactivated.map(|agent| &agent["agent_info"]["id"]["value"]).collect();
         assert_eq!(found, [&json!(id.as_str())]);
     });
 }
@@ -149,29 +130,14 @@ fn draining_kills_tasks_and_keeps_the_agent() {
 
         let of = (&running.framework_id, "t");
         world.update(&running.agent, &running.agent_id, of, TaskState::Killed);
-        let status = running
-            .scheduler
-            .skip_to::<scheduler::Update>()
-            .await
-            .status;
+        let status = running.scheduler.skip_to::<scheduler::Update>().await.status;
         world.acknowledge(&running.scheduler, &running.framework_id, &status);
-        running
-            .agent
-            .expect::<api::agent::AcknowledgeUpdate>()
-            .await;
+        running.agent.expect::<api::agent::AcknowledgeUpdate>().await;
         let page = get(address, "/slaves").await.json();
         let slave = &page["slaves"][0];
         assert_eq!(slave["drain_info"]["state"], "DRAINED");
-        assert_eq!(
-            (&slave["active"], &slave["deactivated"]),
-            (&json!(false), &json!(true))
-        );
-        assert!(
-            slave["estimated_drain_start_time_seconds"]
-                .as_f64()
-                .unwrap()
-                > 1e9
-        );
+        assert_eq!((&slave["active"], &slave["deactivated"]), (&json!(false), &json!(true)));
+        assert!(slave["estimated_drain_start_time_seconds"].as_f64().unwrap() > 1e9);
         let done = operate(address, "REACTIVATE_AGENT", named(&running.agent_id)).await;
         assert_eq!(done.status, 200);
         running.scheduler.skip_to::<scheduler::Offers>().await;
@@ -257,9 +223,7 @@ fn changes_name_the_host_of_a_lost_agent_that_is_marked_gone() {
         assert_eq!(done.status, 200);
         let changes = world.node.ask(&world.master, GetChanges { after: 0 }).await;
         let changes = changes.unwrap();
-        let gone = changes
-            .iter()
-            .find(|change| change.entry.action == "mark_agent_gone");
+        let gone = changes.iter().find(|change| change.entry.action == "mark_agent_gone");
         assert_eq!(gone.unwrap().entry.label.as_deref(), Some("host"));
     });
 }
@@ -273,27 +237,17 @@ fn tasks_of_agent_marked_gone_are_gone() {
         assert_eq!((done.status, done.text()), (200, ""));
         let refused = running.agent.expect::<Refused>().await;
         assert_eq!(refused.reason, "Agent has been marked gone");
-        let status = running
-            .scheduler
-            .skip_to::<scheduler::Update>()
-            .await
-            .status;
+        let status = running.scheduler.skip_to::<scheduler::Update>().await.status;
         assert_eq!(status.state, TaskState::GoneByOperator);
         assert_eq!(status.reason, Some(Reason::AgentRemovedByOperator));
-        assert_eq!(
-            status.message.as_deref(),
-            Some("Agent has been marked gone")
-        );
+        assert_eq!(status.message.as_deref(), Some("Agent has been marked gone"));
         assert_eq!(status.update_id, None);
 
         // It cannot register again, and calls about it are rejected.
         let report = running.report(framework_info("framework"), TaskState::Running);
         world.reregister(&running.agent, &id, report);
         running.agent.expect::<Refused>().await;
-        assert_eq!(
-            operate(address, "MARK_AGENT_GONE", named(&id)).await.status,
-            200
-        );
+        assert_eq!(operate(address, "MARK_AGENT_GONE", named(&id)).await.status, 200);
         let reconcile = api::master::Reconcile {
             framework_id: running.framework_id.clone(),
             tasks: vec![api::master::ReconcileTask {
@@ -302,11 +256,7 @@ fn tasks_of_agent_marked_gone_are_gone() {
             }],
         };
         running.scheduler.say(&world.master, reconcile);
-        let status = running
-            .scheduler
-            .skip_to::<scheduler::Update>()
-            .await
-            .status;
+        let status = running.scheduler.skip_to::<scheduler::Update>().await.status;
         assert_eq!(status.state, TaskState::GoneByOperator);
     });
 }
@@ -319,11 +269,7 @@ fn framework_without_partition_awareness_gets_lost_tasks() {
         let mut running = Running::of(&world, info).await;
         let done = operate(address, "MARK_AGENT_GONE", named(&running.agent_id)).await;
         assert_eq!(done.status, 200);
-        let status = running
-            .scheduler
-            .skip_to::<scheduler::Update>()
-            .await
-            .status;
+        let status = running.scheduler.skip_to::<scheduler::Update>().await.status;
         assert_eq!(status.state, TaskState::Lost);
         assert_eq!(status.reason, Some(Reason::AgentRemoved));
     });
@@ -337,18 +283,8 @@ fn invalid_agent_operations_are_rejected() {
         for (kind, body, status, text) in [
             ("DEACTIVATE_AGENT", named(&nobody), 400, "Unknown agent"),
             ("DRAIN_AGENT", named(&nobody), 400, "Unknown agent"),
-            (
-                "MARK_AGENT_GONE",
-                named(&nobody),
-                404,
-                "Agent 'nobody' not found",
-            ),
-            (
-                "REACTIVATE_AGENT",
-                named(&id),
-                400,
-                "Agent is not deactivated",
-            ),
+            ("MARK_AGENT_GONE", named(&nobody), 404, "Agent 'nobody' not found"),
+            ("REACTIVATE_AGENT", named(&id), 400, "Agent is not deactivated"),
         ] {
             let answer = operate(address, kind, body).await;
             assert_eq!((answer.status, answer.text()), (status, text), "{kind}");

@@ -58,14 +58,7 @@ fn http_with<F: Future<Output = ()>>(
         let node = Node::bind("127.0.0.1:0").await?;
         let master = master::start(&node, options);
         let address = node.address();
-        test(
-            World {
-                node: node.clone(),
-                master,
-            },
-            address,
-        )
-        .await;
+        test(World { node: node.clone(), master }, address).await;
         node.shutdown().await;
         Ok(())
     });

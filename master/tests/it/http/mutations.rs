@@ -20,10 +20,7 @@ fn scheduler_calls(scheduler: &Scheduler, offer: &Value) -> Vec<Value> {
     info["id"] = scheduler.id.clone();
     vec![
         call("ACCEPT", accept(offer, &[task_on(offer, "t")])),
-        call(
-            "DECLINE",
-            json!({"offer_ids": [offer["id"]], "filters": {"refuse_seconds": 1.0}}),
-        ),
+        call("DECLINE", json!({"offer_ids": [offer["id"]], "filters": {"refuse_seconds": 1.0}})),
         call("REVIVE", json!({"roles": ["*"]})),
         call("SUPPRESS", json!({"roles": ["*"]})),
         call(
@@ -36,24 +33,15 @@ fn scheduler_calls(scheduler: &Scheduler, offer: &Value) -> Vec<Value> {
             json!({"agent_id": agent, "task_id": task,
             "uuid": "AAAAAAAAAAAAAAAAAAAAAA=="}),
         ),
-        call(
-            "RECONCILE",
-            json!({"tasks": [{"task_id": task, "agent_id": agent}]}),
-        ),
+        call("RECONCILE", json!({"tasks": [{"task_id": task, "agent_id": agent}]})),
         call(
             "MESSAGE",
             json!({"agent_id": agent, "executor_id": {"value": "e"}, "data": "aGVsbG8="}),
         ),
-        call(
-            "SHUTDOWN",
-            json!({"agent_id": agent, "executor_id": {"value": "e"}}),
-        ),
+        call("SHUTDOWN", json!({"agent_id": agent, "executor_id": {"value": "e"}})),
         call("UPDATE_FRAMEWORK", json!({"framework_info": info})),
         call("REQUEST", json!({"requests": []})),
-        call(
-            "RECONCILE_OPERATIONS",
-            json!({"operations": [{"operation_id": {"value": "o"}}]}),
-        ),
+        call("RECONCILE_OPERATIONS", json!({"operations": [{"operation_id": {"value": "o"}}]})),
     ]
 }
 
@@ -76,11 +64,7 @@ fn operator_calls() -> Vec<Value> {
 fn mutate(value: &mut Value, rng: &mut StdRng) {
     let deeper = match value {
         Value::Object(map) if !map.is_empty() && rng.random_bool(0.8) => {
-            let key = map
-                .keys()
-                .nth(rng.random_range(0..map.len()))
-                .unwrap()
-                .clone();
+            let key = map.keys().nth(rng.random_range(0..map.len())).unwrap().clone();
             if rng.random_bool(0.1) {
                 map.remove(&key);
                 return;
@@ -160,24 +144,14 @@ async fn throw(
     let line = format!("POST {path}");
     let mut connection = Connection::open(address).await;
     connection.send(&line, headers, body).await;
-    let Message {
-        status,
-        headers: heads,
-        ..
-    } = connection.head().await;
+    let Message { status, headers: heads, .. } = connection.head().await;
     let shown = String::from_utf8_lossy(&body[..body.len().min(500)]).into_owned();
     if status < 300 {
         return Some(connection);
     }
-    assert!(
-        [400, 403, 404, 413, 501].contains(&status),
-        "seed {seed}: {status} for {shown}"
-    );
+    assert!([400, 403, 404, 413, 501].contains(&status), "seed {seed}: {status} for {shown}");
     let length: usize = heads["content-length"].parse().unwrap();
-    assert!(
-        (10..4_000).contains(&length),
-        "seed {seed}: a text of {length} for {shown}"
-    );
+    assert!((10..4_000).contains(&length), "seed {seed}: a text of {length} for {shown}");
     assert_eq!(cluster(address).await, before, "seed {seed}: {shown}");
     None
 }
@@ -190,10 +164,8 @@ fn randomly_changed_calls_are_accepted_or_rejected() {
         let offer = scheduler.offer().await;
         let calls = scheduler_calls(&scheduler, &offer);
         let stream_id = scheduler.stream_id.clone();
-        let headers = [
-            ("Content-Type", "application/json"),
-            ("Mesos-Stream-Id", stream_id.as_str()),
-        ];
+        let headers =
+            [("Content-Type", "application/json"), ("Mesos-Stream-Id", stream_id.as_str())];
         for seed in 0..CALLS as u64 {
             let mut rng = StdRng::seed_from_u64(seed);
             let mut call = calls[rng.random_range(0..calls.len())].clone();
@@ -224,10 +196,8 @@ fn randomly_changed_protobuf_calls_are_accepted_or_rejected() {
         let offer = scheduler.offer().await;
         let calls = scheduler_calls(&scheduler, &offer);
         let stream_id = scheduler.stream_id.clone();
-        let headers = [
-            ("Content-Type", "application/x-protobuf"),
-            ("Mesos-Stream-Id", stream_id.as_str()),
-        ];
+        let headers =
+            [("Content-Type", "application/x-protobuf"), ("Mesos-Stream-Id", stream_id.as_str())];
         for seed in 0..CALLS as u64 {
             let mut rng = StdRng::seed_from_u64(seed);
             let call = &calls[rng.random_range(0..calls.len())];
@@ -251,14 +221,7 @@ fn randomly_changed_subscriptions_are_accepted_or_rejected() {
             mutate(&mut call, &mut rng);
             let headers = [("Content-Type", "application/json")];
             streams.extend(
-                throw(
-                    address,
-                    SCHEDULER,
-                    &headers,
-                    call.to_string().as_bytes(),
-                    seed,
-                )
-                .await,
+                throw(address, SCHEDULER, &headers, call.to_string().as_bytes(), seed).await,
             );
         }
         Scheduler::subscribe(address, &framework()).await;
@@ -282,10 +245,7 @@ fn too_long_incomplete_or_slow_bodies_are_rejected() {
             assert_eq!(answer, b"HTTP/1.1 413");
             // No length is declared.
             let mut stream = TcpStream::connect(address).await.unwrap();
-            let text = format!(
-                "{head}Transfer-Encoding: chunked\r\n\r\n{:x}\r\n",
-                long.len()
-            );
+            let text = format!("{head}Transfer-Encoding: chunked\r\n\r\n{:x}\r\n", long.len());
             stream.write_all(text.as_bytes()).await.unwrap();
             let _ = stream.write_all(&long).await; // the server may close the connection first
             let mut answer = vec![0; 12];

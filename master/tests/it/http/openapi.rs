@@ -81,9 +81,7 @@ fn items(value: &Value) -> impl Iterator<Item = &Value> {
 /// Checks a value against a schema. Unlike in JSON Schema, a field that the schema lacks is an error.
 fn check(document: &Value, schema: &Value, value: &Value) -> Result<(), String> {
     if let Some(target) = schema["$ref"].as_str() {
-        let schema = document
-            .pointer(&target[1..])
-            .ok_or(format!("{target} is missing"))?;
+        let schema = document.pointer(&target[1..]).ok_or(format!("{target} is missing"))?;
         return check(document, schema, value);
     }
     let has_type = |name: &Value| match name.as_str() {
@@ -110,9 +108,7 @@ fn check(document: &Value, schema: &Value, value: &Value) -> Result<(), String> 
         return Err(format!("{name} is missing"));
     }
     for (name, field) in entries(value) {
-        let schema = schema["properties"]
-            .get(name)
-            .or(schema.get("additionalProperties"));
+        let schema = schema["properties"].get(name).or(schema.get("additionalProperties"));
         let schema = schema.ok_or(format!("{name} is not described"))?;
         check(document, schema, field).map_err(|error| format!("{name}: {error}"))?;
     }
@@ -163,16 +159,10 @@ async fn check_request(
     let described = operation["responses"].get(status.to_string());
     let content = &described.ok_or("the status is not described")?["content"];
     let Some(media_type) = response.header("content-type") else {
-        return content
-            .is_null()
-            .then_some(())
-            .ok_or("the response has no content".to_owned());
+        return content.is_null().then_some(()).ok_or("the response has no content".to_owned());
     };
     let content = content.get(media_type.split(';').next().unwrap());
-    match content
-        .ok_or(format!("{media_type} is not described"))?
-        .get("schema")
-    {
+    match content.ok_or(format!("{media_type} is not described"))?.get("schema") {
         Some(schema) => check(document, schema, &response.json()),
         None => Ok(()),
     }
@@ -184,60 +174,51 @@ fn responses_match_the_description() {
     let keys = directory.path().join("keys");
     std::fs::write(&keys, "a".repeat(64)).unwrap();
     let secrets = SecretStorage::KeyFile(keys);
-    http_with(
-        Options {
-            secrets,
-            ..options()
-        },
-        |world, address| async move {
-            let _running = Running::new(&world).await;
-            // This agent is the subject of a notice.
-            let mut earlier = AgentStand::start(&world.node, "earlier", Mute::No).await;
-            let register = api::master::Register {
-                info: agent_info(),
-                agent: earlier.pid.clone(),
-                version: "0.0.9".into(),
-            };
-            earlier.say(&world.master, register);
-            earlier.skip_to::<api::agent::Registered>().await;
-            let problems = get(address, "/problems").await.ok_json();
-            let codes: Vec<_> = items(&problems["problems"])
-                .map(|it| [&it["code"], &it["severity"]])
-                .collect();
-            assert_eq!(codes, [["agent-version", "notice"]]);
+    http_with(Options { secrets, ..options() }, |world, address| async move {
+        let _running = Running::new(&world).await;
+        // This agent is the subject of a notice.
+        let mut earlier = AgentStand::start(&world.node, "earlier", Mute::No).await;
+        let register = api::master::Register {
+            info: agent_info(),
+            agent: earlier.pid.clone(),
+            version: "0.0.9".into(),
+        };
+        earlier.say(&world.master, register);
+        earlier.skip_to::<api::agent::Registered>().await;
+        let problems = get(address, "/problems").await.ok_json();
+        let codes: Vec<_> =
+            items(&problems["problems"]).map(|it| [&it["code"], &it["severity"]]).collect();
+        assert_eq!(codes, [["agent-version", "notice"]]);
 
-            let document = get(address, "/openapi.json").await.ok_json();
-            let (mut errors, mut tried) = (Vec::new(), BTreeSet::new());
-            for &(line, status) in REQUESTS {
-                let (method, target) = line.split_once(' ').unwrap();
-                let (method, path) = (method.to_lowercase(), template(&document, target));
-                let checked = check_request(
-                    &document,
-                    &document["paths"][path][&method],
-                    address,
-                    (line, status),
-                );
-                errors.extend(checked.await.err().map(|error| format!("{line}: {error}")));
-                tried.insert(format!("{method} {path}"));
-            }
-            for (path, operations) in entries(&document["paths"]) {
-                let all = entries(operations).map(|(method, _)| format!("{method} {path}"));
-                errors.extend(
-                    all.filter(|it| !tried.contains(it))
-                        .map(|it| format!("{it} is missing in REQUESTS")),
-                );
-            }
-            assert!(errors.is_empty(), "{errors:#?}\n{ADVICE}");
-        },
-    );
+        let document = get(address, "/openapi.json").await.ok_json();
+        let (mut errors, mut tried) = (Vec::new(), BTreeSet::new());
+        for &(line, status) in REQUESTS {
+            let (method, target) = line.split_once(' ').unwrap();
+            let (method, path) = (method.to_lowercase(), template(&document, target));
+            let checked = check_request(
+                &document,
+                &document["paths"][path][&method],
+                address,
+                (line, status),
+            );
+            errors.extend(checked.await.err().map(|error| format!("{line}: {error}")));
+            tried.insert(format!("{method} {path}"));
+        }
+        for (path, operations) in entries(&document["paths"]) {
+            let all = entries(operations).map(|(method, _)| format!("{method} {path}"));
+            errors.extend(
+                all.filter(|it| !tried.contains(it))
+                    .map(|it| format!("{it} is missing in REQUESTS")),
+            );
+        }
+        assert!(errors.is_empty(), "{errors:#?}\n{ADVICE}");
+    });
 }
 
 /// Returns the paths of Apache Mesos that the manual lists as supported.
 fn paths_of_mesos() -> BTreeSet<&'static str> {
     let manual = include_str!("../../../../docs/MESOS-MASTER.md");
-    let rows = manual
-        .lines()
-        .filter_map(|row| row.strip_prefix("| ")?.split_once(" | "));
+    let rows = manual.lines().filter_map(|row| row.strip_prefix("| ")?.split_once(" | "));
     let rows = rows.filter(|(_, rest)| rest.starts_with("yes") || rest.starts_with("partly"));
     let paths = rows.flat_map(|(paths, _)| paths.split(", "));
     paths.chain(["/api/v1", SCHEDULER]).collect()
@@ -247,20 +228,12 @@ fn paths_of_mesos() -> BTreeSet<&'static str> {
 fn routes_and_methods_match_the_description() {
     http(|_world, address| async move {
         let document = document();
-        let fixed_part = |path: &str| {
-            path.split(['{', '<'])
-                .next()
-                .unwrap()
-                .trim_end_matches('/')
-                .to_owned()
-        };
+        let fixed_part =
+            |path: &str| path.split(['{', '<']).next().unwrap().trim_end_matches('/').to_owned();
         let mut described: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
         for (path, operations) in entries(&document["paths"]) {
             let methods = entries(operations).map(|(method, _)| method.as_str());
-            described
-                .entry(fixed_part(path))
-                .or_default()
-                .extend(methods);
+            described.entry(fixed_part(path)).or_default().extend(methods);
         }
 
         let help = get(address, "/help?format=json").await.ok_json();
@@ -277,17 +250,11 @@ fn routes_and_methods_match_the_description() {
         assert_eq!(routes, described.keys().cloned().collect(), "{ADVICE}");
 
         for (route, methods) in &described {
-            let mut targets = REQUESTS
-                .iter()
-                .map(|(line, _)| line.split_once(' ').unwrap().1);
+            let mut targets = REQUESTS.iter().map(|(line, _)| line.split_once(' ').unwrap().1);
             let target = targets.find(|target| fixed_part(template(&document, target)) == *route);
             for method in METHODS.iter().filter(|method| !methods.contains(**method)) {
                 let line = format!("{} {}", method.to_uppercase(), target.unwrap_or(route));
-                assert_eq!(
-                    request(address, &line, &[], b"").await.status,
-                    405,
-                    "{line}. {ADVICE}"
-                );
+                assert_eq!(request(address, &line, &[], b"").await.status, 405, "{line}. {ADVICE}");
             }
         }
     });
@@ -317,17 +284,12 @@ fn rare_fields_match_the_description() {
         ..Explanation::default()
     });
     assert_eq!(check("Explanation", &explanation), Ok(()), "{ADVICE}");
-    let master = json!(MasterState::new(
-        ([10, 0, 0, 1], 5050).into(),
-        MasterRole::Missing
-    ));
+    let master = json!(MasterState::new(([10, 0, 0, 1], 5050).into(), MasterRole::Missing));
     assert_eq!(check("Master", &master), Ok(()), "{ADVICE}");
 
-    for (field, value) in [
-        ("role", json!("sleeps")),
-        ("damaged", json!(0.5)),
-        ("further", json!(1)),
-    ] {
+    for (field, value) in
+        [("role", json!("sleeps")), ("damaged", json!(0.5)), ("further", json!(1))]
+    {
         let mut wrong = master.clone();
         wrong[field] = value;
         assert!(check("Master", &wrong).is_err(), "{field}");

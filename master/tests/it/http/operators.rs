@@ -67,33 +67,17 @@ fn operator_reads_show_the_cluster_state() {
         let master = ask(address, "GET_MASTER").await;
         assert_eq!(master["master_info"]["port"], address.port());
         assert_eq!(ask(address, "GET_QUOTA").await, json!({"status": {}}));
-        assert_eq!(
-            ask(address, "GET_MAINTENANCE_STATUS").await,
-            json!({"status": {}})
-        );
-        assert_eq!(
-            ask(address, "GET_MAINTENANCE_SCHEDULE").await,
-            json!({"schedule": {}})
-        );
-        for kind in [
-            "GET_OPERATIONS",
-            "GET_WEIGHTS",
-            "GET_LOGGING_LEVEL",
-            "GET_AGENTS",
-            "GET_FRAMEWORKS",
-        ] {
+        assert_eq!(ask(address, "GET_MAINTENANCE_STATUS").await, json!({"status": {}}));
+        assert_eq!(ask(address, "GET_MAINTENANCE_SCHEDULE").await, json!({"schedule": {}}));
+        for kind in
+            ["GET_OPERATIONS", "GET_WEIGHTS", "GET_LOGGING_LEVEL", "GET_AGENTS", "GET_FRAMEWORKS"]
+        {
             ask(address, kind).await;
         }
         // Some clients use this path.
         let health = json!({"type": "GET_HEALTH"});
-        assert_eq!(
-            call_at(address, "/api/v1/operator", &health).await.status,
-            200
-        );
-        assert_eq!(
-            call_at(address, "/master/api/v1", &health).await.status,
-            200
-        );
+        assert_eq!(call_at(address, "/api/v1/operator", &health).await.status, 200);
+        assert_eq!(call_at(address, "/master/api/v1", &health).await.status, 200);
     });
 }
 
@@ -109,10 +93,7 @@ fn operator_reads_are_equal_in_protobuf() {
         let headers = [("Content-Type", PROTOBUF), ("Accept", PROTOBUF)];
         let call = Call::from(CallBody::GetTasks).to_protobuf();
         let answer = request(address, "POST /api/v1", &headers, &call).await;
-        assert_eq!(
-            (answer.status, answer.headers["content-type"].as_str()),
-            (200, PROTOBUF)
-        );
+        assert_eq!((answer.status, answer.headers["content-type"].as_str()), (200, PROTOBUF));
         let response = Response::from_protobuf(&answer.body).unwrap();
         let ResponseBody::GetTasks(tasks) = response.into_body().unwrap() else {
             panic!("expected GET_TASKS");
@@ -131,10 +112,7 @@ fn operator_tears_down_http_framework() {
         let last = scheduler.events.rest().await.pop().unwrap();
         assert_eq!(last["error"]["message"], "Framework has been removed");
         let again = call_at(address, OPERATOR, &teardown).await;
-        assert_eq!(
-            (again.status, again.text()),
-            (400, "No framework found with specified ID")
-        );
+        assert_eq!((again.status, again.text()), (400, "No framework found with specified ID"));
     });
 }
 
@@ -148,15 +126,9 @@ fn invalid_weight_rejects_the_whole_update() {
         let weights = json!({"weight_infos": [{"weight": 2.5, "role": "dev"}]});
         assert_eq!(ask(address, "GET_WEIGHTS").await, weights);
         for (info, field) in [
-            (
-                json!({"role": "dev", "weight": -1}),
-                "weight_infos[1].weight",
-            ),
+            (json!({"role": "dev", "weight": -1}), "weight_infos[1].weight"),
             (json!({"role": "a//b", "weight": 1}), "weight_infos[1].role"),
-            (
-                json!({"role": "x", "weight": 1e300}),
-                "weight_infos[1].weight",
-            ),
+            (json!({"role": "x", "weight": 1e300}), "weight_infos[1].weight"),
         ] {
             let both = json!([{"role": "other", "weight": 3}, info]);
             let answer = call_at(address, OPERATOR, &update(both)).await;
@@ -177,10 +149,7 @@ fn invalid_weight_rejects_the_whole_update() {
 fn weights_are_stored_before_the_response() {
     let ended = libproc::run_alone(async {
         let open = Arc::new((AtomicBool::new(true), Notify::new()));
-        let slow = Slow {
-            storage: MemoryStorage::default(),
-            open: open.clone(),
-        };
+        let slow = Slow { storage: MemoryStorage::default(), open: open.clone() };
         let node = Node::bind("127.0.0.1:0").await?;
         let started = ::master::start_from(&node, options(), &State::new(slow)).await;
         started.expect("the registry is empty");
@@ -215,16 +184,10 @@ fn awaited_agent_is_listed_drained_and_marked_gone() {
         let state = State::new(MemoryStorage::default());
         let master = ::master::start_from(&node, options(), &state).await;
         let master = master.expect("the registry is empty");
-        let mut world = World {
-            node: node.clone(),
-            master,
-        };
+        let mut world = World { node: node.clone(), master };
         let (agent, id) = world.agent("agent").await;
         agent.end().await;
-        let next = || ::master::Options {
-            seed: Some(2),
-            ..options()
-        };
+        let next = || ::master::Options { seed: Some(2), ..options() };
         world.master_from(&state, next()).await;
         let address = node.address();
         let change = async |kind: &str| {
@@ -233,10 +196,7 @@ fn awaited_agent_is_listed_drained_and_marked_gone() {
         };
         let listed = async |world: &World| world.get_agents().await.pop();
         let awaited = listed(&world).await.unwrap();
-        assert_eq!(
-            (awaited.hostname.as_str(), awaited.state),
-            ("host", AgentState::Disconnected)
-        );
+        assert_eq!((awaited.hostname.as_str(), awaited.state), ("host", AgentState::Disconnected));
         assert!(awaited.condition.awaited && awaited.condition.missing_since_ms.is_some());
         assert_eq!(
             ask(address, "GET_AGENTS").await["recovered_agents"][0]["id"]["value"],
@@ -281,12 +241,7 @@ fn invalid_operator_calls_get_the_errors_of_apache_mesos() {
                 400,
                 "Failed to validate master::Call: Expecting 'list_files' to be present",
             ),
-            (
-                r#"{"type": "GET_HEALTH"}"#,
-                &[],
-                400,
-                "Expecting 'Content-Type' to be present",
-            ),
+            (r#"{"type": "GET_HEALTH"}"#, &[], 400, "Expecting 'Content-Type' to be present"),
             (
                 r#"{"type": "GET_HEALTH"}"#,
                 &[("Content-Type", "text/html")],
@@ -306,10 +261,7 @@ fn invalid_operator_calls_get_the_errors_of_apache_mesos() {
             assert!(answer.text().starts_with(text), "{body}: {}", answer.text());
         }
         let answer = request(address, "GET /api/v1", &[], b"").await;
-        assert_eq!(
-            (answer.status, answer.headers["allow"].as_str()),
-            (405, "POST")
-        );
+        assert_eq!((answer.status, answer.headers["allow"].as_str()), (405, "POST"));
     });
 }
 
@@ -321,10 +273,7 @@ fn operator_stream_reports_changes() {
         let first = events.next().await.unwrap();
         assert_eq!(first["type"], "SUBSCRIBED");
         assert_eq!(first["subscribed"]["heartbeat_interval_seconds"], 15.0);
-        assert_eq!(
-            first["subscribed"]["get_state"]["get_agents"]["agents"],
-            json!([])
-        );
+        assert_eq!(first["subscribed"]["get_state"]["get_agents"]["agents"], json!([]));
         assert_eq!(events.next().await.unwrap(), json!({"type": "HEARTBEAT"}));
 
         let (mut agent, agent_id) = world.agent("agent").await;
@@ -357,21 +306,10 @@ fn operator_stream_reports_changes() {
             assert_eq!(updated["task_updated"]["status"]["task_id"]["value"], task);
         }
         let removed = events.change().await;
-        assert_eq!(
-            removed["framework_removed"]["framework_info"]["id"],
-            scheduler.id
-        );
-        agent.say(
-            &world.master,
-            api::master::Unregister {
-                agent_id: agent_id.clone(),
-            },
-        );
+        assert_eq!(removed["framework_removed"]["framework_info"]["id"], scheduler.id);
+        agent.say(&world.master, api::master::Unregister { agent_id: agent_id.clone() });
         let removed = events.change().await;
-        assert_eq!(
-            removed["agent_removed"]["agent_id"]["value"],
-            agent_id.as_str()
-        );
+        assert_eq!(removed["agent_removed"]["agent_id"]["value"], agent_id.as_str());
 
         advance(Duration::from_secs(15)).await;
         assert_eq!(events.next().await.unwrap(), json!({"type": "HEARTBEAT"}));

@@ -37,10 +37,9 @@ fn pages_of_other_sites_cannot_change_anything() {
 #[test]
 fn pages_of_other_sites_cannot_read_scripts_or_change_the_log_level() {
     http(async |_, address| {
-        for (line, own) in [
-            ("GET /state?jsonp=f", 200),
-            ("GET /logging/toggle?level=9&duration=1secs", 501),
-        ] {
+        for (line, own) in
+            [("GET /state?jsonp=f", 200), ("GET /logging/toggle?level=9&duration=1secs", 501)]
+        {
             let ask = async |headers: &[(&str, &str)]| {
                 let headers = [headers, &[HOST]].concat();
                 request(address, line, &headers, b"").await.status
@@ -48,11 +47,7 @@ fn pages_of_other_sites_cannot_read_scripts_or_change_the_log_level() {
             assert_eq!(ask(&[BROWSER]).await, 403, "{line}");
             let evil = ("Referer", "http://evil.example/master");
             assert_eq!(ask(&[BROWSER, evil]).await, 403, "{line}");
-            assert_eq!(
-                ask(&[BROWSER, ("Referer", "http://master/")]).await,
-                own,
-                "{line}"
-            );
+            assert_eq!(ask(&[BROWSER, ("Referer", "http://master/")]).await, own, "{line}");
             assert_eq!(ask(&[]).await, own, "{line}");
         }
     });

@@ -44,10 +44,7 @@ fn state_lists_agents_frameworks_and_tasks() {
         assert_eq!(agent["active"], true);
         let frameworks = state["frameworks"].as_array().unwrap();
         assert_eq!(frameworks.len(), 2);
-        let actor = frameworks
-            .iter()
-            .find(|f| f["name"] == "framework")
-            .unwrap();
+        let actor = frameworks.iter().find(|f| f["name"] == "framework").unwrap();
         assert_eq!(actor["pid"], running.scheduler.pid.to_string());
         let task = &actor["tasks"][0];
         assert_eq!(task["id"], "t");
@@ -56,10 +53,7 @@ fn state_lists_agents_frameworks_and_tasks() {
         assert_eq!(task["statuses"][0]["state"], "TASK_RUNNING");
         let http = frameworks.iter().find(|f| f["name"] == "v1").unwrap();
         assert_eq!(http["id"], v1.id["value"]);
-        assert!(
-            http.get("pid").is_none(),
-            "a framework on a stream has no pid"
-        );
+        assert!(http.get("pid").is_none(), "a framework on a stream has no pid");
         assert_eq!(http["principal"], "somebody");
         assert_eq!(http["failover_timeout"], 60.0);
 
@@ -71,10 +65,7 @@ fn state_lists_agents_frameworks_and_tasks() {
         v1.accepted("TEARDOWN", Value::Null).await;
         let state = page(address, "state").await;
         assert_eq!(state["frameworks"].as_array().unwrap().len(), 1);
-        assert_eq!(
-            state["frameworks"][0]["completed_tasks"][0]["state"],
-            "TASK_FINISHED"
-        );
+        assert_eq!(state["frameworks"][0]["completed_tasks"][0]["state"], "TASK_FINISHED");
         let ended = &state["completed_frameworks"][0];
         assert_eq!(ended["name"], "v1");
         assert!(ended["unregistered_time"].as_f64().unwrap() > 1e9);
@@ -105,10 +96,7 @@ fn pages_have_the_fields_that_clients_read() {
         assert_eq!(roles["roles"][0]["frameworks"], json!([id]));
         let flags = page(address, "flags").await;
         assert_eq!(flags["flags"]["agent_ping_timeout"], "15secs");
-        assert_eq!(
-            flags["flags"]["min_allocatable_resources"],
-            "cpus:0.01|mem:32"
-        );
+        assert_eq!(flags["flags"]["min_allocatable_resources"], "cpus:0.01|mem:32");
         assert_eq!(flags["flags"]["port"], address.port().to_string());
         let version = page(address, "version").await;
         let numbers: Vec<u32> = version["version"]
@@ -141,11 +129,7 @@ fn pages_have_the_fields_that_clients_read() {
         ] {
             assert_eq!(*of_framework(name), value, "{name}");
         }
-        let some = get(
-            address,
-            "/metrics/snapshot?prefix=master/slaves_a&timeout=5secs",
-        )
-        .await;
+        let some = get(address, "/metrics/snapshot?prefix=master/slaves_a&timeout=5secs").await;
         assert_eq!(some.json(), json!({"master/slaves_active": 1.0}));
         let soon = get(address, "/metrics/snapshot?timeout=soon").await;
         assert_eq!(soon.status, 400, "{}", soon.text());
@@ -158,11 +142,7 @@ fn pages_have_the_fields_that_clients_read() {
 fn pages_can_be_filtered() {
     http(|world, address| async move {
         let mut running = Running::new(&world).await;
-        let offers = running
-            .scheduler
-            .skip_to::<api::scheduler::Offers>()
-            .await
-            .offers;
+        let offers = running.scheduler.skip_to::<api::scheduler::Offers>().await.offers;
         let tasks = vec![task("second", &offers[0]), task("third", &offers[0])];
         let id = running.framework_id.clone();
         world.accept(&running.scheduler, &id, &[&offers[0]], tasks);
@@ -170,20 +150,14 @@ fn pages_can_be_filtered() {
         let names = async |query: &str| -> Vec<String> {
             let answer = get(address, &format!("/master/tasks?{query}")).await.json();
             let tasks = answer["tasks"].as_array().unwrap();
-            tasks
-                .iter()
-                .map(|task| task["id"].as_str().unwrap().to_owned())
-                .collect()
+            tasks.iter().map(|task| task["id"].as_str().unwrap().to_owned()).collect()
         };
         assert_eq!(names("").await, ["third", "second", "t"]);
         assert_eq!(names("order=asc&limit=1&offset=1").await, ["second"]);
         // Mesos's command line requests all tasks with `limit=-1`.
         assert_eq!(names("limit=-1").await, names("limit=many").await);
         assert_eq!(names("task_id=t").await, ["t"]);
-        assert_eq!(
-            names(&format!("framework_id={id}&limit=1")).await,
-            ["third"]
-        );
+        assert_eq!(names(&format!("framework_id={id}&limit=1")).await, ["third"]);
         assert!(names("framework_id=nobody").await.is_empty());
         let none = get(address, "/master/frameworks?framework_id=nobody").await;
         let expected =
@@ -204,10 +178,7 @@ fn pages_support_jsonp() {
         let script = get(address, "/master/version?jsonp=cb").await;
         assert_eq!(script.headers["content-type"], "text/javascript");
         let text = script.text();
-        assert!(
-            text.starts_with("cb({\"version\":") && text.ends_with("})"),
-            "{text}"
-        );
+        assert!(text.starts_with("cb({\"version\":") && text.ends_with("})"), "{text}");
         let evil = get(address, "/master/version?jsonp=alert(1)//").await;
         assert_eq!(evil.status, 400);
         assert!(evil.text().contains("'jsonp'"));
@@ -229,19 +200,9 @@ fn leader_is_found_by_redirect() {
 #[test]
 fn unknown_paths_return_404() {
     http(|_, address| async move {
-        for path in [
-            "/no-such",
-            "/master/no-such",
-            "/master",
-            "/master%2Fversion",
-            "/%ff",
-        ] {
+        for path in ["/no-such", "/master/no-such", "/master", "/master%2Fversion", "/%ff"] {
             let answer = get(address, path).await;
-            assert_eq!(
-                (answer.status, answer.text()),
-                (404, "404 Not Found."),
-                "{path}"
-            );
+            assert_eq!((answer.status, answer.text()), (404, "404 Not Found."), "{path}");
         }
     });
 }
@@ -253,10 +214,7 @@ fn deprecated_operator_endpoints_work() {
         let form = [("Content-Type", "application/x-www-form-urlencoded")];
         let line = "POST /master/teardown";
         for (body, text) in [
-            (
-                "",
-                "Missing 'frameworkId' query parameter in the request body",
-            ),
+            ("", "Missing 'frameworkId' query parameter in the request body"),
             ("frameworkId=nope", "No framework found with specified ID"),
             ("frameworkId=%ff", "No framework found with specified ID"),
         ] {
@@ -297,10 +255,7 @@ fn long_page_is_compressed_on_request() {
         assert!(short.body.len() < plain.body.len());
         assert_eq!(short.body[..2], [0x1f, 0x8b]);
         let version = request(address, "GET /version", &headers, b"").await;
-        assert!(
-            !version.headers.contains_key("content-encoding"),
-            "too short to compress"
-        );
+        assert!(!version.headers.contains_key("content-encoding"), "too short to compress");
         // Streams are sent without delay.
         let call = subscribe(&framework()).to_string();
         let headers = [("Content-Type", "application/json"), headers[0]];

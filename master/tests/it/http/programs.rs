@@ -45,10 +45,7 @@ async fn post<M: Wire>(address: SocketAddr, who: &str, message: M) -> M::Result 
     let mut body = Vec::new();
     assert!(message.to_wire(&mut body));
     let who = basic(&format!("{who}:secret"));
-    let headers = [
-        ("Content-Type", libproc::http::MESSAGE),
-        ("Authorization", who.as_str()),
-    ];
+    let headers = [("Content-Type", libproc::http::MESSAGE), ("Authorization", who.as_str())];
     let line = format!("POST /messages/{}", M::NAME);
     M::answer_from_wire(&request(address, &line, &headers, &body).await.body).unwrap()
 }
@@ -164,10 +161,7 @@ fn other_teams_cannot_open_create_or_remove_a_program() {
                 who: who.to_owned(),
                 role: role.parse().unwrap(),
                 level,
-                users: (level > Level::View)
-                    .then(|| user.to_owned())
-                    .into_iter()
-                    .collect(),
+                users: (level > Level::View).then(|| user.to_owned()).into_iter().collect(),
             });
             let changed = world.node.ask(&world.master, ChangeAccess { change });
             changed.await.unwrap().unwrap();
@@ -175,15 +169,9 @@ fn other_teams_cannot_open_create_or_remove_a_program() {
         let is_refused = |refusal| matches!(refusal, Some(ProgramRefusal::NotAllowed(_)));
         let squatted = post(address, "stranger", opening("shop", Some("www")).0).await;
         assert!(is_refused(squatted.err()));
-        let create = OpenProgram {
-            create: true,
-            ..opening("shop", None).0
-        };
+        let create = OpenProgram { create: true, ..opening("shop", None).0 };
         assert_eq!(post(address, "owner", create).await.unwrap().user, "www");
-        let remove = || RemoveProgram {
-            role: "shop".parse().unwrap(),
-            name: "bank".to_owned(),
-        };
+        let remove = || RemoveProgram { role: "shop".parse().unwrap(), name: "bank".to_owned() };
         for (who, .., own) in &clients[1..] {
             for user in [None, Some("www"), Some(*own)] {
                 let opened = post(address, who, opening("shop", user).0).await;

@@ -23,10 +23,7 @@ async fn set(address: SocketAddr, quota: Value) -> Message {
 }
 
 fn of_role(name: &str) -> FrameworkInfo {
-    FrameworkInfo {
-        roles: [Role::new(name).unwrap()].into(),
-        ..framework_info(name)
-    }
+    FrameworkInfo { roles: [Role::new(name).unwrap()].into(), ..framework_info(name) }
 }
 
 #[test]
@@ -50,19 +47,11 @@ fn quota_limit_rescinds_offers_and_guarantee_reserves_resources() {
 
         // The remaining resources are kept for `b`, except for one CPU.
         assert_eq!(set(address, config("b", 3.0, 4.0)).await.status, 200);
-        assert_eq!(
-            set(address, json!({"quota_configs": [{"role": "a"}]}))
-                .await
-                .status,
-            200
-        );
+        assert_eq!(set(address, json!({"quota_configs": [{"role": "a"}]})).await.status, 200);
         let (mut b, _) = world.scheduler_of("b", of_role("b")).await;
         assert!(cpus(&b.skip_to::<Offers>().await) >= 3);
         let metrics = get(address, "/metrics/snapshot").await.json();
-        assert_eq!(
-            metrics["allocator/mesos/quota/roles/b/resources/cpus/guarantee"],
-            3.0
-        );
+        assert_eq!(metrics["allocator/mesos/quota/roles/b/resources/cpus/guarantee"], 3.0);
     });
 }
 
@@ -72,10 +61,7 @@ fn guarantee_is_lent_to_preemptible_tasks_and_given_back() {
         let ask = async |scheduler: &crate::world::Scheduler, id: &FrameworkId, priority, count| {
             let framework_id = id.clone();
             let need = Resources::new().cpus(1.0).mem_mib(128);
-            let request = TaskRequest {
-                priority,
-                ..TaskRequest::new("job 1", need, count)
-            };
+            let request = TaskRequest { priority, ..TaskRequest::new("job 1", need, count) };
             // No agent has this attribute, which does not delay the other request.
             let impossible = TaskRequest {
                 name: "job 0".to_owned(),
@@ -83,10 +69,7 @@ fn guarantee_is_lent_to_preemptible_tasks_and_given_back() {
                 constraints: vec!["rack:IS:r9".parse().unwrap()],
                 ..request.clone()
             };
-            let requests = SetRequests {
-                framework_id,
-                requests: vec![impossible, request],
-            };
+            let requests = SetRequests { framework_id, requests: vec![impossible, request] };
             scheduler.say(&world.master, requests);
             scheduler.said().await;
         };
@@ -159,17 +142,11 @@ fn deprecated_quota_endpoints_work() {
         let removed = request(address, "DELETE /master/quota/q", &[], b"").await;
         assert_eq!((removed.status, removed.text()), (200, ""));
         let again = operate(address, "REMOVE_QUOTA", json!({"role": "q"})).await;
-        assert_eq!(
-            again.text(),
-            "Failed to remove quota: Role 'q' has no quota set"
-        );
+        assert_eq!(again.text(), "Failed to remove quota: Role 'q' has no quota set");
         let mut forced = json!({"quota_request": request_of(5.0)});
         forced["quota_request"]["force"] = json!(true);
         assert_eq!(operate(address, "SET_QUOTA", forced).await.status, 200);
-        assert_eq!(
-            ask(address, "GET_QUOTA").await["status"]["configs"][0]["role"],
-            "q"
-        );
+        assert_eq!(ask(address, "GET_QUOTA").await["status"]["configs"][0]["role"], "q");
     });
 }
 
@@ -178,15 +155,9 @@ fn quota_above_capacity_needs_force() {
     http(async |world, address| {
         let running = Running::of(&world, of_role("a")).await;
         for (quota, text) in [
-            (
-                config("a/b", 0.0, 1.0),
-                "nested role 'a/b' is not supported yet",
-            ),
+            (config("a/b", 0.0, 1.0), "nested role 'a/b' is not supported yet"),
             (config("/", 0.0, 1.0), "Invalid 'QuotaConfig.role'"),
-            (
-                config("b", 2.0, 1.0),
-                "not contained within the 'QuotaConfig.limits'",
-            ),
+            (config("b", 2.0, 1.0), "not contained within the 'QuotaConfig.limits'"),
             (config("b", 0.0, -1.0), "cpus"),
             (config("b", 0.0, 1e13), "is not supported"),
             (config("b", 5.0, 5.0), "exceed cluster capacity"),

@@ -47,12 +47,7 @@ fn invalid_scheduler_calls_get_the_errors_of_apache_mesos() {
                 400,
                 "Failed to parse body into JSON: ",
             ),
-            (
-                String::new(),
-                &[json_type, stream],
-                400,
-                "Failed to parse body into JSON: ",
-            ),
+            (String::new(), &[json_type, stream], 400, "Failed to parse body into JSON: "),
             (
                 "42".into(),
                 &[json_type, stream],
@@ -65,12 +60,7 @@ fn invalid_scheduler_calls_get_the_errors_of_apache_mesos() {
                 400,
                 "Failed to validate scheduler::Call: Expecting 'type' to be present",
             ),
-            (
-                call("UNKNOWN", Value::Null),
-                &[json_type, stream],
-                501,
-                "Failed to validate",
-            ),
+            (call("UNKNOWN", Value::Null), &[json_type, stream], 501, "Failed to validate"),
             (
                 call("ACKNOWLEDGE", Value::Null),
                 &[json_type, stream],
@@ -101,12 +91,7 @@ fn invalid_scheduler_calls_get_the_errors_of_apache_mesos() {
                 415,
                 "Expecting 'Content-Type' of application/json or application/x-protobuf",
             ),
-            (
-                revive.clone(),
-                &[stream],
-                400,
-                "Expecting 'Content-Type' to be present",
-            ),
+            (revive.clone(), &[stream], 400, "Expecting 'Content-Type' to be present"),
             (
                 subscribe.clone(),
                 &[json_type, ("Accept", "text/html")],
@@ -186,10 +171,7 @@ fn calls_without_http_subscription_are_forbidden() {
         let (_actor, id) = world.scheduler("actor").await;
         let call = json!({"type": "REVIVE", "framework_id": {"value": id.as_str()}}).to_string();
         let line = format!("POST {SCHEDULER}");
-        let headers = [
-            ("Content-Type", "application/json"),
-            ("Mesos-Stream-Id", "x"),
-        ];
+        let headers = [("Content-Type", "application/json"), ("Mesos-Stream-Id", "x")];
         let answer = request(address, &line, &headers, call.as_bytes()).await;
         assert_eq!(answer.status, 403);
         assert_eq!(answer.text(), "Framework is not connected via HTTP");
@@ -205,10 +187,7 @@ fn calls_without_http_subscription_are_forbidden() {
                 assert_eq!(answer.text(), "Framework is not subscribed");
                 return;
             }
-            assert_eq!(
-                answer.status, 202,
-                "the master does not know the end of the stream yet"
-            );
+            assert_eq!(answer.status, 202, "the master does not know the end of the stream yet");
         }
     });
 }
@@ -237,9 +216,7 @@ fn framework_messages_need_the_schedulers_address() {
         other.accepted("ACCEPT", steal).await;
         let status = other.events.skip_to("UPDATE").await["update"]["status"].clone();
         assert_eq!(status["state"], "TASK_DROPPED");
-        owner
-            .accepted("ACCEPT", accept(&offer, &[task_on(&offer, "t")]))
-            .await;
+        owner.accepted("ACCEPT", accept(&offer, &[task_on(&offer, "t")])).await;
         assert_eq!(world.get_tasks(false).await.len(), 1);
     });
 }

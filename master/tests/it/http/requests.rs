@@ -14,9 +14,7 @@ fn request_with_a_count_selects_offers() {
         // Both have no effect, as in Apache Mesos.
         let cpus = json!([{"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}}]);
         for requests in [json!([]), json!([{"resources": cpus}])] {
-            scheduler
-                .accepted("REQUEST", json!({"requests": requests}))
-                .await;
+            scheduler.accepted("REQUEST", json!({"requests": requests})).await;
         }
         let decline = json!({"offer_ids": [whole["id"]], "filters": {"refuse_seconds": 0.0}});
         scheduler.accepted("DECLINE", decline).await;

@@ -9,22 +9,9 @@ use types::{CommandInfo, Labels, Resources, Role, Source, Task, TaskInfo, TaskSt
 
 use super::*;
 
-const PAGES: [&str; 6] = [
-    "state",
-    "state-summary",
-    "slaves",
-    "frameworks",
-    "tasks",
-    "roles",
-];
-const CALLS: [&str; 6] = [
-    "GET_STATE",
-    "GET_TASKS",
-    "GET_EXECUTORS",
-    "GET_FRAMEWORKS",
-    "GET_AGENTS",
-    "GET_ROLES",
-];
+const PAGES: [&str; 6] = ["state", "state-summary", "slaves", "frameworks", "tasks", "roles"];
+const CALLS: [&str; 6] =
+    ["GET_STATE", "GET_TASKS", "GET_EXECUTORS", "GET_FRAMEWORKS", "GET_AGENTS", "GET_ROLES"];
 
 /// Returns the report of an agent with a custom executor and two tasks of an unknown framework.
 fn report(agent_id: &AgentId) -> Report {
@@ -56,19 +43,13 @@ fn report(agent_id: &AgentId) -> Report {
         task.executor_id = executor.map(|executor| executor.executor_id.clone());
         let (state, source) = (TaskState::Running, Source::Executor);
         let status = TaskStatus::new(info.task_id, state, source, 1);
-        task.remember(&TaskStatus {
-            healthy: Some(true),
-            ..status
-        });
+        task.remember(&TaskStatus { healthy: Some(true), ..status });
         task.state = state;
         task
     };
     Report {
         frameworks: vec![info],
-        tasks: vec![
-            task("of-executor", Some(&executor)),
-            task("of-command", None),
-        ],
+        tasks: vec![task("of-executor", Some(&executor)), task("of-command", None)],
         executors: vec![executor],
     }
 }

@@ -74,10 +74,7 @@ fn framework_can_resubscribe_within_failover_timeout() {
         info["id"] = id.clone();
         let back = Scheduler::subscribe(address, &info).await;
         assert_eq!(back.id, id);
-        assert_eq!(
-            world.get_frameworks().await[0].state,
-            FrameworkState::Active
-        );
+        assert_eq!(world.get_frameworks().await[0].state, FrameworkState::Active);
         drop(back);
         state(&world, FrameworkState::Disconnected).await;
         advance(Duration::from_secs(61)).await;
@@ -157,10 +154,7 @@ fn torn_down_framework_cannot_resubscribe() {
     http(|world, address| async move {
         let mut scheduler = Scheduler::subscribe(address, &framework()).await;
         scheduler.accepted("TEARDOWN", Value::Null).await;
-        assert_eq!(
-            world.get_frameworks().await[0].state,
-            FrameworkState::Completed
-        );
+        assert_eq!(world.get_frameworks().await[0].state, FrameworkState::Completed);
         scheduler.events.rest().await;
         let mut info = framework();
         info["id"] = scheduler.id.clone();
@@ -170,10 +164,7 @@ fn torn_down_framework_cannot_resubscribe() {
         let error = json!({"type": "ERROR", "error": {"message": message}});
         assert_eq!(again.rest().await, [error]);
         let answer = scheduler.call("REVIVE", json!({})).await;
-        assert_eq!(
-            (answer.status, answer.text()),
-            (400, "Framework cannot be found")
-        );
+        assert_eq!((answer.status, answer.text()), (400, "Framework cannot be found"));
     });
 }
 
@@ -257,10 +248,7 @@ fn reconciliation_of_more_tasks_than_the_queue_holds_keeps_the_stream_open() {
             task.state = types::TaskState::Running;
             task
         };
-        let report = Report {
-            tasks: (0..=QUEUE).map(task).collect(),
-            ..Report::default()
-        };
+        let report = Report { tasks: (0..=QUEUE).map(task).collect(), ..Report::default() };
         world.reregister(&agent, &agent_id, report);
         agent.expect::<api::agent::Reregistered>().await;
         let mut info = framework();

@@ -39,10 +39,7 @@ fn offer_constraints_select_agents_until_changed() {
         let offer = scheduler.offer().await;
         assert_eq!(offer["hostname"], "two");
         let call = json!({"type": "GET_FRAMEWORKS"}).to_string();
-        let headers = [
-            ("Content-Type", "application/json"),
-            ("Accept", "application/json"),
-        ];
+        let headers = [("Content-Type", "application/json"), ("Accept", "application/json")];
         let answer = super::request(address, "POST /api/v1", &headers, call.as_bytes()).await;
         let shown = &answer.json()["get_frameworks"]["frameworks"][0]["offer_constraints"];
         assert_eq!(*shown, asked);
@@ -75,10 +72,7 @@ fn invalid_offer_constraints_are_rejected() {
         });
         let none = json!({"role_constraints": {"*": {"groups": []}}});
         for (asked, wrong) in [
-            (
-                constraints(two),
-                "Exactly one of 'AttributeConstraint::Predicate'",
-            ),
+            (constraints(two), "Exactly one of 'AttributeConstraint::Predicate'"),
             (constraints(wild), "regular expression"),
             (other, "'other' not contained in the set of roles"),
             (none, "there are no groups"),
@@ -115,11 +109,6 @@ fn minimum_offer_of_framework_is_respected() {
         info["offer_filters"] = json!({"other": {"min_allocatable_resources": least}});
         let mut events = Events::subscribe(address, SCHEDULER, &subscribe(&info)).await;
         let error = events.next().await.unwrap();
-        assert!(
-            error["error"]["message"]
-                .as_str()
-                .unwrap()
-                .contains("offer_filters.other")
-        );
+        assert!(error["error"]["message"].as_str().unwrap().contains("offer_filters.other"));
     });
 }

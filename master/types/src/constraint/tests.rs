@@ -93,11 +93,7 @@ fn attribute_given_twice_counts_with_both_values() {
     assert!(fits("disk:CLUSTER", both, &["disk:big", both]));
     assert!(fits("disk:CLUSTER", "disk:big", &["disk:big", both]));
     assert!(!fits("disk:CLUSTER", "disk:ssd", &["disk:big", both]));
-    assert!(!fits(
-        "disk:GROUP_BY",
-        both,
-        &["disk:big", "disk:big", "disk:old"]
-    ));
+    assert!(!fits("disk:GROUP_BY", both, &["disk:big", "disk:big", "disk:old"]));
 }
 
 #[test]
@@ -159,13 +155,7 @@ fn missing_attribute_meets_only_negative_constraints() {
         constraint.allows(None, &[])
     };
     assert!(allows("gpu:UNLIKE:old"));
-    for text in [
-        "gpu:LIKE:.*",
-        "gpu:IS:x",
-        "gpu:UNIQUE",
-        "gpu:CLUSTER",
-        "gpu:MAX_PER:1",
-    ] {
+    for text in ["gpu:LIKE:.*", "gpu:IS:x", "gpu:UNIQUE", "gpu:CLUSTER", "gpu:MAX_PER:1"] {
         assert!(!allows(text), "{text}");
     }
 }
@@ -193,20 +183,12 @@ fn invalid_constraints_are_errors_with_the_expected_form() {
 
 #[test]
 fn with_and_without_look_for_tasks_of_other_kinds() {
-    assert!(fits_with(
-        "zone:WITH:cache",
-        "zone:z1;zone:z2",
-        &["zone:z2"]
-    ));
+    assert!(fits_with("zone:WITH:cache", "zone:z1;zone:z2", &["zone:z2"]));
     assert!(!fits_with("zone:WITH:cache", "zone:z1", &["zone:z2"]));
     assert!(!fits_with("zone:WITH:cache", "", &["zone:z2", ""]));
     assert!(fits_with("zone:WITHOUT:batch", "zone:z1", &["zone:z2"]));
     assert!(fits_with("zone:WITHOUT:batch", "", &["zone:z2", ""]));
-    assert!(!fits_with(
-        "zone:WITHOUT:batch",
-        "zone:z1;zone:z2",
-        &["zone:z2"]
-    ));
+    assert!(!fits_with("zone:WITHOUT:batch", "zone:z1;zone:z2", &["zone:z2"]));
 }
 
 /// Returns whether a constraint allows an agent with some attributes, while the tasks that it names run on others.

@@ -8,36 +8,22 @@ use types::{
 };
 
 fn name() -> impl Strategy<Value = &'static str> {
-    prop_oneof![
-        Just("cpus"),
-        Just("mem"),
-        Just("disk"),
-        Just("gpus"),
-        Just("ports"),
-        Just("disks")
-    ]
+    prop_oneof![Just("cpus"), Just("mem"), Just("disk"), Just("gpus"), Just("ports"), Just("disks")]
 }
 
 fn value(name: &str) -> BoxedStrategy<Value> {
     match name {
         "ports" => vec((0u64..40, 0u64..4), 0..5)
             .prop_map(|pairs| {
-                let ranges = pairs.into_iter().map(|(begin, n)| Range {
-                    begin,
-                    end: begin + n,
-                });
+                let ranges = pairs.into_iter().map(|(begin, n)| Range { begin, end: begin + n });
                 Value::Ranges(Ranges::try_from(ranges.collect::<Vec<_>>()).unwrap())
             })
             .boxed(),
-        "disks" => vec("[a-d]", 0..4)
-            .prop_map(|words| Value::Set(Set::try_from(words).unwrap()))
-            .boxed(),
-        "gpus" => (0u64..4)
-            .prop_map(|units| Value::Scalar(Scalar::from_units(units)))
-            .boxed(),
-        _ => (0u64..9_000)
-            .prop_map(|t| Value::Scalar(Scalar::from_thousandths(t)))
-            .boxed(),
+        "disks" => {
+            vec("[a-d]", 0..4).prop_map(|words| Value::Set(Set::try_from(words).unwrap())).boxed()
+        }
+        "gpus" => (0u64..4).prop_map(|units| Value::Scalar(Scalar::from_units(units))).boxed(),
+        _ => (0u64..9_000).prop_map(|t| Value::Scalar(Scalar::from_thousandths(t))).boxed(),
     }
 }
 
@@ -64,10 +50,7 @@ fn without_reservations(resources: &Resources) -> Resources {
     let mut sum = Resources::new();
     for resource in resources.iter() {
         let reservations = vec![];
-        let resource = Resource {
-            reservations,
-            ..resource.clone()
-        };
+        let resource = Resource { reservations, ..resource.clone() };
         sum.insert(resource).unwrap();
     }
     sum
@@ -75,15 +58,9 @@ fn without_reservations(resources: &Resources) -> Resources {
 
 fn volume() -> impl Strategy<Value = Resource> {
     ("[u-w]", any::<bool>()).prop_map(|(id, shared)| {
-        let persistence = Some(Persistence {
-            id,
-            principal: None,
-        });
+        let persistence = Some(Persistence { id, principal: None });
         Resource {
-            disk: Some(Box::new(DiskInfo {
-                persistence,
-                ..DiskInfo::default()
-            })),
+            disk: Some(Box::new(DiskInfo { persistence, ..DiskInfo::default() })),
             reservations: vec![Reservation::dynamic(Role::new("a").unwrap(), None)],
             shared,
             ..Resource::scalar(ResourceName::DISK, Scalar::from_units(3))

@@ -34,11 +34,7 @@ fn resources() -> Resources {
 }
 
 fn task() -> TaskInfo {
-    let uri = Uri {
-        value: "http://host/file.tgz".into(),
-        extract: true,
-        ..Uri::default()
-    };
+    let uri = Uri { value: "http://host/file.tgz".into(), extract: true, ..Uri::default() };
     let mut command = CommandInfo::argv(["sleep", "60"]).env("A", "b");
     command.uris.push(uri);
     let executor = ExecutorInfo {
@@ -52,9 +48,7 @@ fn task() -> TaskInfo {
         executor: Some(executor),
         data: vec![1, 2, 3],
         labels: Labels::new().with("tier", "web"),
-        kill_policy: Some(KillPolicy {
-            grace_period: Duration::from_secs(3),
-        }),
+        kill_policy: Some(KillPolicy { grace_period: Duration::from_secs(3) }),
         max_completion_time: Some(Duration::from_secs(60)),
         discovery: Some(DiscoveryInfo {
             visibility: Visibility::Cluster,
@@ -131,29 +125,16 @@ fn offers_and_operations_round_trip() {
         request: None,
     });
     round_trip(&Filters::from_seconds(0.25));
-    round_trip(&Operation::Launch {
-        tasks: vec![task()],
-    });
+    round_trip(&Operation::Launch { tasks: vec![task()] });
     round_trip(&Operation::LaunchGroup {
         executor: ExecutorInfo::group(ExecutorId::new("e").unwrap(), resources()),
         tasks: vec![task()],
     });
-    round_trip(&Operation::Reserve {
-        resources: resources(),
-    });
-    round_trip(&Operation::Unreserve {
-        resources: resources(),
-    });
-    round_trip(&Operation::Create {
-        volumes: resources(),
-    });
-    round_trip(&Operation::Destroy {
-        volumes: resources(),
-    });
-    round_trip(&Conversion {
-        consumed: resources(),
-        converted: Resources::new(),
-    });
+    round_trip(&Operation::Reserve { resources: resources() });
+    round_trip(&Operation::Unreserve { resources: resources() });
+    round_trip(&Operation::Create { volumes: resources() });
+    round_trip(&Operation::Destroy { volumes: resources() });
+    round_trip(&Conversion { consumed: resources(), converted: Resources::new() });
 }
 
 #[test]
@@ -167,10 +148,7 @@ fn frameworks_agents_and_masters_round_trip() {
     round_trip(&framework);
     round_trip(&AgentInfo {
         id: Some(AgentId::random()),
-        domain: Some(FaultDomain {
-            region: "eu".into(),
-            zone: "1".into(),
-        }),
+        domain: Some(FaultDomain { region: "eu".into(), zone: "1".into() }),
         attributes: "rack:abc".parse().unwrap(),
         ..AgentInfo::new("host", 5051, resources())
     });
@@ -225,11 +203,5 @@ fn invalid_values_are_rejected_when_deserialized() {
     refused::<Ranges>(vec![Range { begin: 2, end: 1 }]);
     refused::<Set>(vec!["a,b"]);
     refused::<ResourceName>("a:b");
-    refused::<Labels>(vec![
-        Label {
-            key: String::new(),
-            value: None
-        };
-        MAX_LABELS + 1
-    ]);
+    refused::<Labels>(vec![Label { key: String::new(), value: None }; MAX_LABELS + 1]);
 }

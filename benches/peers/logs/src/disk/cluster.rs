@@ -46,11 +46,7 @@ impl<S: System> Cluster<S> {
     /// Starts all replicas with their files in `directory`, and waits for a leader.
     pub(super) async fn start(system: S, directory: PathBuf) -> Result<Cluster<S>> {
         fs::create_dir(&directory)?;
-        let mut cluster = Cluster {
-            system,
-            directory,
-            replicas: Vec::new(),
-        };
+        let mut cluster = Cluster { system, directory, replicas: Vec::new() };
         for replica in 0..REPLICAS {
             cluster.replicas.push(cluster.spawn(replica)?);
         }
@@ -77,9 +73,7 @@ impl<S: System> Cluster<S> {
             .stdout(Stdio::null())
             .stderr(File::create(self.output(replica))?)
             .spawn();
-        Ok(Process(
-            child.context("cannot run setpriv: install util-linux")?,
-        ))
+        Ok(Process(child.context("cannot run setpriv: install util-linux")?))
     }
 
     /// Waits until all replicas respond. Returns the number of the leader, and a client of each.

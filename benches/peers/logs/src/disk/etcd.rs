@@ -98,11 +98,8 @@ impl Client for EtcdClient {
 
     async fn swap(&self, name: &str, expected: Option<i64>) -> Result<Option<i64>> {
         let key = Bytes::copy_from_slice(name.as_bytes());
-        let compare = Compare {
-            target: MOD_REVISION,
-            key: key.clone(),
-            mod_revision: expected.unwrap_or(0),
-        };
+        let compare =
+            Compare { target: MOD_REVISION, key: key.clone(), mod_revision: expected.unwrap_or(0) };
         let value = Bytes::from_static(&VALUE);
         let put = PutRequest { key, value };
         let success = RequestOp { put };

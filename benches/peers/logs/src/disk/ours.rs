@@ -75,11 +75,7 @@ impl Client for OurClient {
 
     async fn swap(&self, name: &str, expected: Option<Version>) -> Result<Option<Version>> {
         let version = Version::fresh();
-        let entry = Entry {
-            name: name.to_owned(),
-            version,
-            value: Bytes::from_static(&VALUE),
-        };
+        let entry = Entry { name: name.to_owned(), version, value: Bytes::from_static(&VALUE) };
         let stored = self.storage.commit(vec![Change::Set { entry, expected }]);
         Ok(stored.await?.then_some(version))
     }

@@ -46,10 +46,7 @@ async fn serve(args: &Args) -> Result<()> {
     options.protocol.election_ms = Millis(ELECTION_MS);
     options.protocol.jitter_ms = Millis(ELECTION_MS);
     let log = Log::open(&node, options).await?;
-    let options = LogStorageOptions {
-        here: true,
-        ..LogStorageOptions::default()
-    };
+    let options = LogStorageOptions { here: true, ..LogStorageOptions::default() };
     let storage = LogStorage::new(&node, log.clone(), options);
     let mut leadership = log.leadership(None).await?;
     loop {

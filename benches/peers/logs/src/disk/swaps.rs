@@ -29,11 +29,7 @@ struct Variable<'a, C: Client> {
 
 impl<'a, C: Client> Variable<'a, C> {
     fn absent(client: &'a C, name: String) -> Self {
-        Variable {
-            client,
-            name,
-            version: Cell::new(None),
-        }
+        Variable { client, name, version: Cell::new(None) }
     }
 
     async fn swap(&self) -> Result<()> {

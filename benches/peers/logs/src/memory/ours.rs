@@ -43,10 +43,7 @@ impl Leader for Ours {
                 node: NodeId(id),
                 peers: IDS.map(NodeId).into(),
                 quorums: Quorums::Majority,
-                options: Options {
-                    election_ms: Millis(ELECTION_MS),
-                    ..Options::default()
-                },
+                options: Options { election_ms: Millis(ELECTION_MS), ..Options::default() },
             };
             let (core, outputs) = Replica::start(setup, Durable::default(), id, Millis(0));
             let task = ReplicaTask {
@@ -77,9 +74,7 @@ impl Leader for Ours {
     async fn append(&self) -> Result<()> {
         let (reply, replied) = oneshot::channel();
         // A failure drops `reply`.
-        let _ = self
-            .0
-            .send(Event::Append(Bytes::from_static(&VALUE), reply));
+        let _ = self.0.send(Event::Append(Bytes::from_static(&VALUE), reply));
         replied.await.context("an append has failed")
     }
 }
@@ -156,9 +151,7 @@ impl ReplicaTask {
                 Output::Send(envelope) => {
                     let _ = self.mailboxes[index(envelope.to.0)].send(Event::Message(envelope));
                 }
-                Output::Load {
-                    to, request, span, ..
-                } => {
+                Output::Load { to, request, span, .. } => {
                     let stored = self.log.iter().take(index(span.last.0) + 1);
                     let entries = stored.skip(index(span.first.0)).map_while(Clone::clone);
                     let loaded = Input::Loaded {

@@ -11,10 +11,7 @@ const CULPRIT: ActorNumber = 17;
 
 /// Runs a program with at most `most` hosts for twenty minutes. Returns the most restarts of a healthy actor.
 fn restarts_of_neighbours(most: u32, fails_at_start: bool) -> u64 {
-    let mut fleet = fleet(Limits {
-        most,
-        ..Limits::default()
-    });
+    let mut fleet = fleet(Limits { most, ..Limits::default() });
     let (kind, args) = (Arc::from("worker"), vec![Arc::from([]); ACTORS as usize]);
     let spawned = fleet.spawn(&kind, &cpus(0.01), &[], args, Duration::ZERO);
     let (mut outputs, mut ended) = (spawned.unwrap().1, BTreeSet::new());

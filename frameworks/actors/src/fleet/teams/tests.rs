@@ -100,10 +100,7 @@ fn team_waits_as_a_whole_again_if_a_host_ends_before_it_starts() {
 #[test]
 fn team_that_can_never_fit_is_refused_with_the_reason() {
     let refusal = |most, need, constraints: &[&str], count| {
-        let mut fleet = fleet(Limits {
-            most,
-            ..Limits::default()
-        });
+        let mut fleet = fleet(Limits { most, ..Limits::default() });
         fleet.agents(vec![agent("a", 2.0), agent("b", 1.0)]);
         let refused = team(&mut fleet, need, constraints, count).err();
         refused.map(|why| why.to_string()).unwrap_or_default()

@@ -13,10 +13,7 @@ use crate::queue::{Change, Settings, Why};
 const JOB: JobId = JobId(1);
 
 fn held(held: bool) -> Change {
-    Change {
-        held: Some(held),
-        ..Change::default()
-    }
+    Change { held: Some(held), ..Change::default() }
 }
 
 /// Returns the values that the calls have stored.
@@ -30,10 +27,8 @@ fn stored(calls: &[Call]) -> Kept {
 }
 
 fn named(name: &str) -> Queue {
-    Queue::new(Limits::default()).with_settings(Settings {
-        name: Some(name.parse().unwrap()),
-        ..Settings::default()
-    })
+    Queue::new(Limits::default())
+        .with_settings(Settings { name: Some(name.parse().unwrap()), ..Settings::default() })
 }
 
 #[test]
@@ -61,10 +56,7 @@ fn held_runs_wait_through_retries_and_restarts() {
 #[test]
 fn hold_outlasts_a_dependency() {
     let mut stage = stage(1);
-    let second = Spec {
-        held: true,
-        ..keyed("second", &["first"])
-    };
+    let second = Spec { held: true, ..keyed("second", &["first"]) };
     submit(&mut stage, vec![keyed("first", &[]), second]);
     stage.run(HOUR);
     assert_eq!(stage.framework().open(), 1);
@@ -80,11 +72,7 @@ fn earlier_releases_refuse_the_jobs_that_they_would_misread() {
     let plain = || Queue::new(Limits::default());
     assert!(is_read(plain(), shell("true")));
     assert!(!is_read(named("bio"), shell("true")));
-    for field in [
-        json!({"held": true}),
-        json!({"chdir": "/a"}),
-        json!({"output": "/a"}),
-    ] {
+    for field in [json!({"held": true}), json!({"chdir": "/a"}), json!({"output": "/a"})] {
         let mut job = field.clone();
         job["command"] = json!({"Shell": "true"});
         let spec = serde_json::from_value(job).unwrap();
@@ -126,10 +114,7 @@ fn time_limits_apply_to_submissions_and_changes() {
         long.task.timeout = Some(wanted);
         let refused = Refused::Timeout { wanted, most };
         assert_eq!(queue.submit(vec![long], &mut calls), Err(refused.clone()));
-        let longer = Change {
-            timeout: Some(wanted),
-            ..Change::default()
-        };
+        let longer = Change { timeout: Some(wanted), ..Change::default() };
         assert_eq!(queue.update(JOB, &longer, &mut calls), Err(refused));
     }
 }
@@ -159,10 +144,7 @@ fn changed_job_is_requested_with_its_new_needs_and_priority() {
 #[test]
 fn usage_counts_running_and_ended_attempts_and_survives_a_restart() {
     let mut stage = stage(1);
-    let of = |user: &str, line: &str| Spec {
-        user: user.to_owned(),
-        ..array(2, line)
-    };
+    let of = |user: &str, line: &str| Spec { user: user.to_owned(), ..array(2, line) };
     let specs = vec![of("ann", "sleep 1800"), of("bob", "sleep 9000")];
     stage.visit(|queue, calls| queue.submit(specs, calls).unwrap());
     stage.run(HOUR);

@@ -33,10 +33,7 @@ fn kill_of_a_job_without_a_name_is_logged_with_its_command() {
 fn kill_of_a_million_runs_is_one_record() {
     let (mut queue, mut calls) = (Queue::new(Limits::default()), Calls::default());
     let mut report = array(ARRAY_MAX, "true");
-    report.after = vec![After {
-        job: JobRef::Id(JobId(1)),
-        on: On::Success,
-    }];
+    report.after = vec![After { job: JobRef::Id(JobId(1)), on: On::Success }];
     for spec in [array(ARRAY_MAX, "true"), report] {
         queue.submit(vec![spec], &mut calls).unwrap();
     }
@@ -49,11 +46,7 @@ fn kill_of_a_million_runs_is_one_record() {
     assert_eq!(queue.job(JobId(1)).map(|job| job.id), None);
     assert_eq!(outcome(&queue, JobId(2), 7), Outcome::Skipped);
     let stored = stores(&mut calls);
-    assert!(
-        stored.len() <= 2 + RECORDS_MAX as usize + 1,
-        "{}",
-        stored.len()
-    );
+    assert!(stored.len() <= 2 + RECORDS_MAX as usize + 1, "{}", stored.len());
     assert_eq!(queue.kill_all("2".parse().unwrap(), &mut calls), Some(0));
     assert_eq!(queue.kill_all(whole, &mut calls), None);
 }
@@ -100,10 +93,7 @@ proptest! {
 
 #[test]
 fn runs_of_large_forgotten_jobs_are_deleted_in_parts() {
-    let limits = Limits {
-        ended_max: 1,
-        ..Limits::default()
-    };
+    let limits = Limits { ended_max: 1, ..Limits::default() };
     let runs = 3 * RECORDS_MAX + 1;
     let (mut queue, mut calls) = (Queue::new(limits), Calls::default());
     let specs = vec![array(runs, "true"), shell("true")];
@@ -111,13 +101,7 @@ fn runs_of_large_forgotten_jobs_are_deleted_in_parts() {
     let mut kept: BTreeMap<String, Encoded> = BTreeMap::new();
     // Each run has a record of its own, because each was killed by itself.
     for place in 0..runs {
-        queue.kill(
-            RunId {
-                job: JobId(1),
-                place,
-            },
-            &mut calls,
-        );
+        queue.kill(RunId { job: JobId(1), place }, &mut calls);
     }
     let mut store = |calls: &mut Calls| {
         let (mut changes, mut continues) = (0, false);
@@ -144,43 +128,27 @@ fn runs_of_large_forgotten_jobs_are_deleted_in_parts() {
 
     // Another queue finds the rest after a crash.
     let mut queue = Queue::new(limits);
-    queue
-        .recover(left.into_iter().collect(), &mut calls)
-        .unwrap();
+    queue.recover(left.into_iter().collect(), &mut calls).unwrap();
     assert_eq!(queue.jobs.keys().collect::<Vec<_>>(), [&JobId(2)]);
     while store(&mut calls).1 {
         queue.woken(NEXT_PART, &mut calls);
     }
     let left: Vec<String> = store(&mut calls).0.into_keys().collect();
-    assert_eq!(
-        left,
-        [
-            "job/0000000000000002",
-            "next",
-            "run/0000000000000002/00000000"
-        ]
-    );
+    assert_eq!(left, ["job/0000000000000002", "next", "run/0000000000000002/00000000"]);
 }
 
 #[test]
 fn oldest_ended_jobs_are_forgotten_when_there_are_too_many() {
-    let limits = Limits {
-        ended_max: 5,
-        ..Limits::default()
-    };
+    let limits = Limits { ended_max: 5, ..Limits::default() };
     let mut stage = Stage::new(1, move || Queue::new(limits))
         .agent("a", Resources::new().cpus(1.0).mem_mib(64));
     for _ in 0..9 {
-        stage
-            .visit(|queue, calls| queue.submit(vec![shell("sleep 1")], calls))
-            .unwrap();
+        stage.visit(|queue, calls| queue.submit(vec![shell("sleep 1")], calls)).unwrap();
     }
     assert!(stage.until(HOUR, |queue| queue.open() == 0));
     stage.crash();
     let left: Vec<_> = stage.framework().jobs.keys().map(|id| id.0).collect();
     assert_eq!(left, [5, 6, 7, 8, 9]);
-    let next = stage
-        .visit(|queue, calls| queue.submit(vec![shell("true")], calls))
-        .unwrap();
+    let next = stage.visit(|queue, calls| queue.submit(vec![shell("true")], calls)).unwrap();
     assert_eq!(next, [JobId(10)], "no name is given twice");
 }

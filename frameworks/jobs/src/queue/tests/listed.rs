@@ -45,10 +45,7 @@ fn small_job_starts_behind_5000_kinds_of_gpu_jobs() {
 
 #[test]
 fn arrays_at_their_limit_leave_the_list_to_others() {
-    let limited = Spec {
-        at_once: 1,
-        ..array(3, "sleep 9")
-    };
+    let limited = Spec { at_once: 1, ..array(3, "sleep 9") };
     let (mut queue, mut calls) = queue_with(vec![limited; 400]);
     let room = offer("agent", Resources::new().cpus(50.0).mem_mib(16_384));
     while sent(&queue)[0].waits_for.is_none() {
@@ -74,15 +71,7 @@ fn jobs_that_no_other_covers_are_listed_in_turns() {
         assert_eq!(requests[0].name, "job 1");
         let startable = requests.into_iter().filter(|it| it.waits_for.is_none());
         seen.extend(startable.map(|it| it.name));
-        let is_timer = |call: &Call| {
-            matches!(
-                call,
-                Call::After {
-                    token: NEXT_PAGE,
-                    ..
-                }
-            )
-        };
+        let is_timer = |call: &Call| matches!(call, Call::After { token: NEXT_PAGE, .. });
         assert!(calls.take().iter().any(is_timer));
         queue.on_timer(NEXT_PAGE, &mut calls);
     }

@@ -7,10 +7,7 @@ type Instances = Vec<Instance<u32, &'static str>>;
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn ready(id: u32, version: &'static str) -> Instance<u32, &'static str> {
-    Instance {
-        ready: true,
-        ..Instance::new(id, version)
-    }
+    Instance { ready: true, ..Instance::new(id, version) }
 }
 
 /// Does what a rollout says until nothing changes. Instances become ready unless `bad` is their version.

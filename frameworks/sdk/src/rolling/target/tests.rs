@@ -12,87 +12,42 @@ fn target(instances: u32, healthy_min: f64, extra_max: f64) -> Target {
 }
 
 fn old(id: u64) -> Member<u64> {
-    Member {
-        id,
-        ready: true,
-        missing: false,
-        outdated: true,
-        leaving: false,
-        ending: false,
-    }
+    Member { id, ready: true, missing: false, outdated: true, leaving: false, ending: false }
 }
 
 #[test]
 fn limits_are_rounded_and_allow_progress() {
     assert_eq!(target(10, 0.5, 0.25).bounds(), (5, 12));
     assert_eq!(target(3, 1.0 / 3.0, 1.0 / 3.0).bounds(), (1, 4));
-    assert_eq!(
-        target(4, 1.0, 0.0).bounds(),
-        (4, 5),
-        "else nothing could move"
-    );
+    assert_eq!(target(4, 1.0, 0.0).bounds(), (4, 5), "else nothing could move");
     assert_eq!(target(4, 0.7, 0.0).bounds(), (3, 4));
     assert_eq!(target(0, 1.0, 0.0).bounds(), (0, 0));
 }
 
 #[test]
 fn unready_instances_are_stopped_first() {
-    let members = |sick: u64| {
-        (0..4).map(move |id| Member {
-            ready: id != sick,
-            ..old(id)
-        })
-    };
-    let scale = Target {
-        replace: false,
-        ..target(2, 1.0, 1.0)
-    };
+    let members = |sick: u64| (0..4).map(move |id| Member { ready: id != sick, ..old(id) });
+    let scale = Target { replace: false, ..target(2, 1.0, 1.0) };
     let stop = |target: Target, sick| target.moves(&members(sick).collect::<Vec<_>>()).stop;
     assert_eq!(stop(scale, 9), [3, 2]);
     assert_eq!(stop(scale, 0), [0, 3]);
     let oldest_first = true;
-    assert_eq!(
-        stop(
-            Target {
-                oldest_first,
-                ..scale
-            },
-            9
-        ),
-        [0, 1]
-    );
+    assert_eq!(stop(Target { oldest_first, ..scale }, 9), [0, 1]);
 }
 
 #[test]
 fn leaving_instance_ends_after_its_replacement_is_ready() {
-    let scale = Target {
-        replace: false,
-        ..target(2, 1.0, 1.0)
-    };
-    let leaving = Member {
-        leaving: true,
-        ..old(1)
-    };
+    let scale = Target { replace: false, ..target(2, 1.0, 1.0) };
+    let leaving = Member { leaving: true, ..old(1) };
     let moves = |third: &[Member<u64>]| {
         let two = [leaving.clone(), old(2)];
         scale.moves(&[&two, third].concat())
     };
-    let start = Moves {
-        stop: Vec::new(),
-        start: 1,
-    };
+    let start = Moves { stop: Vec::new(), start: 1 };
     assert_eq!(moves(&[]), start);
-    let new = |ready, missing| Member {
-        ready,
-        missing,
-        ..old(3)
-    };
+    let new = |ready, missing| Member { ready, missing, ..old(3) };
     assert_eq!(moves(&[new(false, false)]), Moves::default());
-    assert_eq!(
-        moves(&[new(true, true)]),
-        Moves::default(),
-        "it may have ended"
-    );
+    assert_eq!(moves(&[new(true, true)]), Moves::default(), "it may have ended");
     assert_eq!(moves(&[new(true, false)]).stop, [1]);
     assert!(!scale.is_reached(&[leaving.clone(), old(2)]));
 }
@@ -100,11 +55,7 @@ fn leaving_instance_ends_after_its_replacement_is_ready() {
 #[test]
 fn batch_limits_replacements_but_not_lost_instances() {
     let batch = Target {
-        limits: Limits {
-            healthy_min: 0,
-            extra_max: 10,
-            batch: 2,
-        },
+        limits: Limits { healthy_min: 0, extra_max: 10, batch: 2 },
         ..target(10, 0.0, 0.0)
     };
     let members: Vec<_> = (0..10).map(old).collect();
@@ -168,11 +119,7 @@ fn step(
     prop_assert!(working(members) >= before.min(least), "too few are healthy");
     for _ in 0..moves.start {
         *next += 1;
-        members.push(Member {
-            ready: false,
-            outdated: false,
-            ..old(*next)
-        });
+        members.push(Member { ready: false, outdated: false, ..old(*next) });
     }
     let over = moves.start > 0 && members.len() as u32 > most;
     prop_assert!(!over, "{} run, and at most {most} may", members.len());

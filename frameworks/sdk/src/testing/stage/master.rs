@@ -14,12 +14,7 @@ impl<F: Framework> Stage<F> {
     /// Executes a call of the framework.
     pub(super) fn called(&mut self, call: Call) {
         match &call {
-            Call::Accept {
-                offer_ids, filters, ..
-            }
-            | Call::Operate {
-                offer_ids, filters, ..
-            } => {
+            Call::Accept { offer_ids, filters, .. } | Call::Operate { offer_ids, filters, .. } => {
                 let offers = offer_ids.iter().map(|id| self.offers.remove(id));
                 let offers: Option<Vec<Offer>> = offers.collect();
                 let tasks: Vec<_> = call.tasks().cloned().collect();
@@ -56,9 +51,7 @@ impl<F: Framework> Stage<F> {
             }
             Call::Revive { .. } => {
                 self.suppressed = false;
-                self.agents
-                    .values_mut()
-                    .for_each(|agent| agent.refused = None);
+                self.agents.values_mut().for_each(|agent| agent.refused = None);
                 self.offer_all();
             }
             Call::Suppress { .. } => self.suppressed = true,
@@ -126,11 +119,7 @@ impl<F: Framework> Stage<F> {
     }
 
     fn launch(&mut self, task: TaskInfo) {
-        assert!(
-            !self.tasks.contains_key(&task.task_id),
-            "task {} is launched twice",
-            task.task_id
-        );
+        assert!(!self.tasks.contains_key(&task.task_id), "task {} is launched twice", task.task_id);
         let played = (self.script)(&task, &mut self.rng);
         let id = task.task_id.clone();
         self.cue(START_AFTER_MS, Cue::Start(id.clone()));

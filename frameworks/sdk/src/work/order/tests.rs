@@ -19,10 +19,7 @@ struct Squares(WorkQueue<()>);
 
 impl Squares {
     fn new() -> Squares {
-        let policy = Policy {
-            losses_max: 1_000,
-            ..Policy::default()
-        };
+        let policy = Policy { losses_max: 1_000, ..Policy::default() };
         Squares(WorkQueue::new("squares").policy(policy).keep_results())
     }
 
@@ -54,9 +51,8 @@ impl Worker for Squares {
 
     fn task(&self, item: &WorkItem<()>, _: &Offer) -> Option<Task> {
         let squares = self.0.dependencies(&item.id);
-        let squares: Vec<Vec<u8>> = squares
-            .map(|square| square.ended().unwrap().data.clone())
-            .collect();
+        let squares: Vec<Vec<u8>> =
+            squares.map(|square| square.ended().unwrap().data.clone()).collect();
         let data = match squares.len() {
             0 => item.id.clone().into_bytes(),
             _ => squares.join(&b' '),
@@ -127,10 +123,8 @@ fn items_end_with_those_that_they_wait_for_and_restart_with_them() {
         assert_eq!(queue.add_after(id, (), [other], &mut calls), Ok(true));
     }
     assert_eq!(queue.demand(), 1);
-    let lines = [
-        "1 item waits for free resources",
-        "b waits for a to succeed, and 1 more for others",
-    ];
+    let lines =
+        ["1 item waits for free resources", "b waits for a to succeed, and 1 more for others"];
     assert_eq!(queue.waits(), lines);
     let requests = queue.requests(|_| Resources::new().cpus(1.0));
     let waits_for = requests.iter().map(|it| it.waits_for.as_deref());
@@ -143,10 +137,7 @@ fn items_end_with_those_that_they_wait_for_and_restart_with_them() {
         "b has ended: a has not succeeded",
         "c has ended: b has not succeeded",
     ];
-    assert_eq!(
-        (told.as_slice(), queue.open()),
-        (&expected.map(String::from)[..], 0)
-    );
+    assert_eq!((told.as_slice(), queue.open()), (&expected.map(String::from)[..], 0));
     let failed = Err(DependencyError::Failed("a".to_owned()));
     assert_eq!(queue.add_after("d", (), ["a"], &mut calls), failed);
     let unknown = Err(DependencyError::Unknown("x".to_owned()));
@@ -184,10 +175,7 @@ fn tasks_wait_for_preferred_agents_for_a_limited_time() {
         queue.add("a", (), &mut calls);
         let mut calls = calls.at(at_ms);
         calls.take();
-        let offer = Offer {
-            hostname: hostname.to_owned(),
-            ..offer("agent", need.clone())
-        };
+        let offer = Offer { hostname: hostname.to_owned(), ..offer("agent", need.clone()) };
         queue.on_offers(vec![offer], &mut calls, |_, _| {
             Some(Task::command("x", &need).near(["near"], 3 * SECOND))
         });

@@ -61,9 +61,7 @@ fn convert(file: &Value, revision: &str) -> Result<Converted, Flaws> {
     let variables = [("REVISION", revision), ("HOME", "/home/me")];
     let request = Request {
         here: "/shop".into(),
-        variables: variables
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .into(),
+        variables: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
         ..Request::default()
     };
     let mut project = Project::load(&request, &files)?;
@@ -77,33 +75,19 @@ fn cluster() -> Stage<ServiceScheduler> {
     let role = || Role::new("services").unwrap();
     let stage = Stage::new(1, move || ServiceScheduler::new(role())).role(role());
     let mut stage = stage.script(|task, _| {
-        let end = task
-            .command
-            .as_ref()
-            .and_then(|it| it.environment.0.get("END"));
+        let end = task.command.as_ref().and_then(|it| it.environment.0.get("END"));
         let (seconds, end) = match end.map(String::as_str) {
             Some("finish") => (2, TaskState::Finished),
             Some(_) => (2, TaskState::Failed),
             None => (1_000, TaskState::Finished),
         };
-        Played {
-            after: Duration::from_secs(seconds),
-            end,
-        }
+        Played { after: Duration::from_secs(seconds), end }
     });
-    for (name, attributes) in [
-        ("n1", "zone:a;rack:a"),
-        ("n2", "zone:a;rack:b"),
-        ("n3", "zone:b;rack:b"),
-    ] {
-        let room = Resources::new()
-            .cpus(8.0)
-            .mem_mib(8 << 10)
-            .disk_mib(100 << 10)
-            .gpus(4);
-        stage = stage
-            .agent(name, room.ports(31_000..=32_000))
-            .attributes(name, attributes);
+    for (name, attributes) in
+        [("n1", "zone:a;rack:a"), ("n2", "zone:a;rack:b"), ("n3", "zone:b;rack:b")]
+    {
+        let room = Resources::new().cpus(8.0).mem_mib(8 << 10).disk_mib(100 << 10).gpus(4);
+        stage = stage.agent(name, room.ports(31_000..=32_000)).attributes(name, attributes);
     }
     // Instances with volumes start only after the first list of the agents, which a stage does not send.
     stage.visit(|scheduler, calls| scheduler.on_agents(Vec::new(), calls));
@@ -133,10 +117,7 @@ fn behaviour(file: &Value) -> Result<Vec<String>, String> {
         })?;
         for _ in 0..SECONDS {
             stage.run(Duration::from_secs(1));
-            let running = stage
-                .tasks()
-                .iter()
-                .filter(|(_, it)| it.state == TaskState::Running);
+            let running = stage.tasks().iter().filter(|(_, it)| it.state == TaskState::Running);
             for id in running.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
                 if healthy.insert(id.clone()) {
                     stage.check_health(&id, true);
@@ -154,10 +135,7 @@ fn behaviour(file: &Value) -> Result<Vec<String>, String> {
             let variables = &mut command.environment.0;
             variables.retain(|name, _| !name.starts_with("MARATHON_APP_LABEL"));
         }
-        seen.push(format!(
-            "{} {:?} {task:?}",
-            actual.launched_ms, actual.ended_ms
-        ));
+        seen.push(format!("{} {:?} {task:?}", actual.launched_ms, actual.ended_ms));
     }
     Ok(seen)
 }
@@ -193,11 +171,7 @@ fn with(mut file: Value, path: &str, value: &str) -> Value {
         if name == "0" && place.is_null() {
             *place = json!([null]);
         }
-        place = if name == "0" {
-            &mut place[0]
-        } else {
-            &mut place[name]
-        };
+        place = if name == "0" { &mut place[0] } else { &mut place[name] };
     }
     *place = value;
     file
@@ -250,9 +224,6 @@ fn every_used_key_has_an_effect() {
             wrong.extend(problem.map(|problem| format!("{line}: {problem}")));
         }
     }
-    wrong.extend(
-        open.iter()
-            .map(|key| format!("{key}: add a line to effects.txt")),
-    );
+    wrong.extend(open.iter().map(|key| format!("{key}: add a line to effects.txt")));
     assert!(wrong.is_empty(), "{wrong:#?}");
 }

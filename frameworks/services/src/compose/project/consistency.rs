@@ -15,11 +15,7 @@ const OVERRIDDEN: [(&str, &str, Amount); 4] = [
     ("scale", "/deploy/replicas", number),
     ("cpus", "/deploy/resources/limits/cpus", number),
     ("mem_limit", "/deploy/resources/limits/memory", mebibytes),
-    (
-        "mem_reservation",
-        "/deploy/resources/reservations/memory",
-        mebibytes,
-    ),
+    ("mem_reservation", "/deploy/resources/reservations/memory", mebibytes),
 ];
 
 /// Returns warnings about the keys of a service that have no effect because of other keys.
@@ -34,10 +30,7 @@ pub(super) fn without_effect(name: &str, service: &Value) -> Vec<Flaw> {
             && own != other
         {
             let other = path[1..].replace('/', ".");
-            warn(
-                key,
-                &format!("`{other}` has another value: remove one of them"),
-            );
+            warn(key, &format!("`{other}` has another value: remove one of them"));
         }
     }
     let check = &service["healthcheck"];
@@ -65,11 +58,7 @@ pub(super) fn check_order(services: &Fields) -> Result<(), Flaw> {
         let mut needs = services[name]["depends_on"].as_object()?.keys();
         needs.find(|need| waiting.contains(need))
     };
-    while let Some(free) = waiting
-        .iter()
-        .copied()
-        .find(|it| awaited(it, &waiting).is_none())
-    {
+    while let Some(free) = waiting.iter().copied().find(|it| awaited(it, &waiting).is_none()) {
         waiting.remove(free);
     }
     // Each remaining service waits for another remaining one, so any path leads into a cycle.
@@ -100,27 +89,16 @@ mod tests {
             "volumes": [{"type": "bind", "read_only": true}, {"type": "tmpfs", "read_only": true}],
         });
         let warnings = without_effect("web", &service);
-        let keys: Vec<&str> = warnings
-            .iter()
-            .map(|it| &it.path["/services/web/".len()..])
-            .collect();
-        assert_eq!(
-            keys,
-            [
-                "scale",
-                "healthcheck/start_interval",
-                "volumes(1)/read_only"
-            ]
-        );
+        let keys: Vec<&str> =
+            warnings.iter().map(|it| &it.path["/services/web/".len()..]).collect();
+        assert_eq!(keys, ["scale", "healthcheck/start_interval", "volumes(1)/read_only"]);
     }
 
     #[test]
     fn cycle_is_named_without_the_services_that_lead_to_it() {
         let needs = |name: &str| json!({"depends_on": {name: {}}});
         let mut services = json!({"a": needs("b"), "b": needs("c"), "c": needs("b")});
-        let error = check_order(services.as_object().unwrap())
-            .unwrap_err()
-            .error;
+        let error = check_order(services.as_object().unwrap()).unwrap_err().error;
         assert!(error.ends_with(": b -> c -> b"), "{error}");
         services["c"] = needs("unselected");
         assert!(check_order(services.as_object().unwrap()).is_ok());

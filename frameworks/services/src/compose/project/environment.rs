@@ -26,17 +26,14 @@ impl Project {
         let own = service.get("environment").and_then(Value::as_object);
         let known = |name: &str| of_project(name).or_else(|| text_of(own?.get(name)?));
         let mut all = Variables::new();
-        each_file(
-            name,
-            service,
-            "env_file",
-            files,
-            &mut |file, text| match file.get("format").and_then(Value::as_str) {
-                None | Some("" | "dotenv") => env_files::parse_into(text, &known, &mut all),
-                Some("raw") => env_files::parse_raw(text, &known).map(|found| all.extend(found)),
-                Some(other) => Err(format!("unknown format {other}: expected raw, or none")),
-            },
-        )?;
+        each_file(name, service, "env_file", files, &mut |file, text| match file
+            .get("format")
+            .and_then(Value::as_str)
+        {
+            None | Some("" | "dotenv") => env_files::parse_into(text, &known, &mut all),
+            Some("raw") => env_files::parse_raw(text, &known).map(|found| all.extend(found)),
+            Some(other) => Err(format!("unknown format {other}: expected raw, or none")),
+        })?;
         for (name, value) in own.into_iter().flatten() {
             match text_of(value).or_else(|| of_project(name)) {
                 Some(value) => drop(all.insert(name.clone(), value)),

@@ -10,10 +10,7 @@ struct Memory<'a>(&'a [(&'a str, &'a str)]);
 
 impl Files for Memory<'_> {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        let found = self
-            .0
-            .iter()
-            .find(|(name, _)| Path::new("/shop").join(name) == path);
+        let found = self.0.iter().find(|(name, _)| Path::new("/shop").join(name) == path);
         Ok(found.ok_or(io::ErrorKind::NotFound)?.1.into())
     }
 
@@ -68,31 +65,16 @@ fn last_file_with_variables_wins() {
     assert_eq!(images(&[], &[]), ["dev", "dev"]);
     assert_eq!(images(&both, &[]), [last, last]);
     assert_eq!(images(&both, &[("TAG", "shell")]), ["shell", "shell"]);
-    assert_eq!(
-        images(&[], &[("COMPOSE_ENV_FILES", ".env,prod.env")]),
-        [last, last]
-    );
-    assert_eq!(
-        images(&[], &[("COMPOSE_DISABLE_ENV_FILE", "1")]),
-        ["none", last]
-    );
+    assert_eq!(images(&[], &[("COMPOSE_ENV_FILES", ".env,prod.env")]), [last, last]);
+    assert_eq!(images(&[], &[("COMPOSE_DISABLE_ENV_FILE", "1")]), ["none", last]);
 }
 
 #[test]
 fn tags_apply_to_included_services() {
     let files = Memory(&[
-        (
-            "compose.yaml",
-            "include: [db.yaml]\nservices: {a: {ports: !reset []}}",
-        ),
-        (
-            "compose.override.yaml",
-            "services: {b: {ports: !override [2]}, c: !reset null}",
-        ),
-        (
-            "db.yaml",
-            "services: {a: {ports: [1]}, b: {ports: [1]}, c: {}}",
-        ),
+        ("compose.yaml", "include: [db.yaml]\nservices: {a: {ports: !reset []}}"),
+        ("compose.override.yaml", "services: {b: {ports: !override [2]}, c: !reset null}"),
+        ("db.yaml", "services: {a: {ports: [1]}, b: {ports: [1]}, c: {}}"),
     ]);
     let port = json!({"mode": "ingress", "protocol": "tcp", "target": 2});
     let services = json!(load(&files, &[], &[]).unwrap().all);
@@ -115,10 +97,7 @@ fn apps_get_the_variables_of_files_and_of_their_included_project() {
     assert_eq!(converted.group()["apps"][0]["env"]["URL"], "shop:word@db");
     assert_eq!(converted.files[0].content, b"hidden");
     let printed = project.resolved(&files).unwrap().to_string();
-    assert!(
-        printed.contains("shop:word@db") && !printed.contains("hidden"),
-        "{printed}"
-    );
+    assert!(printed.contains("shop:word@db") && !printed.contains("hidden"), "{printed}");
 }
 
 #[test]
@@ -127,11 +106,7 @@ fn unknown_keys_of_include_and_extends_get_a_warning() {
         "include: [{path: a.yaml, envfile: b}]\nservices: {web: {extends: {service: a, fiel: b}}}";
     let files = Memory(&[("compose.yaml", text), ("a.yaml", "services: {a: {}}")]);
     let project = load(&files, &[], &[]).unwrap();
-    let paths: Vec<&str> = project
-        .warnings()
-        .iter()
-        .map(|it| it.path.as_str())
-        .collect();
+    let paths: Vec<&str> = project.warnings().iter().map(|it| it.path.as_str()).collect();
     assert_eq!(paths, ["/include(0)/envfile", "/services/web/extends/fiel"]);
 }
 

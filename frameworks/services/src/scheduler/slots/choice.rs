@@ -33,10 +33,7 @@ impl Slots {
         let id = home.volume_ids().next().unwrap_or_default();
         let copies: Vec<&Home> = self.with_volume(&id).into_iter().map(|it| it.1).collect();
         match copies.len() > 1 {
-            true => format!(
-                "`tepui services reattach {id} {}`",
-                host_flag(home, &copies)
-            ),
+            true => format!("`tepui services reattach {id} {}`", host_flag(home, &copies)),
             false => format!("`tepui services reattach {id}`"),
         }
     }
@@ -51,11 +48,7 @@ impl Slots {
                 true => "the copy",
                 false => "the data",
             };
-            format!(
-                "{} uses {what} on {}",
-                self.command_for(home),
-                home.hostname
-            )
+            format!("{} uses {what} on {}", self.command_for(home), home.hostname)
         });
         let uses = uses.collect::<Vec<_>>().join(", ");
         Some(match present {

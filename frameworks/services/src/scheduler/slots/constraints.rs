@@ -11,10 +11,7 @@ use crate::scheduler::{Refused, ServiceScheduler};
 fn is_decidable(constraint: &Constraint) -> bool {
     let operator = constraint.operator();
     constraint.is_of_agent()
-        || matches!(
-            operator,
-            Operator::Unique | Operator::MaxPer(_) | Operator::Cluster
-        )
+        || matches!(operator, Operator::Unique | Operator::MaxPer(_) | Operator::Cluster)
 }
 
 impl ServiceScheduler {

@@ -89,10 +89,7 @@ impl ServiceScheduler {
             return Err(Refused::MountsNoVolume(app.id));
         }
         match app.data_volumes().into_iter().find(|it| !home.knows(it)) {
-            Some(volume) => Err(Refused::LacksVolume {
-                app: app.id,
-                volume: volume.name,
-            }),
+            Some(volume) => Err(Refused::LacksVolume { app: app.id, volume: volume.name }),
             None => self.check_disks(home, &app),
         }
     }

@@ -59,10 +59,7 @@ fn label_of(resource: &Resource) -> Option<&str> {
 
 /// Returns the mark of the home that a resource would belong to.
 pub(super) fn mark_of(resource: &Resource) -> Option<&str> {
-    let (_, mark) = resource
-        .persistence_id()
-        .or(label_of(resource))?
-        .rsplit_once('-')?;
+    let (_, mark) = resource.persistence_id().or(label_of(resource))?.rsplit_once('-')?;
     Some(mark)
 }
 
@@ -126,10 +123,7 @@ impl Home {
                 name: home.volume_of(it)?.to_owned(),
                 path: String::new(),
                 size_mib: it.value.as_scalar()?.units(),
-                disk: DiskChoice {
-                    kind,
-                    ..DiskChoice::default()
-                },
+                disk: DiskChoice { kind, ..DiskChoice::default() },
             })
         };
         home.volumes = agent.total.iter().filter_map(described).collect();
@@ -149,11 +143,7 @@ impl Home {
 
     /// Returns the home as the one that the same slot of an app uses.
     pub(super) fn given_to(&self, app: &PathId) -> Home {
-        let mut home = Home {
-            app: app.clone(),
-            fate: Fate::Kept,
-            ..self.clone()
-        };
+        let mut home = Home { app: app.clone(), fate: Fate::Kept, ..self.clone() };
         home.origin = Some(self.stem()).filter(|stem| *stem != home.name());
         home
     }

@@ -41,10 +41,7 @@ impl<'a> Listing<'a> {
         let addresses: HashSet<_> = connected.map(|it| it.pid.upid()).collect();
         let is_current =
             |it: &&AgentSummary| is_connected(it.state) || !addresses.contains(it.pid.upid());
-        let mut listing = Listing {
-            agents: BTreeMap::new(),
-            by_mark: BTreeMap::new(),
-        };
+        let mut listing = Listing { agents: BTreeMap::new(), by_mark: BTreeMap::new() };
         for agent in agents.iter().filter(is_current) {
             listing.agents.insert(&agent.agent_id, agent);
             for resource in agent.total.iter() {

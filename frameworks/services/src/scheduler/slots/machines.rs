@@ -51,10 +51,7 @@ fn with_disks(agent: &AgentSummary) -> Option<Offer> {
     let free = &agent.total - &agent.used;
     let free = free.filter(|it| it.is_unreserved() || !is_on_disk(it));
     let is_useful = agent.state == AgentState::Active && free.iter().any(is_on_disk);
-    is_useful.then(|| Offer {
-        resources: free,
-        ..as_offer(&place_of(agent))
-    })
+    is_useful.then(|| Offer { resources: free, ..as_offer(&place_of(agent)) })
 }
 
 impl ServiceScheduler {
@@ -89,13 +86,9 @@ impl ServiceScheduler {
             let machine = Machine {
                 state: agent.state,
                 since_ms: same.map_or(now_ms, |machine| machine.since_ms),
-                holdings: agent
-                    .total
-                    .filter(|it| homes.iter().any(|home| home.has(it))),
+                holdings: agent.total.filter(|it| homes.iter().any(|home| home.has(it))),
                 free: (&agent.total - &agent.used).filter(|it| !it.is_dynamically_reserved()),
-                blocked: problems
-                    .find(|it| it.blocks_tasks)
-                    .map(|it| it.text.clone()),
+                blocked: problems.find(|it| it.blocks_tasks).map(|it| it.text.clone()),
                 place: place_of(agent),
                 is_listed: true,
             };

@@ -64,10 +64,7 @@ impl ServiceScheduler {
             mounted.extend(instances.filter_map(|it| self.mounted_by(it)).flatten());
             let lost = missing.into_iter();
             volumes.extend(lost.filter(|it| it.among(&mounted).is_some()));
-            (volumes.len() < home.volumes.len()).then(|| Home {
-                volumes,
-                ..home.clone()
-            })
+            (volumes.len() < home.volumes.len()).then(|| Home { volumes, ..home.clone() })
         };
         let homes = self.slots.homes.values().filter(|it| it.fate == Fate::Kept);
         for home in homes.filter_map(without_deleted).collect::<Vec<_>>() {

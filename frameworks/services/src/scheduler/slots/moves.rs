@@ -52,10 +52,7 @@ pub(in crate::scheduler) fn moves<I: Copy>(
         }
     }
     let taken: BTreeSet<u32> = occupants.iter().filter_map(|it| it.slot).collect();
-    SlotMoves {
-        stop,
-        start: (1..=slots).filter(|slot| !taken.contains(slot)).collect(),
-    }
+    SlotMoves { stop, start: (1..=slots).filter(|slot| !taken.contains(slot)).collect() }
 }
 
 /// Returns whether each slot has a ready instance of the current version, and no other instance runs.
@@ -84,10 +81,7 @@ mod tests {
     }
 
     fn outdated(slot: u32) -> Occupant<u32> {
-        Occupant {
-            outdated: true,
-            ..ready(slot)
-        }
+        Occupant { outdated: true, ..ready(slot) }
     }
 
     fn moved(slots: u32, least: u32, occupants: &[Occupant<u32>]) -> (Vec<u32>, Vec<u32>) {
@@ -99,15 +93,9 @@ mod tests {
     fn free_slots_start_and_the_highest_ones_end() {
         assert_eq!(moved(3, 0, &[ready(2)]), (vec![], vec![1, 3]));
         assert_eq!(moved(1, 0, &[ready(1), ready(2)]), (vec![20], vec![]));
-        let ending = Occupant {
-            ending: true,
-            ..ready(1)
-        };
+        let ending = Occupant { ending: true, ..ready(1) };
         assert_eq!(moved(1, 0, &[ending]), (vec![], vec![]));
-        let abandoned = Occupant {
-            slot: None,
-            ..ending
-        };
+        let abandoned = Occupant { slot: None, ..ending };
         assert_eq!(moved(1, 0, &[abandoned]), (vec![], vec![1]));
         assert!(is_reached(1, &[ready(1)]) && !is_reached(2, &[ready(1)]));
     }
@@ -118,32 +106,17 @@ mod tests {
         let all = [outdated(1), outdated(2), outdated(3)];
         assert_eq!(moved(3, 2, &all), (vec![10], vec![]));
         assert_eq!(moved(3, 0, &all), (vec![10, 20, 30], vec![]));
-        let stuck = Occupant {
-            stuck: true,
-            ..outdated(1)
-        };
+        let stuck = Occupant { stuck: true, ..outdated(1) };
         assert_eq!(moved(1, 0, &[stuck]), (vec![], vec![]));
         assert!(!is_reached(1, &[stuck]));
         assert_eq!(moved(3, 2, &[outdated(1), outdated(2)]), (vec![], vec![3]));
-        let broken = Occupant {
-            ready: false,
-            ..outdated(2)
-        };
-        assert_eq!(
-            moved(3, 2, &[outdated(1), broken, ready(3)]),
-            (vec![20], vec![])
-        );
+        let broken = Occupant { ready: false, ..outdated(2) };
+        assert_eq!(moved(3, 2, &[outdated(1), broken, ready(3)]), (vec![20], vec![]));
     }
 
     #[test]
     fn drained_machine_ends_its_instances_at_once() {
-        let leaving = |slot| Occupant {
-            leaving: true,
-            ..ready(slot)
-        };
-        assert_eq!(
-            moved(2, 2, &[leaving(1), leaving(2)]),
-            (vec![10, 20], vec![])
-        );
+        let leaving = |slot| Occupant { leaving: true, ..ready(slot) };
+        assert_eq!(moved(2, 2, &[leaving(1), leaving(2)]), (vec![10, 20], vec![]));
     }
 }

@@ -111,10 +111,7 @@ impl ServiceScheduler {
         if let Some(lost) = missing.filter(|_| home.has_data) {
             return Some(Obstacle::Lost(lost.name.clone()));
         }
-        let needs = Needs {
-            plain: &app.task_spec().need,
-            volumes: &volumes,
-        };
+        let needs = Needs { plain: &app.task_spec().need, volumes: &volumes };
         let ports = ports.iter().map(|port| u64::from(*port));
         let ports: Resources = ports.map(|it| Resources::new().ports(it..=it)).sum();
         let (role, free) = (self.slot_role(), &machine.free + &held + ports);
@@ -183,22 +180,17 @@ impl ServiceScheduler {
         let occupants = self.occupants(definition, aim.replace);
         let free = moves(aim.instances, aim.limits.healthy_min, &occupants).start;
         let free = free.into_iter().filter(|_| service.due > 0);
-        waits.extend(
-            free.filter_map(|slot| match self.obstacle(app, slot, &[])? {
-                Obstacle::NoListing => Some(format!(
-                    "{}.{slot} waits for the agents to report their volumes",
-                    path.joined("_")
-                )),
-                obstacle => waits_for(self.slots.home(path, slot)?, &obstacle, calls.steady_ms()),
-            }),
-        );
+        waits.extend(free.filter_map(|slot| match self.obstacle(app, slot, &[])? {
+            Obstacle::NoListing => Some(format!(
+                "{}.{slot} waits for the agents to report their volumes",
+                path.joined("_")
+            )),
+            obstacle => waits_for(self.slots.home(path, slot)?, &obstacle, calls.steady_ms()),
+        }));
         let stuck = occupants.iter().filter(|it| it.stuck && !it.ending);
         waits.extend(stuck.filter_map(|occupant| {
             let instance = self.instances.get(&occupant.id)?;
-            keeps_version(
-                self.home_of(instance)?,
-                &self.obstacle_after(instance, app)?,
-            )
+            keeps_version(self.home_of(instance)?, &self.obstacle_after(instance, app)?)
         }));
         waits
     }
@@ -267,7 +259,5 @@ fn keeps_version(home: &Home, obstacle: &Obstacle) -> Option<String> {
             ));
         }
     };
-    Some(format!(
-        "{name} keeps its former version until {host} {until}"
-    ))
+    Some(format!("{name} keeps its former version until {host} {until}"))
 }

@@ -31,12 +31,9 @@ impl Pool<'_> {
         let is_alike = |it: &Resource| it.reservations == found.reservations;
         let own = self.pick(&ResourceName::DISK, size - before, source, is_alike);
         let is_reserved_here = found.reservations.last() == Some(self.reservation);
-        let free = self.pick(
-            &ResourceName::DISK,
-            size - before - total(&own),
-            source,
-            |it| is_reserved_here && it.is_unreserved(),
-        );
+        let free = self.pick(&ResourceName::DISK, size - before - total(&own), source, |it| {
+            is_reserved_here && it.is_unreserved()
+        });
         if total(&own) + total(&free) < size - before {
             let more = size - before;
             return Err(Unplaced::Resources(format!(
@@ -47,10 +44,7 @@ impl Pool<'_> {
         self.left -= &own;
         self.left -= &free;
         self.reserve += free.push_reservation(self.reservation).map_err(invalid)?;
-        let larger = Resource {
-            value: Value::Scalar(size),
-            ..found.clone()
-        };
+        let larger = Resource { value: Value::Scalar(size), ..found.clone() };
         let volume = found;
         Ok((larger, Some(Operation::Resize { volume, size })))
     }
@@ -80,9 +74,8 @@ impl Pool<'_> {
         amount: Scalar,
         disk: Option<&DiskSource>,
     ) -> Result<Resources, Unplaced> {
-        let own = self.pick(name, amount, disk, |it| {
-            it.reservations.last() == Some(self.reservation)
-        });
+        let own =
+            self.pick(name, amount, disk, |it| it.reservations.last() == Some(self.reservation));
         let free = self.pick(name, amount - total(&own), disk, Resource::is_unreserved);
         if total(&own) + total(&free) == amount {
             let reserved = free.push_reservation(self.reservation).map_err(invalid)?;
@@ -120,10 +113,7 @@ impl Pool<'_> {
             let part = resource.value.as_scalar().unwrap_or_default().min(missing);
             if !part.is_zero() {
                 missing -= part;
-                picked.push(Resource {
-                    value: Value::Scalar(part),
-                    ..resource.clone()
-                });
+                picked.push(Resource { value: Value::Scalar(part), ..resource.clone() });
             }
         }
         Resources::try_from(picked).unwrap_or_default() // parts of valid resources are valid

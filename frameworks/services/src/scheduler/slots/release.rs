@@ -24,11 +24,7 @@ pub enum LeftVolumes {
 impl ServiceScheduler {
     /// Returns requests for the resources to release. A framework can only release resources that are offered to it.
     pub(in crate::scheduler) fn release_requests(&self) -> impl Iterator<Item = TaskRequest> {
-        let homes = self
-            .slots
-            .homes
-            .values()
-            .filter(|home| !self.is_in_use(home));
+        let homes = self.slots.homes.values().filter(|home| !self.is_in_use(home));
         homes.filter_map(|home| {
             let machine = self.slots.machines.get(&home.agent_id)?;
             let deletes = home.fate == Fate::Deleted;
@@ -56,12 +52,7 @@ impl ServiceScheduler {
 
     /// Releases the resources of slots that are not in use, and deletes volumes as users have asked.
     pub(in crate::scheduler) fn release_homes(&self, rooms: &mut [Room]) {
-        for home in self
-            .slots
-            .homes
-            .values()
-            .filter(|home| !self.is_in_use(home))
-        {
+        for home in self.slots.homes.values().filter(|home| !self.is_in_use(home)) {
             // Other agents can have copies of the volumes.
             let rooms = rooms.iter_mut();
             for room in rooms.filter(|it| it.offer.agent_id == home.agent_id) {
@@ -103,9 +94,7 @@ impl ServiceScheduler {
         {
             let names: Vec<&str> = home.volumes.iter().map(|it| it.name.as_str()).collect();
             let (name, names, host) = (home.name(), names.join(" and "), &home.hostname);
-            return Err(Refused::HasVolumes(format!(
-                "{name} has the volume {names} on {host}"
-            )));
+            return Err(Refused::HasVolumes(format!("{name} has the volume {names} on {host}")));
         }
         let has_volumes = homes.next().is_some();
         let deletes = volumes == Some(LeftVolumes::Deleted);

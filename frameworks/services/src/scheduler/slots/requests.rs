@@ -19,11 +19,7 @@ impl ServiceScheduler {
         request: &TaskRequest,
     ) -> Vec<TaskRequest> {
         let (app, volumes) = (&definition.app, definition.app.data_volumes());
-        let mut request = TaskRequest {
-            role: self.slot_role(),
-            count: 0,
-            ..request.clone()
-        };
+        let mut request = TaskRequest { role: self.slot_role(), count: 0, ..request.clone() };
         request.constraints.push(SUPPORTS_VOLUMES.clone());
         let (mut requests, mut new) = (Vec::new(), 0);
         for slot in moves(app.instances, 0, &self.occupants(definition, false)).start {
@@ -40,10 +36,7 @@ impl ServiceScheduler {
                 None => new += 1,
             }
         }
-        let request = TaskRequest {
-            count: new,
-            ..request
-        };
+        let request = TaskRequest { count: new, ..request };
         if new > 0 {
             requests.extend(self.request_new(&volumes, &request));
         }
@@ -58,10 +51,7 @@ impl ServiceScheduler {
         request: &TaskRequest,
     ) -> Option<TaskRequest> {
         let held = self.slots.held_by(home);
-        let needs = Needs {
-            plain: &request.need,
-            volumes,
-        };
+        let needs = Needs { plain: &request.need, volumes };
         let need = match home.missing_volume(volumes, &held).is_none() {
             true => {
                 let added = volumes.iter().filter(|it| !home.is_held(it, &held));
@@ -89,10 +79,7 @@ impl ServiceScheduler {
     fn request_new(&self, volumes: &[DataVolume], request: &TaskRequest) -> Vec<TaskRequest> {
         if volumes.iter().all(|it| it.disk.kind == DiskKind::Root) {
             let need = with_space(&request.need, volumes, &Resources::new());
-            let request = |need| TaskRequest {
-                need,
-                ..request.clone()
-            };
+            let request = |need| TaskRequest { need, ..request.clone() };
             return need.map(request).into_iter().collect();
         }
         self.request_disks(volumes, request)
@@ -138,10 +125,7 @@ impl ServiceScheduler {
             let with_disks = Constraint::new("hostname", "LIKE", Some(&hosts.join("|")));
             return vec![with_disks.map_or_else(|_| request.clone(), |it| and(request, it))];
         }
-        vec![TaskRequest {
-            need: &request.need + &missing_disks(volumes),
-            ..request.clone()
-        }]
+        vec![TaskRequest { need: &request.need + &missing_disks(volumes), ..request.clone() }]
     }
 }
 
@@ -154,10 +138,7 @@ fn missing_disks(volumes: &[DataVolume]) -> Resources {
 /// Adds a constraint to a request.
 fn and(request: &TaskRequest, constraint: Constraint) -> TaskRequest {
     let constraints = request.constraints.iter().cloned();
-    TaskRequest {
-        constraints: constraints.chain([constraint]).collect(),
-        ..request.clone()
-    }
+    TaskRequest { constraints: constraints.chain([constraint]).collect(), ..request.clone() }
 }
 
 /// Adds the space of new volumes to the resources that a slot needs. `None`: the agent has no suitable disks.

@@ -85,16 +85,10 @@ pub(in crate::scheduler) fn start(
         used += pool.claim(&resource.name, amount, None)?;
     }
     used += &create;
-    let surplus = pool
-        .left
-        .filter(|it| home.has(it) && !it.is_persistent_volume());
-    let reserve = Operation::Reserve {
-        resources: pool.reserve,
-    };
-    let others = [
-        Operation::Create { volumes: create },
-        Operation::Unreserve { resources: surplus },
-    ];
+    let surplus = pool.left.filter(|it| home.has(it) && !it.is_persistent_volume());
+    let reserve = Operation::Reserve { resources: pool.reserve };
+    let others =
+        [Operation::Create { volumes: create }, Operation::Unreserve { resources: surplus }];
     let operations = std::iter::once(reserve).chain(resize).chain(others);
     Ok(Start {
         operations: operations.filter(has_effect).collect(),
@@ -107,24 +101,16 @@ pub(in crate::scheduler) fn start(
 /// contain labelled resources if a request names them.
 pub(in crate::scheduler) fn completed(home: &Home, held: Resources, needs: Needs<'_>) -> Resources {
     let amounts = ResourceQuantities::from(&held.filter(|it| !it.is_persistent_volume()));
-    let missing = needs
-        .plain
-        .iter()
-        .map(|wanted| match wanted.value.as_scalar() {
-            Some(amount) => {
-                Resource::scalar(wanted.name.clone(), amount - amounts.get(&wanted.name))
-            }
-            None => wanted.clone(), // ports are not reserved
-        });
+    let missing = needs.plain.iter().map(|wanted| match wanted.value.as_scalar() {
+        Some(amount) => Resource::scalar(wanted.name.clone(), amount - amounts.get(&wanted.name)),
+        None => wanted.clone(), // ports are not reserved
+    });
     let larger = needs.volumes.iter().filter_map(|volume| {
         let mut held = held.iter();
         let found = held.find(|it| home.volume_of(it) == Some(volume.name.as_str()))?;
         let before = found.value.as_scalar().unwrap_or_default();
         let more = Scalar::from_units(volume.size_mib) - before;
-        Some(Resource {
-            reservations: Vec::new(),
-            ..found.space(more)
-        })
+        Some(Resource { reservations: Vec::new(), ..found.space(more) })
     });
     let missing = missing.chain(larger).filter(|it| !it.value.is_empty());
     let missing: Vec<Resource> = missing.collect();
@@ -141,12 +127,7 @@ pub(in crate::scheduler) fn release(home: &Home, offer: &Offer, destroys: bool) 
     let emptied = destroy.conversion().ok().flatten();
     let emptied = emptied.map_or_else(Resources::new, |it| it.converted);
     let reserved = (plain + emptied).filter(Resource::is_dynamically_reserved);
-    let operations = [
-        destroy,
-        Operation::Unreserve {
-            resources: reserved,
-        },
-    ];
+    let operations = [destroy, Operation::Unreserve { resources: reserved }];
     operations.into_iter().filter(has_effect).collect()
 }
 
@@ -192,10 +173,7 @@ mod tests {
     }
 
     fn offer(resources: Resources) -> Offer {
-        Offer {
-            role: Role::new("services").unwrap(),
-            ..sdk::testing::offer("agent", resources)
-        }
+        Offer { role: Role::new("services").unwrap(), ..sdk::testing::offer("agent", resources) }
     }
 
     fn need(cpus: f64) -> Resources {
@@ -204,10 +182,7 @@ mod tests {
 
     /// Plans a start on an agent with these resources.
     fn start_on(home: &Home, cpus: f64, agent: &Resources) -> Result<Start, Unplaced> {
-        let needs = Needs {
-            plain: &need(cpus),
-            volumes: &home.volumes,
-        };
+        let needs = Needs { plain: &need(cpus), volumes: &home.volumes };
         let role = Role::new("services").unwrap();
         start(home, needs, (&role, agent), None)
     }
@@ -226,11 +201,7 @@ mod tests {
 
     #[test]
     fn first_start_reserves_and_creates_and_later_ones_only_launch() {
-        let whole = Resources::new()
-            .cpus(4.0)
-            .mem_mib(1_000)
-            .disk_mib(1_000)
-            .ports(1..=9);
+        let whole = Resources::new().cpus(4.0).mem_mib(1_000).disk_mib(1_000).ports(1..=9);
         let first = start_on(&home(), 1.0, &whole).unwrap();
         assert_eq!(names(&first), ["RESERVE", "CREATE"]);
         let machine = after(whole, &first.operations);
@@ -254,10 +225,7 @@ mod tests {
         assert_eq!(names(&less), ["UNRESERVE"]);
         let released = release(&home(), &offer(machine.clone()), false);
         let rest = after(machine.clone(), &released);
-        assert_eq!(
-            rest.filter(|it| home().has(it)).total_disk_mib(),
-            Scalar::from_units(VOLUME)
-        );
+        assert_eq!(rest.filter(|it| home().has(it)).total_disk_mib(), Scalar::from_units(VOLUME));
         assert!(rest.filter(Resource::is_unreserved).total_cpus() == Scalar::from_units(4));
         let gone = after(machine.clone(), &release(&home(), &offer(machine), true));
         assert!(gone.iter().all(Resource::is_unreserved));
@@ -266,19 +234,15 @@ mod tests {
     #[test]
     fn missing_data_is_not_replaced_by_an_empty_volume() {
         let whole = Resources::new().cpus(4.0).mem_mib(1_000).disk_mib(1_000);
-        let lost = Home {
-            has_data: true,
-            ..home()
-        };
+        let lost = Home { has_data: true, ..home() };
         let why = start_on(&lost, 1.0, &whole).unwrap_err();
         assert_eq!(why.to_string(), "no agent has the volume \"data\" free");
     }
 
     #[test]
     fn resources_of_the_operator_are_used_as_they_are() {
-        let fixed: Resources = "cpus(services):4;mem(services):100;disk(services):200"
-            .parse()
-            .unwrap();
+        let fixed: Resources =
+            "cpus(services):4;mem(services):100;disk(services):200".parse().unwrap();
         let first = start_on(&home(), 1.0, &fixed).unwrap();
         assert_eq!(names(&first), ["CREATE"]);
         let machine = after(fixed, &first.operations);
@@ -303,31 +267,18 @@ mod tests {
         // Other tasks use the rest of the agent, except for one CPU.
         let free = first.used.clone() + Resources::new().cpus(1.0);
         let fit = |cpus| {
-            let needs = Needs {
-                plain: &need(cpus),
-                volumes: &home().volumes,
-            };
+            let needs = Needs { plain: &need(cpus), volumes: &home().volumes };
             let need = completed(&home(), first.used.clone(), needs);
             let role = Role::new("services").unwrap();
-            let request = TaskRequest {
-                role,
-                ..TaskRequest::new("app /db 1", need, 1)
-            };
+            let request = TaskRequest { role, ..TaskRequest::new("app /db 1", need, 1) };
             request.fit(&free, 1)
         };
         assert_eq!(fit(1.0), (1, first.used.clone()));
-        assert_eq!(
-            fit(0.5),
-            (1, first.used.clone()),
-            "the surplus has to be released"
-        );
+        assert_eq!(fit(0.5), (1, first.used.clone()), "the surplus has to be released");
         assert_eq!(fit(2.0), (1, free.clone()));
         assert_eq!(fit(2.5).0, 0);
         let port = need(1.0).ports(80..=80);
-        let needs = Needs {
-            plain: &port,
-            volumes: &home().volumes,
-        };
+        let needs = Needs { plain: &port, volumes: &home().volumes };
         let requested = completed(&home(), first.used.clone(), needs);
         assert_eq!(requested, first.used + Resources::new().ports(80..=80));
     }
@@ -356,10 +307,7 @@ mod tests {
             assert!(grown.contains(&larger.used));
             let requested = |size| {
                 let home = sized(size);
-                let needs = Needs {
-                    plain: &need(1.0),
-                    volumes: &home.volumes,
-                };
+                let needs = Needs { plain: &need(1.0), volumes: &home.volumes };
                 machine.contains(&completed(&home, first.used.clone(), needs))
             };
             assert!(requested(150) && !requested(151));

@@ -12,10 +12,7 @@ fn dependencies_are_deployed_first() {
     let deployed = apply(&mut stage, shop).unwrap();
     assert_eq!(stage.framework().deployments()[&deployed.id].steps.len(), 2);
     let reasons = stage.visit(|scheduler, calls| scheduler.why(&path("/shop/web/front"), calls));
-    assert_eq!(
-        reasons,
-        ["waits for /shop/db/redis, which is deployed first"]
-    );
+    assert_eq!(reasons, ["waits for /shop/db/redis, which is deployed first"]);
     assert!(stage.until(MINUTE, |scheduler| {
         let web = members(scheduler, "/shop/web/front") + members(scheduler, "/shop/web/back");
         assert!(web == 0 || ready(scheduler, "/shop/db/redis") == 2);
@@ -28,11 +25,7 @@ fn dependencies_are_deployed_first() {
 fn group_is_restarted_in_the_order_of_dependencies() {
     let mut stage = stage(41, 1, 10.0);
     let web = with(app("web", 1), json!({"dependencies": ["db"]}));
-    apply(
-        &mut stage,
-        json!({"id": "/shop", "apps": [app("db", 1), web]}),
-    )
-    .unwrap();
+    apply(&mut stage, json!({"id": "/shop", "apps": [app("db", 1), web]})).unwrap();
     assert!(stage.until(MINUTE, is_calm));
     let before: Vec<_> = stage.framework().instances.keys().copied().collect();
     let restarted =
@@ -163,15 +156,10 @@ fn pending_app_is_removed_without_force() {
     remove(&mut stage, "/big").unwrap();
     assert!(stage.until(MINUTE, is_calm) && stage.framework().services.is_empty());
     // An app that is deployed together with others is not removed without force.
-    let both = json!([
-        with(app("/a", 1), json!({"cpus": 64})),
-        with(app("/b", 1), json!({"cpus": 64}))
-    ]);
+    let both =
+        json!([with(app("/a", 1), json!({"cpus": 64})), with(app("/b", 1), json!({"cpus": 64}))]);
     apply(&mut stage, both).unwrap();
-    assert!(matches!(
-        remove(&mut stage, "/a"),
-        Err(Refused::Locked { .. })
-    ));
+    assert!(matches!(remove(&mut stage, "/a"), Err(Refused::Locked { .. })));
 }
 
 #[test]
@@ -208,11 +196,7 @@ fn preview_names_changed_apps_and_replaced_instances() {
     let same = preview(&mut stage, shop("serve"));
     assert_eq!((same.apps.len(), same.groups.len()), (0, 0), "{same:?}");
     let changed = preview(&mut stage, shop("other"));
-    let found: Vec<_> = changed
-        .apps
-        .iter()
-        .map(|it| (it.app.as_str(), it.ended))
-        .collect();
+    let found: Vec<_> = changed.apps.iter().map(|it| (it.app.as_str(), it.ended)).collect();
     assert_eq!(found, [("/shop/web", 2)]);
     let fewer = preview(&mut stage, json!({"id": "/shop", "apps": [app("db", 1)]}));
     assert!(fewer.apps[0].after.is_none(), "{fewer:?}");
@@ -226,17 +210,11 @@ fn service_ports_are_unique_and_kept() {
         let root = PathId::root();
         let all = stage.framework().services_in(&root);
         let all = all.filter_map(|service| service.wanted.as_ref());
-        all.flat_map(|it| it.app.needed_ports())
-            .map(|it| it.service)
-            .collect::<Vec<_>>()
+        all.flat_map(|it| it.app.needed_ports()).map(|it| it.service).collect::<Vec<_>>()
     };
     apply(&mut stage, json!([app("/b", 1), app("/c", 1)])).unwrap();
     assert_eq!(ports(&stage), [10_000, 10_001]);
-    apply(
-        &mut stage,
-        json!([app("/a", 1), app("/b", 1), app("/c", 1)]),
-    )
-    .unwrap();
+    apply(&mut stage, json!([app("/a", 1), app("/b", 1), app("/c", 1)])).unwrap();
     assert_eq!(ports(&stage), [10_002, 10_000, 10_001]);
 }
 
@@ -248,11 +226,7 @@ fn only_changed_definitions_replace_instances() {
     let first: Vec<_> = stage.framework().instances.keys().copied().collect();
     apply(&mut stage, app("/web", 3)).unwrap();
     assert!(stage.until(MINUTE, is_calm));
-    assert!(
-        first
-            .iter()
-            .all(|id| stage.framework().instances.contains_key(id))
-    );
+    assert!(first.iter().all(|id| stage.framework().instances.contains_key(id)));
     apply(&mut stage, with(app("/web", 3), json!({"mem": 64}))).unwrap();
     assert!(stage.until(MINUTE, is_calm));
     let back =
@@ -263,8 +237,5 @@ fn only_changed_definitions_replace_instances() {
     assert_eq!((app.mem, app.instances), (32.0, 3));
     let told = crate::view::definition_json(&app, Version(1));
     let twice = apply(&mut stage, told).unwrap();
-    assert!(
-        !stage.framework().deployments().contains_key(&twice.id),
-        "nothing changes"
-    );
+    assert!(!stage.framework().deployments().contains_key(&twice.id), "nothing changes");
 }

@@ -256,9 +256,7 @@ impl World {
     /// Does one thing at random.
     fn step(&mut self, rng: &mut StdRng, snapshot: &mut BTreeMap<String, Encoded>) {
         let home = self.newest().0;
-        let host = *[home, rng.random_range(0..self.hosts.len())]
-            .choose(rng)
-            .unwrap();
+        let host = *[home, rng.random_range(0..self.hosts.len())].choose(rng).unwrap();
         let steps = [
             "copy",
             "move",
@@ -276,10 +274,7 @@ impl World {
             "lose state",
             "fail over",
         ];
-        let (step, name) = (
-            *steps.choose(rng).unwrap(),
-            &self.hosts[host].agent.hostname,
-        );
+        let (step, name) = (*steps.choose(rng).unwrap(), &self.hosts[host].agent.hostname);
         self.story.push(format!("{step} {name}"));
         let is_reachable = self.is_reachable(host);
         match step {
@@ -314,8 +309,7 @@ impl World {
                 };
                 if self.runs() && self.visit(scale(0)).is_ok() {
                     self.run();
-                    self.visit(|it, calls| it.abandon_slot(&path("/db"), 1, calls))
-                        .unwrap();
+                    self.visit(|it, calls| it.abandon_slot(&path("/db"), 1, calls)).unwrap();
                     self.newest = None;
                     self.visit(scale(1)).unwrap();
                 }
@@ -401,11 +395,7 @@ fn restored_database_waits_for_a_machine_that_may_have_newer_data() {
     world.kept.insert(restored.to_owned(), mark);
     world.restart_scheduler();
     world.run();
-    assert!(
-        !world.runs() && world.why().contains("`tepui admin gone a"),
-        "{}",
-        world.why()
-    );
+    assert!(!world.runs() && world.why().contains("`tepui admin gone a"), "{}", world.why());
     world.mend();
     world.run();
     assert!(world.runs() && !world.kept.contains_key(restored));
@@ -470,10 +460,7 @@ fn database_keeps_running_while_its_role_has_no_room_for_a_change() {
         app
     };
     let size = "/container/volumes/0/persistent/size";
-    for (app, more) in [
-        (larger("/cpus", 2), "cpus:1"),
-        (larger(size, 300), "disk:200"),
-    ] {
+    for (app, more) in [(larger("/cpus", 2), "cpus:1"), (larger(size, 300), "disk:200")] {
         let mut world = World::new("limited");
         let first = world.hosts[world.newest().0].tasks.clone();
         world.apply(app).unwrap();
@@ -481,11 +468,7 @@ fn database_keeps_running_while_its_role_has_no_room_for_a_change() {
         world.visit(|it, calls| it.on_limits("cpus:0.5;disk:100".parse().unwrap(), calls));
         world.run();
         assert_eq!(world.hosts[world.newest().0].tasks, first);
-        assert!(
-            world.why().contains(&format!("allows {more} more")),
-            "{}",
-            world.why()
-        );
+        assert!(world.why().contains(&format!("allows {more} more")), "{}", world.why());
         world.visit(|it, calls| it.on_limits("cpus:1;disk:200".parse().unwrap(), calls));
         world.run();
         assert!(world.runs() && world.hosts[world.newest().0].tasks != first);
@@ -542,10 +525,7 @@ fn renamed_app_gets_the_volume_of_the_former_one() {
         let reattach = |it: &mut ServiceScheduler, calls: &mut Calls| {
             it.reattach_to(&volume, Some(&to), None, calls)
         };
-        assert!(matches!(
-            world.visit(reattach),
-            Err(Refused::VolumeInUse(..))
-        ));
+        assert!(matches!(world.visit(reattach), Err(Refused::VolumeInUse(..))));
         let kept = Some(LeftVolumes::Kept);
         let removed =
             world.visit(|it, calls| it.remove_with_volumes(&path("/db"), true, kept, calls));
@@ -573,17 +553,11 @@ fn renamed_app_gets_the_volume_of_the_former_one() {
 fn constraint_must_not_exclude_the_machine_with_the_data() {
     let mut world = World::new("constraints");
     let on = |operator: &str, host: &str| {
-        with(
-            db("/db"),
-            json!({"constraints": [["hostname", operator, host]]}),
-        )
+        with(db("/db"), json!({"constraints": [["hostname", operator, host]]}))
     };
     let home = world.hosts[world.newest().0].agent.hostname.clone();
     for excluding in [on("IS", "a9"), on("UNLIKE", &home), on("CLUSTER", "a9")] {
-        assert!(matches!(
-            world.apply(excluding),
-            Err(Refused::Excluded { .. })
-        ));
+        assert!(matches!(world.apply(excluding), Err(Refused::Excluded { .. })));
     }
     world.apply(on("IS", &home)).unwrap();
     world.run();
@@ -592,9 +566,7 @@ fn constraint_must_not_exclude_the_machine_with_the_data() {
     let Host { agent, data, .. } = world.hosts.remove(world.newest().0);
     world.boot(agent.total, data);
     world.run();
-    world
-        .apply(with(on("IS", &home), json!({"mem": 64})))
-        .unwrap();
+    world.apply(with(on("IS", &home), json!({"mem": 64}))).unwrap();
     world.run();
     assert!(world.runs() && world.why().starts_with("db.1 stays with its data on a3"));
 }
@@ -606,10 +578,7 @@ fn restored_instance_is_not_shown_as_ready_until_it_is_confirmed() {
         view.unwrap().tasks[0].ready
     };
     let list = |world: &mut World, state| {
-        let listed = |it: &Host| AgentSummary {
-            state,
-            ..it.agent.clone()
-        };
+        let listed = |it: &Host| AgentSummary { state, ..it.agent.clone() };
         let agents = world.hosts.iter().map(listed).collect();
         world.visit(|it, calls| it.on_agents(agents, calls));
     };

@@ -11,17 +11,13 @@ fn endings(seed: u64) -> Stage<ServiceScheduler> {
             "fail" => (1, TaskState::Failed),
             _ => (1 << 30, TaskState::Finished),
         };
-        Played {
-            after: Duration::from_secs(seconds),
-            end,
-        }
+        Played { after: Duration::from_secs(seconds), end }
     })
 }
 
 fn complete(scheduler: &ServiceScheduler, app: &str) -> usize {
     let all = scheduler.instances.values();
-    all.filter(|it| it.complete && it.app.as_str() == app)
-        .count()
+    all.filter(|it| it.complete && it.app.as_str() == app).count()
 }
 
 #[test]
@@ -48,8 +44,7 @@ fn apps_start_after_the_completion_of_their_dependency() {
     assert!(stage.until(MINUTE, is_calm));
     let runs = |stage: &Stage<ServiceScheduler>| {
         let ids = stage.tasks().keys();
-        ids.filter(|id| id.as_str().starts_with("shop_migrate"))
-            .count()
+        ids.filter(|id| id.as_str().starts_with("shop_migrate")).count()
     };
     assert_eq!(runs(&stage), 1);
 
@@ -60,9 +55,7 @@ fn apps_start_after_the_completion_of_their_dependency() {
     assert!(stage.until(MINUTE, is_calm));
     assert_eq!(runs(&stage), 2);
     assert_eq!(complete(stage.framework(), "/shop/migrate"), 1);
-    stage
-        .visit(|scheduler, calls| scheduler.remove(&path("/shop"), false, calls))
-        .unwrap();
+    stage.visit(|scheduler, calls| scheduler.remove(&path("/shop"), false, calls)).unwrap();
     assert!(stage.until(MINUTE, is_calm));
     assert!(stage.framework().services.is_empty() && stage.framework().instances.is_empty());
 }
@@ -71,11 +64,7 @@ fn apps_start_after_the_completion_of_their_dependency() {
 fn instances_that_may_complete_are_in_service_before() {
     let mut stage = endings(2);
     let may = |id: &str, cmd: &str| with(app(id, 2), json!({"cmd": cmd, "completes": "MAY"}));
-    apply(
-        &mut stage,
-        json!([may("/job", "migrate"), may("/web", "serve")]),
-    )
-    .unwrap();
+    apply(&mut stage, json!([may("/job", "migrate"), may("/web", "serve")])).unwrap();
     assert!(stage.until(Duration::from_secs(4), is_calm));
     assert_eq!(ready(stage.framework(), "/job"), 2);
     stage.run(MINUTE);

@@ -11,25 +11,19 @@ fn number_of_instances_is_kept_after_failures() {
     let spread = |scheduler: &ServiceScheduler| {
         let on = |agent: &str| {
             let here = scheduler.instances.values();
-            here.filter(|instance| instance.place.agent_id.as_str() == agent)
-                .count()
+            here.filter(|instance| instance.place.agent_id.as_str() == agent).count()
         };
         [on("agent-1"), on("agent-2"), on("agent-3")]
     };
     assert!(spread(stage.framework()).iter().all(|count| *count <= 6));
     stage.lose_agent("agent-2");
     assert!(
-        stage.until(MINUTE, |scheduler| ready(scheduler, "/web") == 6
-            && spread(scheduler)[1] == 0)
+        stage.until(MINUTE, |scheduler| ready(scheduler, "/web") == 6 && spread(scheduler)[1] == 0)
     );
-    stage
-        .visit(|scheduler, calls| scheduler.scale(&path("/web"), 2, false, calls))
-        .unwrap();
+    stage.visit(|scheduler, calls| scheduler.scale(&path("/web"), 2, false, calls)).unwrap();
     assert!(stage.until(MINUTE, is_calm));
     assert_eq!(members(stage.framework(), "/web"), 2);
-    stage
-        .visit(|scheduler, calls| scheduler.remove(&path("/web"), false, calls))
-        .unwrap();
+    stage.visit(|scheduler, calls| scheduler.remove(&path("/web"), false, calls)).unwrap();
     assert!(stage.until(MINUTE, is_calm));
     assert!(stage.framework().services.is_empty() && stage.framework().instances.is_empty());
 }
@@ -43,12 +37,7 @@ fn failing_app_is_restarted_with_growing_delays() {
     stage.run(10 * MINUTE);
     let tries = stage.tasks().len();
     assert!((10..=20).contains(&tries), "{tries}");
-    let failure = stage
-        .framework()
-        .service(&path("/web"))
-        .unwrap()
-        .failure
-        .clone();
+    let failure = stage.framework().service(&path("/web")).unwrap().failure.clone();
     assert_eq!(failure.unwrap().state, "TASK_FAILED");
     // The cause may be gone when a user applies the app again.
     apply(&mut stage, web).unwrap();
@@ -80,14 +69,10 @@ fn crashing_scheduler_keeps_the_number_of_instances() {
         stage.run(MINUTE);
         stage.set_crashing(0.0);
         assert!(
-            stage.until(HOUR, |scheduler| is_calm(scheduler)
-                && ready(scheduler, "/web") == 7),
+            stage.until(HOUR, |scheduler| is_calm(scheduler) && ready(scheduler, "/web") == 7),
             "{seed}"
         );
-        let running = stage
-            .tasks()
-            .values()
-            .filter(|actual| !actual.state.is_terminal());
+        let running = stage.tasks().values().filter(|actual| !actual.state.is_terminal());
         assert_eq!(running.count(), 7, "seed {seed}: and no others run");
     }
 }
@@ -151,12 +136,7 @@ fn consecutive_health_check_failures_are_counted() {
     apply(&mut stage, with(app("/web", 1), checked)).unwrap();
     stage.run(MINUTE);
     let task_id = stage.framework().task_ids().next().unwrap().0;
-    for (healthy, at_ms) in [
-        (true, 1_000),
-        (false, 2_000),
-        (false, 3_000),
-        (false, 3_000),
-    ] {
+    for (healthy, at_ms) in [(true, 1_000), (false, 2_000), (false, 3_000), (false, 3_000)] {
         let mut news = update(&task_id, TaskState::Running);
         (news.healthy, news.timestamp_ms) = (Some(healthy), at_ms);
         news.reason = Some(types::Reason::TaskHealthCheckStatusUpdated);
@@ -174,9 +154,7 @@ fn consecutive_health_check_failures_are_counted() {
     });
     assert_eq!(told, expected);
     let events = scheduler.journal().after(0);
-    let failures = events
-        .iter()
-        .filter(|event| event.kind == "failed_health_check_event");
+    let failures = events.iter().filter(|event| event.kind == "failed_health_check_event");
     assert_eq!(failures.count(), 2, "a repeated update is the same failure");
 }
 
@@ -229,10 +207,7 @@ fn apps_run_without_default_port_on_agents_without_ports() {
     apply(&mut stage, asks).unwrap();
     stage.run(MINUTE);
     let scheduler = stage.framework();
-    assert_eq!(
-        (ready(scheduler, "/any"), ready(scheduler, "/asks")),
-        (2, 0)
-    );
+    assert_eq!((ready(scheduler, "/any"), ready(scheduler, "/asks")), (2, 0));
     assert!(scheduler.instances.values().all(|it| it.ports.is_empty()));
 }
 
@@ -265,21 +240,9 @@ fn failure_includes_the_last_line_of_stderr() {
     let message = stage.visit(|scheduler, calls| {
         assert!(scheduler.explains(&news));
         scheduler.on_update(news.clone(), calls);
-        let failed = FailedTask {
-            update: news,
-            stderr,
-        };
+        let failed = FailedTask { update: news, stderr };
         scheduler.on_failed(failed, calls);
-        scheduler
-            .service(&path("/web"))
-            .unwrap()
-            .failure
-            .clone()
-            .unwrap()
-            .message
+        scheduler.service(&path("/web")).unwrap().failure.clone().unwrap().message
     });
-    assert!(
-        message.ends_with("(command not found): sh: 1: python: not found"),
-        "{message}"
-    );
+    assert!(message.ends_with("(command not found): sh: 1: python: not found"), "{message}");
 }

@@ -28,23 +28,14 @@ const HOUR: Duration = Duration::from_secs(3_600);
 fn stage(seed: u64, agents: u32, cpus: f64) -> Stage<ServiceScheduler> {
     let mut stage = Stage::new(seed, || ServiceScheduler::new(Role::any()));
     for number in 1..=agents {
-        let all = Resources::new()
-            .cpus(cpus)
-            .mem_mib(1 << 20)
-            .ports(31_000..=32_000);
+        let all = Resources::new().cpus(cpus).mem_mib(1 << 20).ports(31_000..=32_000);
         stage = stage.agent(&format!("agent-{number}"), all);
     }
     stage.script(|task, _| {
         let line = task.command.as_ref().map_or("", |command| &command.value);
         match line {
-            "fail" => Played {
-                after: Duration::from_millis(10),
-                end: TaskState::Failed,
-            },
-            _ => Played {
-                after: Duration::from_secs(1 << 30),
-                end: TaskState::Finished,
-            },
+            "fail" => Played { after: Duration::from_millis(10), end: TaskState::Failed },
+            _ => Played { after: Duration::from_secs(1 << 30), end: TaskState::Finished },
         }
     })
 }
@@ -61,13 +52,7 @@ fn with(mut json: Value, more: Value) -> Value {
 fn apply(stage: &mut Stage<ServiceScheduler>, json: Value) -> Result<Deployed, Refused> {
     stage.visit(|scheduler, calls| {
         let change = read_any(scheduler, &json.to_string())?;
-        scheduler.change(
-            Change {
-                force: true,
-                ..change
-            },
-            calls,
-        )
+        scheduler.change(Change { force: true, ..change }, calls)
     })
 }
 
@@ -77,18 +62,12 @@ fn path(text: &str) -> PathId {
 
 fn ready(scheduler: &ServiceScheduler, app: &str) -> u32 {
     let members = scheduler.services.get(app).map(|service| &service.members);
-    let members = members
-        .into_iter()
-        .flatten()
-        .filter_map(|id| scheduler.instance(*id));
+    let members = members.into_iter().flatten().filter_map(|id| scheduler.instance(*id));
     members.filter(|instance| instance.is_ready()).count() as u32
 }
 
 fn members(scheduler: &ServiceScheduler, app: &str) -> u32 {
-    scheduler
-        .services
-        .get(app)
-        .map_or(0, |service| service.members.len() as u32)
+    scheduler.services.get(app).map_or(0, |service| service.members.len() as u32)
 }
 
 fn is_calm(scheduler: &ServiceScheduler) -> bool {
@@ -128,6 +107,5 @@ fn summary(agent: &str, state: AgentState, total: Resources) -> AgentSummary {
 /// Returns the number of instances on an agent.
 fn on_agent(scheduler: &ServiceScheduler, agent: &str) -> usize {
     let all = scheduler.instances.values();
-    all.filter(|instance| instance.place.agent_id.as_str() == agent)
-        .count()
+    all.filter(|instance| instance.place.agent_id.as_str() == agent).count()
 }

@@ -11,10 +11,7 @@ fn db(names: &[&str]) -> Value {
         json!({"containerPath": name, "persistent": {"size": size}})
     };
     let volumes: Vec<Value> = names.iter().map(volume).collect();
-    with(
-        app("/db", 1),
-        json!({"container": {"type": "MESOS", "volumes": volumes}}),
-    )
+    with(app("/db", 1), json!({"container": {"type": "MESOS", "volumes": volumes}}))
 }
 
 /// Deploys the app with these volumes, and returns those of its task.
@@ -89,9 +86,7 @@ fn added_volume_is_created_in_spite_of_crashes() {
             while count(&stage) != names.len() {
                 drop(apply(&mut stage, db(names)));
             }
-            run_until(&mut stage, |it| {
-                is_calm(it.framework()) && volumes(it).len() == names.len()
-            });
+            run_until(&mut stage, |it| is_calm(it.framework()) && volumes(it).len() == names.len());
         }
         assert_eq!(stage.framework().volumes().len(), 3);
     }

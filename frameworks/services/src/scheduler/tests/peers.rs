@@ -29,11 +29,7 @@ fn deploy(stage: &mut Stage<ServiceScheduler>, json: Value) {
 #[test]
 fn instances_know_the_earlier_ones_of_their_group_with_volumes_first() {
     let mut stage = stage_with_disks(1);
-    let outside = [
-        app("/g/plain", 1),
-        peer("/other/a", 1),
-        peer("/g/inner/a", 1),
-    ];
+    let outside = [app("/g/plain", 1), peer("/other/a", 1), peer("/g/inner/a", 1)];
     deploy(&mut stage, json!(outside));
     deploy(&mut stage, peer("/g/hosts", 2));
     let volumes = json!([{"containerPath": "data", "persistent": {"size": 1}}]);

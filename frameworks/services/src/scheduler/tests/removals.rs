@@ -67,10 +67,7 @@ fn rollback_does_not_stop_a_deployment_of_other_apps() {
     let both = ["/a", "/b"].map(|id| with(app(id, 1), checked.clone()));
     let bad = apply(&mut stage, json!(both)).unwrap();
     let refused = back(&mut stage, "/a").unwrap_err().to_string();
-    assert!(
-        refused.contains(&format!("deployment {}", bad.id)),
-        "{refused}"
-    );
+    assert!(refused.contains(&format!("deployment {}", bad.id)), "{refused}");
 }
 
 #[test]
@@ -114,16 +111,10 @@ fn removed_apps_of_a_group_are_brought_back_after_a_crash() {
     back(&mut stage, "/shop").unwrap();
     assert!(stage.until(MINUTE, is_calm));
     assert_eq!(ready(stage.framework(), "/shop/db"), 2);
-    assert!(
-        stage.framework().service(&path("/shop/old")).is_none(),
-        "it was removed earlier"
-    );
+    assert!(stage.framework().service(&path("/shop/old")).is_none(), "it was removed earlier");
     back(&mut stage, "/shop/old").unwrap();
     assert!(stage.until(MINUTE, is_calm));
-    assert!(matches!(
-        back(&mut stage, "/shop"),
-        Err(Refused::NoSuchApp(_))
-    ));
+    assert!(matches!(back(&mut stage, "/shop"), Err(Refused::NoSuchApp(_))));
 }
 
 #[test]
@@ -200,9 +191,7 @@ fn app_can_be_brought_back_while_its_instances_end() {
     let mut stage = stage(33, 1, 10.0);
     apply(&mut stage, app("/web", 2)).unwrap();
     assert!(stage.until(MINUTE, is_calm));
-    stage
-        .visit(|scheduler, calls| scheduler.remove(&path("/web"), false, calls))
-        .unwrap();
+    stage.visit(|scheduler, calls| scheduler.remove(&path("/web"), false, calls)).unwrap();
     back(&mut stage, "/web").unwrap();
     assert!(stage.until(MINUTE, is_calm));
     assert_eq!(ready(stage.framework(), "/web"), 2);

@@ -45,15 +45,7 @@ fn report(stage: &mut Stage<ServiceScheduler>, app: &str) {
 fn commands(stage: &Stage<ServiceScheduler>, app: &str) -> Vec<String> {
     let all = stage.framework().task_ids();
     let running = all.filter(|(_, it)| it.app == path(app) && !it.killing);
-    let command = |id| {
-        stage.tasks()[&id]
-            .task
-            .command
-            .as_ref()
-            .unwrap()
-            .value
-            .clone()
-    };
+    let command = |id| stage.tasks()[&id].task.command.as_ref().unwrap().value.clone();
     let mut commands: Vec<String> = running.map(|(id, _)| command(id)).collect();
     commands.sort_unstable();
     commands
@@ -102,11 +94,7 @@ fn deployments_that_wait_for_each_other_need_no_further_event() {
     let mut stage = stage(54, 2, 10.0);
     apply(&mut stage, shop("one")).unwrap();
     assert!(heal(&mut stage));
-    let apps = [
-        one("db", "one", 2),
-        one("web", "one", 2),
-        one("proxy", "two", 1),
-    ];
+    let apps = [one("db", "one", 2), one("web", "one", 2), one("proxy", "two", 1)];
     apply(&mut stage, json!({"id": "/shop", "apps": apps})).unwrap();
     stage.run(MINUTE);
     // The proxy waits for the deployment of web, which waits for that of the database.
@@ -139,11 +127,7 @@ fn running_apps_can_be_changed_while_the_update_of_a_dependency_fails() {
     back(&mut stage).unwrap();
     assert!(heal(&mut stage));
     for name in APPS {
-        assert_eq!(
-            commands(&stage, &format!("/shop/{name}"))[0],
-            "one",
-            "{name}"
-        );
+        assert_eq!(commands(&stage, &format!("/shop/{name}"))[0], "one", "{name}");
     }
 }
 
@@ -172,8 +156,7 @@ fn wanted(scheduler: &ServiceScheduler) -> Wanted {
     let root = PathId::root();
     let apps = scheduler.services_in(&root);
     let apps = apps.filter_map(|service| Some(&service.wanted.as_ref()?.app));
-    apps.map(|app| (app.id.clone(), (app.cmd.clone().unwrap(), app.instances)))
-        .collect()
+    apps.map(|app| (app.id.clone(), (app.cmd.clone().unwrap(), app.instances))).collect()
 }
 
 /// Sends a random request, or causes a fault. Returns a description, and updates what the user has requested last.
@@ -188,9 +171,7 @@ fn act(stage: &mut Stage<ServiceScheduler>, rng: &mut StdRng, last: &mut Wanted)
             let apps = APPS.map(|name| one(name, release, instances));
             apply(stage, json!({"id": "/shop", "apps": apps})).unwrap();
             let wanted = (release.to_owned(), instances);
-            *last = APPS
-                .map(|name| (path(&format!("/shop/{name}")), wanted.clone()))
-                .into();
+            *last = APPS.map(|name| (path(&format!("/shop/{name}")), wanted.clone())).into();
             format!("apply {release}, {instances} instances")
         }
         2 => {
@@ -215,10 +196,7 @@ fn act(stage: &mut Stage<ServiceScheduler>, rng: &mut StdRng, last: &mut Wanted)
         }
         6 => {
             let force = rng.random_bool(0.5);
-            if stage
-                .visit(|it, calls| it.remove(place, force, calls))
-                .is_ok()
-            {
+            if stage.visit(|it, calls| it.remove(place, force, calls)).is_ok() {
                 last.retain(|app, _| !app.is_in(place));
             }
             format!("remove {place}")
@@ -282,11 +260,7 @@ fn apps_reach_what_was_requested_last() {
         stage.run(MINUTE);
         for (app, (release, instances)) in &last {
             let expected = vec![release.clone(); *instances as usize];
-            assert_eq!(
-                commands(&stage, app.as_str()),
-                expected,
-                "seed {seed}: {story:#?}"
-            );
+            assert_eq!(commands(&stage, app.as_str()), expected, "seed {seed}: {story:#?}");
         }
         let running = stage.tasks().values().filter(|it| !it.state.is_terminal());
         let expected: u32 = last.values().map(|(_, instances)| instances).sum();

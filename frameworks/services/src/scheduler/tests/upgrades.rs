@@ -22,19 +22,8 @@ fn upgrade_stays_within_its_limits() {
             is_calm(scheduler)
         }));
         let scheduler = stage.framework();
-        let config = scheduler
-            .service(&path("/web"))
-            .unwrap()
-            .wanted
-            .as_ref()
-            .unwrap()
-            .config;
-        assert!(
-            scheduler
-                .instances
-                .values()
-                .all(|instance| instance.config == config)
-        );
+        let config = scheduler.service(&path("/web")).unwrap().wanted.as_ref().unwrap().config;
+        assert!(scheduler.instances.values().all(|instance| instance.config == config));
         assert_eq!(ready(scheduler, "/web"), 40);
     }
 }
@@ -52,9 +41,7 @@ fn rollback_of_a_failed_upgrade_keeps_old_instances() {
     assert_eq!(ready(stage.framework(), "/web"), 5);
     let reasons = stage.visit(|scheduler, calls| scheduler.why(&path("/web"), calls));
     assert_eq!(reasons, ["waits for 5 instances to accept connections"]);
-    stage
-        .visit(|scheduler, calls| scheduler.roll_back(bad.id, calls))
-        .unwrap();
+    stage.visit(|scheduler, calls| scheduler.roll_back(bad.id, calls)).unwrap();
     assert!(stage.until(MINUTE, is_calm));
     let after: Vec<_> = stage.framework().instances.keys().copied().collect();
     assert_eq!(after, before, "those that worked were left alone");
@@ -76,16 +63,10 @@ fn deployment_waits_for_healthy_instances() {
     stage.visit(|scheduler, calls| scheduler.on_update(news, calls));
     assert!(is_calm(stage.framework()));
     let view = stage.visit(|scheduler, calls| {
-        scheduler
-            .view(scheduler.service(&path("/web")).unwrap(), calls)
-            .unwrap()
+        scheduler.view(scheduler.service(&path("/web")).unwrap(), calls).unwrap()
     });
     assert_eq!(view.counts(), [0, 1, 1, 0]);
-    assert_eq!(
-        view.json()["ports"],
-        json!([10_000]),
-        "a port of the service was chosen"
-    );
+    assert_eq!(view.json()["ports"], json!([10_000]), "a port of the service was chosen");
 }
 
 #[test]
@@ -98,9 +79,7 @@ fn restored_version_keeps_its_running_instances() {
     apply(&mut stage, with(app("/web", 4), checked)).unwrap();
     stage.run(MINUTE);
     assert!(members(stage.framework(), "/web") > 4);
-    stage
-        .visit(|scheduler, calls| scheduler.bring_back(&path("/web"), None, true, calls))
-        .unwrap();
+    stage.visit(|scheduler, calls| scheduler.bring_back(&path("/web"), None, true, calls)).unwrap();
     assert!(stage.until(MINUTE, is_calm));
     let after: Vec<_> = stage.framework().instances.keys().copied().collect();
     assert_eq!(after, before, "they run that very version");
@@ -135,9 +114,7 @@ fn stopped_halfway(seed: u64) -> (Stage<ServiceScheduler>, Value) {
     let second = with(with(app("/web", 4), strategy), second);
     let deployed = apply(&mut stage, second.clone()).unwrap();
     stage.run(MINUTE);
-    stage
-        .visit(|scheduler, calls| scheduler.cancel(deployed.id, calls))
-        .unwrap();
+    stage.visit(|scheduler, calls| scheduler.cancel(deployed.id, calls)).unwrap();
     stage.run(MINUTE);
     assert!(outdated(stage.framework()) > 0);
     (stage, second)
@@ -152,10 +129,7 @@ fn outdated(scheduler: &ServiceScheduler) -> usize {
 fn stopped_release_is_deployed_when_it_is_applied_again() {
     let (mut stage, second) = stopped_halfway(20);
     let reasons = stage.visit(|scheduler, calls| scheduler.why(&path("/web"), calls));
-    assert!(
-        reasons.iter().any(|it| it.contains("an earlier version")),
-        "{reasons:?}"
-    );
+    assert!(reasons.iter().any(|it| it.contains("an earlier version")), "{reasons:?}");
     let again = apply(&mut stage, second).unwrap();
     assert!(stage.framework().deployments().contains_key(&again.id));
     assert!(heal(&mut stage));
@@ -207,9 +181,7 @@ fn corrected_deployment_keeps_the_order_of_dependencies() {
     let last = apply(&mut stage, shop("five", "three", 3)).unwrap();
     stage.run(MINUTE);
     assert_eq!(web(&stage), before);
-    stage
-        .visit(|scheduler, calls| scheduler.roll_back(last.id, calls))
-        .unwrap();
+    stage.visit(|scheduler, calls| scheduler.roll_back(last.id, calls)).unwrap();
     stage.run(MINUTE);
     assert_eq!(web(&stage), before);
     assert!(heal(&mut stage));
@@ -221,10 +193,7 @@ fn successors_may_start_beside_the_instances_that_they_replace() {
     let mut stage = stage(40, 2, 10.0);
     let unique = |release: &str| {
         let unique = json!([["hostname", "UNIQUE"]]);
-        with(
-            app("/web", 2),
-            json!({"constraints": unique, "cmd": release}),
-        )
+        with(app("/web", 2), json!({"constraints": unique, "cmd": release}))
     };
     for release in ["one", "two"] {
         apply(&mut stage, unique(release)).unwrap();
@@ -283,18 +252,11 @@ fn apps_that_only_one_agent_can_run_are_stranded_by_its_drain() {
     let big = with(app("/big", 1), json!({"cpus": 4}));
     apply(&mut stage, json!([big, app("/small", 1)])).unwrap();
     assert!(stage.until(MINUTE, is_calm));
-    let agent = stage
-        .framework()
-        .instances
-        .values()
-        .find(|it| it.app == path("/big"));
+    let agent = stage.framework().instances.values().find(|it| it.app == path("/big"));
     let agent = agent.unwrap().place.agent_id.clone();
     let others = ["agent-1", "agent-2"].map(|name| {
         let cpus = if name == agent.as_str() { 10.0 } else { 1.0 };
-        let total = Resources::new()
-            .cpus(cpus)
-            .mem_mib(1_024)
-            .ports(31_000..=31_010);
+        let total = Resources::new().cpus(cpus).mem_mib(1_024).ports(31_000..=31_010);
         summary(name, AgentState::Active, total)
     });
     stage.visit(|scheduler, calls| scheduler.on_agents(others.into(), calls));

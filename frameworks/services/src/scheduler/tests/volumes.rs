@@ -24,10 +24,7 @@ pub(super) fn stage_with_disks(seed: u64) -> Stage<ServiceScheduler> {
     };
     let stage = Stage::new(seed, scheduler).role(slots());
     let stage = stage.agent("agent-1", all()).agent("agent-2", all());
-    stage.script(|_, _| Played {
-        after: Duration::from_secs(1 << 30),
-        end: TaskState::Finished,
-    })
+    stage.script(|_, _| Played { after: Duration::from_secs(1 << 30), end: TaskState::Finished })
 }
 
 fn db(instances: u32, cpus: f64) -> Value {
@@ -50,12 +47,7 @@ pub(super) fn volumes(stage: &Stage<ServiceScheduler>) -> BTreeMap<String, Agent
     let mut used = BTreeMap::new();
     let running = stage.tasks().values().filter(|it| !it.state.is_terminal());
     for actual in running {
-        for disk in actual
-            .task
-            .resources
-            .iter()
-            .filter_map(|it| it.disk.as_ref())
-        {
+        for disk in actual.task.resources.iter().filter_map(|it| it.disk.as_ref()) {
             let id = disk.persistence.as_ref().unwrap().id.clone();
             let before = used.insert(id.clone(), actual.task.agent_id.clone());
             assert_eq!(before, None, "{id} is used twice");
@@ -141,26 +133,19 @@ fn volumes_get_larger_when_their_machine_has_room() {
         services.scale(&path("/db"), 1, true, calls).unwrap();
     });
     assert_eq!(size(&stage), 400);
-    run_until(&mut stage, |stage| {
-        is_calm(stage.framework()) && is_larger(stage)
-    });
+    run_until(&mut stage, |stage| is_calm(stage.framework()) && is_larger(stage));
 
     // Only an operator makes it smaller, who knows whether its files fit.
     let smaller = apply(&mut stage, db_with(1, 1.0, json!({"size": 200})));
     let why = smaller.unwrap_err().to_string();
-    assert!(
-        why.contains("has 400 MiB") && why.contains("--size=200`"),
-        "{why}"
-    );
+    assert!(why.contains("has 400 MiB") && why.contains("--size=200`"), "{why}");
 
     // The instance continues until its machine has room.
     let home = first.values().next().unwrap();
     let mut running = stage.tasks().values().filter(|it| !it.state.is_terminal());
     let used = running.next().unwrap().task.resources.clone();
-    let busy = AgentSummary {
-        used: used.clone(),
-        ..summary(home.as_str(), AgentState::Active, used)
-    };
+    let busy =
+        AgentSummary { used: used.clone(), ..summary(home.as_str(), AgentState::Active, used) };
     let list = |stage: &mut Stage<ServiceScheduler>, agent: &AgentSummary| {
         stage.visit(|services, calls| {
             services.on_agents(vec![agent.clone()], calls);
@@ -172,10 +157,7 @@ fn volumes_get_larger_when_their_machine_has_room() {
     stage.run(MINUTE);
     assert_eq!(ready(stage.framework(), "/db"), 1);
     let why = list(&mut stage, &busy);
-    assert!(
-        why.contains("db.1 keeps its former version until "),
-        "{why}"
-    );
+    assert!(why.contains("db.1 keeps its former version until "), "{why}");
     assert!(why.contains(" has cpus:2 free"), "{why}");
 }
 
@@ -227,11 +209,7 @@ fn volumes_outlast_changes_that_overlap() {
             story.push(match rng.random_range(0..6) {
                 0 | 1 => {
                     let larger = db_with(instances, 0.5, json!({"size": size}));
-                    let checks = if rng.random_bool(0.5) {
-                        unhealthy()
-                    } else {
-                        json!({})
-                    };
+                    let checks = if rng.random_bool(0.5) { unhealthy() } else { json!({}) };
                     let applied = apply(&mut stage, with(larger, checks));
                     format!("apply {instances} instances with {size} MiB: {applied:?}")
                 }
@@ -398,11 +376,7 @@ fn volume_that_an_operator_has_shrunk_can_have_a_smaller_definition() {
 #[test]
 fn every_agent_with_a_suitable_disk_is_requested() {
     let mut stage = stage_with_disks(1);
-    apply(
-        &mut stage,
-        db_with(1, 1.0, json!({"type": "path", "size": 500})),
-    )
-    .unwrap();
+    apply(&mut stage, db_with(1, 1.0, json!({"type": "path", "size": 500}))).unwrap();
     let all = |cpus: fn(usize) -> f64| {
         let agent = |number| {
             let source = types::DiskSource::directory(types::DiskSourceKind::Path, "/srv");
@@ -411,10 +385,7 @@ fn every_agent_with_a_suitable_disk_is_requested() {
             total.insert(disk).unwrap();
             let name = format!("a{number}");
             let summary = summary(&name, AgentState::Active, total);
-            AgentSummary {
-                hostname: name,
-                ..summary
-            }
+            AgentSummary { hostname: name, ..summary }
         };
         (0..25).map(agent).collect::<Vec<_>>()
     };
@@ -433,18 +404,12 @@ fn every_agent_with_a_suitable_disk_is_requested() {
     assert_eq!(Vec::from_iter(none), ["app /db"]);
     let lists: Vec<_> = (0..3).map(|_| requested(all(|_| 1.0))).collect();
     assert!(lists.iter().all(|list| list.len() == 10));
-    assert_eq!(
-        lists.into_iter().flatten().collect::<BTreeSet<_>>().len(),
-        25
-    );
+    assert_eq!(lists.into_iter().flatten().collect::<BTreeSet<_>>().len(), 25);
 }
 
 #[test]
 fn volume_can_have_a_disk_of_its_own() {
-    let mut mounted = Resources::new()
-        .cpus(4.0)
-        .mem_mib(1_024)
-        .ports(31_000..=31_009);
+    let mut mounted = Resources::new().cpus(4.0).mem_mib(1_024).ports(31_000..=31_009);
     let source = types::DiskSource::directory(types::DiskSourceKind::Mount, "/mnt/ssd-1");
     let disk = types::Resource::on_disk(source, types::Scalar::from_units(700));
     mounted.insert(disk).unwrap();
@@ -485,14 +450,8 @@ fn smaller_and_removed_apps_leave_only_their_volumes() {
     apply(&mut stage, db(2, 1.0)).unwrap();
     run_until(&mut stage, |stage| ready(stage.framework(), "/db") == 2);
     assert_eq!(volumes(&stage), first);
-    let other = with(
-        db(2, 1.0),
-        json!({"container": {"type": "MESOS", "volumes": []}}),
-    );
-    assert!(matches!(
-        apply(&mut stage, other),
-        Err(Refused::NoVolumes(_))
-    ));
+    let other = with(db(2, 1.0), json!({"container": {"type": "MESOS", "volumes": []}}));
+    assert!(matches!(apply(&mut stage, other), Err(Refused::NoVolumes(_))));
 
     // Volumes that were kept can still be deleted.
     remove(&mut stage, Some(LeftVolumes::Kept)).unwrap();

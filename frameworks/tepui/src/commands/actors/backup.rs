@@ -85,10 +85,9 @@ fn existing(file: &Path, force: bool) -> Result<Existing> {
         _ if force => Ok(Existing::Replaced),
         None => Ok(Existing::Kept),
         Some(0) => Ok(Existing::Replaced),
-        Some(_) => bail!(
-            "{} exists already: name another file, or replace it with --force",
-            Shown(file)
-        ),
+        Some(_) => {
+            bail!("{} exists already: name another file, or replace it with --force", Shown(file))
+        }
     }
 }
 
@@ -138,11 +137,7 @@ fn not_recovered(apps: &Apps, error: &AdminError) -> anyhow::Error {
 
 pub(super) async fn restore(args: &RestoreArgs) -> Result<()> {
     let name = &args.program;
-    let backup = args
-        .file
-        .as_deref()
-        .map(|file| read(file, name))
-        .transpose()?;
+    let backup = args.file.as_deref().map(|file| read(file, name)).transpose()?;
     let cluster = Cluster::connect(&args.services).await?;
     if cluster.apps(name).await?.store.is_none() {
         bail!("{name} is not deployed: run `tepui actors deploy PATH --restore=FILE`");

@@ -119,10 +119,10 @@ fn published(text: &str) -> Result<String, String> {
     let address = text.parse().ok().filter(is_local);
     match address.map(|it| it.port()).or(text.parse().ok()) {
         Some(1..) => Ok(text.to_owned()),
-        Some(0) | None => Err(
-            "expected a port, such as 8000 or 127.0.0.1:8000. Hosts get ports of their own"
-                .to_owned(),
-        ),
+        Some(0) | None => {
+            Err("expected a port, such as 8000 or 127.0.0.1:8000. Hosts get ports of their own"
+                .to_owned())
+        }
     }
 }
 
@@ -180,11 +180,7 @@ impl Stage {
 pub(super) async fn run(args: &Args) -> Result<()> {
     let name = name_of(args)?;
     let executable = read_executable(&args.path)?;
-    let backup = args
-        .restore
-        .as_deref()
-        .map(|file| backup::read(file, &name))
-        .transpose()?;
+    let backup = args.restore.as_deref().map(|file| backup::read(file, &name)).transpose()?;
     let cluster = Cluster::connect(&args.services).await?;
     if let Some(role) = args.role.as_ref().filter(|role| **role != cluster.role) {
         bail!(
@@ -199,10 +195,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let group = before.group.clone();
     cluster.services.ask(Peers { group }).await?;
     let agents = cluster.master.agents().await?;
-    if let Some(unfit) = executable
-        .check(&name, &agents)
-        .map_err(|unfit| anyhow!("{unfit}"))?
-    {
+    if let Some(unfit) = executable.check(&name, &agents).map_err(|unfit| anyhow!("{unfit}"))? {
         output::note(&format!("warning: {unfit}"));
     }
     let earlier = EarlierVolumes::new(&agents, &cluster.master.holdings().await?);
@@ -226,9 +219,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         let result = Box::pin(deploying.deploy(&executable, &opened)).await;
         if result.is_err() && before.is_empty() {
             // The next attempt can then have another name, number of replicas, size or user.
-            Box::pin(deploying.discard(&earlier))
-                .await
-                .or_else(output::note_error)?;
+            Box::pin(deploying.discard(&earlier)).await.or_else(output::note_error)?;
         }
         result
     };
@@ -337,18 +328,13 @@ impl Deploying<'_> {
             })?;
         }
         self.foresee(Part::Host, &hosts).await?;
-        uploading::send(
-            &Uploads::new(&cluster.master.sdk()),
-            &cluster.role,
-            &content,
-        )
-        .await
-        .map_err(|error| not_uploaded(error, before))?;
+        uploading::send(&Uploads::new(&cluster.master.sdk()), &cluster.role, &content)
+            .await
+            .map_err(|error| not_uploaded(error, before))?;
 
         if let Some(store) = &store {
             self.stage = Stage::Store;
-            self.apply(Part::Replica, store, before.store.is_some())
-                .await?;
+            self.apply(Part::Replica, store, before.store.is_some()).await?;
         }
         let access = Access::new(&opened.key, protection);
         self.member = Some(cluster.join(before, &access).await?);
@@ -405,18 +391,13 @@ impl Deploying<'_> {
         {
             return Ok(None);
         }
-        let mut app = deployment.store(
-            deployed.map(|it| definition(&it.app)),
-            self.shape,
-            constraints,
-        );
+        let mut app =
+            deployment.store(deployed.map(|it| definition(&it.app)), self.shape, constraints);
         if is_for_backup {
             app["labels"][RESTORE_LABEL] = "".into();
         }
-        let (machines, replicas) = (
-            room::machines(&typed(&app)?, self.agents),
-            self.shape.replicas,
-        );
+        let (machines, replicas) =
+            (room::machines(&typed(&app)?, self.agents), self.shape.replicas);
         if before.volumes.is_empty() && machines < replicas as usize {
             match machines {
                 0 => bail!(
@@ -451,9 +432,7 @@ impl Deploying<'_> {
         options.publish.clone_from(&args.publish);
         options.env = args.env.all()?;
         let secrets = args.secrets.iter();
-        options.secrets = secrets
-            .map(|(place, name)| (place.clone(), name.to_string()))
-            .collect();
+        options.secrets = secrets.map(|(place, name)| (place.clone(), name.to_string())).collect();
         options.constraints.clone_from(&args.constraints);
         options.force = args.force;
         options.reset = args.reset;
@@ -466,11 +445,7 @@ impl Deploying<'_> {
 
     /// Fails if the scheduler would refuse an app.
     async fn foresee(&self, part: Part, app: &Value) -> Result<()> {
-        let foresee = |impossible| Foresee {
-            json: app.to_string(),
-            force: true,
-            impossible,
-        };
+        let foresee = |impossible| Foresee { json: app.to_string(), force: true, impossible };
         let services = &self.cluster.services;
         services.ask(foresee(Impossibles::Wait)).await?;
         let Err(impossible) = services.ask(foresee(Impossibles::Refused)).await else {
@@ -503,17 +478,8 @@ impl Deploying<'_> {
         let not_undone = || format!("{text} The change could not be undone");
         if !existed {
             let (path, force, volumes) = (id, true, None);
-            let removed = cluster
-                .services
-                .ask(Remove {
-                    path,
-                    force,
-                    volumes,
-                })
-                .await;
-            cluster
-                .await_end(removed.with_context(not_undone)?, ENDING)
-                .await?;
+            let removed = cluster.services.ask(Remove { path, force, volumes }).await;
+            cluster.await_end(removed.with_context(not_undone)?, ENDING).await?;
             bail!("{text} No version is deployed.");
         }
         let view = cluster.roll_back(&failed).await.with_context(not_undone)?;
@@ -568,10 +534,7 @@ impl Deploying<'_> {
         }
         let app = self.before.id(STORE)?;
         let store = services.ask_patiently(Show { app }).await?;
-        let parts = [
-            counted(Some(&hosts), "host"),
-            counted(Some(&store), "replica"),
-        ];
+        let parts = [counted(Some(&hosts), "host"), counted(Some(&store), "replica")];
         let parts: Vec<String> = parts.into_iter().chain(url(&hosts)).collect();
         output::line(&format!("{name} is ready: {}", parts.join(", ")))
     }

@@ -60,19 +60,13 @@ impl Cluster {
         let services = Client::new(flag).await?;
         let master = Master::new(flag.master()).await?;
         let role = compose::role(&services, &master).await?;
-        Ok(Cluster {
-            master,
-            services,
-            role,
-        })
+        Ok(Cluster { master, services, role })
     }
 
     /// Reads the group of a program. Fails if it belongs to something else.
     pub(super) async fn apps(&self, name: &str) -> Result<Apps> {
         let group: PathId = deployment::group(name)?.parse()?;
-        let list = List {
-            group: group.clone(),
-        };
+        let list = List { group: group.clone() };
         let views = self.services.ask_patiently(list).await?;
         let volumes = self.services.ask_patiently(Volumes {}).await?;
         Apps::new(name, group, views, volumes)
@@ -216,9 +210,7 @@ impl Apps {
     /// Fails if abandoned volumes have entities of the program. As for all apps, they are only deleted by name.
     pub(super) fn check_no_copies(&self) -> Result<()> {
         let ids = self.abandoned.iter();
-        let commands: Vec<String> = ids
-            .map(|id| format!("tepui volumes {id} --destroy"))
-            .collect();
+        let commands: Vec<String> = ids.map(|id| format!("tepui volumes {id} --destroy")).collect();
         if !commands.is_empty() {
             bail!(
                 "{} has ended, but abandoned volumes still have its entities. They are only deleted by name:\n  {}",
@@ -230,20 +222,13 @@ impl Apps {
     }
 
     fn advice_on_store(&self) -> String {
-        format!(
-            "`tepui services show {}/{STORE}` says what the replicas wait for",
-            self.group
-        )
+        format!("`tepui services show {}/{STORE}` says what the replicas wait for", self.group)
     }
 
     /// Returns the error for a store that does not serve.
     pub(super) fn not_serving(&self, condition: &Condition) -> anyhow::Error {
         let state = super::replica::state_of(condition);
-        anyhow!(
-            state
-                .trouble(&self.name, self.group.as_str())
-                .unwrap_or_default()
-        )
+        anyhow!(state.trouble(&self.name, self.group.as_str()).unwrap_or_default())
     }
 }
 
@@ -329,13 +314,7 @@ mod tests {
             serde_json::from_value(volume).unwrap()
         };
         let with = |app| {
-            Apps::new(
-                "bank",
-                "/bank".parse().unwrap(),
-                Vec::new(),
-                vec![volume(app)],
-            )
-            .unwrap()
+            Apps::new("bank", "/bank".parse().unwrap(), Vec::new(), vec![volume(app)]).unwrap()
         };
         with("/bank/web").check_no_copies().unwrap();
         let left = with("/bank/store");
@@ -354,16 +333,9 @@ mod tests {
         }
         let other = error("my_bank", &[("/my-bank/store", Some("my-bank"))]);
         assert!(other.contains("belongs to the program my-bank"), "{other}");
-        let mixed = error(
-            "bank",
-            &[("/bank/store", Some("bank")), ("/bank/hosts", None)],
-        );
+        let mixed = error("bank", &[("/bank/store", Some("bank")), ("/bank/hosts", None)]);
         assert!(mixed.starts_with("/bank/hosts is not part of"), "{mixed}");
-        let added = apps(
-            "bank",
-            &[("/bank/store", Some("bank")), ("/bank/web", None)],
-        )
-        .unwrap();
+        let added = apps("bank", &[("/bank/store", Some("bank")), ("/bank/web", None)]).unwrap();
         assert!(added.store.is_some() && added.hosts.is_none());
     }
 }

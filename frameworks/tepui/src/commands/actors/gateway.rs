@@ -82,10 +82,9 @@ pub(super) struct EntityName {
 /// Parses `KIND/KEY`. The key can contain slashes.
 pub(super) fn entity(text: &str) -> Result<EntityName, String> {
     match text.split_once('/') {
-        Some((kind, key)) if !kind.is_empty() && !key.is_empty() => Ok(EntityName {
-            kind: kind.to_owned(),
-            key: key.to_owned(),
-        }),
+        Some((kind, key)) if !kind.is_empty() && !key.is_empty() => {
+            Ok(EntityName { kind: kind.to_owned(), key: key.to_owned() })
+        }
         Some(_) | None => Err("expected a kind and a key, such as account/ada".to_owned()),
     }
 }
@@ -118,24 +117,14 @@ async fn send(
     let host = HeaderValue::try_from(address.to_string()).map_err(|_| Missed::Unreachable)?;
     request.headers_mut().insert(header::HOST, host);
     let connected = tokio::time::timeout(CONNECTING, connect(address, &Security::none())).await;
-    let mut connection = connected
-        .ok()
-        .and_then(Result::ok)
-        .ok_or(Missed::Unreachable)?;
+    let mut connection = connected.ok().and_then(Result::ok).ok_or(Missed::Unreachable)?;
     let answer = async {
         let response = connection.send_request(request).await.ok()?;
         let status = response.status();
-        let body = Limited::new(response.into_body(), ANSWER_MAX)
-            .collect()
-            .await
-            .ok()?;
+        let body = Limited::new(response.into_body(), ANSWER_MAX).collect().await.ok()?;
         Some((status, body.to_bytes()))
     };
-    tokio::time::timeout(ANSWER, answer)
-        .await
-        .ok()
-        .flatten()
-        .ok_or(Missed::Lost)
+    tokio::time::timeout(ANSWER, answer).await.ok().flatten().ok_or(Missed::Lost)
 }
 
 fn request(
@@ -146,9 +135,7 @@ fn request(
 ) -> Result<Request<Full<Bytes>>> {
     let request = Request::builder().method(method).uri(path);
     let request = request.header(header::AUTHORIZATION, format!("Bearer {}", access.token()));
-    Ok(request
-        .header(header::CONTENT_TYPE, "application/json")
-        .body(Full::from(body))?)
+    Ok(request.header(header::CONTENT_TYPE, "application/json").body(Full::from(body))?)
 }
 
 /// Returns the error in the answer of a host.
@@ -163,12 +150,7 @@ fn refusal(status: StatusCode, body: &[u8]) -> anyhow::Error {
 /// Fails unless all ready hosts answer a request with the token of their program.
 pub(super) async fn check_all(hosts: &AppView, access: &Access) -> Result<()> {
     let app = &hosts.app.id;
-    for address in hosts
-        .tasks
-        .iter()
-        .filter(|it| it.ready)
-        .filter_map(http_address)
-    {
+    for address in hosts.tasks.iter().filter(|it| it.ready).filter_map(http_address) {
         let why = match send(address, request(Method::GET, "/", access, String::new())?).await {
             Ok((StatusCode::OK, _)) => continue,
             Ok((status, body)) => refusal(status, &body).to_string(),
@@ -244,14 +226,7 @@ pub(super) async fn ask(args: &AskArgs) -> Result<()> {
     };
     let cluster = Cluster::connect(&args.services).await?;
     let path = format!("{}/{}", args.entity.path(), encoded(&args.message));
-    print(
-        &cluster,
-        &args.program,
-        (Method::POST, &path),
-        fields,
-        args.id.as_deref(),
-    )
-    .await
+    print(&cluster, &args.program, (Method::POST, &path), fields, args.id.as_deref()).await
 }
 
 #[cfg(test)]
@@ -262,14 +237,7 @@ mod tests {
     fn keys_can_contain_any_character() {
         let path = |text| entity(text).map(|name| name.path());
         assert_eq!(path("account/ada").unwrap(), "/account/ada");
-        assert_eq!(
-            path("account/a@b/c d?%").unwrap(),
-            "/account/a%40b%2Fc%20d%3F%25"
-        );
-        assert!(
-            ["ada", "/ada", "account/"]
-                .into_iter()
-                .all(|text| path(text).is_err())
-        );
+        assert_eq!(path("account/a@b/c d?%").unwrap(), "/account/a%40b%2Fc%20d%3F%25");
+        assert!(["ada", "/ada", "account/"].into_iter().all(|text| path(text).is_err()));
     }
 }

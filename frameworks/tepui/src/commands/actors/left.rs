@@ -82,9 +82,8 @@ impl Apps {
         }
         let (name, replicas) = (&self.name, self.replicas_of_volumes()?);
         let undecided = self.volumes.iter().filter(|it| it.undecided);
-        let mut commands: Vec<String> = undecided
-            .map(|it| format!("tepui services reattach {}", it.id))
-            .collect();
+        let mut commands: Vec<String> =
+            undecided.map(|it| format!("tepui services reattach {}", it.id)).collect();
         commands.sort();
         commands.dedup();
         commands.push(format!(

@@ -64,10 +64,7 @@ impl Listed {
                 table::plain(&name)
             );
         };
-        let parts = [
-            counted(Some(hosts), "host"),
-            counted(Some(&self.store), "replica"),
-        ];
+        let parts = [counted(Some(hosts), "host"), counted(Some(&self.store), "replica")];
         let parts: Vec<String> = parts.into_iter().chain(url(hosts)).collect();
         let change = match self.change() {
             None => String::new(),

@@ -56,10 +56,7 @@ impl Cluster {
         let app = &definition.id;
         let mut printed = BTreeSet::new();
         loop {
-            let view = self
-                .services
-                .ask_patiently(Show { app: app.clone() })
-                .await?;
+            let view = self.services.ask_patiently(Show { app: app.clone() }).await?;
             let waiting = self.waiting(app).await;
             match rollout.look(&view, &waiting, since.elapsed()) {
                 Some(Ok(())) => return Ok(Ok(view)),
@@ -78,16 +75,9 @@ impl Cluster {
             }
             // Failures are reported at the end, and their text changes with each second until the next attempt.
             if since.elapsed() > PATIENCE
-                && view
-                    .failure
-                    .as_ref()
-                    .is_none_or(|it| it.at_ms < change.version.0)
+                && view.failure.as_ref().is_none_or(|it| it.at_ms < change.version.0)
             {
-                for wait in view
-                    .waits
-                    .iter()
-                    .filter(|wait| printed.insert((*wait).clone()))
-                {
+                for wait in view.waits.iter().filter(|wait| printed.insert((*wait).clone())) {
                     output::note(&format!("{app}: {wait}"));
                 }
             }
@@ -111,10 +101,7 @@ impl Cluster {
         match setback {
             Setback::Fails(failure) => {
                 let reason = self.last_words(failure).await;
-                let reason = reason
-                    .as_deref()
-                    .unwrap_or(&failure.message)
-                    .trim_end_matches('.');
+                let reason = reason.as_deref().unwrap_or(&failure.message).trim_end_matches('.');
                 let what = match part {
                     Part::Host => "the new version",
                     Part::Replica => "a replica of the store",
@@ -127,10 +114,7 @@ impl Cluster {
                 let agents = self.master.agents().await.unwrap_or_default();
                 output::note(&format!("{explanation}\n"));
                 let advice = room::advice(part, &view.app, &self.role, &agents, &taken);
-                format!(
-                    "{}.",
-                    advice.unwrap_or_else(|| format!("no agent has room for {app}"))
-                )
+                format!("{}.", advice.unwrap_or_else(|| format!("no agent has room for {app}")))
             }
             Setback::Stalled(time) => {
                 let (seconds, waits) = (time.as_secs(), view.waits.join("; "));
@@ -151,12 +135,7 @@ impl Cluster {
         let framework_id = self.services.framework().await?;
         let task_id = failure.task_id.parse().ok()?;
         let found = self.master.task(&framework_id, &task_id).await.ok()??;
-        let update = found
-            .task
-            .statuses
-            .last()
-            .filter(|it| it.exit_code.is_some())?
-            .clone();
+        let update = found.task.statuses.last().filter(|it| it.exit_code.is_some())?.clone();
         let sandbox = self.master.sandbox_of(&found).ok()?;
         let tail = sandbox.tail(STDERR, TAIL).await.ok()?;
         let tail = String::from_utf8_lossy(&tail);

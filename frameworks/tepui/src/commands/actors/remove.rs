@@ -95,11 +95,7 @@ pub(super) async fn remove(cluster: &Cluster, apps: &Apps, data: Data) -> Result
             continue;
         }
         let path = apps.id(part)?;
-        let remove = Remove {
-            path: path.clone(),
-            force: true,
-            volumes: Some(volumes),
-        };
+        let remove = Remove { path: path.clone(), force: true, volumes: Some(volumes) };
         let change = cluster.services.ask(remove).await?;
         if !cluster.await_end(change, ENDING).await? {
             bail!(
@@ -111,13 +107,8 @@ pub(super) async fn remove(cluster: &Cluster, apps: &Apps, data: Data) -> Result
     if data == Data::Deleted {
         let removed = programs::remove(&cluster.master.sdk(), &cluster.role, &apps.name).await;
         removed.map_err(|error| cluster.key_error(&apps.name, error))?;
-        compose::await_deletion(
-            &cluster.services,
-            &cluster.master,
-            &apps.group,
-            &apps.volumes,
-        )
-        .await?;
+        compose::await_deletion(&cluster.services, &cluster.master, &apps.group, &apps.volumes)
+            .await?;
     }
     Ok(())
 }

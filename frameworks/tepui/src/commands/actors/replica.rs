@@ -60,10 +60,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let port: u16 = variable("PORT1")?;
     let listener = TcpListener::bind((instance.http_ip(), port)).await;
     let listener = listener.with_context(|| format!("could not listen on port {port}"))?;
-    let node = instance
-        .bind()
-        .await
-        .map_err(|error| anyhow!("{error:?}"))?;
+    let node = instance.bind().await.map_err(|error| anyhow!("{error:?}"))?;
     let replica = Replica::start(&node, options).await?;
     let result = tokio::select! {
         end = replica.ended() => Err(anyhow!(end.to_string())),
@@ -89,9 +86,8 @@ async fn serve(listener: TcpListener, replica: Replica, store: Store) -> Infalli
             let service =
                 service_fn(move |request| answer(request, replica.clone(), store.clone()));
             let mut builder = http1::Builder::new();
-            let connection = builder
-                .keep_alive(false)
-                .serve_connection(TokioIo::new(stream), service);
+            let connection =
+                builder.keep_alive(false).serve_connection(TokioIo::new(stream), service);
             let _ = tokio::time::timeout(CONNECTION, connection).await; // the client sees its errors
             drop(permit);
         });
@@ -110,10 +106,7 @@ async fn answer(
         },
         "/" => {
             let state = state_of(&store.condition().await);
-            (
-                StatusCode::OK,
-                serde_json::to_string(&state).unwrap_or_default(),
-            )
+            (StatusCode::OK, serde_json::to_string(&state).unwrap_or_default())
         }
         _ => (StatusCode::NOT_FOUND, String::new()),
     };

@@ -94,10 +94,7 @@ impl Rollout {
         if self.replaced.take().is_some() {
             (self.ready.1, self.no_room) = (now, None);
         }
-        let ready = view
-            .tasks
-            .iter()
-            .filter(|it| it.ready && it.config == view.config);
+        let ready = view.tasks.iter().filter(|it| it.ready && it.config == view.config);
         let ready: Vec<&String> = ready.map(|task| &task.id).collect();
         if view.deployment.is_none() && ready.len() >= view.app.instances as usize {
             return Some(Ok(()));
@@ -199,10 +196,7 @@ pub(super) mod tests {
     }
 
     fn ended(view: AppView) -> AppView {
-        AppView {
-            deployment: None,
-            ..view
-        }
+        AppView { deployment: None, ..view }
     }
 
     fn rollout() -> Rollout {
@@ -220,11 +214,7 @@ pub(super) mod tests {
         let (both, mixed) = ([(NEW, true), (NEW, true)], [(OLD, true), (NEW, true)]);
         assert_eq!(look(ended(deploying(&both))), Some(Ok(())));
         assert_eq!(look(deploying(&both)), None);
-        assert_eq!(
-            look(ended(deploying(&mixed))),
-            None,
-            "the deployment was cancelled"
-        );
+        assert_eq!(look(ended(deploying(&mixed))), None, "the deployment was cancelled");
         assert_eq!(look(ended(deploying(&[(NEW, true), (NEW, false)]))), None);
     }
 
@@ -282,15 +272,8 @@ pub(super) mod tests {
     #[test]
     fn lack_of_room_counts_only_if_it_lasts() {
         let waiting = |code: &str| {
-            let reason = Reason {
-                code: code.to_owned(),
-                ..Reason::default()
-            };
-            [Explanation {
-                waiting: 1,
-                reasons: vec![reason],
-                ..Explanation::default()
-            }]
+            let reason = Reason { code: code.to_owned(), ..Reason::default() };
+            [Explanation { waiting: 1, reasons: vec![reason], ..Explanation::default() }]
         };
         let (mut rollout, view) = (rollout(), deploying(&[(OLD, true)]));
         let mut ending = view.clone();
@@ -308,17 +291,11 @@ pub(super) mod tests {
     fn change_without_progress_ends_later_while_an_instance_starts() {
         let (idle, starting) = (deploying(&[(OLD, true)]), deploying(&[(NEW, false)]));
         assert_eq!(rollout().look(&idle, &[], at(29)), None);
-        assert_eq!(
-            rollout().look(&idle, &[], at(30)),
-            Some(Err(Setback::Stalled(at(30))))
-        );
+        assert_eq!(rollout().look(&idle, &[], at(30)), Some(Err(Setback::Stalled(at(30)))));
         let mut rollout = rollout();
         assert_eq!(rollout.look(&starting, &[], at(200)), None);
         assert_eq!(rollout.look(&deploying(&[(NEW, true)]), &[], at(290)), None);
         assert_eq!(rollout.look(&starting, &[], at(589)), None);
-        assert_eq!(
-            rollout.look(&starting, &[], at(590)),
-            Some(Err(Setback::Stalled(at(300))))
-        );
+        assert_eq!(rollout.look(&starting, &[], at(590)), Some(Err(Setback::Stalled(at(300)))));
     }
 }

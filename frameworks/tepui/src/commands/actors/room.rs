@@ -32,9 +32,7 @@ fn suitable<'a>(
 
 /// Returns the number of machines that meet the constraints of an app.
 pub(super) fn machines(app: &App, agents: &[AgentSummary]) -> usize {
-    let names: BTreeSet<&str> = suitable(app, agents)
-        .map(|it| it.hostname.as_str())
-        .collect();
+    let names: BTreeSet<&str> = suitable(app, agents).map(|it| it.hostname.as_str()).collect();
     names.len()
 }
 
@@ -73,15 +71,9 @@ pub(super) fn advice(
         Part::Replica if !is_cpus => ("a replica", "use --store-size"),
         Part::Host | Part::Replica => return None,
     };
-    let of = if name == ResourceName::DISK {
-        " of disk space"
-    } else {
-        ""
-    };
+    let of = if name == ResourceName::DISK { " of disk space" } else { "" };
     let (needs, has, host) = (amount(needs), amount(has), &agent.hostname);
-    Some(format!(
-        "{who} needs {needs}{of}, and {host} has {has}: {way_out}"
-    ))
+    Some(format!("{who} needs {needs}{of}, and {host} has {has}: {way_out}"))
 }
 
 fn size(mib: u64) -> String {
@@ -158,9 +150,6 @@ mod tests {
         let volumes = json!([{"containerPath": "data", "persistent": {"size": 1_280}}]);
         let large = json!({"mem": 64, "container": {"type": "MESOS", "volumes": volumes}});
         let disk = advice(Part::Replica, large, &[]).unwrap();
-        assert!(
-            disk.starts_with("a replica needs 1280 MiB of disk space"),
-            "{disk}"
-        );
+        assert!(disk.starts_with("a replica needs 1280 MiB of disk space"), "{disk}");
     }
 }

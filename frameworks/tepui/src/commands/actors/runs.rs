@@ -70,20 +70,14 @@ pub(super) async fn all(client: &Client) -> Result<Vec<Shown>> {
     for program in Program::all(client).await? {
         // A program that has just ended does not answer.
         if let Ok(view) = program.ask(client, GetProgram {}).await {
-            shown.push(Shown {
-                framework_id: program.id,
-                name: program.name,
-                program: view,
-            });
+            shown.push(Shown { framework_id: program.id, name: program.name, program: view });
         }
     }
     Ok(shown)
 }
 
 pub(super) fn listed(programs: &[Shown]) -> String {
-    let headings = [
-        "PROGRAM", "HOST", "STATE", "AGENT", "MACHINE", "ACTORS", "CPUS", "MEM MB",
-    ];
+    let headings = ["PROGRAM", "HOST", "STATE", "AGENT", "MACHINE", "ACTORS", "CPUS", "MEM MB"];
     let mut table = table::new(&headings);
     for Shown { name, program, .. } in programs {
         for host in &program.hosts {

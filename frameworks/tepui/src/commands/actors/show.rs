@@ -116,9 +116,7 @@ async fn find(flag: &ServicesFlag, name: &str, only_deployed: bool) -> Result<Na
     }
     let missing = format!("there is no actor program {name}: see `tepui actors list`");
     let cluster = scheduler(&master, flag).await.context(missing.clone())?;
-    let cluster = cluster
-        .filter(|_| deployment::group(name).is_ok())
-        .context(missing.clone())?;
+    let cluster = cluster.filter(|_| deployment::group(name).is_ok()).context(missing.clone())?;
     let apps = cluster.apps(name).await?;
     match apps.store {
         Some(_) => Ok(Named::Deployed(Box::new((cluster, apps)))),
@@ -143,9 +141,7 @@ pub(super) async fn list(args: &ListArgs) -> Result<()> {
     }
     let (deployed, errors) = listed::all(&master, &args.services).await?;
     for error in &errors {
-        output::note(&format!(
-            "tepui: deployed programs are not listed: {error:#}"
-        ));
+        output::note(&format!("tepui: deployed programs are not listed: {error:#}"));
     }
     let outcome = match args.deployed && !errors.is_empty() {
         true => Err(anyhow!("the list is incomplete")),
@@ -155,9 +151,7 @@ pub(super) async fn list(args: &ListArgs) -> Result<()> {
         output::json(&deployed.iter().map(Listed::json).collect::<Vec<_>>())?;
         return outcome;
     }
-    deployed
-        .iter()
-        .try_for_each(|it| output::line(&it.line()))?;
+    deployed.iter().try_for_each(|it| output::line(&it.line()))?;
     outcome?;
     match (running.is_empty(), deployed.is_empty()) {
         (false, _) => output::line(&runs::listed(&running)),
@@ -214,10 +208,9 @@ async fn show_deployed(args: &ShowArgs, apps: &Apps, member: &Member) -> Result<
     };
     let (condition, most) = (member.store.condition().await, args.most as usize);
     let (kinds, mut failed) = match condition {
-        Condition::Serving(_) => (
-            member.store.kinds().await?,
-            failed_posts(&member.store, most + 1).await?,
-        ),
+        Condition::Serving(_) => {
+            (member.store.kinds().await?, failed_posts(&member.store, most + 1).await?)
+        }
         _ => Default::default(),
     };
     let has_more = failed.len() > most;
@@ -233,11 +226,7 @@ async fn show_deployed(args: &ShowArgs, apps: &Apps, member: &Member) -> Result<
         return output::json(&json);
     }
     output::line(&listed.line())?;
-    let kinds = if kinds.is_empty() {
-        format::NOTHING.to_owned()
-    } else {
-        kinds.join(", ")
-    };
+    let kinds = if kinds.is_empty() { format::NOTHING.to_owned() } else { kinds.join(", ") };
     if let Some(usage) = state.usage() {
         output::line(&table::pairs(&[("store", usage), ("kinds", kinds)]))?;
     }
@@ -249,12 +238,7 @@ async fn show_deployed(args: &ShowArgs, apps: &Apps, member: &Member) -> Result<
     }
     let mut table = table::new(&["FAILED POST", "TO", "FROM", "ERROR"]);
     for (kind, post) in failed {
-        table.add_row(vec![
-            post.name,
-            format!("{kind}/{}", post.key),
-            post.from,
-            post.error,
-        ]);
+        table.add_row(vec![post.name, format!("{kind}/{}", post.key), post.from, post.error]);
     }
     let more = if has_more { "--most shows more. " } else { "" };
     output::line(&format!(
@@ -286,10 +270,8 @@ async fn resolve(args: &ShowArgs, apps: &Apps, member: &Member) -> Result<()> {
             false => member.store.retry_post(post).await?,
         });
     }
-    let (verb, plural) = (
-        if args.drop { "deleted" } else { "retried" },
-        if count == 1 { "" } else { "s" },
-    );
+    let (verb, plural) =
+        (if args.drop { "deleted" } else { "retried" }, if count == 1 { "" } else { "s" });
     output::line(&format!("{verb} {count} failed post{plural}"))
 }
 
@@ -305,22 +287,14 @@ pub(super) async fn scale(args: &ScaleArgs) -> Result<()> {
     let Some(AppView { app, .. }) = &apps.hosts else {
         bail!("{name} has no version that could start: run `tepui actors deploy PATH`");
     };
-    let scale = Scale {
-        app: app.id.clone(),
-        instances: args.hosts,
-        force: false,
-    };
+    let scale = Scale { app: app.id.clone(), instances: args.hosts, force: false };
     let change = cluster.services.ask(scale).await?;
     match cluster.follow(Part::Host, app, change).await? {
         Ok(view) => output::line(&format!("{name} has {}", counted(Some(&view), "host"))),
         Err(failed) if failed.is_superseded => bail!("{}", failed.text),
         Err(failed) => {
             let view = cluster.roll_back(&failed).await?;
-            bail!(
-                "{} {name} has {}.",
-                failed.text,
-                counted(Some(&view), "host")
-            )
+            bail!("{} {name} has {}.", failed.text, counted(Some(&view), "host"))
         }
     }
 }

@@ -45,10 +45,7 @@ impl Account {
         let shown = path.display();
         let mut parents: Vec<&Path> = path.ancestors().skip(1).collect();
         parents.reverse();
-        for parent in parents
-            .into_iter()
-            .filter(|parent| !parent.as_os_str().is_empty())
-        {
+        for parent in parents.into_iter().filter(|parent| !parent.as_os_str().is_empty()) {
             if self.has(parent, PASS) == Some(false) {
                 let parent = parent.display();
                 let group = self.group();
@@ -107,11 +104,7 @@ mod tests {
 
     #[test]
     fn most_specific_permission_applies() {
-        let user = |uid, groups: &[u32]| Account {
-            name: "a".into(),
-            uid,
-            groups: groups.to_vec(),
-        };
+        let user = |uid, groups: &[u32]| Account { name: "a".into(), uid, groups: groups.to_vec() };
         assert!(user(7, &[7]).may(7, 0, 0o600, READ));
         assert!(!user(7, &[7]).may(0, 7, 0o604, READ));
         assert!(user(7, &[7]).may(0, 7, 0o640, READ));

@@ -25,14 +25,10 @@ pub(super) fn problems(
 ) -> Result<Vec<(Level, String)>> {
     let read = |pem| -> Result<Vec<CertificateDer<'static>>> {
         let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-        all.ok()
-            .filter(|all| !all.is_empty())
-            .context("there is no certificate in PEM format")
+        all.ok().filter(|all| !all.is_empty()).context("there is no certificate in PEM format")
     };
     let (chain, authorities) = (read(chain)?, read(authorities)?);
-    let anchors = authorities
-        .iter()
-        .filter_map(|der| webpki::anchor_from_trusted_cert(der).ok());
+    let anchors = authorities.iter().filter_map(|der| webpki::anchor_from_trusted_cert(der).ok());
     let anchors: Vec<_> = anchors.collect();
     let (own, others) = chain.split_first().context("there is no certificate")?;
     let own = webpki::EndEntityCert::try_from(own)?;
@@ -44,10 +40,7 @@ pub(super) fn problems(
     };
     let now = Duration::from_millis(unix_ms());
     let mut problems = Vec::new();
-    let uses = [
-        webpki::KeyUsage::server_auth(),
-        webpki::KeyUsage::client_auth(),
-    ];
+    let uses = [webpki::KeyUsage::server_auth(), webpki::KeyUsage::client_auth()];
     if let Some(error) = uses.into_iter().find_map(|usage| verify(usage, now)) {
         let text = match error {
             webpki::Error::CertExpired { .. } => "has expired: issue a new one with `tepui certs`",
@@ -85,21 +78,14 @@ mod tests {
     fn unusable_certificates_are_explained() {
         let authority = Authority::new("cluster").unwrap();
         let stranger = Authority::new("cluster").unwrap();
-        let names = Names {
-            addresses: vec![[10, 0, 0, 1].into()],
-            ..Names::default()
-        };
+        let names = Names { addresses: vec![[10, 0, 0, 1].into()], ..Names::default() };
         let day = Duration::from_secs(24 * 60 * 60);
         let issued = |days| authority.issue(&names, from_now(days * day)).unwrap();
         let found = |days, authority: &Authority, ip: [u8; 4]| {
             let chain = issued(days).certificate_pem;
             let ca = authority.certificate_pem();
             let found = problems(chain.as_bytes(), ca.as_bytes(), Some(ip.into())).unwrap();
-            found
-                .into_iter()
-                .map(|(_, text)| text)
-                .collect::<Vec<_>>()
-                .join("; ")
+            found.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join("; ")
         };
         assert_eq!(found(100, &authority, [10, 0, 0, 1]), "");
         assert!(found(3, &authority, [10, 0, 0, 1]).contains("14 days"));

@@ -64,22 +64,15 @@ pub(super) async fn check(unit: &Unit, online: bool) -> Vec<Finding> {
         _ => Kind::Scheduler,
     };
     let user = unit.user.as_deref().unwrap_or("root");
-    let mut daemon = Daemon {
-        unit,
-        matches,
-        kind,
-        account: Account::find(user),
-        findings: Vec::new(),
-    };
+    let mut daemon =
+        Daemon { unit, matches, kind, account: Account::find(user), findings: Vec::new() };
     if daemon.account.is_none() {
         let text = format!("the user {user} does not exist: create it, or install the package");
         daemon.add(Level::Error, None, text);
     }
     for warning in warnings {
         let place = unit.place_in(&warning);
-        daemon
-            .findings
-            .push(unit.finding(Level::Warning, place, warning));
+        daemon.findings.push(unit.finding(Level::Warning, place, warning));
     }
     if kind == Kind::Master && daemon.text("masters").is_some() && daemon.text("work_dir").is_none()
     {
@@ -125,18 +118,12 @@ impl Daemon<'_> {
     /// Looks up the masters that this daemon uses. Reports names that cannot be resolved, or that
     /// lead to this machine only.
     async fn masters(&mut self) -> Vec<(HostPort, SocketAddr)> {
-        let option = if self.kind == Kind::Master {
-            "masters"
-        } else {
-            "master"
-        };
+        let option = if self.kind == Kind::Master { "masters" } else { "master" };
         let text = match self.kind {
             Kind::Master => self.text(option),
             Kind::Agent => self.text(option),
             Kind::Scheduler => {
-                let set = self
-                    .text(option)
-                    .or_else(|| self.unit.variable("MESOS_MASTER"));
+                let set = self.text(option).or_else(|| self.unit.variable("MESOS_MASTER"));
                 Some(set.unwrap_or_else(|| master_text(None)))
             }
         };
@@ -255,19 +242,13 @@ impl Daemon<'_> {
     /// Returns whether a running program is this daemon.
     fn is_this(&self, words: &[String]) -> bool {
         let name = self.unit.name.trim_start_matches("tepui-");
-        let is_ours = words
-            .first()
-            .is_some_and(|program| program.ends_with("tepui"));
+        let is_ours = words.first().is_some_and(|program| program.ends_with("tepui"));
         is_ours && words.iter().any(|word| word == name)
     }
 
     /// Reports a directory that the daemon cannot use, or that is nearly full.
     fn disk(&mut self) {
-        let option = if self.kind == Kind::Scheduler {
-            "state"
-        } else {
-            "work_dir"
-        };
+        let option = if self.kind == Kind::Scheduler { "state" } else { "work_dir" };
         let path = self.text(option).map(PathBuf::from);
         let Some(path) = path.filter(|path| path.is_absolute()) else {
             return; // no files, or ZooKeeper
@@ -386,11 +367,7 @@ impl Daemon<'_> {
         match certificates::problems(&chain, &ca, ip) {
             Ok(problems) => {
                 for (level, text) in problems {
-                    self.add(
-                        level,
-                        Some("tls_cert"),
-                        format!("the certificate {own} {text}"),
-                    );
+                    self.add(level, Some("tls_cert"), format!("the certificate {own} {text}"));
                 }
             }
             Err(error) => self.add(Level::Error, Some("tls_cert"), format!("{own}: {error}")),
@@ -429,9 +406,7 @@ impl Daemon<'_> {
         security: &Security,
         ip: Option<IpAddr>,
     ) {
-        let others = masters
-            .iter()
-            .filter(|(_, address)| Some(address.ip()) != ip);
+        let others = masters.iter().filter(|(_, address)| Some(address.ip()) != ip);
         let asked = others.map(|(place, address)| {
             let (place, address, security) = (place.to_string(), *address, security.clone());
             tokio::task::spawn_local(

@@ -67,10 +67,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     let mut report = Report::default();
     let mut files: Vec<PathBuf> = args.files.clone();
     if files.is_empty() {
-        files = units
-            .iter()
-            .flat_map(|unit| unit.files().to_vec())
-            .collect();
+        files = units.iter().flat_map(|unit| unit.files().to_vec()).collect();
         files.sort();
         files.dedup();
         files.retain(|file| file.exists()); // units start without it
@@ -144,21 +141,12 @@ fn units(args: &Args) -> Result<Vec<Unit>> {
 fn spelling(file: &Path, content: &text_file::settings::Content, names: &Names) -> Vec<Finding> {
     let finding = |line, text| Finding {
         level: Level::Warning,
-        place: Some(SourceLine {
-            file: file.to_owned(),
-            line,
-        }),
+        place: Some(SourceLine { file: file.to_owned(), line }),
         units: Vec::new(),
         text,
     };
-    let mistakes = content
-        .warnings
-        .iter()
-        .map(|(line, text)| finding(*line, text.clone()));
-    let unknown = content
-        .settings
-        .iter()
-        .filter(|setting| names.is_unknown(&setting.name));
+    let mistakes = content.warnings.iter().map(|(line, text)| finding(*line, text.clone()));
+    let unknown = content.settings.iter().filter(|setting| names.is_unknown(&setting.name));
     let unknown = unknown.map(|setting| {
         let text = format!("{} {}", setting.name, no_effect(names, &setting.name));
         finding(setting.line, text)
@@ -179,21 +167,16 @@ mod tests {
             let line = finding.place.as_ref().map(|place| place.line);
             (line, finding.text.contains("MESOS_MASTERS"))
         });
-        assert_eq!(
-            found.collect::<Vec<_>>(),
-            [(Some(3), false), (Some(2), true)]
-        );
+        assert_eq!(found.collect::<Vec<_>>(), [(Some(3), false), (Some(2), true)]);
     }
 
     #[test]
     fn packaged_settings_are_valid() {
         let text = include_str!("../../../package/tepui.default");
         // Also those in comments.
-        for text in [
-            text.to_owned(),
-            text.replace("\n#MESOS", "\nMESOS")
-                .replace("\n#TEPUI", "\nTEPUI"),
-        ] {
+        for text in
+            [text.to_owned(), text.replace("\n#MESOS", "\nMESOS").replace("\n#TEPUI", "\nTEPUI")]
+        {
             let content = text_file::settings::parse(&text);
             assert!(content.settings.len() > 1);
             let findings = spelling(Path::new("f"), &content, &Names::new(&Cli::command()));

@@ -33,11 +33,7 @@ pub(super) struct Problem {
 
 impl Problem {
     fn new(level: Level, text: String) -> Problem {
-        Problem {
-            level,
-            is_denied: false,
-            text,
-        }
+        Problem { level, is_denied: false, text }
     }
 }
 
@@ -52,10 +48,7 @@ pub(super) async fn problems(name: &str, address: SocketAddr, security: &Securit
         Err(AskError::Denied(Denied::SameAddress)) => Vec::new(),
         Err(AskError::Denied(why)) => {
             let error = client::Error::denied(&format!("the master {name}"), why);
-            vec![Problem {
-                is_denied: true,
-                ..Problem::new(Level::Error, error.to_string())
-            }]
+            vec![Problem { is_denied: true, ..Problem::new(Level::Error, error.to_string()) }]
         }
         // A single master has no election.
         Ok(_) | Err(AskError::NoProcess | AskError::NotAccepted | AskError::Undecodable) => {
@@ -92,17 +85,12 @@ async fn clock(address: SocketAddr, security: &Security) -> Result<i64> {
         let request = Request::get("/health").header("host", address.to_string());
         let response = connection.send_request(request.body(Empty::new())?).await?;
         // Refused requests have it, too.
-        let date = response
-            .headers()
-            .get(DATE)
-            .context("the response has no date")?;
+        let date = response.headers().get(DATE).context("the response has no date")?;
         anyhow::Ok(date.to_str()?.to_owned())
     };
     let date = timeout(ANSWER, fetch).await??;
     let there = http_date(&date).context("the response has an invalid date")?;
-    let here = SystemTime::now()
-        .duration_since(SystemTime::UNIX_EPOCH)?
-        .as_secs();
+    let here = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_secs();
     Ok(there - here.cast_signed())
 }
 
@@ -147,31 +135,15 @@ mod tests {
     #[test]
     fn dates_of_responses_are_parsed() {
         assert_eq!(http_date("Thu, 01 Jan 1970 00:00:00 GMT"), Some(0));
-        assert_eq!(
-            http_date("Sun, 06 Nov 1994 08:49:37 GMT"),
-            Some(784_111_777)
-        );
-        assert_eq!(
-            http_date("Thu, 29 Feb 2024 23:59:59 GMT"),
-            Some(1_709_251_199)
-        );
+        assert_eq!(http_date("Sun, 06 Nov 1994 08:49:37 GMT"), Some(784_111_777));
+        assert_eq!(http_date("Thu, 29 Feb 2024 23:59:59 GMT"), Some(1_709_251_199));
         assert_eq!(http_date("yesterday"), None);
     }
 
     #[test]
     fn only_large_clock_differences_are_reported() {
         assert_eq!(drift("n2", 4), None);
-        assert!(
-            drift("n2", 300)
-                .unwrap()
-                .text
-                .contains("300 seconds behind that of n2")
-        );
-        assert!(
-            drift("n2", -60)
-                .unwrap()
-                .text
-                .contains("60 seconds ahead of")
-        );
+        assert!(drift("n2", 300).unwrap().text.contains("300 seconds behind that of n2"));
+        assert!(drift("n2", -60).unwrap().text.contains("60 seconds ahead of"));
     }
 }

@@ -65,16 +65,12 @@ impl Report {
 
     /// Returns the number of findings with this severity.
     pub(super) fn count(&self, level: Level) -> usize {
-        self.0
-            .iter()
-            .filter(|finding| finding.level == level)
-            .count()
+        self.0.iter().filter(|finding| finding.level == level).count()
     }
 
     /// Puts errors first, and findings about the same file in the order of its lines.
     pub(super) fn sort(&mut self) {
-        self.0
-            .sort_by(|a, b| (a.level, &a.place).cmp(&(b.level, &b.place)));
+        self.0.sort_by(|a, b| (a.level, &a.place).cmp(&(b.level, &b.place)));
     }
 
     /// Returns a line for each finding, and a last line with their count.
@@ -84,10 +80,7 @@ impl Report {
             1 => format!("1 {word}"),
             count => format!("{count} {word}s"),
         };
-        let (errors, warnings) = (
-            number(Level::Error, "error"),
-            number(Level::Warning, "warning"),
-        );
+        let (errors, warnings) = (number(Level::Error, "error"), number(Level::Warning, "warning"));
         lines.push(match self.0.is_empty() {
             true => format!("no problems found: checked {checked}"),
             false => format!("{errors}, {warnings}: checked {checked}"),
@@ -131,11 +124,7 @@ mod tests {
             text: text.to_owned(),
         };
         let mut report = Report::default();
-        report.add(finding(
-            Level::Warning,
-            "tepui-agent",
-            "the disk is nearly full",
-        ));
+        report.add(finding(Level::Warning, "tepui-agent", "the disk is nearly full"));
         report.add(finding(Level::Error, "tepui-master", "no secret"));
         report.add(finding(Level::Error, "tepui-agent", "no secret"));
         report.sort();
@@ -145,9 +134,6 @@ mod tests {
              warning: tepui-agent: the disk is nearly full\n\
              1 error, 1 warning: checked a file"
         );
-        assert_eq!(
-            Report::default().text("it"),
-            "no problems found: checked it"
-        );
+        assert_eq!(Report::default().text("it"), "no problems found: checked it");
     }
 }

@@ -14,26 +14,11 @@ use crate::{early_options, mesos, settings};
 
 /// The units of the package, as installed. For machines without systemd.
 const PACKAGED: [(&str, &str); 5] = [
-    (
-        "tepui-master",
-        include_str!("../../../package/tepui-master.service"),
-    ),
-    (
-        "tepui-agent",
-        include_str!("../../../package/tepui-agent.service"),
-    ),
-    (
-        "tepui-services",
-        include_str!("../../../package/tepui-services.service"),
-    ),
-    (
-        "tepui-jobs",
-        include_str!("../../../package/tepui-jobs.service"),
-    ),
-    (
-        "tepui-cron",
-        include_str!("../../../package/tepui-cron.service"),
-    ),
+    ("tepui-master", include_str!("../../../package/tepui-master.service")),
+    ("tepui-agent", include_str!("../../../package/tepui-agent.service")),
+    ("tepui-services", include_str!("../../../package/tepui-services.service")),
+    ("tepui-jobs", include_str!("../../../package/tepui-jobs.service")),
+    ("tepui-cron", include_str!("../../../package/tepui-cron.service")),
 ];
 /// Number of units that the package starts.
 const STARTED: usize = 2;
@@ -103,10 +88,7 @@ impl Unit {
             fs::read_to_string(path).ok()
         });
         let packaged = PACKAGED.iter().find(|(known, _)| *known == long);
-        let text = files
-            .flatten()
-            .next()
-            .or_else(|| Some(packaged?.1.to_owned()))?;
+        let text = files.flatten().next().or_else(|| Some(packaged?.1.to_owned()))?;
         let mut texts = vec![text];
         for directory in DIRECTORIES.iter().rev() {
             let drop_ins = Path::new(directory).join(format!("{long}.service.d"));
@@ -114,21 +96,14 @@ impl Unit {
             let mut found: Vec<PathBuf> = found.map(|entry| entry.path()).collect();
             found.retain(|path| path.extension().is_some_and(|it| it == "conf"));
             found.sort();
-            texts.extend(
-                found
-                    .iter()
-                    .filter_map(|path| fs::read_to_string(path).ok()),
-            );
+            texts.extend(found.iter().filter_map(|path| fs::read_to_string(path).ok()));
         }
         Some(Unit::parse(&long, &texts.join("\n")))
     }
 
     /// Parses the text of a unit file, followed by that of its drop-ins.
     fn parse(name: &str, text: &str) -> Unit {
-        let mut unit = Unit {
-            name: name.to_owned(),
-            ..Unit::default()
-        };
+        let mut unit = Unit { name: name.to_owned(), ..Unit::default() };
         for line in text.lines() {
             let Some((key, value)) = line.trim().split_once('=') else {
                 continue;
@@ -150,9 +125,7 @@ impl Unit {
                 "EnvironmentFile" if value.is_empty() => unit.files.clear(),
                 "EnvironmentFile" => unit.files.push(value.trim_start_matches('-').into()),
                 "StateDirectory" => {
-                    unit.state = words()
-                        .map(|name| Path::new("/var/lib").join(name))
-                        .collect();
+                    unit.state = words().map(|name| Path::new("/var/lib").join(name)).collect();
                 }
                 _ => {}
             }
@@ -163,9 +136,7 @@ impl Unit {
     /// Returns a daemon with the command line and the environment of this process.
     pub(super) fn of_command(words: &[String]) -> Unit {
         let ours = |name: &String| {
-            text_file::settings::PREFIXES
-                .iter()
-                .any(|prefix| name.starts_with(prefix))
+            text_file::settings::PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         };
         let variables = std::env::vars().filter(|(name, _)| ours(name));
         let variable = |(name, value)| (name, Variable { value, place: None });
@@ -197,14 +168,8 @@ impl Unit {
     /// Sets the variables of a settings file.
     pub(super) fn take(&mut self, file: &Path, content: &text_file::settings::Content) {
         for setting in &content.settings {
-            let place = SourceLine {
-                file: file.to_owned(),
-                line: setting.line,
-            };
-            let variable = Variable {
-                value: setting.value.clone(),
-                place: Some(place),
-            };
+            let place = SourceLine { file: file.to_owned(), line: setting.line };
+            let variable = Variable { value: setting.value.clone(), place: Some(place) };
             self.variables.insert(setting.name.clone(), variable);
         }
     }
@@ -219,11 +184,8 @@ impl Unit {
     pub(super) fn place_of(&self, option: &str) -> Option<SourceLine> {
         let name = option.to_uppercase();
         let unit = self.name.trim_start_matches("tepui-").to_uppercase();
-        let names = [
-            format!("MESOS_{name}"),
-            format!("TEPUI_{name}"),
-            format!("TEPUI_{unit}_{name}"),
-        ];
+        let names =
+            [format!("MESOS_{name}"), format!("TEPUI_{name}"), format!("TEPUI_{unit}_{name}")];
         let mut set = names.iter().filter_map(|name| self.variables.get(name));
         set.find_map(|variable| variable.place.clone())
     }
@@ -235,12 +197,7 @@ impl Unit {
         place: Option<SourceLine>,
         text: impl Into<String>,
     ) -> Finding {
-        Finding {
-            level,
-            place,
-            units: vec![self.name.clone()],
-            text: text.into(),
-        }
+        Finding { level, place, units: vec![self.name.clone()], text: text.into() }
     }
 
     /// Parses the command line and the variables, as the daemon would.
@@ -281,10 +238,7 @@ impl Unit {
                 while let Some((_, below)) = matches.remove_subcommand() {
                     matches = below;
                 }
-                Ok(Options {
-                    matches,
-                    warnings: translated.warnings,
-                })
+                Ok(Options { matches, warnings: translated.warnings })
             }
             Err(error) => Err(self.explain(&error)),
         }
@@ -296,17 +250,14 @@ impl Unit {
         let first = text.trim_start_matches("error: ").split("\n\n").next();
         let text = first.unwrap_or_default().lines().map(str::trim);
         let text = text.collect::<Vec<_>>().join(" ");
-        let (Some(ContextValue::String(option)), Some(ContextValue::String(value))) = (
-            error.get(ContextKind::InvalidArg),
-            error.get(ContextKind::InvalidValue),
-        ) else {
+        let (Some(ContextValue::String(option)), Some(ContextValue::String(value))) =
+            (error.get(ContextKind::InvalidArg), error.get(ContextKind::InvalidValue))
+        else {
             return self.finding(Level::Error, None, text);
         };
         let names = settings::variables_of(Cli::command(), option);
-        let has = |name: &&String| {
-            self.variable(name)
-                .is_some_and(|set| set.contains(value.as_str()))
-        };
+        let has =
+            |name: &&String| self.variable(name).is_some_and(|set| set.contains(value.as_str()));
         match names.iter().find(has) {
             Some(name) => {
                 let place = self.variables.get(name).and_then(|set| set.place.clone());
@@ -342,10 +293,7 @@ mod tests {
     }
 
     fn place(line: usize) -> Option<SourceLine> {
-        Some(SourceLine {
-            file: "f".into(),
-            line,
-        })
+        Some(SourceLine { file: "f".into(), line })
     }
 
     #[test]
@@ -359,9 +307,7 @@ mod tests {
         assert_eq!(text("ip"), "10.0.0.1");
         assert_eq!(text("work_dir"), "/var/lib/tepui/master");
         assert_eq!(master.place_of("masters"), place(2));
-        let services = unit("tepui-services", "TEPUI_SECRET_FILE=a,b")
-            .options()
-            .unwrap();
+        let services = unit("tepui-services", "TEPUI_SECRET_FILE=a,b").options().unwrap();
         let state = services.matches.get_raw("state").unwrap().next().unwrap();
         assert_eq!(state, "/var/lib/tepui/services/state");
         assert_eq!(services.matches.get_raw("secret_file").unwrap().len(), 2);
@@ -369,9 +315,7 @@ mod tests {
 
     #[test]
     fn settings_file_overrides_the_unit() {
-        let services = unit("tepui-services", "TEPUI_SERVICES_STATE=masters")
-            .options()
-            .unwrap();
+        let services = unit("tepui-services", "TEPUI_SERVICES_STATE=masters").options().unwrap();
         let state = services.matches.get_raw("state").unwrap().next().unwrap();
         assert_eq!(state, "masters");
     }
@@ -397,30 +341,10 @@ mod tests {
         for (name, lines, line, word) in [
             ("tepui-master", "A=1\nMESOS_PORT=many", 2, "MESOS_PORT"),
             ("tepui-master", "MESOS_MASTERS=a,,b", 1, "MESOS_MASTERS"),
-            (
-                "tepui-agent",
-                "\n\nMESOS_RESOURCES=cpus",
-                3,
-                "MESOS_RESOURCES",
-            ),
-            (
-                "tepui-agent",
-                "TEPUI_TASK_LOG_FILES=900",
-                1,
-                "TEPUI_TASK_LOG_FILES",
-            ),
-            (
-                "tepui-services",
-                "TEPUI_SERVICES_STATE=zk://",
-                1,
-                "TEPUI_SERVICES_STATE",
-            ),
-            (
-                "tepui-master",
-                "MESOS_MASTER_DETECTOR=x",
-                1,
-                "not supported",
-            ),
+            ("tepui-agent", "\n\nMESOS_RESOURCES=cpus", 3, "MESOS_RESOURCES"),
+            ("tepui-agent", "TEPUI_TASK_LOG_FILES=900", 1, "TEPUI_TASK_LOG_FILES"),
+            ("tepui-services", "TEPUI_SERVICES_STATE=zk://", 1, "TEPUI_SERVICES_STATE"),
+            ("tepui-master", "MESOS_MASTER_DETECTOR=x", 1, "not supported"),
         ] {
             let Err(finding) = unit(name, lines).options() else {
                 panic!("{lines} is accepted");

@@ -55,9 +55,7 @@ pub(super) struct Args {
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     if args.profiles {
         let project = flags.load()?;
-        let profiles = project
-            .services()
-            .flat_map(|(_, service)| texts(&service["profiles"]));
+        let profiles = project.services().flat_map(|(_, service)| texts(&service["profiles"]));
         return lines(profiles.collect());
     }
     if args.quiet || args.apps || args.strict {
@@ -74,30 +72,18 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     let selected = project.select(&args.services, false);
     let failed = |flaw| anyhow!(Flaws(vec![flaw]));
     selected.map_err(failed)?;
-    let read = Converted {
-        warnings: project.warnings().to_vec(),
-        ..Converted::default()
-    };
+    let read = Converted { warnings: project.warnings().to_vec(), ..Converted::default() };
     warn(&read, false)?;
     let services = project.services();
     if args.names {
         return lines(services.map(|(name, _)| name.clone()).collect());
     }
     if args.images {
-        return lines(
-            services
-                .flat_map(|(_, service)| texts(&service["image"]))
-                .collect(),
-        );
+        return lines(services.flat_map(|(_, service)| texts(&service["image"])).collect());
     }
     if args.volumes {
         let volumes = project.content.get("volumes").and_then(Value::as_object);
-        return lines(
-            volumes
-                .into_iter()
-                .flat_map(|it| it.keys().cloned())
-                .collect(),
-        );
+        return lines(volumes.into_iter().flat_map(|it| it.keys().cloned()).collect());
     }
     let content = project.resolved(&Disk).map_err(failed)?;
     match args.json || args.format.as_deref() == Some("json") {
@@ -117,9 +103,7 @@ fn convert(flags: &ProjectFlags, args: &Args) -> Result<Converted> {
         Ok(converted) => return Ok(converted),
         Err(reasons) => reasons,
     };
-    let target = Target {
-        is_local: !args.apps,
-    };
+    let target = Target { is_local: !args.apps };
     let (_, mut converted) = flags.convert(&args.services, false, target)?;
     converted.warnings.extend(reasons.into_iter().map(|reason| {
         let error = format!("needs all agents to run on this machine. {}", reason.error);

@@ -104,11 +104,7 @@ impl Plan {
         project: &Project,
     ) -> Result<()> {
         for path in self.apps().into_iter().filter(|_| !self.covers_group()) {
-            let remove = Remove {
-                path,
-                force: true,
-                volumes: Some(LeftVolumes::Deleted),
-            };
+            let remove = Remove { path, force: true, volumes: Some(LeftVolumes::Deleted) };
             client.ask(remove).await?;
         }
         for path in &self.deleted_directories {

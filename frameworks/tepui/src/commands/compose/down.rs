@@ -69,11 +69,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
             Some((_, plan)) if plan.covers_group() => LeftVolumes::Deleted,
             _ => LeftVolumes::Kept,
         };
-        let remove = Remove {
-            path: path.clone(),
-            force: true,
-            volumes: Some(left),
-        };
+        let remove = Remove { path: path.clone(), force: true, volumes: Some(left) };
         match client.ask(remove).await {
             Ok(deployed) => {
                 wait_for(&client, deployed.id).await?;

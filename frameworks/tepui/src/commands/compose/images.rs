@@ -105,10 +105,7 @@ async fn summaries(
     let sandbox = |task: &TaskView| {
         let mut agents = agents.iter();
         let agent = agents.find(|it| it.agent_id.as_str() == task.agent_id)?;
-        let (agent, task_id) = (
-            agent.pid.upid().address(),
-            TaskId::new(task.id.clone()).ok()?,
-        );
+        let (agent, task_id) = (agent.pid.upid().address(), TaskId::new(task.id.clone()).ok()?);
         Some(master.sandbox(agent, framework.clone()?, task_id))
     };
     let mut all = Vec::new();
@@ -132,9 +129,7 @@ fn uncovered(app: &App, images: &[ImageSummary]) -> BTreeSet<PathBuf> {
     let targets: Vec<&str> = mounted.chain(temporary).collect();
     let declared = images.iter().flat_map(|it| &it.volumes);
     let declared = declared.map(|path| Path::new("/").join(path));
-    declared
-        .filter(|path| !targets.iter().any(|target| path.starts_with(target)))
-        .collect()
+    declared.filter(|path| !targets.iter().any(|target| path.starts_with(target))).collect()
 }
 
 /// Returns the paths of the volumes of a service that have no name.

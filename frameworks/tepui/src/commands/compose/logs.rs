@@ -47,13 +47,6 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     commands::alone(async {
         let client = Client::new(&args.master).await?;
         let framework = deployed::framework_of_tasks((&args.master, None), &project).await?;
-        of_all(
-            &client,
-            framework.as_deref(),
-            group.as_str(),
-            is_meant,
-            &args.reading,
-        )
-        .await
+        of_all(&client, framework.as_deref(), group.as_str(), is_meant, &args.reading).await
     })
 }

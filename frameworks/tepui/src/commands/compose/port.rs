@@ -53,9 +53,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
 fn addresses(view: &AppView, port: u16) -> Vec<String> {
     let service = view.app.service();
     let mut ports = service.iter().flat_map(|service| &service.ports);
-    let published = ports
-        .find(|it| it.port == port)
-        .and_then(ServicePort::on_machines);
+    let published = ports.find(|it| it.port == port).and_then(ServicePort::on_machines);
     if let Some(published) = published {
         let mut summaries = view.published.iter();
         let summary = summaries.find(|summary| summary.port == published);
@@ -66,7 +64,5 @@ fn addresses(view: &AppView, port: u16) -> Vec<String> {
         return Vec::new();
     };
     let tasks = view.tasks.iter();
-    tasks
-        .filter_map(|task| Some(format!("{}:{}", task.host, task.ports.get(place)?)))
-        .collect()
+    tasks.filter_map(|task| Some(format!("{}:{}", task.host, task.ports.get(place)?))).collect()
 }

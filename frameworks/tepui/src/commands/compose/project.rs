@@ -106,10 +106,7 @@ impl Files for Disk {
 impl ProjectFlags {
     /// Returns the options for a single file.
     pub(super) fn of_files(files: &[PathBuf]) -> ProjectFlags {
-        ProjectFlags {
-            files: files.to_vec(),
-            ..ProjectFlags::default()
-        }
+        ProjectFlags { files: files.to_vec(), ..ProjectFlags::default() }
     }
 
     /// Loads the project.
@@ -147,10 +144,7 @@ impl ProjectFlags {
                 .0
                 .iter()
                 .map(|flaw| format!("\n  {}: {}", flaw.path.trim_start_matches('/'), flaw.error));
-            anyhow!(
-                "the project cannot run on the cluster:{}",
-                lines.collect::<String>()
-            )
+            anyhow!("the project cannot run on the cluster:{}", lines.collect::<String>())
         })?;
         Ok((project, converted))
     }
@@ -175,16 +169,12 @@ impl ProjectFlags {
     pub(super) fn paths(&self, services: &[String]) -> Result<(Project, Vec<PathId>)> {
         let project = self.load_or_name()?;
         let known: Vec<&String> = project.services().map(|(name, _)| name).collect();
-        let unknown = services
-            .iter()
-            .find(|name| !known.is_empty() && !known.contains(name));
+        let unknown = services.iter().find(|name| !known.is_empty() && !known.contains(name));
         if let Some(name) = unknown {
             let names: Vec<&str> = known.iter().map(|name| name.as_str()).collect();
             bail!("there is no service {name}, only {}", names.join(", "));
         }
-        let apps = services
-            .iter()
-            .map(|name| project.app_of(name).parse::<PathId>());
+        let apps = services.iter().map(|name| project.app_of(name).parse::<PathId>());
         let apps = apps.collect::<Result<_, _>>()?;
         Ok((project, apps))
     }

@@ -51,11 +51,7 @@ fn listed(apps: &[AppView]) -> String {
     for view in apps {
         let (state, color) = state_of(view);
         let name = view.app.labels.get(SERVICE).cloned();
-        let docker = view
-            .app
-            .container
-            .as_ref()
-            .and_then(|it| it.docker.as_ref());
+        let docker = view.app.container.as_ref().and_then(|it| it.docker.as_ref());
         table.add_row(vec![
             name.unwrap_or_else(|| view.app.id.to_string()).into(),
             table::state(&state, color),

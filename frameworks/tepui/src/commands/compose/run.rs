@@ -122,11 +122,7 @@ impl Args {
     fn attachments(&self) -> Attachments {
         let is_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
         let terminal = is_terminal && !self.no_tty;
-        Attachments {
-            files: Vec::new(),
-            input: has_input(),
-            terminal,
-        }
+        Attachments { files: Vec::new(), input: has_input(), terminal }
     }
 }
 
@@ -144,20 +140,12 @@ fn has_input() -> bool {
 
 /// Returns the services that a service depends on, or none if all of them are ready.
 fn unready_needs(args: &Args, project: &Project, state: &deployed::State) -> Vec<String> {
-    let mut services = project
-        .services()
-        .filter(|(name, _)| **name == args.service);
+    let mut services = project.services().filter(|(name, _)| **name == args.service);
     let needs = services.find_map(|(_, service)| service.get("depends_on")?.as_object());
-    let needs: Vec<String> = needs
-        .into_iter()
-        .flat_map(|it| it.keys().cloned())
-        .collect();
+    let needs: Vec<String> = needs.into_iter().flat_map(|it| it.keys().cloned()).collect();
     let is_ready = |need: &String| {
         let app = project.app_of(need);
-        let mut views = state
-            .views
-            .iter()
-            .filter(|view| view.app.id.as_str() == app);
+        let mut views = state.views.iter().filter(|view| view.app.id.as_str() == app);
         views.any(|view| view.app.instances > 0 && !view.lacks_instances())
     };
     match needs.iter().all(is_ready) {
@@ -267,10 +255,7 @@ mod tests {
         assert_eq!(work.command, Command::Image(words.to_vec()));
         assert_eq!((&*work.spec.env["A"], &*work.spec.env["B"]), ("1", "2"));
         assert!(work.spec.volumes[0].read_only && work.uses_entrypoint);
-        assert_eq!(
-            work.spec.options.container,
-            [("user".to_owned(), "root".to_owned())]
-        );
+        assert_eq!(work.spec.options.container, [("user".to_owned(), "root".to_owned())]);
         assert_eq!(work.service.as_deref(), Some("/shop/web"));
         let default = work_of(&["web"], app(json!([]))).unwrap();
         assert_eq!(default.command, Command::Image(vec!["serve".to_owned()]));
@@ -285,10 +270,7 @@ mod tests {
             {"containerPath": "/data", "hostPath": "data"},
         ]);
         let refused = work_of(&["web", "env"], app(volumes.clone())).unwrap_err();
-        assert!(
-            refused.to_string().contains("compose exec web"),
-            "{refused}"
-        );
+        assert!(refused.to_string().contains("compose exec web"), "{refused}");
         let work = work_of(&["--no-volumes", "web", "env"], app(volumes)).unwrap();
         assert!(work.spec.volumes.is_empty());
     }

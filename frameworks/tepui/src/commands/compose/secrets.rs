@@ -76,9 +76,6 @@ pub(super) async fn remove(client: &Client, role: &Role, project: &str) -> Resul
 }
 
 async fn names(client: &Client) -> Result<BTreeSet<String>> {
-    let secrets = client
-        .ask(GetSecrets {})
-        .await?
-        .map_err(|why| anyhow!(why))?;
+    let secrets = client.ask(GetSecrets {}).await?.map_err(|why| anyhow!(why))?;
     Ok(secrets.into_iter().map(|secret| secret.name).collect())
 }

@@ -72,11 +72,7 @@ pub(super) async fn end(
         let (now, later) = not_needed(views);
         let mut deployments = Vec::new();
         for view in &now {
-            let scale = Scale {
-                app: view.app.id.clone(),
-                instances: 0,
-                force: true,
-            };
+            let scale = Scale { app: view.app.id.clone(), instances: 0, force: true };
             deployments.push(client.ask(scale).await?.id);
         }
         for (view, id) in now.iter().zip(deployments) {
@@ -111,13 +107,7 @@ pub(super) fn start(flags: &ProjectFlags, args: &StartArgs) -> Result<ExitCode> 
             return Ok(ExitCode::SUCCESS);
         }
         let services = views.iter().map(name).collect();
-        up::up_services(
-            &client,
-            flags,
-            services,
-            (&args.scheduler, &RunAsFlag::default()),
-        )
-        .await?;
+        up::up_services(&client, flags, services, (&args.scheduler, &RunAsFlag::default())).await?;
         Ok(ExitCode::SUCCESS)
     })
 }
@@ -163,11 +153,7 @@ mod tests {
         let (mut left, mut order) = (all.map(view).to_vec(), Vec::new());
         while !left.is_empty() {
             let (now, later) = not_needed(left);
-            order.push(
-                now.iter()
-                    .map(|it| it.app.id.to_string())
-                    .collect::<String>(),
-            );
+            order.push(now.iter().map(|it| it.app.id.to_string()).collect::<String>());
             left = later;
         }
         assert_eq!(order, ["/web/mail", "/cache", "/db"]);

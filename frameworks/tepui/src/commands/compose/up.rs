@@ -148,11 +148,7 @@ pub(in crate::commands) fn apply(
         match start(&client, &flags, &args).await? {
             Started::Preview(code) => Ok(code),
             Started::Deployment(started) => {
-                let apps = started
-                    .apps
-                    .iter()
-                    .filter_map(|id| id.parse().ok())
-                    .collect();
+                let apps = started.apps.iter().filter_map(|id| id.parse().ok()).collect();
                 finish_apps(&client, started.last, apps, change).await
             }
         }
@@ -218,12 +214,8 @@ pub(super) async fn up_services(
     services: Vec<String>,
     (scheduler, run_as): (&ServicesFlag, &RunAsFlag),
 ) -> Result<()> {
-    let args = Args {
-        services,
-        run_as: run_as.clone(),
-        is_indirect: true,
-        ..Args::with(scheduler)
-    };
+    let args =
+        Args { services, run_as: run_as.clone(), is_indirect: true, ..Args::with(scheduler) };
     match start(client, flags, &args).await? {
         Started::Preview(_) => Ok(()),
         Started::Deployment(started) => wait(client, &started).await,
@@ -295,11 +287,7 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let json: Value = apps.iter().map(App::to_json).collect();
     let json = for_submitter(client, json.to_string()).await;
     let (force, impossible) = (true, Impossibles::Refused); // the last `up` counts
-    let foresee = Foresee {
-        json: json.clone(),
-        force,
-        impossible,
-    };
+    let foresee = Foresee { json: json.clone(), force, impossible };
     // A change that is refused must leave no directories or secrets behind.
     let preview = client.ask(foresee.clone()).await;
     if let Ok(preview) = &preview
@@ -331,11 +319,7 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let last = match args.force_recreate {
         true => client.ask(Recreate { json, force }).await?,
         false => {
-            let apply = Apply {
-                json,
-                force,
-                impossible,
-            };
+            let apply = Apply { json, force, impossible };
             client.ask(apply).await?
         }
     };
@@ -371,11 +355,7 @@ async fn remove_orphans(client: &Client, orphans: Vec<PathId>, is_asked: bool) -
         )),
     }
     for path in orphans.into_iter().filter(|_| is_asked) {
-        let remove = Remove {
-            path,
-            force: true,
-            volumes: Some(LeftVolumes::Kept),
-        };
+        let remove = Remove { path, force: true, volumes: Some(LeftVolumes::Kept) };
         client.ask(remove).await?;
     }
     Ok(())
@@ -383,21 +363,15 @@ async fn remove_orphans(client: &Client, orphans: Vec<PathId>, is_asked: bool) -
 
 /// Waits until all services work, and prints each one when it does.
 async fn wait(client: &Client, started: &Deploying) -> Result<()> {
-    let Deploying {
-        group, apps, last, ..
-    } = started;
+    let Deploying { group, apps, last, .. } = started;
     let (since, mut observer) = (Instant::now(), Observer::default());
     let (mut printed, mut told) = (BTreeSet::new(), BTreeSet::new());
     let names = apps.iter().map(|id| short(id, group).len());
     let width = names.max().unwrap_or(0);
     loop {
         let deployments = client.ask_patiently(Deployments {}).await?;
-        let is_complete = !deployments
-            .iter()
-            .any(|deployment| deployment.id == last.id);
-        let all = List {
-            group: group.clone(),
-        };
+        let is_complete = !deployments.iter().any(|deployment| deployment.id == last.id);
+        let all = List { group: group.clone() };
         let mut views = client.ask_patiently(all).await?;
         views.retain(|view| apps.contains(view.app.id.as_str()));
         // Includes services that have not changed, but not those that others have changed since.
@@ -441,14 +415,9 @@ async fn wait(client: &Client, started: &Deploying) -> Result<()> {
 
 /// Returns what is printed about a service that has not been ready for some time.
 fn notes(reasons: &[Wait], waited: Duration) -> Vec<&str> {
-    let shown = reasons
-        .iter()
-        .filter(|it| it.code != Wait::TURN && waited > PATIENCE);
+    let shown = reasons.iter().filter(|it| it.code != Wait::TURN && waited > PATIENCE);
     let is_closed = waited > LISTEN && reasons.iter().any(|it| it.code == Wait::PORT);
-    shown
-        .map(|it| it.text.as_str())
-        .chain(is_closed.then_some(UNCHECKED))
-        .collect()
+    shown.map(|it| it.text.as_str()).chain(is_closed.then_some(UNCHECKED)).collect()
 }
 
 /// Returns the name of an app within its group.

@@ -143,10 +143,8 @@ mod tests {
         let volume = json!({
             "id": "shop_db.1.data-6b2c", "app": "/shop/db", "name": volume, "user": before, "labels": labels,
         });
-        let state = State {
-            views: Vec::new(),
-            volumes: vec![serde_json::from_value(volume).unwrap()],
-        };
+        let state =
+            State { views: Vec::new(), volumes: vec![serde_json::from_value(volume).unwrap()] };
         check(&app, &state, &[], Some("tepui")).is_ok()
     }
 
@@ -161,11 +159,7 @@ mod tests {
             (Some("root"), None, false),
             (None, Some("shop"), false),
         ] {
-            assert_eq!(
-                is_allowed(before, now, "data"),
-                expected,
-                "{before:?}, {now:?}"
-            );
+            assert_eq!(is_allowed(before, now, "data"), expected, "{before:?}, {now:?}");
             assert!(is_allowed(before, now, "unmounted"));
         }
     }

@@ -133,10 +133,9 @@ impl Args {
     /// Returns the job that the options describe, and the upload that it needs.
     pub(super) fn job(&self) -> Result<(Spec, Option<sdk::uploads::Content>)> {
         let when = match &self.schedule {
-            Some(repeating) => When::Schedule {
-                repeating: repeating.clone(),
-                zone: self.zone.clone(),
-            },
+            Some(repeating) => {
+                When::Schedule { repeating: repeating.clone(), zone: self.zone.clone() }
+            }
             None => When::After(self.after.clone()),
         };
         if let When::Schedule { repeating, zone } = &when {
@@ -154,11 +153,7 @@ impl Args {
             Command::Image(_) => String::new(), // stands for the program of the image
             Command::Shell(_) | Command::Argv(_) => arguments.remove(0),
         };
-        let file = |value: &String| Uri {
-            value: value.clone(),
-            extract: true,
-            ..Uri::default()
-        };
+        let file = |value: &String| Uri { value: value.clone(), extract: true, ..Uri::default() };
         let mut spec = Spec {
             shell: arguments.is_empty(),
             arguments,

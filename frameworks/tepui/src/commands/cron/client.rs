@@ -20,10 +20,7 @@ pub(super) struct CronFlag {
 impl CronFlag {
     /// Returns the scheduler that the environment names, or the one that belongs to the master.
     pub(super) fn of(master: &MasterFlag) -> CronFlag {
-        CronFlag {
-            cron: std::env::var("TEPUI_CRON").ok(),
-            master: master.clone(),
-        }
+        CronFlag { cron: std::env::var("TEPUI_CRON").ok(), master: master.clone() }
     }
 }
 

@@ -124,10 +124,6 @@ async fn add_all(client: &Client, jobs: Vec<Spec>, existing: Existing) -> Result
         part.push(job);
     }
     client.ask(Upload { id, jobs: part }).await?;
-    let add = AddUploaded {
-        id,
-        count,
-        existing,
-    };
+    let add = AddUploaded { id, count, existing };
     Ok(client.ask(add).await?)
 }

@@ -151,9 +151,8 @@ async fn runs(client: &Client, args: &Args) -> Result<Vec<Run>> {
     let mut tasks = find_all(client, None, true).await?;
     tasks.retain(|one| cron::ids::job_of(&one.task.task_id) == Some(&args.job));
     let known = tasks.iter();
-    let mut runs: Vec<_> = known
-        .map(|one| (one.task.task_id.clone(), Ok(Follower::new(client, one))))
-        .collect();
+    let mut runs: Vec<_> =
+        known.map(|one| (one.task.task_id.clone(), Ok(Follower::new(client, one)))).collect();
     match remembered(args).await {
         Ok(outputs) => {
             let is_new =

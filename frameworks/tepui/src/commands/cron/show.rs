@@ -187,9 +187,7 @@ fn each(
 }
 
 fn listed(jobs: &[JobView], now_ms: u64) -> String {
-    let headings = [
-        "JOB", "STATE", "WHEN", "NEXT", "LAST", "RAN", "FAILED", "MISSED",
-    ];
+    let headings = ["JOB", "STATE", "WHEN", "NEXT", "LAST", "RAN", "FAILED", "MISSED"];
     let mut table = table::new(&headings);
     for job in jobs {
         let progress = &job.progress;
@@ -199,11 +197,8 @@ fn listed(jobs: &[JobView], now_ms: u64) -> String {
             job.spec.name.as_str().into(),
             table::state(word(job.state), color(job)),
             when(job).into(),
-            job.next_ms
-                .map_or_else(nothing, |next| until(now_ms, next))
-                .into(),
-            last.map_or_else(nothing, |last| format::ago(now_ms, last))
-                .into(),
+            job.next_ms.map_or_else(nothing, |next| until(now_ms, next)).into(),
+            last.map_or_else(nothing, |last| format::ago(now_ms, last)).into(),
             progress.successes.to_string().into(),
             progress.errors.to_string().into(),
             progress.missed.to_string().into(),
@@ -239,16 +234,10 @@ fn shown(job: &JobView, now_ms: u64) -> String {
         "{} succeeded, {} failed, {} missed",
         progress.successes, progress.errors, progress.missed
     );
-    let hint = job
-        .waits
-        .as_ref()
-        .and_then(|_| hints::waiting_for_gpus(&spec.task.need, "cron"));
+    let hint = job.waits.as_ref().and_then(|_| hints::waiting_for_gpus(&spec.task.need, "cron"));
     let rows = [
         ("job", Some(spec.name.clone())),
-        (
-            "for",
-            Some(spec.about.description.clone()).filter(|text| !text.is_empty()),
-        ),
+        ("for", Some(spec.about.description.clone()).filter(|text| !text.is_empty())),
         ("command", Some(typed.to_owned())),
         ("state", Some(word(job.state).to_owned())),
         ("when", Some(when(job))),
@@ -259,9 +248,7 @@ fn shown(job: &JobView, now_ms: u64) -> String {
         ("needs", Some(spec.task.need.to_string())),
         ("runs", Some(ran)),
     ];
-    let rows = rows
-        .into_iter()
-        .filter_map(|(name, value)| Some((name, value?)));
+    let rows = rows.into_iter().filter_map(|(name, value)| Some((name, value?)));
     let mut text = table::pairs(&rows.collect::<Vec<_>>());
     if !job.runs.is_empty() || !job.past.is_empty() {
         let mut table = table::new(&["DUE", "RUN", "HOST", "TOOK", "TASK", "REASON"]);
@@ -318,10 +305,7 @@ fn past_row(past: &Past, zone: Option<&str>) -> Vec<comfy_table::Cell> {
         table::state(outcome, color),
         past.host.as_deref().unwrap_or(format::NOTHING).into(),
         took.unwrap_or_else(nothing).into(),
-        past.task_id
-            .as_ref()
-            .map_or_else(nothing, ToString::to_string)
-            .into(),
+        past.task_id.as_ref().map_or_else(nothing, ToString::to_string).into(),
         past.reason.as_deref().unwrap_or_default().into(),
     ]
 }

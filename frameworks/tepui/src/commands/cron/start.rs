@@ -50,11 +50,6 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         disable_after: args.disable_after_failures,
         ..Limits::default()
     });
-    let kept = Kept {
-        name: "cron",
-        port: args.port,
-        state: &args.state,
-        reserves_for: None,
-    };
+    let kept = Kept { name: "cron", port: args.port, state: &args.state, reserves_for: None };
     commands::alone(args.start.serve(timetable, kept, |_| {}))
 }

@@ -56,11 +56,7 @@ const TASK_FIELDS: [&str; 12] = [
 /// Commands of other programs. Missing ones are noted in the bundle.
 const SYSTEM: [(&str, &str, &str); 10] = [
     ("machine/kernel.txt", "kernel and architecture", "uname -a"),
-    (
-        "machine/distribution.txt",
-        "distribution",
-        "cat /etc/os-release",
-    ),
+    ("machine/distribution.txt", "distribution", "cat /etc/os-release"),
     (
         "machine/processors.txt",
         "processors and load",
@@ -69,16 +65,8 @@ const SYSTEM: [(&str, &str, &str); 10] = [
     ("machine/memory.txt", "memory", "cat /proc/meminfo"),
     ("machine/disks.txt", "free disk space", "df -h"),
     ("machine/files.txt", "free inodes", "df -i"),
-    (
-        "machine/time.txt",
-        "time of this machine",
-        "date --utc +%FT%T.%NZ",
-    ),
-    (
-        "machine/clock.txt",
-        "synchronization of the clock",
-        "timedatectl",
-    ),
+    ("machine/time.txt", "time of this machine", "date --utc +%FT%T.%NZ"),
+    ("machine/clock.txt", "synchronization of the clock", "timedatectl"),
     ("machine/addresses.txt", "network addresses", "ip address"),
     ("machine/names.txt", "host names", "cat /etc/hosts"),
 ];
@@ -87,27 +75,11 @@ const SYSTEM: [(&str, &str, &str); 10] = [
 const OWN: [(&str, &str, &str); 7] = [
     ("version.txt", "version of tepui", "--version"),
     ("check.txt", "problems found by `tepui check`", "check"),
-    (
-        "cluster/status.json",
-        "masters and resources",
-        "status --json",
-    ),
+    ("cluster/status.json", "masters and resources", "status --json"),
     ("cluster/agents.json", "agents", "agents --json"),
-    (
-        "cluster/frameworks.json",
-        "frameworks",
-        "frameworks --all --json",
-    ),
-    (
-        "cluster/tasks.json",
-        "tasks, without their commands and output",
-        "ps --all --json",
-    ),
-    (
-        "cluster/log.json",
-        "replicas of the masters' log",
-        "log status --json",
-    ),
+    ("cluster/frameworks.json", "frameworks", "frameworks --all --json"),
+    ("cluster/tasks.json", "tasks, without their commands and output", "ps --all --json"),
+    ("cluster/log.json", "replicas of the masters' log", "log status --json"),
 ];
 
 /// Returns all commands except those for logs. `log` is the address of a master with a replicated
@@ -130,12 +102,7 @@ pub(super) fn items(log: Option<&str>) -> Vec<Item> {
             true => Content::Tasks,
             false => Content::Text,
         };
-        Some(Item {
-            path: (*path).to_owned(),
-            about,
-            words: line,
-            content,
-        })
+        Some(Item { path: (*path).to_owned(), about, words: line, content })
     });
     own.chain(system).collect()
 }
@@ -157,11 +124,7 @@ pub(super) fn logs(units: &[String], files: &[PathBuf], lines: u32) -> Vec<Item>
         Item {
             path: format!("logs/{name}"),
             about: "end of a log file, without debug messages",
-            words: vec![
-                "tail".to_owned(),
-                format!("--lines={lines}"),
-                file.display().to_string(),
-            ],
+            words: vec!["tail".to_owned(), format!("--lines={lines}"), file.display().to_string()],
             content: Content::Log,
         }
     });
@@ -224,10 +187,7 @@ fn run(
 ) -> io::Result<(Option<ExitStatus>, String, String)> {
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]).envs(variables.iter().cloned());
-    command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn()?;
     let (stdout, stderr) = (reader(child.stdout.take()), reader(child.stderr.take()));
     let until = Instant::now() + COMMAND;

@@ -29,16 +29,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Pages to read from each node: file, content, path.
 const PAGES: [(&str, &str, &str); 3] = [
     ("metrics.txt", "metrics for Prometheus", "/metrics"),
-    (
-        "metrics.json",
-        "metrics as Mesos names them",
-        "/metrics/snapshot",
-    ),
-    (
-        "processes.json",
-        "processes with their queues",
-        "/processes",
-    ),
+    ("metrics.json", "metrics as Mesos names them", "/metrics/snapshot"),
+    ("processes.json", "processes with their queues", "/processes"),
 ];
 
 /// Writes a support bundle: a .tar.gz with the state of this machine and of the cluster.
@@ -96,10 +88,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
         let host = nix::unistd::gethostname().unwrap_or_default();
         let host = host.to_string_lossy();
         let name = format!("tepui-debug-{host}-{seconds}");
-        let path = args
-            .output
-            .clone()
-            .unwrap_or_else(|| format!("{name}.tar.gz").into());
+        let path = args.output.clone().unwrap_or_else(|| format!("{name}.tar.gz").into());
         let mut bundle = Bundle::new(&name, seconds);
 
         let (units, redactor) = settings(&mut bundle, args)?;
@@ -155,10 +144,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
 fn settings(bundle: &mut Bundle, args: &Args) -> Result<(Vec<String>, Redactor)> {
     let names = unit::enabled();
     let units: Vec<Unit> = names.iter().filter_map(|name| Unit::find(name)).collect();
-    let mut files: Vec<PathBuf> = units
-        .iter()
-        .flat_map(|unit| unit.files().to_vec())
-        .collect();
+    let mut files: Vec<PathBuf> = units.iter().flat_map(|unit| unit.files().to_vec()).collect();
     files.sort();
     files.dedup();
     let read = |file: PathBuf| Some((settings::read(&file).ok()?, file));
@@ -178,16 +164,9 @@ fn settings(bundle: &mut Bundle, args: &Args) -> Result<(Vec<String>, Redactor)>
 
     let known = Names::new(&Cli::command());
     for (content, file) in &files {
-        let path = format!(
-            "settings/{}",
-            file.display().to_string().trim_start_matches('/')
-        );
+        let path = format!("settings/{}", file.display().to_string().trim_start_matches('/'));
         let text = redactor.settings(&content.settings, &known);
-        bundle.add(
-            &path,
-            "settings with their line numbers, without secrets",
-            &text,
-        )?;
+        bundle.add(&path, "settings with their line numbers, without secrets", &text)?;
     }
     Ok((names, redactor))
 }
@@ -201,21 +180,14 @@ async fn nodes(args: &Args) -> Result<(Vec<Node>, Option<String>)> {
     let ensemble = election::survey(&client.node, leader).await;
     let log = (!ensemble.is_empty()).then(|| leader.to_string());
     let node = |kind: &str, address: SocketAddr| Node {
-        name: format!(
-            "{kind}-{}",
-            address.to_string().replace([':', '[', ']'], "-")
-        ),
+        name: format!("{kind}-{}", address.to_string().replace([':', '[', ']'], "-")),
         address,
     };
     let mut nodes = vec![node("master", leader)];
     let others = ensemble.iter().filter(|master| master.address != leader);
     nodes.extend(others.map(|master| node("master", master.address)));
-    let agents = agents
-        .iter()
-        .map(|agent| node("agent", agent.pid.upid().address()));
-    let pids = frameworks
-        .iter()
-        .filter(|framework| framework.state == FrameworkState::Active);
+    let agents = agents.iter().map(|agent| node("agent", agent.pid.upid().address()));
+    let pids = frameworks.iter().filter(|framework| framework.state == FrameworkState::Active);
     let schedulers = pids.filter_map(|framework| {
         let address = framework.pid.as_ref()?.upid().address();
         Some(node("framework", address))
@@ -246,10 +218,7 @@ async fn observe(
     let interval = args.interval.max(INTERVAL);
     let rounds = 1 + args.duration.as_secs() / interval.as_secs();
     if rounds > 1 {
-        output::note(&format!(
-            "reading metrics for {} s",
-            args.duration.as_secs()
-        ));
+        output::note(&format!("reading metrics for {} s", args.duration.as_secs()));
     }
     for round in 1..=rounds {
         for (name, server) in &mut servers {
@@ -262,11 +231,7 @@ async fn observe(
                     Ok(page) => redactor.text(&String::from_utf8_lossy(&page)),
                     Err(error) => format!("{error:#}\n"),
                 };
-                let number = if rounds > 1 {
-                    format!("{round}-")
-                } else {
-                    String::new()
-                };
+                let number = if rounds > 1 { format!("{round}-") } else { String::new() };
                 bundle.add(&format!("nodes/{name}/{number}{file}"), about, &text)?;
             }
         }

@@ -16,14 +16,7 @@ use crate::setting_names::Names;
 /// Replaces a secret.
 pub(super) const REMOVED: &str = "(removed)";
 /// Settings whose values may contain secrets, unless they are paths.
-const PRIVATE: [&str; 6] = [
-    "CREDENTIAL",
-    "DOCKER_CONFIG",
-    "ENVIRONMENT",
-    "KEY",
-    "SECRET",
-    "TOKEN",
-];
+const PRIVATE: [&str; 6] = ["CREDENTIAL", "DOCKER_CONFIG", "ENVIRONMENT", "KEY", "SECRET", "TOKEN"];
 /// Minimum length of a secret to search for. Shorter ones would match ordinary words.
 const SECRET_MIN: usize = 8;
 /// Maximum size of a file with secrets, in bytes.
@@ -44,10 +37,7 @@ impl Redactor {
     /// credentials of HTTP clients. Files that cannot be read contribute nothing.
     pub(super) fn learn(&mut self, path: &Path) {
         let size = fs::metadata(path).map_or(0, |file| file.len());
-        let Some(text) = (size <= FILE_MAX)
-            .then(|| fs::read_to_string(path).ok())
-            .flatten()
-        else {
+        let Some(text) = (size <= FILE_MAX).then(|| fs::read_to_string(path).ok()).flatten() else {
             return;
         };
         if let Ok(keys) = Keys::from_files(&[path]) {
@@ -63,17 +53,14 @@ impl Redactor {
             }
         }
         self.secrets.retain(|secret| secret.len() >= SECRET_MIN);
-        self.secrets
-            .sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+        self.secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         self.secrets.dedup();
     }
 
     /// Reads the files that a private setting names.
     pub(super) fn learn_setting(&mut self, name: &str, value: &str) {
         if is_private(name) {
-            let paths = value
-                .split(',')
-                .map(|path| path.trim_start_matches("file://"));
+            let paths = value.split(',').map(|path| path.trim_start_matches("file://"));
             for path in paths.filter(|path| path.starts_with('/')) {
                 self.learn(Path::new(path));
             }
@@ -207,10 +194,7 @@ mod tests {
         let secret = "0123456789abcdef0123456789abcdef";
         let mut redactor = Redactor::default();
         redactor.learn(&write("key", &format!("{secret}\n")));
-        redactor.learn(&write(
-            "pem",
-            "-----BEGIN KEY-----\nMIIBsecretpart\n-----END KEY-----\n",
-        ));
+        redactor.learn(&write("pem", "-----BEGIN KEY-----\nMIIBsecretpart\n-----END KEY-----\n"));
         let json = r#"{"credentials": [{"principal": "alice-cooper", "secret": "wonderland"}]}"#;
         redactor.learn(&write("json", json));
         let token = Keys::from_bytes(&[secret]).unwrap().http_token();
@@ -226,10 +210,7 @@ mod tests {
             ("at zk://u:pw@h:1/x, y", "at zk://(removed)@h:1/x, y"),
             ("\"http://h/f?sig=abc\" and", "\"http://h/f?(removed)\" and"),
             ("http://h/a@b http://h2", "http://h/a@b http://h2"),
-            (
-                "authorization: Bearer abc.def\n",
-                "authorization: Bearer (removed)\n",
-            ),
+            ("authorization: Bearer abc.def\n", "authorization: Bearer (removed)\n"),
         ] {
             assert_eq!(redactor.text(text), is);
         }
@@ -252,9 +233,6 @@ mod tests {
         let log = "T  INFO a: b\nT DEBUG a: env={A=1}\n  A=2\nT  WARN a: c\n  more\n\
                    {\"level\":\"TRACE\",\"message\":\"A=3\"}\n{\"level\":\"INFO\"}\n";
         let kept = Redactor::default().log(log);
-        assert_eq!(
-            kept,
-            "T  INFO a: b\nT  WARN a: c\n  more\n{\"level\":\"INFO\"}\n"
-        );
+        assert_eq!(kept, "T  INFO a: b\nT  WARN a: c\n  more\n{\"level\":\"INFO\"}\n");
     }
 }

@@ -25,18 +25,18 @@ pub(super) fn draw(apart: &Measured, shared: &Measured) -> String {
         .set("font-family", "Helvetica, Arial, sans-serif")
         .set("font-size", 13)
         .add(rectangle("white", 0.0, 0.0, WIDTH, HEIGHT));
-    let charts = [
-        ("Static partitions", apart),
-        ("One cluster, shared", shared),
-    ];
+    let charts = [("Static partitions", apart), ("One cluster, shared", shared)];
     for ((title, measured), top) in charts.into_iter().zip(TOPS) {
         picture = picture.add(chart(title, measured, longest, top));
     }
     for (index, name) in names().iter().enumerate() {
         let (x, y) = (WIDTH - RIGHT + 20.0, TOPS[0] + 20.0 * index as f64);
-        picture = picture
-            .add(rectangle(COLOURS[index], x, y, 12.0, 12.0))
-            .add(label(x + 18.0, y + 11.0, "start", name));
+        picture = picture.add(rectangle(COLOURS[index], x, y, 12.0, 12.0)).add(label(
+            x + 18.0,
+            y + 11.0,
+            "start",
+            name,
+        ));
     }
     picture.to_string()
 }
@@ -47,10 +47,7 @@ fn chart(title: &str, measured: &Measured, longest: f64, top: f64) -> Group {
     let x = |at: f64| LEFT + width * (at / longest).min(1.0);
     let y = |cpus: f64| top + CHART * (1.0 - cpus / capacity());
     let share = 100.0 * measured.utilisation;
-    let title = format!(
-        "{title}: done after {:.1} s, {share:.0} % in use",
-        measured.span
-    );
+    let title = format!("{title}: done after {:.1} s, {share:.0} % in use", measured.span);
     let mut group = Group::new().add(label(LEFT, top - 14.0, "start", &title));
     for (index, colour) in COLOURS.iter().enumerate() {
         let below = |cpus: &[f64]| cpus.iter().take(index).sum::<f64>();
@@ -58,11 +55,7 @@ fn chart(title: &str, measured: &Measured, longest: f64, top: f64) -> Group {
         // The upper edge from left to right, then the lower edge back, in steps.
         let mut edge = Vec::new();
         let ends = measured.samples.iter().skip(1).map(|sample| sample.at);
-        let steps: Vec<_> = measured
-            .samples
-            .iter()
-            .zip(ends.chain([measured.span]))
-            .collect();
+        let steps: Vec<_> = measured.samples.iter().zip(ends.chain([measured.span])).collect();
         for (sample, end) in &steps {
             let height = y(above(&sample.cpus));
             edge.extend([(x(sample.at), height), (x(*end), height)]);
@@ -72,24 +65,13 @@ fn chart(title: &str, measured: &Measured, longest: f64, top: f64) -> Group {
             edge.extend([(x(*end), height), (x(sample.at), height)]);
         }
         let points: Vec<String> = edge.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect();
-        let area = Polygon::new()
-            .set("points", points.join(" "))
-            .set("fill", *colour);
+        let area = Polygon::new().set("points", points.join(" ")).set("fill", *colour);
         group = group.add(area);
     }
     group = group
-        .add(line(
-            (x(0.0), y(capacity())),
-            (x(longest), y(capacity())),
-            "5 4",
-        ))
+        .add(line((x(0.0), y(capacity())), (x(longest), y(capacity())), "5 4"))
         .add(line((x(0.0), y(0.0)), (x(longest), y(0.0)), "none"))
-        .add(label(
-            LEFT - 8.0,
-            y(capacity()) + 4.0,
-            "end",
-            &format!("{} cpus", capacity()),
-        ))
+        .add(label(LEFT - 8.0, y(capacity()) + 4.0, "end", &format!("{} cpus", capacity())))
         .add(label(LEFT - 8.0, y(0.0) + 4.0, "end", "0"));
     for second in (0..=longest as u32).step_by(5) {
         let at = x(second.into());
@@ -110,10 +92,7 @@ fn line(from: (f64, f64), to: (f64, f64), dashes: &str) -> Line {
 }
 
 fn label(x: f64, y: f64, anchor: &str, text: &str) -> Text {
-    Text::new(text)
-        .set("x", x)
-        .set("y", y)
-        .set("text-anchor", anchor)
+    Text::new(text).set("x", x).set("y", y).set("text-anchor", anchor)
 }
 
 #[cfg(test)]
@@ -123,10 +102,7 @@ mod tests {
 
     #[test]
     fn chart_has_two_areas_for_each_framework() {
-        let sample = |at| Sample {
-            at,
-            cpus: vec![4.0, 2.0, 0.0],
-        };
+        let sample = |at| Sample { at, cpus: vec![4.0, 2.0, 0.0] };
         let measured = Measured {
             took: vec![1.0; 3],
             span: 2.0,

@@ -34,24 +34,9 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The jobs of the frameworks: the same amount of work at different times.
 static LOADS: [Load; 3] = [
-    Load {
-        name: "reports",
-        at: Duration::ZERO,
-        runs: 32,
-        each: Duration::from_millis(1_500),
-    },
-    Load {
-        name: "training",
-        at: Duration::from_secs(3),
-        runs: 16,
-        each: Duration::from_secs(3),
-    },
-    Load {
-        name: "search",
-        at: Duration::from_secs(6),
-        runs: 48,
-        each: Duration::from_secs(1),
-    },
+    Load { name: "reports", at: Duration::ZERO, runs: 32, each: Duration::from_millis(1_500) },
+    Load { name: "training", at: Duration::from_secs(3), runs: 16, each: Duration::from_secs(3) },
+    Load { name: "search", at: Duration::from_secs(6), runs: 48, each: Duration::from_secs(1) },
 ];
 
 /// Measures the gain of sharing a cluster.
@@ -123,9 +108,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         ));
         let apart = vec![plan(1); LOADS.len()];
         let apart = measure(apart, &mut reaper, &mut signals).await?;
-        output::note(&format!(
-            "shared: one cluster with {AGENTS} agents for all frameworks"
-        ));
+        output::note(&format!("shared: one cluster with {AGENTS} agents for all frameworks"));
         let shared = measure(vec![plan(AGENTS)], &mut reaper, &mut signals).await?;
         let picture = chart::draw(&apart, &shared);
         let picture = picture.as_bytes();
@@ -157,10 +140,7 @@ fn plan(agents: u16) -> Plan {
 
 /// Starts clusters, runs all jobs on them, and stops the clusters in any case.
 async fn measure(plans: Vec<Plan>, reaper: &mut Reaper, signals: &mut Signals) -> Result<Measured> {
-    let mut clusters = plans
-        .into_iter()
-        .map(Cluster::new)
-        .collect::<Result<Vec<_>>>()?;
+    let mut clusters = plans.into_iter().map(Cluster::new).collect::<Result<Vec<_>>>()?;
     let outcome = live(&mut clusters, reaper, signals).await;
     let stopped = Cluster::stop_all(clusters, reaper).await;
     // The first error explains more.
@@ -253,22 +233,14 @@ async fn work(masters: &[String]) -> Result<Measured> {
         queue.ask(|_, calls| calls.stop()).await;
         client.node.shutdown().await;
     }
-    Ok(Measured {
-        took,
-        span,
-        utilisation: used(&samples, span) / (capacity() * span),
-        samples,
-    })
+    Ok(Measured { took, span, utilisation: used(&samples, span) / (capacity() * span), samples })
 }
 
 /// Submits the jobs of a framework at their time. Returns their duration.
 async fn carry(load: &Load, queue: Remote<Queue>, began: Instant) -> Result<f64> {
     sleep_until(began + load.at).await;
     let seconds = load.each.as_secs_f64().to_string();
-    let array = Array {
-        first: 1,
-        last: load.runs,
-    };
+    let array = Array { first: 1, last: load.runs };
     let mut spec = Spec::new(Command::Argv(vec!["sleep".to_owned(), seconds]));
     spec.array = Some(array);
     spec.task.need = Resources::new().cpus(1.0).mem_mib(16);
@@ -304,9 +276,7 @@ async fn sample(queues: &[(Client, Remote<Queue>)], began: Instant) -> Result<Sa
     let mut cpus = Vec::new();
     for (load, (client, _)) in LOADS.iter().zip(queues) {
         let frameworks = client.frameworks().await?;
-        let ours = frameworks
-            .iter()
-            .find(|framework| framework.info.name == load.name);
+        let ours = frameworks.iter().find(|framework| framework.info.name == load.name);
         let used = ours.map(|ours| ours.used.scalar(&ResourceName::CPUS).as_f64());
         cpus.push(used.unwrap_or_default());
     }
@@ -327,23 +297,14 @@ fn told(apart: &Measured, shared: &Measured) -> String {
     let mut table = table::new(&["", "PARTITIONS", "SHARED"]);
     for (index, load) in LOADS.iter().enumerate() {
         let mut what = format!("{}: {} runs", load.name, load.runs);
-        let _ = write!(
-            what,
-            " of {} s, after {} s",
-            load.each.as_secs_f64(),
-            load.at.as_secs()
-        );
+        let _ = write!(what, " of {} s, after {} s", load.each.as_secs_f64(), load.at.as_secs());
         let took = |measured: &Measured| format!("{:.1} s", measured.took[index]);
         table.add_row(vec![what, took(apart), took(shared)]);
     }
     let span = |measured: &Measured| format!("{:.1} s", measured.span);
     table.add_row(vec!["all done after".to_owned(), span(apart), span(shared)]);
     let share = |measured: &Measured| format!("{:.0} %", 100.0 * measured.utilisation);
-    table.add_row(vec![
-        "processors in use".to_owned(),
-        share(apart),
-        share(shared),
-    ]);
+    table.add_row(vec!["processors in use".to_owned(), share(apart), share(shared)]);
     table::text(&table)
 }
 
@@ -353,10 +314,7 @@ mod tests {
 
     #[test]
     fn usage_is_constant_between_samples() {
-        let sample = |at, cpus: f64| Sample {
-            at,
-            cpus: vec![cpus / 2.0; 2],
-        };
+        let sample = |at, cpus: f64| Sample { at, cpus: vec![cpus / 2.0; 2] };
         let samples = [sample(0.0, 4.0), sample(2.0, 1.0), sample(5.0, 9.0)];
         assert!((used(&samples, 4.0) - 10.0).abs() < 1e-9);
     }

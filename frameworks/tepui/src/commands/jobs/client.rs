@@ -20,10 +20,7 @@ pub(super) struct JobsFlag {
 impl JobsFlag {
     /// Returns the scheduler that the environment names, or the one that belongs to the master.
     pub(super) fn of(master: &MasterFlag) -> JobsFlag {
-        JobsFlag {
-            jobs: std::env::var("TEPUI_JOBS").ok(),
-            master: master.clone(),
-        }
+        JobsFlag { jobs: std::env::var("TEPUI_JOBS").ok(), master: master.clone() }
     }
 }
 

@@ -60,10 +60,7 @@ fn state(job: &JobView, target: Target) -> String {
         Phase::Finished if !has_failed => "has succeeded",
         Phase::Finished if run.is_none() && job.runs > 1 => {
             let have = if job.failed == 1 { "has" } else { "have" };
-            return format!(
-                "{} of its {} runs {have} not succeeded",
-                job.failed, job.runs
-            );
+            return format!("{} of its {} runs {have} not succeeded", job.failed, job.runs);
         }
         Phase::Finished => "has failed",
         Phase::Killed => match outcome {

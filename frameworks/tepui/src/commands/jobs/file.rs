@@ -64,9 +64,7 @@ fn job(given: Value) -> Result<Spec> {
         );
     }
     fields.values_mut().for_each(make_whole);
-    fields
-        .entry("user")
-        .or_insert_with(|| json!(default_user()));
+    fields.entry("user").or_insert_with(|| json!(default_user()));
     let given = Value::Object(spelled_out(fields)?);
     let spec = serde_json::from_value::<Spec>(given.clone());
     let spec = spec.map_err(|error| explained(&given, &error))?;
@@ -75,15 +73,11 @@ fn job(given: Value) -> Result<Spec> {
         let known = known.as_object().into_iter().flat_map(Map::keys);
         let resources = RESOURCES.iter().map(|(name, ..)| *name);
         let fields = known.map(String::as_str).chain(resources);
-        let mut fields: Vec<&str> = fields
-            .chain(["chdir", "held", "nodes", "options", "output", "urgency"])
-            .collect();
+        let mut fields: Vec<&str> =
+            fields.chain(["chdir", "held", "nodes", "options", "output", "urgency"]).collect();
         fields.sort_unstable();
         fields.dedup();
-        bail!(
-            "unknown field {field:?}; the fields of a job are {}",
-            fields.join(", ")
-        );
+        bail!("unknown field {field:?}; the fields of a job are {}", fields.join(", "));
     }
     Ok(spec)
 }
@@ -123,9 +117,7 @@ fn spelled_out(mut fields: Map<String, Value>) -> Result<Map<String, Value>> {
             ("command", Value::String(line)) => json!({"Shell": line}),
             ("command", Value::Array(words)) => json!({"Argv": words}),
             ("retries", Value::Number(_) | Value::String(_)) => {
-                let text = value
-                    .as_str()
-                    .map_or_else(|| value.to_string(), str::to_owned);
+                let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
                 let expected =
                     "expected a number, such as 3, or the fields most, first and longest";
                 let most = text.trim().parse::<u32>();
@@ -133,9 +125,7 @@ fn spelled_out(mut fields: Map<String, Value>) -> Result<Map<String, Value>> {
                 json!(Retries::up_to(most))
             }
             ("timeout", Value::String(_) | Value::Number(_)) => {
-                let text = value
-                    .as_str()
-                    .map_or_else(|| value.to_string(), str::to_owned);
+                let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
                 json!(flags::duration(&text).map_err(|error| anyhow!("timeout: {error}"))?)
             }
             ("options", Value::Object(_)) if let Some(text) = value["stop_timeout"].as_str() => {
@@ -219,9 +209,7 @@ fn unknown_field(given: &Value, known: &Value) -> Option<String> {
             "retries" | "array" => unknown_field(value, known),
             "after" => {
                 let pairs = value.as_array()?.iter().zip(known.as_array()?);
-                pairs
-                    .into_iter()
-                    .find_map(|(given, known)| unknown_field(given, known))
+                pairs.into_iter().find_map(|(given, known)| unknown_field(given, known))
             }
             _ => None,
         };
@@ -265,10 +253,7 @@ mod tests {
         let short = r#"{"command": "make $TEPUI_JOB_INDEX", "cpus": 0.5, "mem": "1GB", "timeout": "1h30m", "retries": 3,
                         "array": "1-100%8", "after": ["prepare", "17:any"]}"#;
         let need = json!(Resources::new().cpus(0.5).mem_mib(1_024));
-        let (one, five) = (
-            json!(Duration::from_secs(1)),
-            json!(Duration::from_secs(300)),
-        );
+        let (one, five) = (json!(Duration::from_secs(1)), json!(Duration::from_secs(300)));
         let long = json!([{
             "command": {"Shell": "make $TEPUI_JOB_INDEX"}, "need": need, "timeout": Duration::from_secs(5_400),
             "retries": {"most": 3, "first": one, "longest": five},
@@ -277,16 +262,10 @@ mod tests {
         }]);
         let short = read_jobs(short).unwrap();
         assert_eq!(short[0].task.timeout, Some(Duration::from_secs(5_400)));
-        assert_eq!(
-            short[0].task.need,
-            Resources::new().cpus(0.5).mem_mib(1_024)
-        );
+        assert_eq!(short[0].task.need, Resources::new().cpus(0.5).mem_mib(1_024));
         assert_eq!(short, jobs(long).unwrap());
         let words = read_jobs("- command: [ls, -l]\n  cpus: 2\n").unwrap();
-        assert_eq!(
-            words[0].command,
-            Command::Argv(vec!["ls".into(), "-l".into()])
-        );
+        assert_eq!(words[0].command, Command::Argv(vec!["ls".into(), "-l".into()]));
         assert_eq!(words[0].task.need, Resources::new().cpus(2.0).mem_mib(32));
         assert_eq!(words[0].user, default_user());
         let list = "jobs:\n- cmd: [ls, -l]\n  cpus: 2\n";
@@ -306,10 +285,7 @@ mod tests {
         two_each[0].validate().unwrap();
         let uneven = read_jobs(r#"{"command": "a", "nodes": 2, "array": "0-2"}"#).unwrap();
         let error = uneven[0].validate().unwrap_err().to_string();
-        assert!(
-            error.starts_with("3 runs cannot start together on 2 machines"),
-            "{error}"
-        );
+        assert!(error.starts_with("3 runs cannot start together on 2 machines"), "{error}");
     }
 
     #[test]
@@ -333,15 +309,10 @@ mod tests {
     #[test]
     fn unknown_field_of_a_job_is_refused_by_name() {
         let with = |fields: &str| {
-            refused(&format!(
-                r#"[{{"command": "a"}}, {{"command": "a", {fields}}}]"#
-            ))
+            refused(&format!(r#"[{{"command": "a"}}, {{"command": "a", {fields}}}]"#))
         };
         let text = with(r#""retry": 3"#);
-        assert!(
-            text.starts_with(r#"job 2: unknown field "retry""#),
-            "{text}"
-        );
+        assert!(text.starts_with(r#"job 2: unknown field "retry""#), "{text}");
         assert!(text.contains("retries") && text.contains("cpus"), "{text}");
         let text = with(r#""after": [{"job": 1, "when": "any"}]"#);
         assert!(text.contains(r#""after.when""#), "{text}");

@@ -82,11 +82,8 @@ impl Session {
     /// Returns the job to submit, and the upload that it needs.
     pub(super) fn job(&self, flags: &JobFlags) -> Result<(Spec, Option<Content>)> {
         let (mut spec, upload) = flags.spec_of(Command::Shell(AWAIT_CODE.to_owned()))?;
-        let typed = Spec {
-            command: self.command.clone(),
-            name: flags.name.clone(),
-            ..spec.clone()
-        };
+        let typed =
+            Spec { command: self.command.clone(), name: flags.name.clone(), ..spec.clone() };
         typed.validate()?;
         (spec.name, spec.at_most_once) = (Some(typed.title()), true);
         Ok((spec, upload))
@@ -119,19 +116,12 @@ impl Session {
         let _ = has_pipe.await; // if the task has ended, the next step fails
         let (writer, _printed) = beside(&sandbox, shell(WRITE_CODE), None).await?;
         let (id, place) = (job.id, 0);
-        let redirected = job
-            .spec
-            .redirected(&self.command, RunId { job: id, place }, 0);
+        let redirected = job.spec.redirected(&self.command, RunId { job: id, place }, 0);
         let command = redirected.as_ref().unwrap_or(&self.command);
-        let attachments = Attachments {
-            files: Vec::new(),
-            input: true,
-            terminal: self.has_terminal,
-        };
+        let attachments =
+            Attachments { files: Vec::new(), input: true, terminal: self.has_terminal };
         let uses_entrypoint = !command.words().is_empty();
-        let code = attachments
-            .connect(command, uses_entrypoint, &sandbox)
-            .await;
+        let code = attachments.connect(command, uses_entrypoint, &sandbox).await;
         let is_code = |number: &u8| code.as_ref().is_ok_and(|it| *it == ExitCode::from(*number));
         // Without a number, the empty input closes the pipe.
         let line = (0..=u8::MAX).find(is_code).map(|it| format!("{it}\n"));

@@ -222,12 +222,7 @@ async fn copy_from(
     mut write: impl FnMut(&[u8]) -> Result<()>,
 ) -> Result<()> {
     loop {
-        let part = ReadOutput {
-            target,
-            path: path.to_owned(),
-            offset: *offset,
-            length: READ_MAX,
-        };
+        let part = ReadOutput { target, path: path.to_owned(), offset: *offset, length: READ_MAX };
         let chunk = read(part).await?;
         if chunk.data.is_empty() {
             return Ok(());
@@ -257,12 +252,7 @@ enum News<'a> {
 
 impl Followed {
     fn new(attempt: u32) -> Followed {
-        Followed {
-            attempt,
-            offset: 0,
-            missed_since: None,
-            is_done: false,
-        }
+        Followed { attempt, offset: 0, missed_since: None, is_done: false }
     }
 
     /// Starts again at the beginning of the output if the run has a new attempt, and returns whether it has. Runs of a job on
@@ -399,11 +389,7 @@ mod tests {
 
     #[test]
     fn output_of_a_run_that_starts_again_after_a_success_is_read() {
-        let mut followed = Followed {
-            offset: 5,
-            is_done: true,
-            ..Followed::new(0)
-        };
+        let mut followed = Followed { offset: 5, is_done: true, ..Followed::new(0) };
         assert!(!followed.restarts(0) && followed.is_done);
         assert!(followed.restarts(1));
         assert!(!followed.is_done && followed.offset == 0);

@@ -89,11 +89,7 @@ pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
         let mut query = Query {
             before: args.before.map(JobId),
             limit: None,
-            states: args
-                .states
-                .iter()
-                .filter_map(|state| state.phase())
-                .collect(),
+            states: args.states.iter().filter_map(|state| state.phase()).collect(),
             tag: args.tag.clone(),
             user: args.user.clone(),
             app: args.app.clone(),
@@ -105,11 +101,7 @@ pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
         let mut jobs: Vec<JobView> = Vec::new();
         while jobs.len() < args.limit {
             query.limit = Some((args.limit - jobs.len()).min(PAGE_MAX));
-            let page = client
-                .ask(List {
-                    query: query.clone(),
-                })
-                .await?;
+            let page = client.ask(List { query: query.clone() }).await?;
             let wanted = |job: &JobView| {
                 let mut states = args.states.iter();
                 args.states.is_empty() || states.any(|state| state.has(job))
@@ -191,10 +183,7 @@ pub(super) fn wait(args: &WaitArgs) -> Result<ExitCode> {
         if args.json {
             output::json(&jobs)?;
         }
-        let first_bad = jobs
-            .iter()
-            .map(code_of)
-            .find(|code| *code != ExitCode::SUCCESS);
+        let first_bad = jobs.iter().map(code_of).find(|code| *code != ExitCode::SUCCESS);
         Ok(first_bad.unwrap_or(ExitCode::SUCCESS))
     })
 }
@@ -269,10 +258,7 @@ pub(super) fn code_of(job: &JobView) -> ExitCode {
 
 /// Prints why a job did not succeed.
 pub(super) fn say_why(job: &JobView) {
-    let failed = job
-        .run
-        .iter()
-        .filter(|run| run.outcome != Some(Outcome::Succeeded));
+    let failed = job.run.iter().filter(|run| run.outcome != Some(Outcome::Succeeded));
     for run in failed.take(10) {
         let reason = run.reason.as_deref().unwrap_or("the reason is unknown");
         output::note(&format!("job {} has not succeeded: {reason}", run.id));
@@ -296,16 +282,7 @@ fn hint(job: &JobView, run: &RunView) -> Option<String> {
 }
 
 fn listed(jobs: &[JobView], now_ms: u64) -> String {
-    let headings = [
-        "JOB",
-        "NAME",
-        "USER",
-        "STATE",
-        "RUNS",
-        "OPEN",
-        "FAILED",
-        "SUBMITTED",
-    ];
+    let headings = ["JOB", "NAME", "USER", "STATE", "RUNS", "OPEN", "FAILED", "SUBMITTED"];
     let mut table = table::new(&headings);
     for job in jobs {
         let submitted = format::ago(now_ms, job.submitted_ms);
@@ -334,39 +311,21 @@ fn shown(job: &JobView, now_ms: u64) -> String {
         ("needs", spec.task.need.to_string()),
         ("submitted", format::ago(now_ms, job.submitted_ms)),
     ];
-    let after: Vec<String> = spec
-        .after
-        .iter()
-        .map(|after| after.job.to_string())
-        .collect();
+    let after: Vec<String> = spec.after.iter().map(|after| after.job.to_string()).collect();
     let constraints = spec.task.own_constraints().map(ToString::to_string);
     let constraints: Vec<String> = constraints.collect();
     let more = [
         ("key", spec.key.clone()),
         ("after", (!after.is_empty()).then(|| after.join(", "))),
-        (
-            "constraints",
-            (!constraints.is_empty()).then(|| constraints.join(", ")),
-        ),
+        ("constraints", (!constraints.is_empty()).then(|| constraints.join(", "))),
         ("array", spec.indices()),
-        (
-            "priority",
-            (spec.priority != 0).then(|| spec.priority.to_string()),
-        ),
-        (
-            "time limit",
-            spec.task
-                .timeout
-                .map(|it| format!("{} s", it.as_secs_f64())),
-        ),
+        ("priority", (spec.priority != 0).then(|| spec.priority.to_string())),
+        ("time limit", spec.task.timeout.map(|it| format!("{} s", it.as_secs_f64()))),
         ("directory", spec.chdir.clone()),
         ("output", spec.output.clone()),
         ("machines", (spec.nodes > 0).then(|| spec.nodes.to_string())),
     ];
-    rows.extend(
-        more.into_iter()
-            .filter_map(|(name, value)| Some((name, value?))),
-    );
+    rows.extend(more.into_iter().filter_map(|(name, value)| Some((name, value?))));
     if let [run] = job.run.as_slice() {
         rows.extend(of_run(run));
         let mut text = table::pairs(&rows);
@@ -382,19 +341,11 @@ fn shown(job: &JobView, now_ms: u64) -> String {
     rows.push(("failed", job.failed.to_string()));
     let mut table = table::new(&["RUN", "STATE", "CODE", "HOST", "TRIES", "REASON"]);
     for run in &job.run {
-        let code = run
-            .code
-            .map_or_else(|| format::NOTHING.to_owned(), |code| code.to_string());
-        let failed = u32::from(
-            run.outcome
-                .is_some_and(|outcome| outcome != Outcome::Succeeded),
-        );
+        let code = run.code.map_or_else(|| format::NOTHING.to_owned(), |code| code.to_string());
+        let failed = u32::from(run.outcome.is_some_and(|outcome| outcome != Outcome::Succeeded));
         table.add_row(vec![
             run.id.to_string().into(),
-            table::state(
-                word(run.state, failed, run.outcome),
-                color(run.state, failed),
-            ),
+            table::state(word(run.state, failed, run.outcome), color(run.state, failed)),
             code.into(),
             run.host.as_deref().unwrap_or(format::NOTHING).into(),
             tries(run).to_string().into(),
@@ -417,9 +368,7 @@ fn of_run(run: &RunView) -> Vec<(&'static str, String)> {
         ("task", run.task_id.clone()),
         ("took", duration),
     ];
-    rows.into_iter()
-        .filter_map(|(name, value)| Some((name, value?)))
-        .collect()
+    rows.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
 /// A state to filter jobs by.
@@ -458,12 +407,8 @@ impl State {
     fn has(self, job: &JobView) -> bool {
         match self {
             State::In(Phase::Killed) => {
-                let without_result = [
-                    Outcome::TimedOut,
-                    Outcome::Killed,
-                    Outcome::Lost,
-                    Outcome::Skipped,
-                ];
+                let without_result =
+                    [Outcome::TimedOut, Outcome::Killed, Outcome::Lost, Outcome::Skipped];
                 job.state == Phase::Killed
                     || job.outcome.is_some_and(|it| without_result.contains(&it))
             }
@@ -550,11 +495,7 @@ pub(super) mod tests {
         let mut job = ended_job(&[(Outcome::Killed, 143), (Outcome::Failed, 7)]);
         assert_eq!(code_of(&job), ExitCode::from(7));
         job.spec.nodes = 0;
-        assert_eq!(
-            code_of(&job),
-            ExitCode::from(143),
-            "its runs are independent"
-        );
+        assert_eq!(code_of(&job), ExitCode::from(143), "its runs are independent");
     }
 
     #[test]

@@ -56,10 +56,7 @@ pub(super) struct Args {
 /// Parses a time limit that a task can have.
 fn time_limit(text: &str) -> Result<Duration, String> {
     let limit = flags::duration(text)?;
-    let task = TaskSpec {
-        timeout: Some(limit),
-        ..TaskSpec::default()
-    };
+    let task = TaskSpec { timeout: Some(limit), ..TaskSpec::default() };
     let checked = task.validate(&sdk::Command::Shell("true".to_owned()));
     checked.map(|()| limit).map_err(|error| error.to_string())
 }
@@ -80,14 +77,6 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         patience: args.unreachable_timeout,
         ..Limits::default()
     });
-    let kept = Kept {
-        name: &name,
-        port: args.port,
-        state: &args.state,
-        reserves_for: None,
-    };
-    commands::alone(
-        args.start
-            .serve(queue.with_settings(settings), kept, |_| {}),
-    )
+    let kept = Kept { name: &name, port: args.port, state: &args.state, reserves_for: None };
+    commands::alone(args.start.serve(queue.with_settings(settings), kept, |_| {}))
 }

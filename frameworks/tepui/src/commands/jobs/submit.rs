@@ -134,9 +134,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     let (mut specs, upload) = match &args.from {
         Some(path) => {
             let mut specs = file::read(path)?;
-            specs
-                .iter_mut()
-                .try_for_each(|spec| args.job.set_paths(spec))?;
+            specs.iter_mut().try_for_each(|spec| args.job.set_paths(spec))?;
             (specs, None)
         }
         None => {
@@ -150,9 +148,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         let ids = submit(&client, specs, upload).await?;
         match args.json {
             true => output::json(&ids)?,
-            false => ids
-                .iter()
-                .try_for_each(|id| output::line(&id.to_string()))?,
+            false => ids.iter().try_for_each(|id| output::line(&id.to_string()))?,
         }
         Ok(ExitCode::SUCCESS)
     })
@@ -215,10 +211,7 @@ impl JobFlags {
             );
         }
         let each = self.task.per_agent().map_or(1, NonZero::get);
-        if let Some(nodes) = self
-            .nodes
-            .filter(|it| it.get().saturating_mul(each) > ARRAY_MAX)
-        {
+        if let Some(nodes) = self.nodes.filter(|it| it.get().saturating_mul(each) > ARRAY_MAX) {
             bail!(
                 "--nodes={nodes} with {each} on each machine: a job has at most {ARRAY_MAX} runs"
             );
@@ -229,13 +222,7 @@ impl JobFlags {
         task.timeout = self.timeout;
         let together = self.nodes.map(|nodes| {
             let runs = nodes.get() * each;
-            (
-                nodes.get(),
-                Array {
-                    first: 0,
-                    last: runs - 1,
-                },
-            )
+            (nodes.get(), Array { first: 0, last: runs - 1 })
         });
         let indices = self.array.as_ref();
         let mut spec = Spec {
@@ -246,9 +233,7 @@ impl JobFlags {
             task,
             priority: self.priority,
             tags: self.tags.clone(),
-            array: indices
-                .map(|indices| indices.array)
-                .or(together.map(|(_, array)| array)),
+            array: indices.map(|indices| indices.array).or(together.map(|(_, array)| array)),
             nodes: together.map_or(0, |(nodes, _)| nodes),
             parts: indices.map_or_else(Vec::new, |indices| indices.parts.clone()),
             at_once: indices.map_or(0, |indices| indices.at_once),

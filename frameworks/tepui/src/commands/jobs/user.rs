@@ -16,13 +16,10 @@ pub(super) fn user_or_default(given: Option<&str>) -> String {
 /// Returns the user id if the user has no name.
 fn name(given: Option<&str>, own: LocalUser) -> String {
     let given = given.filter(|name| !name.is_empty());
-    given
-        .map(str::to_owned)
-        .or_else(|| own.name())
-        .unwrap_or_else(|| match own {
-            LocalUser::Known(uid) => uid.to_string(),
-            LocalUser::Unknown | LocalUser::Gone => "nobody".to_owned(),
-        })
+    given.map(str::to_owned).or_else(|| own.name()).unwrap_or_else(|| match own {
+        LocalUser::Known(uid) => uid.to_string(),
+        LocalUser::Unknown | LocalUser::Gone => "nobody".to_owned(),
+    })
 }
 
 #[cfg(test)]

@@ -67,9 +67,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
 
 /// Parses a number of hours.
 fn hours(text: &str) -> Result<f64, String> {
-    let hours: f64 = text
-        .parse()
-        .map_err(|_| format!("`{text}` is not a number of hours"))?;
+    let hours: f64 = text.parse().map_err(|_| format!("`{text}` is not a number of hours"))?;
     match hours.is_finite() && hours > 0.0 {
         true => Ok(hours),
         false => Err("expected more than 0 hours".to_owned()),
@@ -79,11 +77,8 @@ fn hours(text: &str) -> Result<f64, String> {
 /// Runs simulations in `tepui-bench`, which has the simulator.
 fn simulate(args: &Args) -> Result<ExitCode> {
     let hours = args.hours.unwrap_or_default();
-    let mut words = vec![
-        "simulate".to_owned(),
-        format!("--hours={hours}"),
-        format!("--seed={}", args.seed),
-    ];
+    let mut words =
+        vec!["simulate".to_owned(), format!("--hours={hours}"), format!("--seed={}", args.seed)];
     words.extend(args.threads.map(|threads| format!("--threads={threads}")));
     words.extend(args.json.then(|| "--json".to_owned()));
     bench::hand_over(words.into_iter().map(OsString::from))

@@ -66,12 +66,7 @@ impl Client {
             match find(node, flag.process.as_deref(), address).await {
                 Ok((log, status)) => {
                     let node = node.clone();
-                    return Ok(Client {
-                        node,
-                        log,
-                        status,
-                        address,
-                    });
+                    return Ok(Client { node, log, status, address });
                 }
                 Err(error) => errors.push(explain(name, error)),
             }

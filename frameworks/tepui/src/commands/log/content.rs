@@ -60,10 +60,7 @@ pub(crate) fn append(args: &AppendArgs) -> Result<ExitCode> {
             for line in io::stdin().lock().lines() {
                 let line = line.context("could not read standard input")?;
                 if line.len() > LINE_MAX {
-                    bail!(
-                        "a line has {} bytes, but an entry can only have {LINE_MAX}",
-                        line.len()
-                    );
+                    bail!("a line has {} bytes, but an entry can only have {LINE_MAX}", line.len());
                 }
                 show(done("append", writer.append(line)).await?)?;
             }
@@ -100,16 +97,9 @@ async fn own_writer(log: &Log) -> Result<Writer> {
     let from = Position(bounds.end.0.saturating_sub(LOOK_BACK)).max(bounds.begin);
     if from <= bounds.end {
         let reader = log.reader();
-        let last = done(
-            "find out what the log contains",
-            reader.read_some(from, bounds.end),
-        )
-        .await?;
-        if last
-            .appended
-            .iter()
-            .any(|entry| state::is_of_variables(&entry.data))
-        {
+        let last =
+            done("find out what the log contains", reader.read_some(from, bounds.end)).await?;
+        if last.appended.iter().any(|entry| state::is_of_variables(&entry.data)) {
             bail!(
                 "this log contains variables, such as the registry of masters: only their owner \
                  may write to it. Choose another log with --replica, or read this one with \

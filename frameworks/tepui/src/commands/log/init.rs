@@ -46,13 +46,8 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     let shown = args.directory.display();
     let disk = Directory::make(&args.directory)?;
-    let identity = Identity {
-        cluster: replog::cluster_of(&args.log).0,
-        node: args.node,
-    };
-    let options = StoreOptions {
-        segment_bytes: args.segment_mib << 20,
-    };
+    let identity = Identity { cluster: replog::cluster_of(&args.log).0, node: args.node };
+    let options = StoreOptions { segment_bytes: args.segment_mib << 20 };
     SegmentedStore::init(Arc::new(disk), identity, options)
         .with_context(|| format!("could not create a log in {shown}"))?;
     let (node, log) = (args.node, &args.log);
@@ -65,9 +60,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             "log": id,
             "segment_bytes": options.segment_bytes,
         }))?,
-        false => output::line(&format!(
-            "{shown}: replica {node} of the log `{log}`, empty"
-        ))?,
+        false => output::line(&format!("{shown}: replica {node} of the log `{log}`, empty"))?,
     }
     Ok(ExitCode::SUCCESS)
 }

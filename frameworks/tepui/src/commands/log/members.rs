@@ -115,11 +115,7 @@ pub(crate) fn add(args: &AddArgs) -> Result<ExitCode> {
     let (node, address) = args.replica_to_add;
     let change = match args.instead_of {
         None => Reconfiguration::Add { node, address },
-        Some(old) => Reconfiguration::Replace {
-            old: NodeId(old),
-            new: node,
-            address,
-        },
+        Some(old) => Reconfiguration::Replace { old: NodeId(old), new: node, address },
     };
     let what = format!("add replica {node}");
     change_members(&args.log, change, &what, args.json)
@@ -149,12 +145,7 @@ pub(crate) struct RemoveArgs {
 pub(crate) fn remove(args: &RemoveArgs) -> Result<ExitCode> {
     let node = NodeId(args.node);
     let what = format!("remove replica {node}");
-    change_members(
-        &args.log,
-        Reconfiguration::Remove { node },
-        &what,
-        args.json,
-    )
+    change_members(&args.log, Reconfiguration::Remove { node }, &what, args.json)
 }
 
 /// Changes the voting replicas. A one-replica log briefly has no leader while the second one joins,

@@ -148,12 +148,7 @@ fn print(loss: &Loss, address: &str) -> Result<()> {
             MemberState::Votes => StatusColor::Good,
             MemberState::Lost | MemberState::Silent => StatusColor::Bad,
         };
-        table.add_row(row(
-            other.node.to_string(),
-            address,
-            word(other.state),
-            color,
-        ));
+        table.add_row(row(other.node.to_string(), address, word(other.state), color));
     }
     output::line(&table::text(&table))
 }

@@ -56,13 +56,10 @@ pub(crate) struct Args {
 
 /// Parses a replica, as `NUMBER=HOST:PORT`.
 pub(super) fn replica(text: &str) -> Result<(NodeId, SocketAddr), String> {
-    let (number, address) = text
-        .split_once('=')
-        .ok_or_else(|| format!("expected NUMBER=HOST:PORT, found `{text}`"))?;
-    let number = number
-        .trim()
-        .parse()
-        .map_err(|_| format!("`{number}` is not a valid replica number"))?;
+    let (number, address) =
+        text.split_once('=').ok_or_else(|| format!("expected NUMBER=HOST:PORT, found `{text}`"))?;
+    let number =
+        number.trim().parse().map_err(|_| format!("`{number}` is not a valid replica number"))?;
     let address = resolve(address.trim(), PORT).map_err(|error| format!("{error:#}"))?;
     Ok((NodeId(number), address))
 }

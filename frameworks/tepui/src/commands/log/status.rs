@@ -54,10 +54,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             status.leadership.leading.map(|_| line.node)
         });
         let members = lines.iter().filter(|line| line.votes).count();
-        let voting = lines
-            .iter()
-            .filter(|line| line.votes && is_voting(line))
-            .count();
+        let voting = lines.iter().filter(|line| line.votes && is_voting(line)).count();
         match args.json {
             true => output::json(&json(&client.status, leader, &lines))?,
             false => print(leader, &lines)?,
@@ -95,20 +92,13 @@ async fn ask_all(client: &Client) -> Vec<Line> {
             Some(_) => Some(seen.clone()),
             None => None,
         };
-        lines.push(Line {
-            node,
-            address,
-            votes,
-            status,
-        });
+        lines.push(Line { node, address, votes, status });
     }
     lines
 }
 
 fn print(leader: Option<NodeId>, lines: &[Line]) -> Result<()> {
-    let headings = [
-        "REPLICA", "ADDRESS", "STATUS", "ROLE", "BEGIN", "CHOSEN", "END", "DAMAGED",
-    ];
+    let headings = ["REPLICA", "ADDRESS", "STATUS", "ROLE", "BEGIN", "CHOSEN", "END", "DAMAGED"];
     let mut table = table::new(&headings);
     for line in lines {
         let address = line.address.map(|address| address.to_string());
@@ -155,14 +145,11 @@ fn word(status: &ReplicaStatus) -> &'static str {
 }
 
 fn damaged(status: &ReplicaStatus) -> String {
-    let spans = status
-        .damaged
-        .iter()
-        .map(|span| match span.first == span.last {
-            true => span.first.to_string(),
-            false if span.last == replog::Position::MAX => format!("{}-", span.first),
-            false => format!("{}-{}", span.first, span.last),
-        });
+    let spans = status.damaged.iter().map(|span| match span.first == span.last {
+        true => span.first.to_string(),
+        false if span.last == replog::Position::MAX => format!("{}-", span.first),
+        false => format!("{}-{}", span.first, span.last),
+    });
     let spans: Vec<String> = spans.collect();
     spans.join(",")
 }

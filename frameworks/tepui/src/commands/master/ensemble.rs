@@ -34,9 +34,9 @@ impl FromStr for List {
             Ok(Masters::ZooKeeper(_)) => Err("use --zk for masters that elect their leader in \
              ZooKeeper"
                 .to_owned()),
-            Err(BadMasters::Address(text)) => Err(format!(
-                "invalid master {text:?}: expected host or host:port"
-            )),
+            Err(BadMasters::Address(text)) => {
+                Err(format!("invalid master {text:?}: expected host or host:port"))
+            }
             Err(error) => Err(error.to_string()),
         }
     }
@@ -91,10 +91,7 @@ pub(super) async fn find(list: &List, listen: Listen, args: &Args) -> Result<Mem
     }
     Ok(Members {
         ensemble: Ensemble::new(&masters, &here)?,
-        names: masters
-            .iter()
-            .map(|(place, address)| (*address, place.to_string()))
-            .collect(),
+        names: masters.iter().map(|(place, address)| (*address, place.to_string())).collect(),
         listen: Listen {
             advertise_ip: Some(address.ip()),
             advertise_port: Some(address.port()),
@@ -123,9 +120,7 @@ pub(crate) fn this_one(
         true => is_of_this_machine(address.ip()),
         false => address.ip() == ip,
     };
-    let mut found = masters
-        .iter()
-        .filter(|(_, address)| address.port() == port && has(address));
+    let mut found = masters.iter().filter(|(_, address)| address.port() == port && has(address));
     let flags = "with --ip and --port, or with --advertise-ip and --advertise-port";
     match (found.next(), found.next()) {
         (Some(only), None) => Ok(only.clone()),
@@ -146,12 +141,10 @@ pub(crate) fn this_one(
 }
 
 fn shown(masters: &[(HostPort, SocketAddr)]) -> String {
-    let shown = masters
-        .iter()
-        .map(|(place, address)| match place.to_string() {
-            text if text == address.to_string() => text,
-            text => format!("{text} ({})", address.ip()),
-        });
+    let shown = masters.iter().map(|(place, address)| match place.to_string() {
+        text if text == address.to_string() => text,
+        text => format!("{text} ({})", address.ip()),
+    });
     shown.collect::<Vec<_>>().join(", ")
 }
 
@@ -173,9 +166,7 @@ impl Members {
     ) -> Result<(Stand, Upid)> {
         let (masters, quorum) = (self.ensemble.masters(), self.ensemble.quorum());
         let shown = self.directory.display();
-        let log = self
-            .ensemble
-            .options(replog::Place::Directory(self.directory.clone()));
+        let log = self.ensemble.options(replog::Place::Directory(self.directory.clone()));
         let former = self.former.display();
         let imported = ImportedRegistry::find(&self.former)
             .with_context(|| format!("could not import the registry in {former}"))?;
@@ -193,10 +184,7 @@ impl Members {
             "a leader can only be elected while a quorum of the masters is running"
         );
         let replica = contest.replica().clone();
-        let options = master::Options {
-            masters: self.names.clone(),
-            ..options
-        };
+        let options = master::Options { masters: self.names.clone(), ..options };
         Ok((master::stand(node, options, contest, state), replica))
     }
 }
@@ -239,12 +227,7 @@ mod tests {
     }
 
     fn listen(ip: [u8; 4], port: u16) -> Listen {
-        Listen {
-            ip: ip.into(),
-            port,
-            advertise_ip: None,
-            advertise_port: None,
-        }
+        Listen { ip: ip.into(), port, advertise_ip: None, advertise_port: None }
     }
 
     #[test]
@@ -253,10 +236,8 @@ mod tests {
         let found = |listen| this_one(&list, listen).unwrap().0.to_string();
         assert_eq!(found(listen([198, 51, 100, 2], 5050)), "198.51.100.2:5050");
         assert_eq!(found(listen([0, 0, 0, 0], 5050)), "127.0.0.1:5050");
-        let told = Listen {
-            advertise_ip: Some([198, 51, 100, 1].into()),
-            ..listen([0, 0, 0, 0], 5050)
-        };
+        let told =
+            Listen { advertise_ip: Some([198, 51, 100, 1].into()), ..listen([0, 0, 0, 0], 5050) };
         assert_eq!(found(told), "198.51.100.1:5050");
     }
 

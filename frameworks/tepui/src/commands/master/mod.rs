@@ -280,10 +280,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
 fn stand(node: &Node, url: &ZkUrl, args: &Args) -> Result<Stand> {
     let ensemble = |url: &ZkUrl| RealEnsemble::new(url.clone(), args.zk_session_timeout);
     let contest = ZooKeeperContest::new(ensemble(url), url.path());
-    let former = args
-        .work_dir
-        .as_ref()
-        .map(|directory| directory.join(REGISTRY));
+    let former = args.work_dir.as_ref().map(|directory| directory.join(REGISTRY));
     if let Some(file) = former.filter(|file| file.exists()) {
         let file = file.display();
         tracing::warn!(%file, "the registry of a single master is not used with --zk: set its quotas and weights again");

@@ -25,9 +25,7 @@ impl Program {
         let paths = std::env::var_os("PATH").unwrap_or_default();
         let mut places: Vec<PathBuf> = match name.contains('/') {
             true => vec![Path::new(name).to_owned()],
-            false => std::env::split_paths(&paths)
-                .map(|path| path.join(name))
-                .collect(),
+            false => std::env::split_paths(&paths).map(|path| path.join(name)).collect(),
         };
         places.retain(|place| place.is_file());
         let found = places.into_iter().next().map(Program);
@@ -96,9 +94,7 @@ impl Launcher {
                     return Ok(proxies);
                 }
                 Launching::Ended { said, .. } if matches!(self, Launcher::Asked(_)) => {
-                    return Err(anyhow!(
-                        "the launcher ended before it started the ranks: {said}"
-                    ));
+                    return Err(anyhow!("the launcher ended before it started the ranks: {said}"));
                 }
                 Launching::Ended { code, said } => {
                     tracing::debug!(code, said, "launcher ended");

@@ -107,12 +107,7 @@ struct RunArgs {
     #[arg(long)]
     json: bool,
     /// Launcher to use, of MPICH 3 or 4
-    #[arg(
-        long,
-        value_name = "PROGRAM",
-        default_value = "mpiexec.hydra",
-        env = "TEPUI_MPIEXEC"
-    )]
+    #[arg(long, value_name = "PROGRAM", default_value = "mpiexec.hydra", env = "TEPUI_MPIEXEC")]
     mpiexec: String,
     #[command(flatten)]
     master: MasterFlag,
@@ -178,10 +173,7 @@ fn plan(args: &RunArgs) -> Result<Plan> {
         user: args.user.clone(),
         patience: Some(args.timeout),
         time_limit: args.time_limit,
-        retries: Retries {
-            most: args.retries,
-            ..Retries::default()
-        },
+        retries: Retries { most: args.retries, ..Retries::default() },
         ..Plan::new(name, program, args.ranks)
     })
 }
@@ -197,9 +189,7 @@ fn directory(args: &RunArgs) -> Result<Option<String>> {
         None => here,
     };
     let directory = directory.to_str().map(str::to_owned);
-    Ok(Some(
-        directory.context("the path of the directory is not UTF-8")?,
-    ))
+    Ok(Some(directory.context("the path of the directory is not UTF-8")?))
 }
 
 #[cfg(test)]

@@ -187,8 +187,7 @@ impl MpiRun {
             News::Subscribed => {}
             News::Disconnected => {
                 client::note_master_lost();
-                self.deadline
-                    .get_or_insert_with(|| Instant::now() + MASTER_LOST);
+                self.deadline.get_or_insert_with(|| Instant::now() + MASTER_LOST);
             }
             News::Placed { round, ranks } => {
                 let here = self.client.node.address().ip();
@@ -196,15 +195,9 @@ impl MpiRun {
                 self.round = round;
             }
             News::Unplaced => self.launcher = Launcher::Absent,
-            News::Launched {
-                framework_id,
-                members,
-            } => {
+            News::Launched { framework_id, members } => {
                 self.members.clear();
-                self.agents = members
-                    .iter()
-                    .map(|member| member.agent_id.clone())
-                    .collect();
+                self.agents = members.iter().map(|member| member.agent_id.clone()).collect();
                 for (number, member) in members.iter().enumerate() {
                     let address = member.agent_address.parse();
                     let address = address.context("an agent has no address")?;
@@ -251,9 +244,7 @@ impl MpiRun {
         self.check_agents_at = lost.is_err().then(|| Instant::now() + PATIENCE);
         for update in lost.unwrap_or_default() {
             // Fails only if the framework has ended, which is noticed elsewhere.
-            self.handle
-                .remote()
-                .visit(|gang, calls| gang.on_update(update, calls));
+            self.handle.remote().visit(|gang, calls| gang.on_update(update, calls));
         }
     }
 

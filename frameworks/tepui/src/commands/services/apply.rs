@@ -105,11 +105,7 @@ async fn removed(
     if !is_group {
         return Ok(Vec::new());
     }
-    let foresee = Foresee {
-        json: json.to_owned(),
-        force,
-        impossible,
-    };
+    let foresee = Foresee { json: json.to_owned(), force, impossible };
     // An invalid change is refused when it is applied.
     let Ok(preview) = client.ask(foresee).await else {
         return Ok(Vec::new());
@@ -118,9 +114,7 @@ async fn removed(
     let removed: Vec<PathId> = removed.map(|it| it.app).collect();
     if !removed.is_empty() && removal == Removal::Asked {
         let names = named_apps(&removed);
-        if !output::confirm(&format!(
-            "This removes {names}, which the file does not contain."
-        ))? {
+        if !output::confirm(&format!("This removes {names}, which the file does not contain."))? {
             bail!(
                 "nothing was changed: add the missing apps to the file, or remove them with --prune"
             );
@@ -172,13 +166,7 @@ pub(super) fn apply(
         let json = for_submitter(&client, json).await;
         let removed = removed(&client, &json, (force, impossible), removal).await?;
         let apps = services::group::named_apps(&json);
-        let deployed = client
-            .ask(Apply {
-                json,
-                force,
-                impossible,
-            })
-            .await?;
+        let deployed = client.ask(Apply { json, force, impossible }).await?;
         if let Some(group) = common_path(&removed) {
             output::note(&format!(
                 "tepui: removed {}, which the file does not contain. To undo that: `tepui services rollback {group}`",
@@ -207,12 +195,7 @@ fn named(json: &str, user: &str) -> String {
                 if ["apps", "groups"].iter().any(|it| fields.contains_key(*it)) =>
             {
                 let inner = ["apps", "groups"].into_iter();
-                inner.for_each(|it| {
-                    fields
-                        .get_mut(it)
-                        .into_iter()
-                        .for_each(|all| name(all, user))
-                });
+                inner.for_each(|it| fields.get_mut(it).into_iter().for_each(|all| name(all, user)));
             }
             Value::Object(fields) if fields.get("user").is_none_or(Value::is_null) => {
                 fields.insert("user".to_owned(), json!(user));
@@ -240,10 +223,9 @@ fn read(paths: &[PathBuf]) -> Result<Value> {
                 "{} is a Compose file: merge several with `tepui compose -f FILE -f FILE up`",
                 path.display()
             ),
-            value if is_group(&value) => bail!(
-                "{} contains a group: apply it in a command of its own",
-                path.display()
-            ),
+            value if is_group(&value) => {
+                bail!("{} contains a group: apply it in a command of its own", path.display())
+            }
             app => apps.push(app),
         }
     }
@@ -261,15 +243,10 @@ mod tests {
             common_path(&apps).map(|path| path.to_string())
         };
         assert_eq!(common(&["/shop/db"]).as_deref(), Some("/shop/db"));
-        assert_eq!(
-            common(&["/shop/db", "/shop/web/front"]).as_deref(),
-            Some("/shop")
-        );
+        assert_eq!(common(&["/shop/db", "/shop/web/front"]).as_deref(), Some("/shop"));
         assert_eq!(common(&["/shop", "/shopping"]).as_deref(), Some("/"));
         assert_eq!(common(&[]), None);
-        let many: Vec<PathId> = (0..7)
-            .map(|id| format!("/a{id}").parse().unwrap())
-            .collect();
+        let many: Vec<PathId> = (0..7).map(|id| format!("/a{id}").parse().unwrap()).collect();
         assert_eq!(named_apps(&many), "/a0, /a1, /a2, /a3, /a4 and 2 more apps");
     }
 

@@ -210,11 +210,7 @@ pub(super) fn scale(args: &ScaleArgs) -> Result<ExitCode> {
     commands::alone(async {
         let client = Client::new(&args.change.services).await?;
         let (app, instances, force) = (args.app.clone(), args.instances, args.change.force);
-        let scale = Scale {
-            app: app.clone(),
-            instances,
-            force,
-        };
+        let scale = Scale { app: app.clone(), instances, force };
         let deployed = client.ask(scale).await?;
         if instances > 1
             && let Ok(view) = client.ask(Show { app: app.clone() }).await
@@ -247,15 +243,7 @@ pub(super) fn roll_back(args: &RollbackArgs) -> Result<ExitCode> {
                 return Ok(ExitCode::SUCCESS);
             }
             (Some(id), _) => client.ask(Undo { id }).await?,
-            (None, Some(app)) => {
-                client
-                    .ask(RollBack {
-                        app,
-                        version,
-                        force,
-                    })
-                    .await?
-            }
+            (None, Some(app)) => client.ask(RollBack { app, version, force }).await?,
             (None, None) => bail!("specify an app or a --deployment"),
         };
         finish(&client, deployed, &args.change).await
@@ -276,11 +264,7 @@ pub(super) fn remove(args: &RemoveArgs) -> Result<ExitCode> {
         }
         for path in args.paths.iter().cloned() {
             let force = args.change.force;
-            let remove = Remove {
-                path,
-                force,
-                volumes,
-            };
+            let remove = Remove { path, force, volumes };
             let deployed = client.ask(remove).await?;
             finish(&client, deployed, &args.change).await?;
         }

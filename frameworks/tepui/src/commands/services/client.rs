@@ -20,10 +20,7 @@ pub(in crate::commands) struct ServicesFlag {
 impl ServicesFlag {
     /// Returns the scheduler that the environment names, or the one that belongs to the master.
     pub(in crate::commands) fn of(master: &MasterFlag) -> ServicesFlag {
-        ServicesFlag {
-            services: std::env::var("TEPUI_SERVICES").ok(),
-            master: master.clone(),
-        }
+        ServicesFlag { services: std::env::var("TEPUI_SERVICES").ok(), master: master.clone() }
     }
 }
 

@@ -65,10 +65,7 @@ pub(super) fn export(args: &ExportArgs) -> Result<ExitCode> {
 pub(super) fn edit(args: &EditArgs) -> Result<ExitCode> {
     let before = definitions(&args.change.services, &args.app)?;
     if before.is_array() {
-        bail!(
-            "{} is a group: `tepui services export` prints its apps",
-            args.app
-        );
+        bail!("{} is a group: `tepui services export` prints its apps", args.app);
     }
     let path = write(&serde_json::to_string_pretty(&before)?, &args.app)?;
     let kept = |error: anyhow::Error| {
@@ -95,11 +92,7 @@ pub(super) fn edit(args: &EditArgs) -> Result<ExitCode> {
 fn definitions(services: &ServicesFlag, path: &PathId) -> Result<Value> {
     commands::alone(async {
         let client = Client::new(services).await?;
-        let apps = client
-            .ask(List {
-                group: path.clone(),
-            })
-            .await?;
+        let apps = client.ask(List { group: path.clone() }).await?;
         match apps.as_slice() {
             [] if !path.is_root() => bail!("there is no app {path}"),
             [one] if one.app.id == *path => Ok(of_app(&one.app)),
@@ -112,30 +105,19 @@ fn definitions(services: &ServicesFlag, path: &PathId) -> Result<Value> {
 fn write(text: &str, app: &PathId) -> Result<PathBuf> {
     let name = format!("tepui-{}-{}.json", std::process::id(), app.joined("-"));
     let path = std::env::temp_dir().join(name);
-    let file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&path);
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
     let written = file.and_then(|mut file| writeln!(file, "{text}"));
     written.with_context(|| format!("could not write {}", path.display()))?;
     Ok(path)
 }
 
 fn open_editor(path: &Path) -> Result<()> {
-    let set = |name| {
-        std::env::var(name)
-            .ok()
-            .filter(|value| !value.trim().is_empty())
-    };
+    let set = |name| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
     let editor = set("VISUAL").or_else(|| set("EDITOR"));
     let editor = editor.unwrap_or_else(|| EDITOR.to_owned());
     // The variables may contain options, as in `code --wait`.
     let line = format!("{editor} \"$1\"");
-    let status = Command::new("sh")
-        .args(["-c", &line, "sh"])
-        .arg(path)
-        .status();
+    let status = Command::new("sh").args(["-c", &line, "sh"]).arg(path).status();
     let status = status.with_context(|| format!("could not start the editor {editor}"))?;
     if !status.success() {
         bail!("the editor `{editor}` failed, and nothing was changed: set EDITOR to another one");

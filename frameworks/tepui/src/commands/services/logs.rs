@@ -30,13 +30,6 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     };
     commands::alone(async {
         let client = Client::new(&args.master).await?;
-        of_all(
-            &client,
-            None,
-            &args.app.to_string(),
-            is_instance,
-            &args.reading,
-        )
-        .await
+        of_all(&client, None, &args.app.to_string(), is_instance, &args.reading).await
     })
 }

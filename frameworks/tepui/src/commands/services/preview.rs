@@ -19,11 +19,7 @@ pub(super) fn run(json: String, impossible: Impossibles, flags: &ChangeFlags) ->
     commands::alone(async {
         let client = Client::new(&flags.services).await?;
         let json = for_submitter(&client, json).await;
-        let foresee = Foresee {
-            json,
-            force: flags.force,
-            impossible,
-        };
+        let foresee = Foresee { json, force: flags.force, impossible };
         print(&client, foresee, flags.json).await
     })
 }
@@ -57,10 +53,7 @@ fn fields(change: &AppChange) -> Vec<Difference> {
     let Some(after) = &change.after else {
         return Vec::new();
     };
-    let default = App {
-        id: change.app.clone(),
-        ..App::default()
-    };
+    let default = App { id: change.app.clone(), ..App::default() };
     differences(change.before.as_ref().unwrap_or(&default), after)
 }
 
@@ -167,8 +160,7 @@ fn group(change: &GroupChange) -> String {
 fn summary(preview: &Preview) -> String {
     let count = |wanted: &str| {
         let apps = preview.apps.iter();
-        apps.filter(|it| action(it.before.is_some(), it.after.is_some()) == wanted)
-            .count()
+        apps.filter(|it| action(it.before.is_some(), it.after.is_some()) == wanted).count()
     };
     format!(
         "apps: {} to create, {} to change, {} to remove",
@@ -220,10 +212,7 @@ mod tests {
         ];
         let text = shown(&preview);
         assert!(text.starts_with(&expected.join("\n")), "{text}");
-        assert!(
-            text.ends_with("apps: 1 to create, 1 to change, 1 to remove"),
-            "{text}"
-        );
+        assert!(text.ends_with("apps: 1 to create, 1 to change, 1 to remove"), "{text}");
         assert_eq!(json_of(&preview)["apps"][0]["fields"][0]["field"], "cmd");
     }
 }

@@ -111,15 +111,8 @@ pub(super) fn note_separate_data(app: &PathId, instances: u32, port: u16) {
 pub(in crate::commands) fn address_of(port: &PublishedSummary) -> Option<String> {
     let first = open(port).next()?;
     // Agents of `tepui up` have hostnames such as 127.0.0.2, but machines only listen on 127.0.0.1.
-    let is_local = first
-        .hostname
-        .parse()
-        .is_ok_and(|ip: IpAddr| ip.is_loopback());
-    let host = if is_local {
-        "127.0.0.1"
-    } else {
-        &first.hostname
-    };
+    let is_local = first.hostname.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let host = if is_local { "127.0.0.1" } else { &first.hostname };
     Some(format!("{host}:{}", port.port))
 }
 
@@ -163,9 +156,7 @@ fn address(view: &AppView) -> Option<String> {
         name if name.contains('.') => format!("{name}.tepui"),
         name => name,
     };
-    Some(format!(
-        "{id} is ready: {url}{others}; in tasks {scheme}{name}{behind_name}{end}"
-    ))
+    Some(format!("{id} is ready: {url}{others}; in tasks {scheme}{name}{behind_name}{end}"))
 }
 
 /// Waits until a machine listens for each app of a change, and prints the addresses.
@@ -209,10 +200,7 @@ mod tests {
             state: state.clone(),
         };
         PublishedSummary {
-            port: PortOfMachines {
-                number: 8000,
-                protocol: Protocol::Tcp,
-            },
+            port: PortOfMachines { number: 8000, protocol: Protocol::Tcp },
             taken_by: None,
             used_by: None,
             machines: (1..).zip(states).map(machine).collect(),
@@ -233,27 +221,14 @@ mod tests {
         let (open, beside) = (Some(PortState::Open), Some(PortState::Beside));
         let used = Some(PortState::Closed("used by java (process 812)".to_owned()));
         for (states, text) in [
-            (
-                vec![open.clone(), beside, open.clone()],
-                "8000 on 2 of 2 machines",
-            ),
-            (
-                vec![open, used, None],
-                "8000 on 1 of 3 machines. n2: used by java (process 812)",
-            ),
+            (vec![open.clone(), beside, open.clone()], "8000 on 2 of 2 machines"),
+            (vec![open, used, None], "8000 on 1 of 3 machines. n2: used by java (process 812)"),
             (vec![], "8000: the machines have not reported yet"),
         ] {
             assert_eq!(described(&port(&states)), text);
         }
-        let mut many = port(&[
-            Some(PortState::Open),
-            Some(PortState::Closed("busy".to_owned())),
-        ]);
-        many.others = OtherMachines {
-            open: 900,
-            closed: 7,
-            unknown: 1,
-        };
+        let mut many = port(&[Some(PortState::Open), Some(PortState::Closed("busy".to_owned()))]);
+        many.others = OtherMachines { open: 900, closed: 7, unknown: 1 };
         let text = "8000 on 901 of 910 machines. n2: busy. 7 more do not listen";
         assert_eq!(described(&many), text);
         let open = port(&[Some(PortState::Open)]);
@@ -261,10 +236,7 @@ mod tests {
         assert_eq!(closed([&open].into_iter()), None);
         let text = "no machine listens: port 8000 on 0 of 1 machines. n1: used by java";
         assert_eq!(closed([&open, &used].into_iter()).as_deref(), Some(text));
-        let taken = PublishedSummary {
-            taken_by: Some("/web".to_owned()),
-            ..port(&[])
-        };
+        let taken = PublishedSummary { taken_by: Some("/web".to_owned()), ..port(&[]) };
         assert!(described(&taken).contains("by /web of another scheduler"));
     }
 }

@@ -68,11 +68,7 @@ pub(super) struct Args {
     #[command(flatten)]
     change: ChangeFlags,
     /// Command to run: a line for `sh -c`, or a program and its arguments [default: that of the image]
-    #[arg(
-        required_unless_present = "image",
-        trailing_var_arg = true,
-        value_name = "COMMAND"
-    )]
+    #[arg(required_unless_present = "image", trailing_var_arg = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
 
@@ -176,10 +172,7 @@ mod tests {
         assert_eq!(IMAGE_CHECK, CHECK_OF_IMAGE);
         assert_eq!(OPTIONAL_IMAGE_CHECK, containers::OPTIONAL_CHECK_OF_IMAGE);
         assert_eq!(CHECK_VARIABLES[1], containers::IMAGE_CHECK_VARIABLE);
-        let (check, times) = (
-            health_check("image"),
-            containers::HealthCheckTimes::default(),
-        );
+        let (check, times) = (health_check("image"), containers::HealthCheckTimes::default());
         let ours = [check.interval_seconds, check.timeout_seconds];
         let ours = ours.map(std::time::Duration::from_secs_f64);
         assert_eq!(ours, [times.interval, times.timeout]);
@@ -210,10 +203,7 @@ mod tests {
             (&mappings[1]["hostPort"], &mappings[1]["containerPort"]),
             (&json!(0), &json!(80))
         );
-        assert_eq!(
-            mappings[1]["labels"]["tepui.publish"],
-            json!("127.0.0.1:8080")
-        );
+        assert_eq!(mappings[1]["labels"]["tepui.publish"], json!("127.0.0.1:8080"));
         let volume = json!({"containerPath": "/data", "hostPath": "/srv", "mode": "RO"});
         assert_eq!(app["container"]["volumes"], json!([volume]));
         let app = services::app::read_app(app, &PathId::root()).unwrap();
@@ -221,13 +211,7 @@ mod tests {
         assert_eq!(app.service().unwrap().ports[0].published, Some(8080));
         assert_eq!(app.health_checks[0].port_index, Some(1));
         assert!(!app.labels.contains_key(PROXY));
-        let words = [
-            "run",
-            "web",
-            "-p=80:80",
-            "--proxy-protocol",
-            "--image=nginx",
-        ];
+        let words = ["run", "web", "-p=80:80", "--proxy-protocol", "--image=nginx"];
         let proxied = self::app(&Wrapped::parse_from(words).args).unwrap();
         assert_eq!(proxied["labels"][PROXY], "true");
         let words = ["run", "web", "--proxy-protocol", "--image=nginx"];
@@ -244,14 +228,7 @@ mod tests {
         assert_eq!(port.unwrap().to_string(), "53/udp");
         assert!(app.health_checks.is_empty());
         let command = "serve ${PORT0}";
-        let words = [
-            "run",
-            "web",
-            "--image=a",
-            "-p=9000:80",
-            "--ports=http",
-            command,
-        ];
+        let words = ["run", "web", "--image=a", "-p=9000:80", "--ports=http", command];
         let app = self::app(&Wrapped::parse_from(words).args).unwrap();
         let app = services::app::read_app(app, &PathId::root()).unwrap();
         let names = app.needed_ports().into_iter().map(|port| port.name);

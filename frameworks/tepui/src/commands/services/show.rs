@@ -83,11 +83,7 @@ pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
 pub(super) fn show(args: &ShowArgs) -> Result<ExitCode> {
     let shown = commands::alone(async {
         let client = Client::new(&args.services).await?;
-        let app = client
-            .ask(Show {
-                app: args.app.clone(),
-            })
-            .await?;
+        let app = client.ask(Show { app: args.app.clone() }).await?;
         match args.json {
             true => output::json(&json_of(&app))?,
             false => output::line(&shown(&app, unix_ms()))?,
@@ -102,12 +98,10 @@ fn exit_code(printed: Result<Vec<AppView>>, tells: bool) -> Result<ExitCode> {
     if !tells {
         return printed.map(|_| ExitCode::SUCCESS);
     }
-    exit::of_comparison(
-        printed.map(|apps| match apps.iter().any(AppView::lacks_instances) {
-            true => ExitCode::from(exit::DIFFERENT),
-            false => ExitCode::SUCCESS,
-        }),
-    )
+    exit::of_comparison(printed.map(|apps| match apps.iter().any(AppView::lacks_instances) {
+        true => ExitCode::from(exit::DIFFERENT),
+        false => ExitCode::SUCCESS,
+    }))
 }
 
 pub(super) fn deployments(args: &DeploymentsArgs) -> Result<ExitCode> {
@@ -155,10 +149,7 @@ fn listed(apps: &[AppView]) -> String {
             app.cpus.to_string().into(),
             app.mem.to_string().into(),
             format::shortened(&command(view), COMMAND_MAX).into(),
-            view.waits
-                .first()
-                .map_or(format::NOTHING, String::as_str)
-                .into(),
+            view.waits.first().map_or(format::NOTHING, String::as_str).into(),
         ]);
     }
     table::text(&table)
@@ -198,10 +189,7 @@ fn shown(view: &AppView, now_ms: u64) -> String {
         ("state", Some(state_of(view).0)),
         ("command", Some(command(view))),
         ("needs", Some(app.need().to_string())),
-        (
-            "ready",
-            Some(format!("{} of {}", view.ready(), app.instances)),
-        ),
+        ("ready", Some(format!("{} of {}", view.ready(), app.instances))),
         ("ports", list(published)),
         ("port for load balancers", list(balanced)),
         ("constraints", list(constraints)),
@@ -212,9 +200,7 @@ fn shown(view: &AppView, now_ms: u64) -> String {
         ("last failure", failure),
         ("hint", hint),
     ];
-    let rows = rows
-        .into_iter()
-        .filter_map(|(name, value)| Some((name, value?)));
+    let rows = rows.into_iter().filter_map(|(name, value)| Some((name, value?)));
     let rows = table::pairs(&rows.collect::<Vec<_>>());
     match view.tasks.is_empty() {
         true => rows,
@@ -227,15 +213,9 @@ fn tasks(view: &AppView, now_ms: u64) -> String {
     let schemes = schemes(&view.app);
     let mut table = table::new(&["TASK", "STATE", "HEALTHY", "HOST", "STARTED", "ADDRESS"]);
     for task in &view.tasks {
-        let color = if task.ready {
-            StatusColor::Good
-        } else {
-            StatusColor::Waiting
-        };
+        let color = if task.ready { StatusColor::Good } else { StatusColor::Waiting };
         let state = task.state.trim_start_matches("TASK_").to_lowercase();
-        let healthy = task
-            .healthy
-            .map_or(format::NOTHING, |it| if it { "yes" } else { "no" });
+        let healthy = task.healthy.map_or(format::NOTHING, |it| if it { "yes" } else { "no" });
         let host = task.ip.map_or_else(
             || task.host.clone(),
             |ip| match ip {
@@ -284,9 +264,7 @@ fn schemes(app: &App) -> Vec<Option<&'static str>> {
     };
     let ports = app.needed_ports();
     let ports = ports.iter().enumerate();
-    ports
-        .map(|port| port.1.published.then(|| scheme(port)))
-        .collect()
+    ports.map(|port| port.1.published.then(|| scheme(port))).collect()
 }
 
 fn under_way(all: &[DeploymentView]) -> String {

@@ -65,10 +65,7 @@ mod tests {
             let found = |path: &str| definitions(&entries, &path.parse().unwrap());
             let app = |id: &str| json!({"id": id, "cmd": "serve", "instances": 2});
             assert_eq!(found("/shop/db"), Some(app("/shop/db")));
-            assert_eq!(
-                found("/shop"),
-                Some(json!([app("/shop/db"), app("/shop/web")]))
-            );
+            assert_eq!(found("/shop"), Some(json!([app("/shop/db"), app("/shop/web")])));
             assert_eq!(found("/db"), None);
         }
     }

@@ -79,8 +79,7 @@ pub(super) fn decoded<T: DeserializeOwned>(entry: &Entry) -> Option<T> {
 pub(super) fn frameworks_with_state(entries: &[Entry]) -> Vec<FrameworkId> {
     let is_id = |entry: &&Entry| {
         let own = entry.name.strip_prefix(OF_SCHEDULERS);
-        own.and_then(|it| it.split_once('/'))
-            .is_some_and(|(_, name)| name == FRAMEWORK_ID)
+        own.and_then(|it| it.split_once('/')).is_some_and(|(_, name)| name == FRAMEWORK_ID)
     };
     entries.iter().filter(is_id).filter_map(decoded).collect()
 }
@@ -99,13 +98,9 @@ impl Content {
             ..Content::default()
         };
         if is_of_scheduler(entries) {
-            let names = entries
-                .iter()
-                .map(|entry| (&*entry.name, entry.value.len()));
+            let names = entries.iter().map(|entry| (&*entry.name, entry.value.len()));
             let scheduler = SchedulerContent::of(names);
-            content
-                .schedulers
-                .insert(kind(&scheduler).to_owned(), scheduler);
+            content.schedulers.insert(kind(&scheduler).to_owned(), scheduler);
             return content;
         }
         let mut schedulers: BTreeMap<&str, Vec<(&str, usize)>> = BTreeMap::new();
@@ -113,10 +108,7 @@ impl Content {
             let (name, size) = (&*entry.name, entry.value.len());
             if let Some(rest) = name.strip_prefix(OF_SCHEDULERS) {
                 let (scheduler, variable) = rest.split_once('/').unwrap_or((rest, ""));
-                schedulers
-                    .entry(scheduler)
-                    .or_default()
-                    .push((variable, size));
+                schedulers.entry(scheduler).or_default().push((variable, size));
             } else if name.starts_with("agents/") {
                 content.agents += 1;
             } else if name.starts_with("frameworks/") {
@@ -148,10 +140,7 @@ impl Content {
         !(self.quotas.is_empty() && self.weights.is_empty())
             || self.maintenance
             || self.secrets > 0
-            || self
-                .schedulers
-                .values()
-                .any(|scheduler| scheduler.values > 0)
+            || self.schedulers.values().any(|scheduler| scheduler.values > 0)
     }
 
     /// Describes the content in one line.
@@ -172,19 +161,11 @@ impl Content {
         add(self.uploads, "upload", "uploads");
         add(sum(|scheduler| scheduler.apps), "app", "apps");
         add(sum(|scheduler| scheduler.jobs), "job", "jobs");
-        add(
-            sum(|scheduler| scheduler.cron_jobs),
-            "cron job",
-            "cron jobs",
-        );
+        add(sum(|scheduler| scheduler.cron_jobs), "cron job", "cron jobs");
         let others = self.schedulers.values().filter(|scheduler| {
             scheduler.values > 0 && scheduler.apps + scheduler.jobs + scheduler.cron_jobs == 0
         });
-        add(
-            others.count(),
-            "other scheduler state",
-            "other scheduler states",
-        );
+        add(others.count(), "other scheduler state", "other scheduler states");
         if self.maintenance {
             parts.push("a maintenance schedule".to_owned());
         }
@@ -208,16 +189,9 @@ fn kind(scheduler: &SchedulerContent) -> &'static str {
 impl SchedulerContent {
     fn of<'a>(variables: impl IntoIterator<Item = (&'a str, usize)>) -> SchedulerContent {
         let variables: Vec<(&str, usize)> = variables.into_iter().collect();
-        let values = variables
-            .iter()
-            .filter_map(|(name, _)| name.strip_prefix(VALUES));
+        let values = variables.iter().filter_map(|(name, _)| name.strip_prefix(VALUES));
         let values: BTreeSet<&str> = values.collect();
-        let count = |prefix: &str| {
-            values
-                .iter()
-                .filter(|name| name.starts_with(prefix))
-                .count()
-        };
+        let count = |prefix: &str| values.iter().filter(|name| name.starts_with(prefix)).count();
         // Both have records named `job/…` and `app/…`, but only one of them has each of these.
         let is_cron = values.contains("floor") || count("progress/") > 0;
         let is_services = values.contains("counters") || count("version/") > 0;
@@ -250,11 +224,7 @@ mod tests {
     use super::*;
 
     fn entry(name: &str) -> Entry {
-        Entry {
-            name: name.to_owned(),
-            version: state::Version::fresh(),
-            value: vec![0; 10].into(),
-        }
+        Entry { name: name.to_owned(), version: state::Version::fresh(), value: vec![0; 10].into() }
     }
 
     fn entries(names: &[&str]) -> Vec<Entry> {

@@ -141,10 +141,7 @@ mod tests {
 
     #[test]
     fn file_with_uploads_is_rejected_if_any_byte_is_missing_or_changed() {
-        let snapshot = Snapshot {
-            info: state::SnapshotInfo::default(),
-            entries: Vec::new(),
-        };
+        let snapshot = Snapshot { info: state::SnapshotInfo::default(), entries: Vec::new() };
         let (digest, mut bytes) = (Hasher::digest_of(b"tool"), Vec::new());
         write_start(&mut bytes, &snapshot).unwrap();
         write_upload(&mut bytes, digest, 4).unwrap();

@@ -43,8 +43,7 @@ fn slot_of<'a>(scheduler: &'a str, home: &Home) -> Slot<'a> {
 /// Returns the homes that slots use.
 fn used<'a, 'h>(homes: &'h [(&'a str, &Entry, Home)]) -> BTreeMap<Slot<'a>, &'h Home> {
     let kept = homes.iter().filter(|(.., home)| home.fate == Fate::Kept);
-    kept.map(|(of, _, home)| (slot_of(of, home), home))
-        .collect()
+    kept.map(|(of, _, home)| (slot_of(of, home), home)).collect()
 }
 
 /// Returns whether a restored app may use a present home: it has the same user, and volumes with the same names.
@@ -71,9 +70,7 @@ pub(super) async fn keep_present(
     present: &[Entry],
     restored: &[Entry],
 ) -> Result<(Vec<Entry>, String)> {
-    let schedulers = restored
-        .iter()
-        .filter_map(|it| it.name.strip_suffix("life"));
+    let schedulers = restored.iter().filter_map(|it| it.name.strip_suffix("life"));
     let schedulers: BTreeSet<String> = schedulers.map(|it| format!("{it}kept/")).collect();
     let of_present = |prefix| {
         let mut homes = records::<Home>(present, prefix);
@@ -87,12 +84,8 @@ pub(super) async fn keep_present(
         let Some(home) = used_now.get(slot) else {
             return !used_then.contains_key(slot);
         };
-        let app = apps
-            .iter()
-            .find(|it| it.0 == slot.0 && it.2.app.id == slot.1);
-        let is_of_other = used_then
-            .iter()
-            .any(|(it, then)| it != slot && then.is_copy_of(home));
+        let app = apps.iter().find(|it| it.0 == slot.0 && it.2.app.id == slot.1);
+        let is_of_other = used_then.iter().any(|(it, then)| it != slot && then.is_copy_of(home));
         !is_of_other && app.is_none_or(|(.., app)| fits(app, home))
     };
     let slots = now.iter().map(|(of, _, home)| slot_of(of, home));
@@ -107,10 +100,7 @@ pub(super) async fn keep_present(
         if !current.contains(&slot_of(of, home)) && home.fate != Fate::Abandoned {
             outdated.insert(format!("{of}{RESTORED}"));
             // A task may have run since. Without this, the scheduler could replace the volumes and delete them.
-            let home = Home {
-                has_data: true,
-                ..home.clone()
-            };
+            let home = Home { has_data: true, ..home.clone() };
             let stored = changed.store(Variable::absent(&entry.name).mutate(home));
             stored.await.context(failed)?;
         }
@@ -121,9 +111,7 @@ pub(super) async fn keep_present(
         stored.await.context(failed)?;
     }
     let found = of_present(FOUND);
-    let kept = now
-        .iter()
-        .filter(|(of, _, home)| current.contains(&slot_of(of, home)));
+    let kept = now.iter().filter(|(of, _, home)| current.contains(&slot_of(of, home)));
     entries.extend(kept.chain(&found).map(|(_, it, _)| (&*it.name, *it)));
 
     let (mut notes, mut moved) = (String::new(), BTreeSet::new());
@@ -179,9 +167,7 @@ mod tests {
         let app = json!({"id": "/db", "cmd": "x", "user": "ann", "container": {"type": "MESOS", "volumes": volumes}});
         let version = services::version::Version(1);
         let definition = Definition {
-            app: services::app::read_app(app, &PathId::root())
-                .unwrap()
-                .into(),
+            app: services::app::read_app(app, &PathId::root()).unwrap().into(),
             version,
             config: version,
             scaled: version,
@@ -209,12 +195,7 @@ mod tests {
                 (vec![], vec![of_ann("b", "kept")], "b Kept", 0),
                 // The scheduler finds the others on their agents, and asks.
                 (swapped(), vec![], "a Kept with data", 0),
-                (
-                    swapped(),
-                    vec![home("c", "kept", "bob")],
-                    "a Kept with data",
-                    0,
-                ),
+                (swapped(), vec![home("c", "kept", "bob")], "a Kept with data", 0),
             ] {
                 let (then, now) = (entries(prefix, &then).await, entries(prefix, &now).await);
                 let (after, notes) = keep_present(&now, &then).await.unwrap();

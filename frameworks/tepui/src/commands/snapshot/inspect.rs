@@ -51,10 +51,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         output::json(&found)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let content = Content {
-        uploads: uploads.digests().len(),
-        ..Content::of(&entries)
-    };
+    let content = Content { uploads: uploads.digests().len(), ..Content::of(&entries) };
     match args.json {
         true => output::json(&as_json(&info, &content))?,
         false => output::line(&described(&info, &content, unix_ms()))?,
@@ -83,13 +80,8 @@ fn described(info: &SnapshotInfo, content: &Content, now_ms: u64) -> String {
     }
     let roles: Vec<&str> = content.quotas.keys().map(String::as_str).collect();
     let weights = content.weights.iter();
-    let weights: Vec<String> = weights
-        .map(|(role, weight)| format!("{role}={weight}"))
-        .collect();
-    for (name, text) in [
-        ("quotas", roles.join(", ")),
-        ("weights", weights.join(", ")),
-    ] {
+    let weights: Vec<String> = weights.map(|(role, weight)| format!("{role}={weight}")).collect();
+    for (name, text) in [("quotas", roles.join(", ")), ("weights", weights.join(", "))] {
         if !text.is_empty() {
             rows.push((name, text));
         }
@@ -107,9 +99,8 @@ fn described(info: &SnapshotInfo, content: &Content, now_ms: u64) -> String {
             (scheduler.cron_jobs, "cron job", "cron jobs"),
         ];
         let counts = counts.iter().filter(|(count, ..)| *count > 0);
-        let mut counts: Vec<String> = counts
-            .map(|(count, one, many)| counted(*count, one, many))
-            .collect();
+        let mut counts: Vec<String> =
+            counts.map(|(count, one, many)| counted(*count, one, many)).collect();
         counts.push(format!("{} bytes", scheduler.bytes));
         rows.push((name.as_str(), counts.join(", ")));
     }

@@ -41,10 +41,7 @@ pub(super) async fn open_state(place: &KeptIn, master: &MasterFlag) -> Result<(S
         bail!("a state in memory ends with its scheduler: name a file, masters://… or zk://…");
     }
     let address = match place {
-        KeptIn::Masters {
-            masters: Some(masters),
-            ..
-        } => {
+        KeptIn::Masters { masters: Some(masters), .. } => {
             let masters = masters.parse()?;
             std::net::SocketAddr::new(ip_towards(look_up_one(&masters).await?), 0)
         }

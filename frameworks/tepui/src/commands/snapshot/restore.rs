@@ -68,10 +68,7 @@ enum CronJobs {
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
     super::super::alone(async {
         let (snapshot, mut saved) = read(&args.file)?;
-        let content = Content {
-            uploads: saved.digests().len(),
-            ..Content::of(&snapshot.entries)
-        };
+        let content = Content { uploads: saved.digests().len(), ..Content::of(&snapshot.entries) };
         let of_scheduler = is_of_scheduler(&snapshot.entries);
         if of_scheduler != args.place.state.is_some() {
             match of_scheduler {
@@ -133,17 +130,12 @@ async fn into_cluster(
     entries: Vec<Entry>,
     saved: &mut SavedUploads,
 ) -> Result<String> {
-    args.place
-        .master
-        .token
-        .check_absent("tepui snapshot restore")?;
+    args.place.master.token.check_absent("tepui snapshot restore")?;
     let client = Client::new(&args.place.master).await?;
     let (node, registry) = (&client.node, registry_of(&client));
     let address = client.leader();
     let failed = |error: state::Error| {
-        anyhow!(error).context(format!(
-            "could not restore into the cluster of master {address}"
-        ))
+        anyhow!(error).context(format!("could not restore into the cluster of master {address}"))
     };
     let fetched = state::remote::fetch_snapshot(node, &registry, |_, _| ()).await;
     let (present, _) = fetched.map_err(failed)?;
@@ -199,9 +191,7 @@ async fn into_state(args: &Args, place: &KeptIn, entries: Vec<Entry>) -> Result<
     if sdk::is_used(&state).await.with_context(failed)? {
         sdk::clear_state(&state).await.with_context(failed)?;
     }
-    sdk::fill_state(&state, entries)
-        .await
-        .with_context(failed)?;
+    sdk::fill_state(&state, entries).await.with_context(failed)?;
     audit::record(&restoration(args), Purpose::Change);
     node.shutdown().await;
     Ok(notes + "Start the scheduler now.")
@@ -211,10 +201,7 @@ async fn into_state(args: &Args, place: &KeptIn, entries: Vec<Entry>) -> Result<
 fn restoration(args: &Args) -> audit::Entry {
     let file = args.file.file_name().unwrap_or(args.file.as_os_str());
     let action = Action::change("restore_snapshot", file.to_string_lossy());
-    let by = Identity {
-        name: sdk::submitter(),
-        proof: proof::LOCAL_USER.into(),
-        ..Identity::default()
-    };
+    let by =
+        Identity { name: sdk::submitter(), proof: proof::LOCAL_USER.into(), ..Identity::default() };
     audit::Entry::new(by, "tepui snapshot", action, Ok(()))
 }

@@ -88,10 +88,8 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
                 (printed, Vec::new())
             }
         };
-        let content = Content {
-            uploads: needed.len() - lost.len(),
-            ..Content::of(&snapshot.entries)
-        };
+        let content =
+            Content { uploads: needed.len() - lost.len(), ..Content::of(&snapshot.entries) };
         match args.json {
             _ if printed => output::note(&format!("tepui: saved {}", content.text())),
             true => output::json(&as_json(&snapshot.info, &content))?,
@@ -104,10 +102,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
             ));
         }
         if !lost.is_empty() {
-            bail!(
-                "the snapshot is saved, but without {}",
-                lost.join("; and without ")
-            );
+            bail!("the snapshot is saved, but without {}", lost.join("; and without "));
         }
         Ok(ExitCode::SUCCESS)
     })
@@ -152,10 +147,7 @@ fn snapshot(entries: Vec<Entry>, source: String, cluster: String) -> Snapshot {
 
 /// Returns a snapshot of the running cluster, the schedulers that it does not include, and where its uploads are.
 async fn of_cluster(args: &Args) -> Result<(Snapshot, Vec<String>, Option<Origin<'static>>)> {
-    args.place
-        .master
-        .token
-        .check_absent("tepui snapshot save")?;
+    args.place.master.token.check_absent("tepui snapshot save")?;
     let client = Client::new(&args.place.master).await?;
     let address = client.leader();
     let registry = registry_of(&client);

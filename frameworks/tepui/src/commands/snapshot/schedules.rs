@@ -75,10 +75,7 @@ mod tests {
                 stored.await.unwrap();
             }
             for name in [&format!("{prefix}kept/run/a/1"), other] {
-                state
-                    .store(Variable::absent(name).mutate(1_u8))
-                    .await
-                    .unwrap();
+                state.store(Variable::absent(name).mutate(1_u8)).await.unwrap();
             }
             let entries = state.entries_at_once().await.unwrap();
             assert_eq!(enabled(&entries), 2);

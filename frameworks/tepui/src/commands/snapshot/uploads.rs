@@ -112,11 +112,7 @@ pub(super) fn restore_into_work_dir(saved: &mut SavedUploads, work_dir: &Path) -
         let partial = directory.join("partial-restored");
         let _ = fs::remove_file(&partial); // left by an attempt that was interrupted
         let mut options = File::options();
-        let mut file = options
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&partial)?;
+        let mut file = options.write(true).create_new(true).mode(0o600).open(&partial)?;
         saved.copy(digest, &mut file)?;
         std::os::unix::fs::fchown(&file, uid, gid)?;
         file.sync_all()?;

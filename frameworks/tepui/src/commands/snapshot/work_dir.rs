@@ -19,9 +19,7 @@ pub(crate) struct WorkDir {
 
 impl WorkDir {
     pub(crate) fn new(path: &Path) -> WorkDir {
-        WorkDir {
-            path: path.to_owned(),
-        }
+        WorkDir { path: path.to_owned() }
     }
 
     /// Returns the variables of the registry: from the file of a single master, or else from the log of
@@ -95,27 +93,15 @@ mod tests {
         assert!(directory.entries().await.unwrap().is_empty());
         let entries = |value: u8| async move {
             let state = State::new(state::MemoryStorage::default());
-            state
-                .store(Variable::absent("weights").mutate(value))
-                .await
-                .unwrap();
+            state.store(Variable::absent("weights").mutate(value)).await.unwrap();
             state.entries_at_once().await.unwrap()
         };
-        assert!(
-            directory
-                .restore(entries(1).await, 5)
-                .await
-                .unwrap()
-                .is_empty()
-        );
+        assert!(directory.restore(entries(1).await, 5).await.unwrap().is_empty());
         let first = directory.entries().await.unwrap();
         assert_eq!(first[0].value, entries(1).await[0].value);
         let moved = directory.restore(entries(2).await, 6).await.unwrap();
         assert_eq!(moved, [place.path().join("master/registry.replaced-6")]);
         assert!(moved[0].exists());
-        assert_eq!(
-            directory.entries().await.unwrap()[0].value,
-            entries(2).await[0].value
-        );
+        assert_eq!(directory.entries().await.unwrap()[0].value, entries(2).await[0].value);
     }
 }

@@ -34,10 +34,7 @@ pub(crate) fn absurd_tasks() -> Vec<(&'static str, Task, &'static [TaskState])> 
     let executor = |grace| {
         let id = ExecutorId::new("absurd").unwrap();
         let info = ExecutorInfo::custom(id, CommandInfo::shell("true"));
-        Task::new(&need).executor(ExecutorInfo {
-            shutdown_grace: grace,
-            ..info
-        })
+        Task::new(&need).executor(ExecutorInfo { shutdown_grace: grace, ..info })
     };
     let crowd = (0..20_000).fold(task(), |task, n| task.env(format!("A_{n}"), "value"));
     let long = "x".repeat(3 << 20);
@@ -46,11 +43,7 @@ pub(crate) fn absurd_tasks() -> Vec<(&'static str, Task, &'static [TaskState])> 
     const EITHER: &[TaskState] = &[TaskState::Error, TaskState::Failed];
     vec![
         ("good", task(), &[TaskState::Finished]),
-        (
-            "endless",
-            Task::command("exec sleep 300", &need),
-            &[TaskState::Killed],
-        ),
+        ("endless", Task::command("exec sleep 300", &need), &[TaskState::Killed]),
         ("name", task().name("x".repeat(1 << 20)), WRONG),
         ("huge", Task::command("true", &huge), WRONG),
         ("nothing", Task::new(&Resources::new()), WRONG),
@@ -64,10 +57,6 @@ pub(crate) fn absurd_tasks() -> Vec<(&'static str, Task, &'static [TaskState])> 
         ("program", Task::new(&need).argv(["/dev/null/true"]), FAILS),
         ("zero", Task::command("true\0false", &need), EITHER),
         ("variable", task().env("A=B\0", "\0"), EITHER),
-        (
-            "crowd",
-            crowd,
-            &[TaskState::Error, TaskState::Failed, TaskState::Finished],
-        ),
+        ("crowd", crowd, &[TaskState::Error, TaskState::Failed, TaskState::Finished]),
     ]
 }

@@ -51,27 +51,18 @@ pub(crate) async fn deal_blows(
     let mut orphaned = Vec::new();
     for _ in 0..BLOWS_MAX {
         // Every fourth fault follows immediately.
-        let pause = if rng.random_bool(0.25) {
-            0
-        } else {
-            rng.random_range(50..700)
-        };
+        let pause = if rng.random_bool(0.25) { 0 } else { rng.random_range(50..700) };
         tokio::time::sleep(Duration::from_millis(pause)).await;
         if scheduler.journal().is_done() {
             break;
         }
-        let (blow, which) = (
-            BLOWS[rng.random_range(0..BLOWS.len())],
-            rng.random::<u32>() as usize,
-        );
+        let (blow, which) = (BLOWS[rng.random_range(0..BLOWS.len())], rng.random::<u32>() as usize);
         println!("{:5} ms: {blow:?}", begun.elapsed().as_millis());
         match blow {
             Blow::Executor => {
                 let zygotes = cluster.zygotes();
-                let executors: Vec<i32> = zygotes
-                    .iter()
-                    .flat_map(|zygote| processes::children(*zygote))
-                    .collect();
+                let executors: Vec<i32> =
+                    zygotes.iter().flat_map(|zygote| processes::children(*zygote)).collect();
                 if !executors.is_empty() {
                     // It may have exited in the meantime.
                     let pid = Pid::from_raw(executors[which % executors.len()]);

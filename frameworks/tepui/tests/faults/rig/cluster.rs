@@ -30,9 +30,7 @@ impl Cluster {
         master_flags: &[&str],
         resources: &str,
     ) -> Cluster {
-        let node = Node::bind(&format!("{}:0", place.ip))
-            .await
-            .expect("a node of the test");
+        let node = Node::bind(&format!("{}:0", place.ip)).await.expect("a node of the test");
         let mut flags = vec!["--log-level=debug,libproc=info".to_owned()];
         flags.extend(master_flags.iter().map(|flag| (*flag).to_owned()));
         let master = Daemon::start(plan(place, "master", "master", flags));
@@ -46,11 +44,7 @@ impl Cluster {
             Daemon::start(plan(place, &name, "agent", flags))
         };
         let agents = (1..=agents).map(start).collect();
-        let cluster = Cluster {
-            node,
-            master,
-            agents,
-        };
+        let cluster = Cluster { node, master, agents };
         cluster.await_agents().await;
         cluster
     }
@@ -76,9 +70,7 @@ impl Cluster {
     pub(crate) async fn await_agents(&self) -> Vec<AgentSummary> {
         eventually("all agents are active", || async {
             let summaries = self.ask(GetAgents {}).await?;
-            let active = summaries
-                .iter()
-                .filter(|agent| agent.state == AgentState::Active);
+            let active = summaries.iter().filter(|agent| agent.state == AgentState::Active);
             let active: BTreeSet<_> = active.map(|agent| agent.pid.upid().address()).collect();
             let wanted: BTreeSet<_> = self.agents.iter().map(Daemon::address).collect();
             match active == wanted {
@@ -114,19 +106,13 @@ impl Cluster {
     /// of tasks.
     pub(crate) async fn compare_books(&self) -> Result<usize, String> {
         let here = self.tasks().await?;
-        let here: BTreeSet<String> = here
-            .iter()
-            .map(|task| format!("{} {}", task.agent_id, task.task_id))
-            .collect();
+        let here: BTreeSet<String> =
+            here.iter().map(|task| format!("{} {}", task.agent_id, task.task_id)).collect();
         let summaries = self.ask(GetAgents {}).await?;
         let mut there = BTreeSet::new();
         for state in self.states().await? {
             let id = state["id"].as_str().unwrap_or("none").to_owned();
-            there.extend(
-                live_tasks(&state)
-                    .into_iter()
-                    .map(|task| format!("{id} {task}")),
-            );
+            there.extend(live_tasks(&state).into_iter().map(|task| format!("{id} {task}")));
             let summary = summaries.iter().find(|agent| agent.agent_id.as_str() == id);
             let summary = summary.ok_or(format!("the master does not know the agent {id}"))?;
             let (ours, theirs) = (summary.used.to_json(), &state["used_resources_full"]);
@@ -146,10 +132,7 @@ impl Cluster {
 
     /// Returns the zygotes of all agents, the processes that fork executors.
     pub(crate) fn zygotes(&self) -> Vec<i32> {
-        self.agents
-            .iter()
-            .flat_map(|agent| processes::children(agent.pid()))
-            .collect()
+        self.agents.iter().flat_map(|agent| processes::children(agent.pid())).collect()
     }
 
     /// Stops all daemons in order. Panics if one does not exit successfully.
@@ -171,25 +154,17 @@ pub(crate) fn plan(place: &Scratch, name: &str, command: &str, flags: Vec<String
         format!("--work-dir={}", place.make(name).display()),
     ];
     words.extend(flags);
-    Plan {
-        before: Vec::new(),
-        words,
-        log: place.path().join(format!("{name}.log")),
-    }
+    Plan { before: Vec::new(), words, log: place.path().join(format!("{name}.log")) }
 }
 
 /// Returns the ids of all tasks on an agent that have not ended.
 fn live_tasks(state: &Value) -> Vec<String> {
     let array = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let executors = array(&state["frameworks"])
-        .into_iter()
-        .flat_map(|f| array(&f["executors"]));
+    let executors = array(&state["frameworks"]).into_iter().flat_map(|f| array(&f["executors"]));
     let tasks = executors.flat_map(|executor| array(&executor["tasks"]));
     let ended = |task: &Value| {
         let state = task["state"].as_str().unwrap_or_default();
-        state
-            .parse::<types::TaskState>()
-            .is_ok_and(types::TaskState::is_terminal)
+        state.parse::<types::TaskState>().is_ok_and(types::TaskState::is_terminal)
     };
     tasks
         .filter(|task| !ended(task))

@@ -40,10 +40,7 @@ fn resources() -> Resources {
 }
 
 fn framework() -> FrameworkInfo {
-    FrameworkInfo {
-        failover_timeout: Duration::from_secs(1),
-        ..FrameworkInfo::new("strange")
-    }
+    FrameworkInfo { failover_timeout: Duration::from_secs(1), ..FrameworkInfo::new("strange") }
 }
 
 fn agent() -> AgentInfo {
@@ -52,22 +49,14 @@ fn agent() -> AgentInfo {
 
 /// Returns a task as reported by an agent.
 pub(crate) fn task(id: &str) -> Task {
-    let task = TaskInfo {
-        task_id: TaskId::new(id).expect("an id"),
-        ..launch()
-    };
+    let task = TaskInfo { task_id: TaskId::new(id).expect("an id"), ..launch() };
     Task::staging(&task, framework_id(), Role::any(), None)
 }
 
 fn launch() -> TaskInfo {
     let command = CommandInfo::shell("true").env("NAME", "value");
     let task = TaskInfo::command(task_id(), agent_id(), command, resources());
-    TaskInfo {
-        kill_policy: Some(KillPolicy {
-            grace_period: Duration::from_secs(1),
-        }),
-        ..task
-    }
+    TaskInfo { kill_policy: Some(KillPolicy { grace_period: Duration::from_secs(1) }), ..task }
 }
 
 fn status() -> TaskStatus {
@@ -82,16 +71,10 @@ pub(crate) fn reregister(sender: &Upid, tasks: Vec<Task>) -> Reregister {
         ..ExecutorInfo::custom(executor_id(), CommandInfo::shell("true"))
     };
     Reregister {
-        info: AgentInfo {
-            id: Some(agent_id()),
-            ..agent()
-        },
+        info: AgentInfo { id: Some(agent_id()), ..agent() },
         agent: libproc::Pid::assume(sender.clone()),
         version: api::VERSION.to_owned(),
-        frameworks: vec![FrameworkInfo {
-            id: Some(framework_id()),
-            ..framework()
-        }],
+        frameworks: vec![FrameworkInfo { id: Some(framework_id()), ..framework() }],
         executors: vec![executor],
         tasks,
         claim: None,
@@ -102,49 +85,25 @@ pub(crate) fn reregister(sender: &Upid, tasks: Vec<Task>) -> Reregister {
 /// Returns all messages that a master accepts.
 pub(crate) fn to_master(sender: &Upid) -> Vec<(&'static str, Value)> {
     let (agent_id, framework_id, executor_id) = (agent_id(), framework_id(), executor_id());
-    let info = FrameworkInfo {
-        id: Some(framework_id.clone()),
-        ..framework()
-    };
+    let info = FrameworkInfo { id: Some(framework_id.clone()), ..framework() };
     let scheduler = libproc::Pid::assume(sender.clone());
-    let anonymous = Subscribe {
-        info: framework(),
-        suppressed: vec![Role::any()],
-        scheduler,
-    };
+    let anonymous = Subscribe { info: framework(), suppressed: vec![Role::any()], scheduler };
     let agent = libproc::Pid::assume(sender.clone());
     let version = api::VERSION.to_owned();
     let offers = vec![OfferId::new("strange-offer").expect("an id")];
     let filters = Filters::refuse(Duration::from_secs(5));
     let operations = vec![
-        Operation::Launch {
-            tasks: vec![launch(), launch()],
-        },
-        Operation::Reserve {
-            resources: resources(),
-        },
+        Operation::Launch { tasks: vec![launch(), launch()] },
+        Operation::Reserve { resources: resources() },
     ];
-    let asked = ReconcileTask {
-        task_id: task_id(),
-        agent_id: Some(agent_id.clone()),
-    };
+    let asked = ReconcileTask { task_id: task_id(), agent_id: Some(agent_id.clone()) };
     let update_id = UpdateId::random();
     let (task_id, latest) = (task_id(), TaskState::Finished);
     vec![
-        value(&Subscribe {
-            info,
-            ..anonymous.clone()
-        }),
+        value(&Subscribe { info, ..anonymous.clone() }),
         value(&anonymous),
-        value(&Register {
-            info: self::agent(),
-            agent,
-            version,
-        }),
-        value(&reregister(
-            sender,
-            vec![task("strange-task"), task("strange-task-2")],
-        )),
+        value(&Register { info: self::agent(), agent, version }),
+        value(&reregister(sender, vec![task("strange-task"), task("strange-task-2")])),
         value(&UpdateStatus {
             agent_id: agent_id.clone(),
             framework_id: framework_id.clone(),
@@ -158,26 +117,14 @@ pub(crate) fn to_master(sender: &Upid) -> Vec<(&'static str, Value)> {
             operation_ids: Vec::new(),
             filters,
         }),
-        value(&Decline {
-            framework_id: framework_id.clone(),
-            offer_ids: offers,
-            filters,
-        }),
-        value(&Revive {
-            framework_id: framework_id.clone(),
-            roles: vec![],
-        }),
-        value(&Suppress {
-            framework_id: framework_id.clone(),
-            roles: vec![Role::any()],
-        }),
+        value(&Decline { framework_id: framework_id.clone(), offer_ids: offers, filters }),
+        value(&Revive { framework_id: framework_id.clone(), roles: vec![] }),
+        value(&Suppress { framework_id: framework_id.clone(), roles: vec![Role::any()] }),
         value(&Kill {
             framework_id: framework_id.clone(),
             task_id: task_id.clone(),
             agent_id: Some(agent_id.clone()),
-            kill_policy: Some(KillPolicy {
-                grace_period: Duration::from_secs(3),
-            }),
+            kill_policy: Some(KillPolicy { grace_period: Duration::from_secs(3) }),
         }),
         value(&Acknowledge {
             framework_id: framework_id.clone(),
@@ -185,10 +132,7 @@ pub(crate) fn to_master(sender: &Upid) -> Vec<(&'static str, Value)> {
             task_id: task_id.clone(),
             update_id,
         }),
-        value(&Reconcile {
-            framework_id: framework_id.clone(),
-            tasks: vec![asked.clone(), asked],
-        }),
+        value(&Reconcile { framework_id: framework_id.clone(), tasks: vec![asked.clone(), asked] }),
         value(&ExecutorExited {
             agent_id: agent_id.clone(),
             framework_id: framework_id.clone(),
@@ -223,14 +167,9 @@ pub(crate) fn to_agent(sender: &Upid) -> Vec<(&'static str, Value)> {
         takes_requests: false,
     };
     let silence = Duration::from_secs(3);
-    let unknown = vec![api::agent::TaskOf {
-        framework_id: framework_id.clone(),
-        task_id: task_id(),
-    }];
-    let info = FrameworkInfo {
-        id: Some(framework_id.clone()),
-        ..framework()
-    };
+    let unknown =
+        vec![api::agent::TaskOf { framework_id: framework_id.clone(), task_id: task_id() }];
+    let info = FrameworkInfo { id: Some(framework_id.clone()), ..framework() };
     let executor = libproc::Pid::assume(sender.clone());
     vec![
         value(&api::agent::Registered {
@@ -238,19 +177,10 @@ pub(crate) fn to_agent(sender: &Upid) -> Vec<(&'static str, Value)> {
             master: master.clone(),
             silence,
         }),
-        value(&api::agent::Reregistered {
-            agent_id,
-            master,
-            silence,
-            unknown,
-        }),
+        value(&api::agent::Reregistered { agent_id, master, silence, unknown }),
         value(&api::agent::Refused::because("because")),
         value(&api::agent::Ping { registered: false }),
-        value(&RunTask {
-            framework: info,
-            task: launch(),
-            role: Role::any(),
-        }),
+        value(&RunTask { framework: info, task: launch(), role: Role::any() }),
         value(&KillTask {
             framework_id: framework_id.clone(),
             task_id: task_id(),
@@ -261,9 +191,7 @@ pub(crate) fn to_agent(sender: &Upid) -> Vec<(&'static str, Value)> {
             task_id: task_id(),
             update_id: UpdateId::random(),
         }),
-        value(&ShutdownFramework {
-            framework_id: framework_id.clone(),
-        }),
+        value(&ShutdownFramework { framework_id: framework_id.clone() }),
         value(&api::agent::ShutdownExecutor {
             framework_id: framework_id.clone(),
             executor_id: executor_id.clone(),
@@ -292,10 +220,6 @@ pub(crate) fn to_agent(sender: &Upid) -> Vec<(&'static str, Value)> {
             offset: u64::MAX,
             length: u32::MAX,
         }),
-        value(&ListFiles {
-            framework_id,
-            task_id: task_id(),
-            path: "..".to_owned(),
-        }),
+        value(&ListFiles { framework_id, task_id: task_id(), path: "..".to_owned() }),
     ]
 }

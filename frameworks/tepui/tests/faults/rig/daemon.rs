@@ -37,11 +37,7 @@ impl Daemon {
     /// Starts a daemon and waits until it listens. `flags` must contain a port of 0.
     pub(crate) fn start(plan: Plan) -> Daemon {
         let (child, address) = spawn(&plan);
-        Daemon {
-            plan,
-            child,
-            address,
-        }
+        Daemon { plan, child, address }
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -85,11 +81,7 @@ impl Daemon {
     /// Panics if the daemon has exited.
     pub(crate) fn assert_alive(&mut self) {
         if let Some(status) = self.ended() {
-            panic!(
-                "{:?} has ended with {status}; its log ends:\n{}",
-                self.plan.words,
-                self.tail()
-            );
+            panic!("{:?} has ended with {status}; its log ends:\n{}", self.plan.words, self.tail());
         }
     }
 
@@ -131,19 +123,12 @@ impl Drop for Daemon {
 }
 
 fn spawn(plan: &Plan) -> (Child, SocketAddr) {
-    let log = File::options()
-        .create(true)
-        .append(true)
-        .open(&plan.log)
-        .expect("a log");
+    let log = File::options().create(true).append(true).open(&plan.log).expect("a log");
     let mut words = plan.before.iter().cloned().chain([TEPUI.into()]);
     let mut command = Command::new(words.next().expect("there is a program"));
     command.args(words).args(&plan.words).arg("--child");
     // The daemon exits when this pipe closes, also if the test is killed.
-    command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(log);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
     command.env("RUST_BACKTRACE", "1");
     let mut child = command.spawn().expect("the command starts");
     let stdout = child.stdout.take().expect("stdout is a pipe");
@@ -155,20 +140,13 @@ fn spawn(plan: &Plan) -> (Child, SocketAddr) {
     });
     let line = line.recv_timeout(PATIENCE);
     let said = line.ok().and_then(Result::ok).unwrap_or_default();
-    let address = said
-        .trim()
-        .rsplit_once('@')
-        .and_then(|(_, address)| address.parse().ok());
+    let address = said.trim().rsplit_once('@').and_then(|(_, address)| address.parse().ok());
     match address {
         Some(address) => (child, address),
         None => {
             let _ = child.kill();
             let _ = child.wait();
-            panic!(
-                "{:?} says `{said}`, no address; its log ends:\n{}",
-                plan.words,
-                tail(&plan.log)
-            )
+            panic!("{:?} says `{said}`, no address; its log ends:\n{}", plan.words, tail(&plan.log))
         }
     }
 }

@@ -38,12 +38,7 @@ impl Scheduler {
         };
         let log = place.path().join("framework.log");
         let child = spawn(&orders, &log);
-        Scheduler {
-            orders,
-            log,
-            child,
-            journaled: 0,
-        }
+        Scheduler { orders, log, child, journaled: 0 }
     }
 
     pub(crate) fn journal(&self) -> Reader {
@@ -63,10 +58,7 @@ impl Scheduler {
     pub(crate) fn assert_alive(&mut self) {
         let ended = self.child.try_wait().unwrap();
         let log = fs::read_to_string(&self.log).unwrap_or_default();
-        assert!(
-            ended.is_none(),
-            "the framework has ended: {ended:?}; its log: {log}"
-        );
+        assert!(ended.is_none(), "the framework has ended: {ended:?}; its log: {log}");
     }
 
     /// Sends SIGTERM and waits for the framework to exit. Its tasks end with it.
@@ -82,11 +74,7 @@ impl Scheduler {
             }
         })
         .await;
-        kill(
-            Pid::from_raw(self.child.id().cast_signed()),
-            Signal::SIGTERM,
-        )
-        .unwrap();
+        kill(Pid::from_raw(self.child.id().cast_signed()), Signal::SIGTERM).unwrap();
         let status = self.child.wait().unwrap();
         let log = fs::read_to_string(&self.log).unwrap_or_default();
         assert!(status.success(), "{status}; its log: {log}");

@@ -48,11 +48,7 @@ impl Siege {
     pub(crate) async fn begin(test: &str, offer_timeout: &str) -> Siege {
         let place = Scratch::new(test);
         let offer_timeout = format!("--offer-timeout={offer_timeout}");
-        let flags = [
-            "--agent-ping-timeout=1secs",
-            "--max-agent-ping-timeouts=15",
-            &offer_timeout,
-        ];
+        let flags = ["--agent-ping-timeout=1secs", "--max-agent-ping-timeouts=15", &offer_timeout];
         let resources = "cpus:4;mem:4096;disk:1024;ports:[]";
         let cluster = Cluster::start(&place, 1, &flags, resources).await;
         let info = FrameworkInfo::new("load");
@@ -64,38 +60,23 @@ impl Siege {
         let master = cluster.master.address();
         // First runs, so that memory that is allocated once does not count as growth.
         for _ in 0..5 {
-            run_true(master)
-                .await
-                .expect("a command runs before anything happens");
+            run_true(master).await.expect("a command runs before anything happens");
         }
         let before_kib: Vec<u64> = pids.iter().map(|pid| processes::memory_kib(*pid)).collect();
         *witness.largest_kib.borrow_mut() = before_kib.clone();
         tokio::task::spawn_local(watch(witness.clone(), master, pids));
-        Siege {
-            _place: place,
-            cluster,
-            _load: load,
-            before_kib,
-            witness,
-        }
+        Siege { _place: place, cluster, _load: load, before_kib, witness }
     }
 
     /// Returns the names and addresses of the master and the agent.
     pub(crate) fn doors(&self) -> [(&'static str, SocketAddr); 2] {
-        [
-            ("master", self.cluster.master.address()),
-            ("agent", self.cluster.agents[0].address()),
-        ]
+        [("master", self.cluster.master.address()), ("agent", self.cluster.agents[0].address())]
     }
 
     /// Returns the value of a metric of a node.
     pub(crate) async fn count(&self, door: SocketAddr, name: &str) -> u64 {
-        let page: Value = http::json(door, "/metrics/snapshot")
-            .await
-            .expect("metrics");
-        page[name]
-            .as_f64()
-            .unwrap_or_else(|| panic!("no {name} in {page}")) as u64
+        let page: Value = http::json(door, "/metrics/snapshot").await.expect("metrics");
+        page[name].as_f64().unwrap_or_else(|| panic!("no {name} in {page}")) as u64
     }
 
     /// Waits until a metric of a node has reached a value. Connections are counted when they are already closed.
@@ -137,10 +118,7 @@ impl Siege {
         assert!(failures.is_empty(), "commands failed: {failures:?}");
         for (before, largest) in self.before_kib.iter().zip(&largest) {
             let growth = largest.saturating_sub(*before);
-            assert!(
-                growth < GROWTH_MAX_KIB,
-                "memory grew from {before} to {largest} KiB"
-            );
+            assert!(growth < GROWTH_MAX_KIB, "memory grew from {before} to {largest} KiB");
         }
         self.cluster.master.assert_alive();
         self.cluster.agents[0].assert_alive();
@@ -167,9 +145,7 @@ async fn watch(witness: Rc<Witness>, master: SocketAddr, pids: Vec<i32>) {
             return;
         }
         witness.runs.set(witness.runs.get() + 1);
-        witness
-            .slowest
-            .set(witness.slowest.get().max(begun.elapsed()));
+        witness.slowest.set(witness.slowest.get().max(begun.elapsed()));
         if let Err(why) = ran {
             witness.failures.borrow_mut().push(why);
         }

@@ -42,40 +42,27 @@ pub(crate) struct Stranger {
 
 impl Stranger {
     pub(crate) async fn dial(to: SocketAddr) -> Stranger {
-        let stream = TcpStream::connect(to)
-            .await
-            .expect("the daemon accepts connections");
+        let stream = TcpStream::connect(to).await.expect("the daemon accepts connections");
         Stranger { stream }
     }
 
     /// Connects with small buffers, so that the connection blocks soon if the peer does not read.
     pub(crate) async fn dial_narrow(to: SocketAddr) -> Stranger {
         let socket = TcpSocket::new_v4().expect("a socket");
-        socket
-            .set_recv_buffer_size(4096)
-            .expect("a socket has a buffer");
-        let stream = socket
-            .connect(to)
-            .await
-            .expect("the daemon accepts connections");
+        socket.set_recv_buffer_size(4096).expect("a socket has a buffer");
+        let stream = socket.connect(to).await.expect("the daemon accepts connections");
         Stranger { stream }
     }
 
     /// Sends a greeting as a node with this address, and waits for the reply.
     pub(crate) async fn greet(&mut self, address: SocketAddr) {
-        self.say(&[&PREFACE[..], &hello(VERSION, address)].concat())
-            .await;
+        self.say(&[&PREFACE[..], &hello(VERSION, address)].concat()).await;
         let mut length = [0; 4];
         let heard = self.stream.read_exact(&mut length);
-        let heard = tokio::time::timeout(PATIENCE, heard)
-            .await
-            .expect("an answer to a greeting");
+        let heard = tokio::time::timeout(PATIENCE, heard).await.expect("an answer to a greeting");
         heard.expect("an answer to a greeting");
         let mut body = vec![0; u32::from_le_bytes(length) as usize];
-        self.stream
-            .read_exact(&mut body)
-            .await
-            .expect("the rest of a greeting");
+        self.stream.read_exact(&mut body).await.expect("the rest of a greeting");
     }
 
     /// Sends bytes. Returns false if the node does not accept them any more.
@@ -95,12 +82,7 @@ impl Stranger {
 
 /// Encodes a greeting with its length.
 pub(crate) fn hello(version: u16, address: SocketAddr) -> Vec<u8> {
-    let hello = Hello {
-        version,
-        address,
-        incarnation: 7,
-        to: address,
-    };
+    let hello = Hello { version, address, incarnation: 7, to: address };
     let body = rmp_serde::to_vec_named(&hello).expect("plain data encodes");
     [&(body.len() as u32).to_le_bytes()[..], &body].concat()
 }
@@ -115,41 +97,26 @@ pub(crate) fn frame(kind: u8, body: &[u8]) -> Vec<u8> {
 pub(crate) fn define(to: &str, from: &str, names: &[&str]) -> Vec<u8> {
     let mut bytes = frame(TO, to.as_bytes());
     bytes.extend(frame(FROM, from.as_bytes()));
-    names
-        .iter()
-        .for_each(|name| bytes.extend(frame(NAME, name.as_bytes())));
+    names.iter().for_each(|name| bytes.extend(frame(NAME, name.as_bytes())));
     bytes
 }
 
 /// Encodes a message to receiver 0 from the sender `from`.
 pub(crate) fn letter(from: u32, name: u16, body: &[u8]) -> Vec<u8> {
-    let head = [
-        &0u32.to_le_bytes()[..],
-        &from.to_le_bytes(),
-        &name.to_le_bytes(),
-    ]
-    .concat();
+    let head = [&0u32.to_le_bytes()[..], &from.to_le_bytes(), &name.to_le_bytes()].concat();
     frame(LETTER, &[&head, body].concat())
 }
 
 /// Encodes a request to receiver 0 from a sender that is not a process.
 pub(crate) fn ask(name: u16, number: u64, body: &[u8]) -> Vec<u8> {
-    let head = [
-        &0u32.to_le_bytes()[..],
-        &NOBODY.to_le_bytes(),
-        &name.to_le_bytes(),
-    ]
-    .concat();
+    let head = [&0u32.to_le_bytes()[..], &NOBODY.to_le_bytes(), &name.to_le_bytes()].concat();
     frame(ASK, &[&head, &number.to_le_bytes()[..], body].concat())
 }
 
 /// Converts a message to a value that can be mutated.
 pub(crate) fn value<M: libproc::Wire>(message: &M) -> (&'static str, Value) {
     let bytes = rmp_serde::to_vec_named(message).expect("plain data encodes");
-    (
-        M::NAME,
-        rmpv::decode::read_value(&mut &bytes[..]).expect("what was encoded decodes"),
-    )
+    (M::NAME, rmpv::decode::read_value(&mut &bytes[..]).expect("what was encoded decodes"))
 }
 
 /// Encodes a value.
@@ -185,23 +152,13 @@ fn change(value: &mut Value, place: &mut usize, rng: &mut StdRng) -> bool {
     *place -= 1;
     match value {
         Value::Array(values) => values.iter_mut().any(|value| change(value, place, rng)),
-        Value::Map(entries) => entries
-            .iter_mut()
-            .any(|(_, value)| change(value, place, rng)),
+        Value::Map(entries) => entries.iter_mut().any(|(_, value)| change(value, place, rng)),
         _ => false,
     }
 }
 
 fn changed(value: &Value, rng: &mut StdRng) -> Value {
-    let numbers = [
-        0,
-        1,
-        -1,
-        i64::MAX,
-        i64::MIN,
-        1_000_000_000_000_000,
-        4_294_967_296,
-    ];
+    let numbers = [0, 1, -1, i64::MAX, i64::MIN, 1_000_000_000_000_000, 4_294_967_296];
     // Only short values are repeated, so that messages stay small.
     let small = bytes(value).len() < 2_000;
     match (value, rng.random_range(0..10)) {

@@ -49,12 +49,7 @@ pub(crate) fn watch(
     tasks: usize,
 ) -> (sdk::Handle<Watching>, mpsc::UnboundedReceiver<TaskUpdate>) {
     let (heard, updates) = mpsc::unbounded_channel();
-    let framework = Watching {
-        script,
-        marker: place.marker.clone(),
-        left: tasks,
-        heard,
-    };
+    let framework = Watching { script, marker: place.marker.clone(), left: tasks, heard };
     let info = FrameworkInfo {
         checkpoint: false, // the tasks end with the cluster
         ..FrameworkInfo::new("watching")
@@ -87,10 +82,6 @@ pub(crate) async fn await_all(
 
 /// Returns the first process of each task, by task id.
 pub(crate) fn task_processes(place: &Scratch) -> BTreeMap<String, i32> {
-    let marked = processes::with_variable(RUN, &place.marker)
-        .into_iter()
-        .rev();
-    marked
-        .filter_map(|pid| Some((processes::variable(pid, TASK)?, pid)))
-        .collect()
+    let marked = processes::with_variable(RUN, &place.marker).into_iter().rev();
+    marked.filter_map(|pid| Some((processes::variable(pid, TASK)?, pid))).collect()
 }

@@ -48,10 +48,7 @@ fn compare(words: &[&str], count: u64) {
     let place = TestDir::new();
     let mut python = place.command("python3");
     python.arg("-B").arg(script("compose/compare.py"));
-    python
-        .arg(env!("CARGO_BIN_EXE_tepui"))
-        .arg(docker_compose)
-        .args(words);
+    python.arg(env!("CARGO_BIN_EXE_tepui")).arg(docker_compose).args(words);
     let found = finish_within(python, WORK).json();
     assert!(found["differences"] == json!([]), "{found:#}");
     assert!(found["compared"].as_u64() >= Some(count), "{found}");

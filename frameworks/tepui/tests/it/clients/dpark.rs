@@ -45,9 +45,7 @@ fn attempt() -> Option<Json> {
         client.env("USER", "nobody").env("LOGNAME", "nobody");
         std::os::unix::fs::chown(scratch.path(), Some(NOBODY), Some(NOBODY)).unwrap();
     }
-    client
-        .env("HOME", scratch.path())
-        .current_dir(scratch.path());
+    client.env("HOME", scratch.path()).current_dir(scratch.path());
     Some(run(client, &cluster))
 }
 
@@ -63,11 +61,7 @@ fn jobs_of_dpark_count_words_shuffle_and_add_up() {
             break;
         }
     }
-    assert_eq!(
-        (&saw["words"], &saw["keys"]),
-        (&json!(true), &json!(50)),
-        "{saw}"
-    );
+    assert_eq!((&saw["words"], &saw["keys"]), (&json!(true), &json!(50)), "{saw}");
     assert_eq!(saw["lengths"], json!(vec![PIECE; 3]), "{saw}");
     assert_eq!(saw["total"], 4_950, "{saw}");
     assert_eq!(saw["ordered"], json!([1, 3, 5, 7, 9]), "{saw}");

@@ -30,10 +30,7 @@ fn build(program_name: &str) -> Result<PathBuf, String> {
     go.env("GOFLAGS", "-p=1")
         .env("GOGC", "400") // the compiler collects garbage less often: a quarter less processor time
         .env("GOCACHE", directory.join("cache"));
-    go.arg("build")
-        .arg("-o")
-        .arg(&built)
-        .arg(script(program_name).join("main.go"));
+    go.arg("build").arg("-o").arg(&built).arg(script(program_name).join("main.go"));
     succeed(go)?;
     Ok(built)
 }
@@ -46,27 +43,18 @@ fn a_scheduler_on_mesos_go_speaks_protobuf() {
     let cluster = Cluster::start(&["--agents=1"]);
     let saw = run(Command::new(built), &cluster);
     assert_eq!(saw["errors"], json!([]), "{saw}");
-    for (task, last) in [
-        ("ends", "TASK_FINISHED"),
-        ("fails", "TASK_FAILED"),
-        ("sleeps", "TASK_KILLED"),
-    ] {
+    for (task, last) in
+        [("ends", "TASK_FINISHED"), ("fails", "TASK_FAILED"), ("sleeps", "TASK_KILLED")]
+    {
         let states = saw["states"][task].as_array().expect("news of each task");
         assert!(states.contains(&json!("TASK_RUNNING")), "{saw}");
         assert_eq!(states.last(), Some(&json!(last)), "{saw}");
     }
-    assert_eq!(
-        saw["reconciled"],
-        json!({"nobody": "TASK_UNKNOWN"}),
-        "{saw}"
-    );
+    assert_eq!(saw["reconciled"], json!({"nobody": "TASK_UNKNOWN"}), "{saw}");
     assert_eq!(saw["version"], "1.11.0", "{saw}");
     assert!(saw["heartbeats"].as_u64() >= Some(1), "{saw}");
     let roles = saw["roles"].as_array().expect("the roles of offers");
-    assert!(
-        !roles.is_empty() && roles.iter().all(|role| role == "go"),
-        "{saw}"
-    );
+    assert!(!roles.is_empty() && roles.iter().all(|role| role == "go"), "{saw}");
 }
 
 #[test]
@@ -99,8 +87,5 @@ fn an_operator_on_mesos_go_asks_master_and_agents_everything() {
         "GET_TASKS",
         "GET_AGENT"
     ]);
-    assert!(
-        agents.len() == 2 && agents.values().all(|answers| *answers == asked),
-        "{saw}"
-    );
+    assert!(agents.len() == 2 && agents.values().all(|answers| *answers == asked), "{saw}");
 }

@@ -149,13 +149,7 @@ fn dcos_changes_apps_and_lists_tasks() {
         command.env("DCOS_MESOS_MASTER_URL", services.master());
         command.env("DCOS_MARATHON_URL", format!("http://{}", services.address));
         let done = finish_within(command_with(command, words), WORK);
-        assert_eq!(
-            done.code,
-            Some(0),
-            "{words:?}: {} {}",
-            done.text(),
-            done.stderr
-        );
+        assert_eq!(done.code, Some(0), "{words:?}: {} {}", done.text(), done.stderr);
         done.text()
     };
     let json = |words: &[&str]| -> Json { serde_json::from_str(&dcos(words)).unwrap() };
@@ -164,30 +158,14 @@ fn dcos_changes_apps_and_lists_tasks() {
     std::fs::write(&definition, app.to_string()).unwrap();
     dcos(&["marathon", "app", "add", definition.to_str().unwrap()]);
     eventually("it runs", || services.running("/shop/web").len() == 1);
-    dcos(&[
-        "marathon",
-        "app",
-        "update",
-        "/shop/web",
-        "instances=2",
-        "--force",
-    ]);
+    dcos(&["marathon", "app", "update", "/shop/web", "instances=2", "--force"]);
     dcos(&["marathon", "group", "scale", "/shop", "0.4", "--force"]);
-    assert_eq!(
-        json(&["marathon", "app", "show", "/shop/web"])["instances"],
-        1
-    );
+    assert_eq!(json(&["marathon", "app", "show", "/shop/web"])["instances"], 1);
     eventually("one is left", || services.running("/shop/web").len() == 1);
-    assert_eq!(
-        json(&["marathon", "task", "list", "--json"])[0]["appId"],
-        "/shop/web"
-    );
+    assert_eq!(json(&["marathon", "task", "list", "--json"])[0]["appId"], "/shop/web");
     assert_eq!(json(&["task", "--json"])[0]["name"], "web.shop");
     assert_eq!(json(&["service", "--json"])[0]["name"], "marathon");
-    assert_eq!(
-        json(&["marathon", "plugin", "list", "--json"])["plugins"],
-        json!([])
-    );
+    assert_eq!(json(&["marathon", "plugin", "list", "--json"])["plugins"], json!([]));
     dcos(&["marathon", "app", "remove", "/shop/web"]);
 }
 
@@ -228,10 +206,7 @@ fn prometheus_finds_the_instances_of_services() {
     std::fs::write(&config, found.to_string()).unwrap();
     let mut command = Command::new("prometheus");
     command.arg(format!("--config.file={}", config.display()));
-    command.arg(format!(
-        "--storage.tsdb.path={}",
-        place.join("data").display()
-    ));
+    command.arg(format!("--storage.tsdb.path={}", place.join("data").display()));
     command.arg("--web.listen-address=127.0.0.1:0");
     let prometheus = Program::start(command);
     let line = prometheus.error_line(|line| line.contains("Listening on"));
@@ -240,10 +215,7 @@ fn prometheus_finds_the_instances_of_services() {
     let targets = || -> Vec<Json> {
         let (_, text) = crate::support::http(address, "GET", "/api/v1/targets", "");
         let answer: Json = serde_json::from_str(&text).unwrap_or_default();
-        answer["data"]["activeTargets"]
-            .as_array()
-            .cloned()
-            .unwrap_or_default()
+        answer["data"]["activeTargets"].as_array().cloned().unwrap_or_default()
     };
     eventually("both are found", || targets().len() == 2);
     let told = services.run(&["show", "web", "--json"]).json();
@@ -258,9 +230,5 @@ fn prometheus_finds_the_instances_of_services() {
     ports.sort();
     found.sort();
     assert_eq!(found, ports);
-    assert!(
-        targets()
-            .iter()
-            .all(|target| label(target, "app") == "/web")
-    );
+    assert!(targets().iter().all(|target| label(target, "app") == "/web"));
 }

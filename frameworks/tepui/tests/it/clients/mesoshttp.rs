@@ -23,17 +23,11 @@ fn a_scheduler_on_mesoshttp_runs_commands_by_names_of_version_0() {
     };
     let cluster = Cluster::start(&["--agents=1"]);
     let saw = run(client, &cluster);
-    assert_eq!(
-        (&saw["subscribed"], &saw["over"]),
-        (&json!(true), &json!(true)),
-        "{saw}"
-    );
+    assert_eq!((&saw["subscribed"], &saw["over"]), (&json!(true), &json!(true)), "{saw}");
     assert_eq!(saw["version"], "1.11.0", "{saw}");
-    for (task, last) in [
-        ("ends", "TASK_FINISHED"),
-        ("fails", "TASK_FAILED"),
-        ("sleeps", "TASK_KILLED"),
-    ] {
+    for (task, last) in
+        [("ends", "TASK_FINISHED"), ("fails", "TASK_FAILED"), ("sleeps", "TASK_KILLED")]
+    {
         let states = saw["states"][task].as_array().expect("news of each task");
         assert_eq!(states.last(), Some(&json!(last)), "{saw}");
     }

@@ -80,10 +80,7 @@ pub(crate) fn once(
     if made.exists() {
         return Ok(());
     }
-    if !matches!(
-        std::env::var(CLIENTS).as_deref(),
-        Ok("install" | "required")
-    ) {
+    if !matches!(std::env::var(CLIENTS).as_deref(), Ok("install" | "required")) {
         return Err(format!("not installed; {CLIENTS}=install downloads it"));
     }
     let _ = std::fs::remove_dir_all(directory); // an incomplete installation, if any
@@ -103,9 +100,7 @@ pub(crate) fn succeed(command: Command) -> Result<(), String> {
 
 /// The file of a client's script.
 pub(crate) fn script(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/clients")
-        .join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients").join(name)
 }
 
 /// Checks that there is a program of this name.

@@ -33,20 +33,8 @@ fn a_program_of_mpi_runs_through_proxies_that_are_tasks() {
     let cluster = Cluster::start(&["--agents=2"]);
     client.arg(&pi).arg("4");
     let saw = run(client, &cluster);
-    assert_eq!(
-        saw["output"],
-        json!(["4 processes say 3.14159265"]),
-        "{saw}"
-    );
-    assert_eq!(
-        (&saw["code"], &saw["over"]),
-        (&json!(0), &json!(true)),
-        "{saw}"
-    );
+    assert_eq!(saw["output"], json!(["4 processes say 3.14159265"]), "{saw}");
+    assert_eq!((&saw["code"], &saw["over"]), (&json!(0), &json!(true)), "{saw}");
     let states = json!({"proxy-0": "TASK_FINISHED", "proxy-1": "TASK_FINISHED"});
-    assert_eq!(
-        (&saw["states"], &saw["agents"]),
-        (&states, &json!(2)),
-        "{saw}"
-    );
+    assert_eq!((&saw["states"], &saw["agents"]), (&states, &json!(2)), "{saw}");
 }

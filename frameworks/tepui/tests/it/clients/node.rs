@@ -19,13 +19,7 @@ pub(super) fn install(package: &str) -> Result<PathBuf, String> {
     let directory = place.join(name);
     once(&directory, |directory| {
         let mut npm = Command::new("npm");
-        npm.args([
-            "install",
-            "--no-audit",
-            "--no-fund",
-            "--loglevel=error",
-            "--prefix",
-        ]);
+        npm.args(["install", "--no-audit", "--no-fund", "--loglevel=error", "--prefix"]);
         npm.arg(directory).arg(package);
         succeed(npm)
     })?;
@@ -41,19 +35,13 @@ fn a_scheduler_on_node_takes_ports_for_its_commands_and_kills_one() {
     let cluster = Cluster::start(&["--agents=1", resources]);
     let scratch = tempfile::tempdir().unwrap();
     let mut client = Command::new("node");
-    client
-        .env("NODE_PATH", library)
-        .env("TMPDIR", scratch.path());
-    client
-        .arg("--no-deprecation")
-        .arg(script("node_scheduler.js"));
+    client.env("NODE_PATH", library).env("TMPDIR", scratch.path());
+    client.arg("--no-deprecation").arg(script("node_scheduler.js"));
     let saw = run(client, &cluster);
     assert_eq!(saw["errors"], json!([]), "{saw}");
-    for (task, last) in [
-        ("ends", "TASK_FINISHED"),
-        ("shows", "TASK_FINISHED"),
-        ("sleeps", "TASK_KILLED"),
-    ] {
+    for (task, last) in
+        [("ends", "TASK_FINISHED"), ("shows", "TASK_FINISHED"), ("sleeps", "TASK_KILLED")]
+    {
         let states = saw["states"][task].as_array().expect("news of each task");
         assert!(states.contains(&json!("TASK_RUNNING")), "{saw}");
         assert_eq!(states.last(), Some(&json!(last)), "{saw}");
@@ -61,10 +49,7 @@ fn a_scheduler_on_node_takes_ports_for_its_commands_and_kills_one() {
     }
     let calls = ["accept", "acknowledge", "kill", "teardown"];
     for call in calls {
-        assert!(
-            saw["calls"].as_array().unwrap().contains(&json!(call)),
-            "{call} in {saw}"
-        );
+        assert!(saw["calls"].as_array().unwrap().contains(&json!(call)), "{call} in {saw}");
     }
     assert!(saw["heartbeats"].as_u64() >= Some(1), "{saw}");
 }

@@ -42,22 +42,11 @@ fn users_of_a_provider_have_the_grants_of_their_groups() {
         command.env("TEPUI_TOKEN_FILE", &token);
         finish(command)
     };
-    eventually("the master knows the keys of the provider", || {
-        alice(&["ps"]).code == Some(0)
-    });
+    eventually("the master knows the keys of the provider", || alice(&["ps"]).code == Some(0));
     let weights = ["admin", "weights", "web=2"];
     let refused = alice(&weights);
     assert_contains!(refused.stderr, "oidc:alice may not change weights");
-    let grant = |who: &'static str| {
-        [
-            "admin",
-            "access",
-            "grant",
-            who,
-            "--may=manage",
-            "--role=web",
-        ]
-    };
+    let grant = |who: &'static str| ["admin", "access", "grant", who, "--may=manage", "--role=web"];
     assert_eq!(operator(&grant("oidc:group:dev")).code, Some(0));
     let refused = alice(&grant("oidc:alice"));
     assert_contains!(refused.stderr, "would outlive the membership");

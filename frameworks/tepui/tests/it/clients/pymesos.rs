@@ -19,11 +19,7 @@ fn a_scheduler_on_pymesos_runs_tasks_fails_over_and_ends() {
     let saw = run(client, &cluster);
     assert_eq!(saw["errors"], json!([]), "{saw}");
     assert_eq!(saw["over"], true, "{saw}");
-    assert_eq!(
-        (&saw["subscriptions"], &saw["same_id"]),
-        (&json!(2), &json!(true)),
-        "{saw}"
-    );
+    assert_eq!((&saw["subscriptions"], &saw["same_id"]), (&json!(2), &json!(true)), "{saw}");
     for (task, last) in [
         ("ends", "TASK_FINISHED"),
         ("shows:variable", "TASK_FINISHED"),
@@ -37,14 +33,8 @@ fn a_scheduler_on_pymesos_runs_tasks_fails_over_and_ends() {
     // It does not know what it means that a task is unknown.
     let reconciled = json!({"sleeps": "TASK_RUNNING", "nobody": "TASK_LOST"});
     assert_eq!(saw["reconciled"], reconciled, "{saw}");
-    assert!(
-        saw["heartbeats"].as_u64() >= Some(2),
-        "one at each subscription: {saw}"
-    );
-    assert_eq!(
-        (&saw["running"], &saw["completed"]),
-        (&json!(["pymesos"]), &json!(["pymesos"]))
-    );
+    assert!(saw["heartbeats"].as_u64() >= Some(2), "one at each subscription: {saw}");
+    assert_eq!((&saw["running"], &saw["completed"]), (&json!(["pymesos"]), &json!(["pymesos"])));
 }
 
 #[test]
@@ -73,11 +63,7 @@ fn a_scheduler_on_pymesos_follows_the_leader_through_zookeeper() {
     let port = |address: &str| address.rsplit(':').next().unwrap().parse::<u64>().unwrap();
     let told = json!([port(&first), port(&masters[0].1)]);
     assert_eq!((&saw["masters"], &saw["ids"]), (&told, &json!(1)), "{saw}");
-    assert_eq!(
-        (&saw["errors"], &saw["over"]),
-        (&json!([]), &json!(true)),
-        "{saw}"
-    );
+    assert_eq!((&saw["errors"], &saw["over"]), (&json!([]), &json!(true)), "{saw}");
     assert_eq!(saw["reconciled"], json!(["TASK_RUNNING"]), "{saw}");
     let states = saw["states"].as_array().expect("news of the task");
     assert_eq!(states.last(), Some(&json!("TASK_KILLED")), "{saw}");
@@ -108,16 +94,8 @@ fn an_operator_on_pymesos_asks_and_watches() {
     assert_eq!(saw["schedule"], json!({"schedule": {}}), "{saw}");
     // Reserves disk space, creates a volume there, destroys it, and releases the space.
     assert_eq!(saw["kept"], json!([[false], [true], [false], []]), "{saw}");
-    assert_eq!(
-        saw["weights"],
-        json!([{"role": "dev", "weight": 2.5}]),
-        "{saw}"
-    );
-    assert_eq!(
-        (&saw["over"], &saw["gone"]),
-        (&json!(true), &json!(true)),
-        "{saw}"
-    );
+    assert_eq!(saw["weights"], json!([{"role": "dev", "weight": 2.5}]), "{saw}");
+    assert_eq!((&saw["over"], &saw["gone"]), (&json!(true), &json!(true)), "{saw}");
     let events = saw["events"].as_array().unwrap();
     for event in [
         ["framework_added", "once"],

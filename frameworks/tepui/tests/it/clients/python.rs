@@ -48,11 +48,7 @@ impl PythonClient {
         let venv = place.join(self.name);
         let inside = venv.join("bin/python");
         once(&venv, |venv| {
-            let versions = || {
-                self.pythons
-                    .iter()
-                    .flat_map(|version| interpreters(version))
-            };
+            let versions = || self.pythons.iter().flat_map(|version| interpreters(version));
             let open = |python: &PathBuf| prefix(python).is_some_and(|it| is_open(&it));
             let python = versions().find(|python| !self.shared || open(python));
             let python = python.or_else(|| versions().next());
@@ -171,12 +167,8 @@ pub(crate) fn interpreters(version: &str) -> impl Iterator<Item = PathBuf> {
     let root = root.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".pyenv")));
     let kept = root.and_then(|root| std::fs::read_dir(root.join("versions")).ok());
     let kept = kept.into_iter().flatten().flatten();
-    let kept: Vec<PathBuf> = kept
-        .map(|entry| entry.path().join("bin").join(&name))
-        .collect();
+    let kept: Vec<PathBuf> = kept.map(|entry| entry.path().join("bin").join(&name)).collect();
     let systems = ["/usr/bin", "/usr/local/bin"].map(|place| Path::new(place).join(&name));
-    let all = std::iter::once(PathBuf::from(&name))
-        .chain(systems)
-        .chain(kept);
+    let all = std::iter::once(PathBuf::from(&name)).chain(systems).chain(kept);
     all.filter(|program| ask(program, "import ensurepip, venv").is_some())
 }

@@ -12,10 +12,7 @@ use crate::services::{Services, agents};
 use crate::support::eventually;
 
 /// Headers that both clients send.
-const JSON: Headers<'_> = &[
-    ("Accept", "application/json"),
-    ("Content-Type", "application/json"),
-];
+const JSON: Headers<'_> = &[("Accept", "application/json"), ("Content-Type", "application/json")];
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -157,10 +154,7 @@ fn typed_clients_decode_every_response() {
     send(&services, "POST /v2/apps", JSON, &app.to_string());
     let posted = data.find_map(|line| Some(line.strip_prefix("data: ")?.to_owned()));
     let posted: Posted = serde_json::from_str(&posted.unwrap()).unwrap();
-    assert_eq!(
-        (&*posted.client_ip, &*posted.uri),
-        ("127.0.0.1", "/v2/apps")
-    );
+    assert_eq!((&*posted.client_ip, &*posted.uri), ("127.0.0.1", "/v2/apps"));
     assert_eq!(posted.app_definition.id, "/shop/web");
 
     let apps = || get::<Applications>(&services, "/v2/apps?embed=apps.tasks").apps;
@@ -171,21 +165,11 @@ fn typed_clients_decode_every_response() {
     let web = apps().remove(0);
     assert_eq!((web.instances, web.tasks_running, web.cpus), (1, 1, 0.1));
     assert_eq!(web.health_checks[0].interval_seconds, 1, "rounded up");
-    assert_eq!(
-        web.health_checks[0].port_index,
-        Some(0),
-        "marathon-lb looks for it"
-    );
+    assert_eq!(web.health_checks[0].port_index, Some(0), "marathon-lb looks for it");
     let task = &web.tasks[0];
-    assert_eq!(
-        (web.ports.len(), task.ports.len(), task.host.is_empty()),
-        (1, 1, false)
-    );
+    assert_eq!((web.ports.len(), task.ports.len(), task.host.is_empty()), (1, 1, false));
     assert_eq!(task.health_check_results[0].consecutive_failures, 0);
-    assert_eq!(
-        get::<One>(&services, "/v2/apps/shop/web").app.tasks[0].id,
-        task.id
-    );
+    assert_eq!(get::<One>(&services, "/v2/apps/shop/web").app.tasks[0].id, task.id);
     let root = get::<Group>(&services, "/v2/groups");
     assert_eq!((root.apps.len(), root.groups[0].apps.len()), (0, 1));
 

@@ -84,8 +84,7 @@ impl Journey {
     ) -> Option<Journey> {
         let directory = get("the console in a browser", install)?;
         let mut node = Command::new("node");
-        node.arg(directory.join("journeys.mjs"))
-            .args([name, address]);
+        node.arg(directory.join("journeys.mjs")).args([name, address]);
         let path = std::env::var_os("PATH").unwrap_or_default();
         let browser = std::env::split_paths(&path).map(|path| path.join(BROWSER));
         node.args(words)
@@ -101,11 +100,7 @@ impl Journey {
             let lines = stdout.lines().map_while(Result::ok);
             lines.for_each(|line| drop(said.send(line)));
         });
-        Some(Journey {
-            stdin: child.stdin.take().unwrap(),
-            child,
-            lines,
-        })
+        Some(Journey { stdin: child.stdin.take().unwrap(), child, lines })
     }
 
     /// Returns the next line printed by the browser test: a step it waits for, or `arrived` at its
@@ -146,9 +141,7 @@ fn console_scripts_pass_type_checks_lints_and_tests() {
     fs::create_dir_all(&scripts).unwrap();
     copy(&root.join("master/console"), &scripts);
     let page = fs::read_to_string(root.join("libproc/src/http/introspection/page.html")).unwrap();
-    let (_, rest) = page
-        .split_once("<script type=\"module\" nonce=\"NONCE\">")
-        .unwrap();
+    let (_, rest) = page.split_once("<script type=\"module\" nonce=\"NONCE\">").unwrap();
     let (own, _) = rest.split_once("</script>").unwrap();
     fs::write(scripts.join("node.js"), format!("{own}export {{}};\n")).unwrap();
     let restate = directory.join("restate");
@@ -157,11 +150,9 @@ fn console_scripts_pass_type_checks_lints_and_tests() {
         let source = root.join("benches/peers/restate").join(name);
         fs::copy(source, restate.join(name)).unwrap();
     }
-    for words in [
-        ["tsc", "-p", "tsconfig.json"],
-        ["tsc", "-p", "restate"],
-        ["eslint", "scripts", "restate"],
-    ] {
+    for words in
+        [["tsc", "-p", "tsconfig.json"], ["tsc", "-p", "restate"], ["eslint", "scripts", "restate"]]
+    {
         let mut check = Command::new(directory.join("node_modules/.bin").join(words[0]));
         check.current_dir(&directory).args(&words[1..]);
         let done = finish(check);
@@ -192,9 +183,7 @@ fn add_work(cluster: &Cluster, folder: &Path, variables: &[(&str, &str)]) {
     );
     let app = |id: &str, more: serde_json::Value| {
         let mut app = json!({"id": id, "cpus": 0.1, "mem": 32, "ports": []});
-        app.as_object_mut()
-            .unwrap()
-            .extend(more.as_object().unwrap().clone());
+        app.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         app
     };
     let run = |words: &[&str]| {
@@ -209,10 +198,7 @@ fn add_work(cluster: &Cluster, folder: &Path, variables: &[(&str, &str)]) {
             "/shop/checkout",
             json!({"cmd": fails, "backoffSeconds": 0.2, "maxLaunchDelaySeconds": 1}),
         ),
-        (
-            "/shop/big",
-            json!({"cmd": "sleep 100", "cpus": 3.95, "instances": 2}),
-        ),
+        ("/shop/big", json!({"cmd": "sleep 100", "cpus": 3.95, "instances": 2})),
     ] {
         let file = folder.join("app.json");
         fs::write(&file, app(id, more).to_string()).unwrap();
@@ -230,9 +216,7 @@ fn console_explains_failures_runs_commands_and_drains_machines() {
     let schedulers = ["TEPUI_SERVICES", "TEPUI_CRON"].map(|name| (name, &*cluster.variables[name]));
     add_work(&cluster, place.path(), &schedulers);
     for journey in ["work", "night"] {
-        Journey::begin(journey, &cluster.master, &[])
-            .unwrap()
-            .arrive();
+        Journey::begin(journey, &cluster.master, &[]).unwrap().arrive();
     }
 }
 
@@ -279,10 +263,7 @@ fn console_requires_login_with_a_secret() {
     let asks = "--authenticate-http-readonly";
     for (flags, right) in [
         (&[&*format!("--secret-file={secret}")][..], &[token][..]),
-        (
-            &[&*credentials, asks, "--authenticate-http-readwrite"],
-            &["ada", "secret-1"],
-        ),
+        (&[&*credentials, asks, "--authenticate-http-readwrite"], &["ada", "secret-1"]),
     ] {
         let words = [&["master", "--ip=127.0.0.1", "--port=0"], flags].concat();
         let (_master, address) = &place.daemon(&words);
@@ -341,13 +322,7 @@ fn agents_and_schedulers_serve_a_status_page() {
     let (_program, id) = cluster.sleeper(&["--name=sleepy"]);
     let agents = cluster.run(&["agents", "--json"]).json();
     let agent = agents[0]["address"].as_str().unwrap().to_owned();
-    let words = [
-        "Agent ",
-        "sleepy",
-        "running",
-        "processes",
-        "messages per second",
-    ];
+    let words = ["Agent ", "sleepy", "running", "processes", "messages per second"];
     Journey::begin("node", &agent, &words).unwrap().arrive();
     cluster.run(&["kill", &id]);
 }

@@ -57,21 +57,14 @@ fn changes(tried: &Tried) -> BTreeMap<&'static str, Vec<u8>> {
     assert_eq!(status, 200);
     let client = Upid::new("client", "127.0.0.1:9".parse().unwrap()).unwrap();
     BTreeMap::from([
-        encoded(&KillTask {
-            task_id: task_id.clone(),
-            framework_id: Some(framework_id.clone()),
-        }),
-        encoded(&TeardownFramework {
-            framework_id: framework_id.clone(),
-        }),
+        encoded(&KillTask { task_id: task_id.clone(), framework_id: Some(framework_id.clone()) }),
+        encoded(&TeardownFramework { framework_id: framework_id.clone() }),
         encoded(&SetSecret {
             name: "a".to_owned(),
             value: Sealed::new(&public_key.0, b"value").unwrap(),
             public_key,
         }),
-        encoded(&RemoveSecret {
-            name: "a".to_owned(),
-        }),
+        encoded(&RemoveSecret { name: "a".to_owned() }),
         encoded(&ReencryptSecrets {}),
         encoded(&api::master::RemoveUpload {
             role: types::Role::any(),
@@ -82,13 +75,8 @@ fn changes(tried: &Tried) -> BTreeMap<&'static str, Vec<u8>> {
             role: types::Role::any(),
             name: "of-root".to_owned(),
         }),
-        encoded(&ChangeAccess {
-            change: AccessChange::Enforce(false),
-        }),
-        encoded(&IssueToken {
-            who: "nobody".to_owned(),
-            lifetime: Duration::from_secs(60),
-        }),
+        encoded(&ChangeAccess { change: AccessChange::Enforce(false) }),
+        encoded(&IssueToken { who: "nobody".to_owned(), lifetime: Duration::from_secs(60) }),
         encoded(&WriteFile {
             framework_id: framework_id.clone(),
             task_id: task_id.clone(),
@@ -111,11 +99,7 @@ fn changes(tried: &Tried) -> BTreeMap<&'static str, Vec<u8>> {
             client: Pid::assume(client.clone()),
             copy: None,
         }),
-        encoded(&Attach {
-            framework_id,
-            task_id,
-            client: Pid::assume(client),
-        }),
+        encoded(&Attach { framework_id, task_id, client: Pid::assume(client) }),
     ])
 }
 

@@ -54,12 +54,10 @@ fn agent(place: &TestDir, master: &str) -> (Program, String) {
 
 /// Returns the text at a path of names and indices.
 fn at<'a>(value: &'a Json, path: &str) -> &'a str {
-    let found = path
-        .split('.')
-        .fold(value, |value, name| match name.parse::<usize>() {
-            Ok(number) => &value[number],
-            Err(_) => &value[name],
-        });
+    let found = path.split('.').fold(value, |value, name| match name.parse::<usize>() {
+        Ok(number) => &value[number],
+        Err(_) => &value[name],
+    });
     found.as_str().unwrap_or_default()
 }
 
@@ -103,12 +101,7 @@ impl Scheduler {
         call["framework_id"] = json!({"value": self.framework_id});
         let head = head(Some(&self.stream_id));
         let answer = wire::ask(&self.hosts, &head, call.to_string().as_bytes());
-        assert_eq!(
-            answer.status,
-            202,
-            "{}",
-            String::from_utf8_lossy(&answer.body)
-        );
+        assert_eq!(answer.status, 202, "{}", String::from_utf8_lossy(&answer.body));
     }
 
     /// Launches tasks on the first offer.
@@ -153,10 +146,7 @@ fn schedulers(replay: &mut Replay, hosts: &Hosts) {
     let mut recordings = folder("scheduler-v1-json").into_iter();
     let first = recordings.next().expect("the subscription");
     let mut stream = replay.open(&hosts.master, &first);
-    let paths = [
-        "subscribed.framework_id.value",
-        "offers.offers.0.agent_id.value",
-    ];
+    let paths = ["subscribed.framework_id.value", "offers.offers.0.agent_id.value"];
     for path in paths {
         let known = |event: &Json| Some(at(event, path).to_owned()).filter(|id| !id.is_empty());
         let theirs = first.records.iter().find_map(known);
@@ -171,10 +161,7 @@ fn schedulers(replay: &mut Replay, hosts: &Hosts) {
         if !(know_offers(replay, &mut stream, &text)
             && know_update(replay, &mut stream, &first, &text))
         {
-            replay.differs(
-                &recording.name,
-                "not replayed: the event it refers to does not occur",
-            );
+            replay.differs(&recording.name, "not replayed: the event it refers to does not occur");
         } else if recording.is_stream() {
             // The end of an executor is sent to the frameworks that are subscribed at that time:
             // here, as in the recording, the first one.
@@ -184,22 +171,14 @@ fn schedulers(replay: &mut Replay, hosts: &Hosts) {
             });
             let mut another = replay.open(&hosts.master, &recording);
             let last = recording.records.last().map(kind);
-            another.wait(|seen| {
-                seen.iter()
-                    .any(|event| Some(kind(event)) == last)
-                    .then_some(())
-            });
+            another.wait(|seen| seen.iter().any(|event| Some(kind(event)) == last).then_some(()));
             another.compare(replay, &recording, kind);
             others.push(another);
         } else {
             replay.ask(&hosts.master, &recording);
         }
     }
-    stream.wait(|seen| {
-        seen.iter()
-            .any(|event| event["type"] == "ERROR")
-            .then_some(())
-    });
+    stream.wait(|seen| seen.iter().any(|event| event["type"] == "ERROR").then_some(()));
     stream.drain();
     stream.compare(replay, &first, kind);
     for recording in folder("scheduler-v1-protobuf") {
@@ -218,9 +197,7 @@ fn know_offers(replay: &mut Replay, stream: &mut Stream, request: &str) -> bool 
             continue; // A used offer: stale here, as in the recording.
         }
         let offer = stream.wait(|seen| {
-            let offers = seen
-                .iter()
-                .filter_map(|event| event["offers"]["offers"].as_array());
+            let offers = seen.iter().filter_map(|event| event["offers"]["offers"].as_array());
             let open = |offer: &&Json| {
                 let id = at(offer, "id.value");
                 let rescinded = |event: &Json| at(event, "rescind.offer_id.value") == id;
@@ -228,10 +205,7 @@ fn know_offers(replay: &mut Replay, stream: &mut Stream, request: &str) -> bool 
             };
             // The resources of an ended task may arrive as a separate offer that is too small for
             // the next one.
-            let large = offers
-                .flatten()
-                .filter(|offer| cpus(offer) >= 1.0)
-                .rfind(open);
+            let large = offers.flatten().filter(|offer| cpus(offer) >= 1.0).rfind(open);
             large.map(|offer| at(offer, "id.value").to_owned())
         });
         let Some(offer) = offer else { return false };
@@ -243,8 +217,7 @@ fn know_offers(replay: &mut Replay, stream: &mut Stream, request: &str) -> bool 
 fn cpus(offer: &Json) -> f64 {
     let resources = offer["resources"].as_array().into_iter().flatten();
     let cpus = resources.filter(|resource| resource["name"] == "cpus");
-    cpus.filter_map(|resource| resource["scalar"]["value"].as_f64())
-        .sum()
+    cpus.filter_map(|resource| resource["scalar"]["value"].as_f64()).sum()
 }
 
 /// Finds the status update that the request acknowledges. Returns false if there is none.
@@ -262,8 +235,7 @@ fn know_update(replay: &mut Replay, stream: &mut Stream, first: &Recording, requ
         // A task that is running does not report TASK_STARTING any more.
         let runs = |event: &Json| kind(event) == format!("UPDATE {} TASK_RUNNING", task(theirs));
         let is_late = at(theirs, "update.status.state") == "TASK_STARTING" && updates.any(runs);
-        same.map(|event| Some(uuid(event)))
-            .or_else(|| is_late.then_some(None))
+        same.map(|event| Some(uuid(event))).or_else(|| is_late.then_some(None))
     });
     match ours.flatten() {
         Some(ours) => replay.names.insert(uuid(theirs), ours).is_none(),
@@ -301,17 +273,10 @@ fn executors(replay: &mut Replay, hosts: &Hosts) {
     let theirs = at(subscribed, "framework_info.id.value").to_owned();
     replay.names.insert(theirs, framework_id.clone());
     // The agent registers the executor shortly after it was told to start it.
-    eventually("the executor is registered", || {
-        has_executor(&hosts.agent, "rec-ex")
-    });
+    eventually("the executor is registered", || has_executor(&hosts.agent, "rec-ex"));
     let mut stream = replay.open(&hosts.agent, &first);
     stream.wait(|seen| {
-        (seen
-            .iter()
-            .filter(|event| event["type"] == "LAUNCH")
-            .count()
-            == 2)
-            .then_some(())
+        (seen.iter().filter(|event| event["type"] == "LAUNCH").count() == 2).then_some(())
     });
     let (agent_id, executor_id) = (json!({"value": agent_id}), json!({"value": "rec-ex"}));
     for recording in recordings {
@@ -329,18 +294,12 @@ fn executors(replay: &mut Replay, hosts: &Hosts) {
     }
     let shutdown = json!({"agent_id": agent_id, "executor_id": executor_id});
     scheduler.call(json!({"type": "SHUTDOWN", "shutdown": shutdown}));
-    stream.wait(|seen| {
-        seen.iter()
-            .any(|event| event["type"] == "SHUTDOWN")
-            .then_some(())
-    });
+    stream.wait(|seen| seen.iter().any(|event| event["type"] == "SHUTDOWN").then_some(()));
     stream.drain();
     stream.compare(replay, &first, |event| at(event, "type").to_owned());
     scheduler.call(json!({"type": "TEARDOWN"}));
     // Pages must be requested after the executor has ended.
-    eventually("the executor has ended", || {
-        !has_executor(&hosts.agent, "rec-ex")
-    });
+    eventually("the executor has ended", || !has_executor(&hosts.agent, "rec-ex"));
 }
 
 /// True if an agent has a running executor with this id.
@@ -350,9 +309,7 @@ fn has_executor(agent: &str, id: &str) -> bool {
     let answer = wire::ask(agent, &head, b"");
     let state: Json = serde_json::from_slice(&answer.body).expect("the page is JSON");
     let frameworks = state["frameworks"].as_array().expect("the page has them");
-    let executors = frameworks
-        .iter()
-        .filter_map(|framework| framework["executors"].as_array());
+    let executors = frameworks.iter().filter_map(|framework| framework["executors"].as_array());
     executors.flatten().any(|executor| at(executor, "id") == id)
 }
 
@@ -373,9 +330,7 @@ fn long_run(hosts: &Hosts) -> Scheduler {
         }])
     });
     let running = |event: &&Json| kind(event) == "UPDATE longrun TASK_RUNNING";
-    let running = scheduler
-        .stream
-        .wait(|seen| seen.iter().find(running).cloned());
+    let running = scheduler.stream.wait(|seen| seen.iter().find(running).cloned());
     let status = &running.expect("the task runs")["update"]["status"];
     let acknowledge = json!({
         "agent_id": status["agent_id"], "task_id": status["task_id"], "uuid": status["uuid"],
@@ -389,29 +344,18 @@ fn recorded_requests_get_the_responses_of_apache_mesos() {
     let place = TestDir::new();
     let (master, address) = master(&place, &["--hostname=localhost"]);
     let (agent, agent_address) = agent(&place, &address);
-    let hosts = Hosts {
-        master: address,
-        agent: agent_address,
-    };
+    let hosts = Hosts { master: address, agent: agent_address };
     let mut replay = Replay::default();
-    let (watched, asked): (Vec<_>, Vec<_>) = folder("operator-v1-master")
-        .into_iter()
-        .partition(Recording::is_stream);
-    let mut watching: Vec<_> = watched
-        .iter()
-        .map(|recording| replay.open(&hosts.master, recording))
-        .collect();
+    let (watched, asked): (Vec<_>, Vec<_>) =
+        folder("operator-v1-master").into_iter().partition(Recording::is_stream);
+    let mut watching: Vec<_> =
+        watched.iter().map(|recording| replay.open(&hosts.master, recording)).collect();
 
     schedulers(&mut replay, &hosts);
     executors(&mut replay, &hosts);
     let long_run = long_run(&hosts);
-    let mut pages = [
-        folder("v0-master"),
-        folder("v0-agent"),
-        asked,
-        folder("operator-v1-agent"),
-    ]
-    .concat();
+    let mut pages =
+        [folder("v0-master"), folder("v0-agent"), asked, folder("operator-v1-agent")].concat();
     // Requests after a change of state come last.
     pages.sort_by_key(|recording| recording.name.ends_with("-after"));
     for recording in &pages {

@@ -37,10 +37,7 @@ fn rows() -> Vec<Row> {
     let rows = rows.filter_map(|row| {
         let mut cells = row.split(" | ");
         let (recording, difference) = (cells.next()?, cells.next()?);
-        let row = Row {
-            recording: recording.to_owned(),
-            difference: difference.to_owned(),
-        };
+        let row = Row { recording: recording.to_owned(), difference: difference.to_owned() };
         (recording.contains('/') || recording == "*").then_some(row)
     });
     rows.collect()
@@ -49,17 +46,12 @@ fn rows() -> Vec<Row> {
 /// Checks that the page lists exactly the differences found.
 pub(super) fn check(found: &BTreeSet<(String, String)>) {
     let rows = rows();
-    let unknown = found
-        .iter()
-        .filter(|found| !rows.iter().any(|row| row.fits(found)));
+    let unknown = found.iter().filter(|found| !rows.iter().any(|row| row.fits(found)));
     let unknown = unknown.map(|(recording, difference)| format!("| {recording} | {difference} |"));
     let unknown: Vec<_> = unknown.collect();
-    let gone = rows
-        .iter()
-        .filter(|row| !found.iter().any(|found| row.fits(found)));
-    let gone: Vec<_> = gone
-        .map(|row| format!("| {} | {} |", row.recording, row.difference))
-        .collect();
+    let gone = rows.iter().filter(|row| !found.iter().any(|found| row.fits(found)));
+    let gone: Vec<_> =
+        gone.map(|row| format!("| {} | {} |", row.recording, row.difference)).collect();
     assert!(
         unknown.is_empty() && gone.is_empty(),
         "tests/transcripts/README.md is not accurate.\nMissing rows:\n{}\nRows to remove:\n{}\n",

@@ -78,22 +78,15 @@ fn bytes(body: &str) -> Vec<u8> {
     if !body.starts_with("[binary") {
         return body.as_bytes().to_vec();
     }
-    let lines = body
-        .lines()
-        .skip(1)
-        .filter_map(|line| line.split_once("  "));
+    let lines = body.lines().skip(1).filter_map(|line| line.split_once("  "));
     let numbers = lines.filter_map(|(_, rest)| rest.split('|').next());
     let numbers = numbers.flat_map(str::split_whitespace);
-    numbers
-        .filter_map(|number| u8::from_str_radix(number, 16).ok())
-        .collect()
+    numbers.filter_map(|number| u8::from_str_radix(number, 16).ok()).collect()
 }
 
 /// Returns the recordings in a folder, ordered by name.
 pub(super) fn folder(name: &str) -> Vec<Recording> {
-    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/transcripts")
-        .join(name);
+    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts").join(name);
     let entries = std::fs::read_dir(directory).unwrap().flatten();
     let mut files: Vec<_> = entries.map(|entry| entry.path()).collect();
     files.sort();

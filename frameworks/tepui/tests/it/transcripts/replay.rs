@@ -12,13 +12,7 @@ use super::shape::Shape;
 use super::wire::{PATIENCE, ask, open};
 
 /// Headers that depend on the HTTP implementation.
-const OF_HTTP: [&str; 5] = [
-    "date",
-    "content-length",
-    "transfer-encoding",
-    "connection",
-    "vary",
-];
+const OF_HTTP: [&str; 5] = ["date", "content-length", "transfer-encoding", "connection", "vary"];
 
 /// A replay and the differences found so far.
 #[derive(Default)]
@@ -76,10 +70,8 @@ impl Replay {
         let (head, body) = self.request(recording);
         let (answer, records) = open(address, &head, &body);
         self.compare_heads(recording, &answer);
-        let (theirs, ours) = (
-            recording.header("mesos-stream-id"),
-            answer.header("mesos-stream-id"),
-        );
+        let (theirs, ours) =
+            (recording.header("mesos-stream-id"), answer.header("mesos-stream-id"));
         if let (Some(theirs), Some(ours)) = (theirs, ours) {
             self.names.insert(theirs.to_owned(), ours.to_owned());
         }
@@ -95,29 +87,18 @@ impl Replay {
             return false;
         }
         let type_of = |value: Option<&str>| value.unwrap_or("nothing").to_owned();
-        let (ours, theirs) = (
-            answer.header("content-type"),
-            recording.header("content-type"),
-        );
+        let (ours, theirs) = (answer.header("content-type"), recording.header("content-type"));
         if ours != theirs {
             let (ours, theirs) = (type_of(ours), type_of(theirs));
             self.differs(name, format!("Content-Type {ours} instead of {theirs}"));
         }
         let is_ignored = |known: &str| OF_HTTP.contains(&known) || known == "content-type";
-        for (header, _) in recording
-            .headers
-            .iter()
-            .filter(|(header, _)| !is_ignored(header))
-        {
+        for (header, _) in recording.headers.iter().filter(|(header, _)| !is_ignored(header)) {
             if answer.header(header).is_none() {
                 self.differs(name, format!("no header {header}"));
             }
         }
-        for (header, _) in answer
-            .headers
-            .iter()
-            .filter(|(header, _)| !is_ignored(header))
-        {
+        for (header, _) in answer.headers.iter().filter(|(header, _)| !is_ignored(header)) {
             if recording.header(header).is_none() {
                 self.differs(name, format!("additional header {header}"));
             }
@@ -134,10 +115,7 @@ pub(super) struct Stream {
 
 impl Stream {
     pub(super) fn new(records: Receiver<Json>) -> Stream {
-        Stream {
-            records,
-            seen: Vec::new(),
-        }
+        Stream { records, seen: Vec::new() }
     }
 
     /// Receives events until `wanted` returns `Some` for those seen so far. Returns `None` on a

@@ -67,11 +67,7 @@ impl Shape {
                 }
             }
         }
-        for name in self
-            .members
-            .keys()
-            .filter(|name| !recorded.members.contains_key(*name))
-        {
+        for name in self.members.keys().filter(|name| !recorded.members.contains_key(*name)) {
             found.insert(format!("additional `{path}.{name}`"));
         }
         // An empty list does not show the shape of its elements.
@@ -88,13 +84,6 @@ fn shapes_compare_names_and_types_but_not_values() {
     let ours = shape(r#"{"a": 2.5, "b": [{"c": "y", "d": false}], "e": [1]}"#);
     assert_eq!(ours.differences(&recorded), BTreeSet::new());
     let ours = shape(r#"{"a": "2", "b": [{"c": "y", "f": null}], "e": []}"#);
-    let expected = [
-        "`.a` is a text instead of a number",
-        "additional `.b[].f`",
-        "no `.b[].d`",
-    ];
-    assert_eq!(
-        ours.differences(&recorded).into_iter().collect::<Vec<_>>(),
-        expected
-    );
+    let expected = ["`.a` is a text instead of a number", "additional `.b[].f`", "no `.b[].d`"];
+    assert_eq!(ours.differences(&recorded).into_iter().collect::<Vec<_>>(), expected);
 }

@@ -53,10 +53,7 @@ pub(super) fn open(address: &str, head: &[String], body: &[u8]) -> (Message, Rec
             let text = String::from_utf8_lossy(&chunk).into_owned();
             // Each record is one chunk.
             let (_, record) = text.split_once('\n').expect("a length");
-            if sender
-                .send(serde_json::from_str(record).expect("JSON"))
-                .is_err()
-            {
+            if sender.send(serde_json::from_str(record).expect("JSON")).is_err() {
                 return;
             }
         }

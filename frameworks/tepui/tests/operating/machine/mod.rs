@@ -73,12 +73,7 @@ impl Machine {
         fs::remove_dir_all(etc.join(&ENABLED[5..])).ok();
         fs::create_dir_all(etc.join("default")).unwrap();
         fs::copy(package.join("tepui.default"), etc.join("default/tepui")).unwrap();
-        let mut machine = Machine {
-            name: name.to_owned(),
-            network,
-            directory,
-            first: None,
-        };
+        let mut machine = Machine { name: name.to_owned(), network, directory, first: None };
         machine.add_user("tepui", TEPUI_USER);
         machine.use_program(program);
         machine.switch_on();
@@ -120,28 +115,15 @@ impl Machine {
     pub(crate) fn switch_on(&mut self) {
         let mut words = self.network.iter();
         let mut command = Command::new(words.next().unwrap());
-        command
-            .args(words)
-            .args(["unshare", "--pid", "--mount", "--uts", "--ipc"]);
-        command.args([
-            "--fork",
-            "--kill-child",
-            "--mount-proc",
-            "--propagation=private",
-        ]);
+        command.args(words).args(["unshare", "--pid", "--mount", "--uts", "--ipc"]);
+        command.args(["--fork", "--kill-child", "--mount-proc", "--propagation=private"]);
         command.arg(self.directory.join("bin/boot"));
         command.arg(&self.directory).arg(&self.name);
         // `unshare` prints a warning about signals on some systems.
         command.stderr(File::create(self.directory.join("boot.log")).unwrap());
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap())
-            .read_line(&mut line)
-            .unwrap();
+        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
         assert_eq!(line, "ready\n", "{} does not start", self.name);
         let first = processes::children(child.id().cast_signed())[0];
         self.first = Some((child, first));
@@ -163,10 +145,7 @@ impl Machine {
 
     /// Returns the units to start when the machine starts.
     pub(crate) fn enabled(&self) -> String {
-        let units = fs::read_dir(self.path(ENABLED))
-            .into_iter()
-            .flatten()
-            .flatten();
+        let units = fs::read_dir(self.path(ENABLED)).into_iter().flatten().flatten();
         let units = units.map(|unit| unit.file_name().to_string_lossy().into_owned());
         let ours = units.filter(|unit| unit.starts_with("tepui-"));
         ours.collect::<Vec<_>>().join(" ")
@@ -194,11 +173,7 @@ impl Machine {
     /// exports stay set for later blocks. Panics if a command fails; returns the output.
     pub(crate) fn sh(&self, text: &str) -> String {
         let done = self.try_sh(text);
-        let Done {
-            code,
-            stdout,
-            stderr,
-        } = &done;
+        let Done { code, stdout, stderr } = &done;
         assert_eq!(
             *code,
             Some(0),
@@ -281,9 +256,7 @@ impl Machine {
 
     /// Returns the last lines of each unit's log.
     fn logs(&self) -> String {
-        let units = fs::read_dir(self.directory.join("journal"))
-            .unwrap()
-            .flatten();
+        let units = fs::read_dir(self.directory.join("journal")).unwrap().flatten();
         let mut all = String::new();
         for unit in units.map(|unit| unit.file_name().to_string_lossy().into_owned()) {
             let log = self.journal(&unit);

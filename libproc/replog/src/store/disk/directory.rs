@@ -68,13 +68,8 @@ impl Directory {
                 return Err(StoreError::io("lock", shown())(error));
             }
         }
-        let directory = Directory {
-            path: path.to_owned(),
-            _lock: lock,
-        };
-        directory
-            .remove_incomplete()
-            .map_err(StoreError::io("clean", shown()))?;
+        let directory = Directory { path: path.to_owned(), _lock: lock };
+        directory.remove_incomplete().map_err(StoreError::io("clean", shown()))?;
         Ok(directory)
     }
 
@@ -104,10 +99,7 @@ impl Disk for Directory {
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .open(self.path.join(name))?;
+        let file = OpenOptions::new().read(true).write(true).open(self.path.join(name))?;
         Ok(Arc::new(file))
     }
 

@@ -115,10 +115,7 @@ impl MemoryDisk {
 
     /// Adds a file that the store did not create.
     pub fn plant(&self, name: &str, bytes: &[u8]) {
-        let content = Content {
-            bytes: bytes.to_vec(),
-            unsynced: Vec::new(),
-        };
+        let content = Content { bytes: bytes.to_vec(), unsynced: Vec::new() };
         let content = Arc::new(Mutex::new(content));
         self.0.lock().files.insert(name.to_owned(), content);
     }
@@ -141,11 +138,7 @@ impl MemoryDisk {
     }
 
     fn handle(&self, content: Arc<Mutex<Content>>) -> Arc<dyn DiskFile> {
-        Arc::new(Handle {
-            disk: self.clone(),
-            content,
-            crashes: self.0.lock().crashes,
-        })
+        Arc::new(Handle { disk: self.clone(), content, crashes: self.0.lock().crashes })
     }
 }
 
@@ -204,9 +197,7 @@ impl DiskFile for Handle {
         let content = self.content.lock();
         let from = usize::try_from(offset).map_err(io::Error::other)?;
         let bytes = content.bytes.get(from..).unwrap_or_default();
-        let bytes = bytes
-            .get(..buffer.len())
-            .ok_or(io::ErrorKind::UnexpectedEof)?;
+        let bytes = bytes.get(..buffer.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
         buffer.copy_from_slice(bytes);
         Ok(())
     }

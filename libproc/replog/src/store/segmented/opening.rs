@@ -59,10 +59,7 @@ impl SegmentedStore {
             make(&disk, identity, options)?;
         }
         let recovered = SegmentedStore::open(disk, identity)?;
-        Ok(Recovered {
-            is_new,
-            ..recovered
-        })
+        Ok(Recovered { is_new, ..recovered })
     }
 
     /// Returns the identity of the store on a disk, or `None` if the disk is empty.

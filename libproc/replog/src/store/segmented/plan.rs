@@ -48,11 +48,7 @@ impl Plan {
     fn roll(&mut self) {
         self.put(Kind::Seal, &[]);
         let segment = self.last().segment + 1;
-        self.stretches.push(Stretch {
-            segment,
-            offset: HEAD as u64,
-            bytes: Vec::new(),
-        });
+        self.stretches.push(Stretch { segment, offset: HEAD as u64, bytes: Vec::new() });
         // Writing to a segment starts when the previous one is durable.
         self.durable = self.family.base(segment);
         for (number, body) in std::mem::take(&mut self.metas) {
@@ -66,14 +62,7 @@ impl Plan {
         let stretch = self.last();
         let offset = stretch.offset + stretch.bytes.len() as u64;
         let position = family.base(stretch.segment) + offset;
-        frame::write(
-            &mut stretch.bytes,
-            kind,
-            body,
-            position,
-            durable,
-            family.salt,
-        );
+        frame::write(&mut stretch.bytes, kind, body, position, durable, family.salt);
         if let Kind::Of(key) = kind {
             let length = body.len() as u32;
             self.locations.push((key, Location { position, length }));

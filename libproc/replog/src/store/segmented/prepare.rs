@@ -93,12 +93,7 @@ impl Opening {
     }
 
     fn add(&mut self, segment: u64, part: Part) {
-        let Superblock {
-            family,
-            begin,
-            noted,
-            ..
-        } = self.superblock;
+        let Superblock { family, begin, noted, .. } = self.superblock;
         let base = family.base(segment);
         match part {
             Part::Record(offset, key, length) => {
@@ -175,9 +170,7 @@ impl Opening {
         for (number, shape) in &self.shapes {
             let name = segment::name(*number);
             let path = disk.path(&name);
-            let file = disk
-                .open(&name)
-                .map_err(StoreError::io("open", path.clone()))?;
+            let file = disk.open(&name).map_err(StoreError::io("open", path.clone()))?;
             if !shape.headed {
                 file.write_at(0, &self.superblock.family.head(*number))
                     .and_then(|()| file.sync())
@@ -212,18 +205,10 @@ impl Opening {
         let durable = self.watermark.checked_sub(1);
         let durable = durable.map(|position| family.place(position).0);
         let last = self.last_used().max(durable);
-        let last = last.map_or(self.superblock.first, |last| {
-            last.max(self.superblock.first)
-        });
+        let last = last.map_or(self.superblock.first, |last| last.max(self.superblock.first));
         match self.shapes.get(&last) {
-            Some(shape) if shape.sound && !shape.sealed => End {
-                segment: last,
-                offset: shape.end,
-            },
-            _ => End {
-                segment: last + 1,
-                offset: HEAD as u64,
-            },
+            Some(shape) if shape.sound && !shape.sealed => End { segment: last, offset: shape.end },
+            _ => End { segment: last + 1, offset: HEAD as u64 },
         }
     }
 
@@ -372,22 +357,12 @@ impl SegmentedStore {
         let (from, _) = self.shared.family.place(watermark);
         let files: Vec<_> = {
             let contents = self.shared.contents.read();
-            contents
-                .files
-                .range(from..)
-                .map(|(_, file)| file.clone())
-                .collect()
+            contents.files.range(from..).map(|(_, file)| file.clone()).collect()
         };
         for (name, file) in files {
             file.sync().map_err(StoreError::io("sync", name))?;
         }
-        if !self
-            .shared
-            .contents
-            .read()
-            .files
-            .contains_key(&self.current)
-        {
+        if !self.shared.contents.read().files.contains_key(&self.current) {
             let made = create(&*self.disk, &self.shared.family, self.current);
             let file = made.map_err(|error| self.not_created(error))?;
             let name = self.disk.path(&segment::name(self.current));
@@ -403,10 +378,10 @@ impl SegmentedStore {
 
     /// Writes all metadata again, as at the beginning of each segment.
     pub(super) fn write_metas(&mut self) -> Result<(), StoreError> {
-        let again = self.metas.iter().map(|(number, body)| Record {
-            key: Key::Meta(*number),
-            body: body.clone(),
-        });
+        let again = self
+            .metas
+            .iter()
+            .map(|(number, body)| Record { key: Key::Meta(*number), body: body.clone() });
         let again: Vec<Record> = again.collect();
         self.append(&again)
     }
@@ -432,14 +407,7 @@ fn seal(
     }
     let mut bytes = Vec::new();
     let position = family.base(number) + end;
-    frame::write(
-        &mut bytes,
-        Kind::Seal,
-        &[],
-        position,
-        watermark,
-        family.salt,
-    );
+    frame::write(&mut bytes, Kind::Seal, &[], position, watermark, family.salt);
     file.write_at(end, &bytes)?;
     file.sync()
 }

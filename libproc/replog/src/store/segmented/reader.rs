@@ -94,15 +94,13 @@ impl StoreReader {
         let here: Vec<(Key, Location)> = {
             let contents = self.0.contents.read();
             let all = contents.index.iter();
-            all.filter(|(_, location)| within.contains(&location.position))
-                .collect()
+            all.filter(|(_, location)| within.contains(&location.position)).collect()
         };
         let damaged = here.into_iter().filter_map(|(key, location)| {
             let from = (location.position - base) as usize;
             let to = from + frame::HEADER + location.length as usize;
-            let whole = bytes
-                .get(from..to)
-                .is_some_and(|bytes| self.open(bytes, location.position, key));
+            let whole =
+                bytes.get(from..to).is_some_and(|bytes| self.open(bytes, location.position, key));
             (!whole).then(|| Damage {
                 file: name.clone(),
                 bytes: from as u64..to as u64,

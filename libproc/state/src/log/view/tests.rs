@@ -4,25 +4,14 @@ use super::*;
 use crate::Version;
 
 fn piece(kind: Kind, session: SessionId, message: u64, index: u32, data: Bytes) -> Bytes {
-    let piece = Piece {
-        kind,
-        session,
-        message,
-        index,
-        data,
-    };
+    let piece = Piece { kind, session, message, index, data };
     piece.encode()
 }
 
 fn set(name: &str, expected: Option<Version>, version: Version) -> Bytes {
     let value = Value::Whole(vec![1; 100].into());
     let name = name.to_owned();
-    let set = Logged::Set {
-        name,
-        expected,
-        version,
-        value,
-    };
+    let set = Logged::Set { name, expected, version, value };
     Message::Changes(vec![set]).encode()
 }
 
@@ -102,40 +91,17 @@ fn reader_starting_at_checkpoint_knows_all_variables() {
         version: entry.version,
         value: entry.value.clone(),
     });
-    let saved = Message::Saved {
-        at: 3,
-        entries: saved.collect(),
-    };
-    let checkpoint = Message::Checkpoint {
-        at: 3,
-        begin: 3,
-        count: 2,
-        session: at.session(),
-    };
-    let expunge = Logged::Expunge {
-        name: "y".to_owned(),
-        expected: versions[1],
-    };
+    let saved = Message::Saved { at: 3, entries: saved.collect() };
+    let checkpoint = Message::Checkpoint { at: 3, begin: 3, count: 2, session: at.session() };
+    let expunge = Logged::Expunge { name: "y".to_owned(), expected: versions[1] };
     log.extend([
-        piece(
-            Kind::Last,
-            second,
-            3,
-            0,
-            set("x", Some(versions[0]), versions[2]),
-        ),
+        piece(Kind::Last, second, 3, 0, set("x", Some(versions[0]), versions[2])),
         // Written by a session that is over.
         piece(Kind::Last, first, 9, 0, set("z", None, versions[3])),
         piece(Kind::Last, second, 4, 0, saved.encode()),
         piece(Kind::Last, second, 2, 1, large.slice(10..)),
         piece(Kind::Last, second, 5, 0, checkpoint.encode()),
-        piece(
-            Kind::Last,
-            second,
-            6,
-            0,
-            Message::Changes(vec![expunge]).encode(),
-        ),
+        piece(Kind::Last, second, 6, 0, Message::Changes(vec![expunge]).encode()),
     ]);
     let (all, _) = replay(&log, 1);
     let (late, _) = replay(&log, 3);
@@ -155,10 +121,7 @@ fn difference_to_another_value_is_rejected() {
         name: "x".to_owned(),
         expected: Some(a),
         version: b,
-        value: Value::Delta {
-            edits: delta::diff(&[1; 2000], &[1; 2001]).unwrap(),
-            crc: 7,
-        },
+        value: Value::Delta { edits: delta::diff(&[1; 2000], &[1; 2001]).unwrap(), crc: 7 },
     };
     let mut view = View::new(Position::FIRST);
     let first = piece(Kind::Last, session, 0, 0, set("x", None, a));

@@ -19,9 +19,7 @@ impl Requester {
     /// When the caller is not permitted.
     pub fn check_user(&self, user: &str) -> Result<(), NotAllowed> {
         if self.may_act_as(user) {
-            self.client
-                .as_ref()
-                .map_or(Ok(()), |it| it.check_user(user))
+            self.client.as_ref().map_or(Ok(()), |it| it.check_user(user))
         } else {
             Err(self.refusal(format!("act as {user}"), user))
         }
@@ -37,14 +35,8 @@ impl Requester {
             return Ok(());
         }
         let user = &*user.map_or_else(own_user, str::to_owned);
-        let object = Object {
-            role: self.role.as_ref(),
-            user: Some(user),
-            ..Object::default()
-        };
-        self.check_permission(Permission::ChangeWork, &object, |it| {
-            it.check_owning_user(user)
-        })
+        let object = Object { role: self.role.as_ref(), user: Some(user), ..Object::default() };
+        self.check_permission(Permission::ChangeWork, &object, |it| it.check_owning_user(user))
     }
 
     fn check_owning_user(&self, user: &str) -> Result<(), NotAllowed> {
@@ -74,9 +66,7 @@ impl Requester {
         if self.is_free() {
             return Ok(());
         }
-        let allowed = self
-            .check_owning_user(&own_user())
-            .or_else(|_| self.check_owning_user(ROOT));
+        let allowed = self.check_owning_user(&own_user()).or_else(|_| self.check_owning_user(ROOT));
         allowed.map_err(|_| self.refusal("operate the cluster".to_owned(), &own_user()))
     }
 
@@ -105,10 +95,7 @@ impl Requester {
     }
 
     fn refusal(&self, what: String, user: &str) -> NotAllowed {
-        let caller = self
-            .client
-            .as_deref()
-            .filter(|_| self.origin == Origin::Own);
+        let caller = self.client.as_deref().filter(|_| self.origin == Origin::Own);
         let name = caller.unwrap_or(self).name();
         let (who, name) = (name.unwrap_or("an unnamed caller"), name.unwrap_or(ANY));
         NotAllowed(format!(
@@ -138,14 +125,11 @@ impl Requester {
         let role = self.role.as_ref().unwrap_or(&any);
         let names = self.client.as_deref().unwrap_or(self).known_as(&rules);
         let granted = rules.users(names.as_deref().unwrap_or_default(), role);
-        let own = names
-            .as_ref()
-            .filter(|_| rules.acls.is_none())
-            .map(|names| {
-                let name = names.first().copied();
-                let name = name.filter(|name| LocalUser::named(name).is_some());
-                name.into_iter().chain([NOBODY])
-            });
+        let own = names.as_ref().filter(|_| rules.acls.is_none()).map(|names| {
+            let name = names.first().copied();
+            let name = name.filter(|name| LocalUser::named(name).is_some());
+            name.into_iter().chain([NOBODY])
+        });
         let is_allowed = |user: &&str| {
             let object = Object::of(role).run_by(Some(user));
             self.decide(&rules, Permission::RunTasks, &object).is_ok()

@@ -40,27 +40,13 @@ impl Requester {
         let forwarded = decoded.and_then(|json| serde_json::from_slice(&json).ok());
         let client = match forwarded {
             Some(forwarded) => self.represented(forwarded),
-            None => Requester {
-                origin: Origin::Gone,
-                ..Requester::default()
-            },
+            None => Requester { origin: Origin::Gone, ..Requester::default() },
         };
-        Requester {
-            client: Some(Box::new(client)),
-            ..self
-        }
+        Requester { client: Some(Box::new(client)), ..self }
     }
 
     fn represented(&self, forwarded: Forwarded) -> Requester {
-        let Forwarded {
-            user,
-            names,
-            principal,
-            token,
-            lifetime,
-            groups,
-            node,
-        } = forwarded;
+        let Forwarded { user, names, principal, token, lifetime, groups, node } = forwarded;
         Requester {
             origin: user.map_or(Origin::Elsewhere, Origin::Local),
             names,

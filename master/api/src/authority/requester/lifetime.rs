@@ -74,16 +74,9 @@ impl Requester {
     /// its groups are left out: otherwise, it could keep the permissions of a group after it has left the group.
     #[must_use]
     pub fn granting(&self, grant: &Grant) -> Requester {
-        let alone = Requester {
-            groups: Vec::new(),
-            ..self.clone()
-        };
+        let alone = Requester { groups: Vec::new(), ..self.clone() };
         // A client can show to everyone what it sees.
         let is_for_all = grant.who == EVERYONE && grant.level > Level::View;
-        if is_for_all || alone.known_names().contains(&grant.who) {
-            alone
-        } else {
-            self.clone()
-        }
+        if is_for_all || alone.known_names().contains(&grant.who) { alone } else { self.clone() }
     }
 }

@@ -89,16 +89,12 @@ impl Requester {
         let applies = rules.mode == Mode::Enforce && rules.acls.is_none() || self.has_token();
         let names = self.known_as(&rules).filter(|_| applies);
         let may = |permission| {
-            let checked = self.check_permission(permission, &Object::default(), |it| {
-                it.check_operator_user()
-            });
+            let checked = self
+                .check_permission(permission, &Object::default(), |it| it.check_operator_user());
             checked.is_ok()
         };
-        let is_unrestricted = if applies {
-            names.is_none()
-        } else {
-            self.is_free() || self.check_user(ROOT).is_ok()
-        };
+        let is_unrestricted =
+            if applies { names.is_none() } else { self.is_free() || self.check_user(ROOT).is_ok() };
         let users = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
         let grants = match (&names, &self.origin) {
             _ if is_unrestricted => Vec::new(),
@@ -132,11 +128,7 @@ impl Requester {
 
     /// Returns whether the caller may see the tasks in its role that run as this user.
     pub fn sees_tasks_of(&self, user: Option<&str>) -> bool {
-        let object = Object {
-            role: self.role.as_ref(),
-            user,
-            ..Object::default()
-        };
+        let object = Object { role: self.role.as_ref(), user, ..Object::default() };
         self.sees(Permission::ViewTasks, &object)
     }
 
@@ -178,9 +170,7 @@ impl Requester {
             role.is_some_and(|role| !self.sees_in(Permission::ViewRoles, role, None))
         };
         let hidden: Vec<Resource> = resources.iter().filter(is_hidden).cloned().collect();
-        let hidden = Resources::try_from(hidden)
-            .ok()
-            .filter(|it| !it.is_empty())?;
+        let hidden = Resources::try_from(hidden).ok().filter(|it| !it.is_empty())?;
         Some(resources - &hidden + &hidden.as_configured().without_reservations())
     }
 }

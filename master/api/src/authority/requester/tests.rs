@@ -29,20 +29,13 @@ fn local_user_acts_as_itself_unless_granted_more() {
     assert_eq!(alice("*=www").check(Some("www")), Ok(()));
     assert!(alice("bob=*").check(Some("www")).is_err());
     assert_eq!(alice("").login(), Some("alice"));
-    assert!(
-        requester(Origin::Gone, &[], "*=*")
-            .check(Some("x"))
-            .is_err()
-    );
+    assert!(requester(Origin::Gone, &[], "*=*").check(Some("x")).is_err());
 }
 
 #[test]
 fn remote_caller_is_restricted_if_there_are_grants() {
-    let check = |names, grants, user| {
-        requester(Origin::Elsewhere, names, grants)
-            .check(Some(user))
-            .is_ok()
-    };
+    let check =
+        |names, grants, user| requester(Origin::Elsewhere, names, grants).check(Some(user)).is_ok();
     assert!(check(&[], "", "root"));
     assert!(!check(&[], "ops=*", "root") && !check(&["secret"], "ops=*", "0:0"));
     assert!(check(&["secret"], "ops=*", "alice") && check(&["secret"], "secret=root", "root"));
@@ -78,11 +71,7 @@ fn rules_limit_named_clients() {
     ] {
         let client = ruled(ci(has_token), rules(mode, None));
         assert_eq!(check(&client, &shop), Ok(()));
-        assert_eq!(
-            check(&client, &Role::any()).is_err(),
-            is_limited,
-            "{mode:?}"
-        );
+        assert_eq!(check(&client, &Role::any()).is_err(), is_limited, "{mode:?}");
         assert_eq!(client.check_operator().is_err(), is_limited, "{mode:?}");
         assert_eq!(client.objection().is_some(), mode == Mode::Observe);
         assert_eq!(client.sees_all(), !is_limited, "{mode:?}");
@@ -108,10 +97,7 @@ fn rules_limit_named_clients() {
     let alice = ruled(alice, rules(Mode::Observe, None));
     assert_eq!(alice.check_in(Some(&Role::any()), Some("alice")), Ok(()));
     let objection = alice.objection().unwrap();
-    assert!(
-        objection.starts_with("alice may not run tasks"),
-        "{objection}"
-    );
+    assert!(objection.starts_with("alice may not run tasks"), "{objection}");
     assert_eq!(alice.objection(), None);
 
     // ACLs only take permissions away.
@@ -141,10 +127,7 @@ fn access_ends_with_the_token() {
     let client = Requester {
         has_principal: true,
         has_token: true,
-        lifetime: Some(TokenLifetime {
-            issued: Some(5),
-            expires: 60,
-        }),
+        lifetime: Some(TokenLifetime { issued: Some(5), expires: 60 }),
         ..requester(Origin::Elsewhere, &["ci"], "")
     };
     let header = client.forwarded().unwrap();
@@ -168,10 +151,7 @@ fn later_token_of_the_same_client_extends_its_access() {
     let client = |name, expires| Requester {
         has_principal: true,
         has_token: true,
-        lifetime: Some(TokenLifetime {
-            issued: None,
-            expires,
-        }),
+        lifetime: Some(TokenLifetime { issued: None, expires }),
         ..requester(Origin::Elsewhere, &[name], "")
     };
     let ci = client("ci", 60);
@@ -184,16 +164,9 @@ fn later_token_of_the_same_client_extends_its_access() {
 
 #[test]
 fn clients_see_the_same_until_their_roles_change() {
-    let grant = |who, role: &str, level| Grant {
-        role: role.parse().unwrap(),
-        level,
-        ..grant_of(who)
-    };
-    let rules = |mode, grants| Rules {
-        mode,
-        grants,
-        ..Rules::default()
-    };
+    let grant =
+        |who, role: &str, level| Grant { role: role.parse().unwrap(), level, ..grant_of(who) };
+    let rules = |mode, grants| Rules { mode, grants, ..Rules::default() };
     let shop = |level| grant("ci", "shop", level);
     let everything = || grant(EVERYONE, "*", Level::View);
     let before = rules(Mode::Enforce, vec![shop(Level::View)]);
@@ -217,10 +190,7 @@ fn clients_see_the_same_until_their_roles_change() {
 
 #[test]
 fn grants_to_others_do_not_end_frameworks_without_grants() {
-    let client = Requester {
-        has_principal: true,
-        ..requester(Origin::Elsewhere, &["ci"], "")
-    };
+    let client = Requester { has_principal: true, ..requester(Origin::Elsewhere, &["ci"], "") };
     let rules = |names: &[&str]| Rules {
         mode: Mode::Enforce,
         grants: names.iter().copied().map(grant_of).collect(),
@@ -241,14 +211,8 @@ fn members_cannot_grant_the_rights_of_their_group_to_themselves() {
         groups: vec![group.to_owned()],
         ..requester(Origin::Elsewhere, &["alice"], "")
     };
-    let grant = |who, level| Grant {
-        level,
-        ..grant_of(who)
-    };
-    let rules = |who| Rules {
-        grants: vec![grant(who, Level::Manage)],
-        ..Rules::default()
-    };
+    let grant = |who, level| Grant { level, ..grant_of(who) };
+    let rules = |who| Rules { grants: vec![grant(who, Level::Manage)], ..Rules::default() };
     let may = |who, level| {
         let grant = grant(who, level);
         let (client, object) = (alice.granting(&grant), Object::of(&grant.role));
@@ -276,21 +240,13 @@ fn only_owners_end_and_change_things() {
     // Clients without a name from other machines, with and without grants.
     for (names, grants) in [(&[][..], ""), (&["secret"], ""), (&["secret"], "ops=*")] {
         let remote = requester(Origin::Elsewhere, names, grants);
-        assert_eq!(
-            remote.check_owner(Some("root")),
-            Ok(()),
-            "{names:?} {grants}"
-        );
+        assert_eq!(remote.check_owner(Some("root")), Ok(()), "{names:?} {grants}");
         assert_eq!(remote.check_operator(), Ok(()), "{names:?} {grants}");
     }
     let ops = |grants| requester(Origin::Elsewhere, &["ops", "secret"], grants);
     assert_eq!(ops("").check_operator(), Ok(()));
     assert!(ops("alice=root").check_operator().is_err());
-    assert!(
-        requester(Origin::Gone, &[], "*=*")
-            .check_operator()
-            .is_err()
-    );
+    assert!(requester(Origin::Gone, &[], "*=*").check_operator().is_err());
 }
 
 #[test]
@@ -309,10 +265,7 @@ fn forwarded_request_needs_the_permission_of_its_client() {
     let ops = sent(requester(Origin::Elsewhere, &["ops"], ""));
     assert!(ops.check(Some("www")).is_ok() && ops.check(Some("root")).is_err());
     assert_eq!(sent(master()).check(Some("root")), Ok(()));
-    for unknown in [
-        sent(requester(Origin::Gone, &[], "")),
-        master().on_behalf_of("{"),
-    ] {
+    for unknown in [sent(requester(Origin::Gone, &[], "")), master().on_behalf_of("{")] {
         assert!(unknown.check(Some("www")).is_err());
     }
     // The header gives nobody more rights.
@@ -328,10 +281,7 @@ fn forwarded_identity_names_an_untrusted_proxy() {
         proof: proof::PASSWORD.into(),
         ..Identity::default()
     };
-    let client = Requester {
-        identity: ops.clone(),
-        ..requester(Origin::Elsewhere, &["ops"], "")
-    };
+    let client = Requester { identity: ops.clone(), ..requester(Origin::Elsewhere, &["ops"], "") };
     let header = client.identity_header();
     let master = requester(Origin::Own, &[], "").identified_by(&header);
     assert_eq!(master.identity(), ops);
@@ -369,15 +319,11 @@ fn member(origin: Origin, grants: &[(&str, Level, &[&str])]) -> Requester {
         level: *level,
         users: users.iter().map(|user| (*user).to_owned()).collect(),
     };
-    let client = Requester {
-        has_principal: true,
-        has_token: true,
-        ..requester(origin, &["ci"], "")
-    };
-    client.grants.set_rules(Rules {
-        grants: grants.iter().map(grant).collect(),
-        ..Rules::default()
-    });
+    let client =
+        Requester { has_principal: true, has_token: true, ..requester(origin, &["ci"], "") };
+    client
+        .grants
+        .set_rules(Rules { grants: grants.iter().map(grant).collect(), ..Rules::default() });
     client
 }
 
@@ -388,17 +334,8 @@ fn default_user_is_root_only_if_the_grants_allow_no_other() {
         (&[("shop", Level::Run, &["root", "shop"])], "shop"),
         (&[("shop", Level::Run, &["0", "www"])], "www"),
         (&[("shop", Level::Run, &["root", "*"])], "nobody"),
-        (
-            &[("shop", Level::Run, &["root"]), ("*", Level::Run, &[])],
-            "nobody",
-        ),
-        (
-            &[
-                ("shop", Level::Run, &["root"]),
-                ("ads", Level::Run, &["ads"]),
-            ],
-            "root",
-        ),
+        (&[("shop", Level::Run, &["root"]), ("*", Level::Run, &[])], "nobody"),
+        (&[("shop", Level::Run, &["root"]), ("ads", Level::Run, &["ads"])], "root"),
         (&[("shop", Level::Run, &["root"])], "root"),
         (&[("shop", Level::Run, &[])], "nobody"),
         (&[("*", Level::Admin, &[])], "nobody"),
@@ -421,23 +358,14 @@ fn default_user_is_root_only_if_the_grants_allow_no_other() {
 #[test]
 fn rights_name_the_highest_roles_for_tasks() {
     let roles = |grants: &[(&str, Level)]| -> Vec<String> {
-        let grants: Vec<_> = grants
-            .iter()
-            .map(|(role, level)| (*role, *level, &[][..]))
-            .collect();
+        let grants: Vec<_> = grants.iter().map(|(role, level)| (*role, *level, &[][..])).collect();
         let roles = member(Origin::Elsewhere, &grants).rights().roles();
         roles.iter().map(Role::to_string).collect()
     };
     let shop = ("shop", Level::Run);
-    assert_eq!(
-        roles(&[shop, ("*", Level::View), ("ads", Level::View)]),
-        ["shop"]
-    );
+    assert_eq!(roles(&[shop, ("*", Level::View), ("ads", Level::View)]), ["shop"]);
     assert_eq!(roles(&[("shop/web", Level::Manage), shop, shop]), ["shop"]);
-    assert_eq!(
-        roles(&[shop, ("shopping", Level::Run)]),
-        ["shop", "shopping"]
-    );
+    assert_eq!(roles(&[shop, ("shopping", Level::Run)]), ["shop", "shopping"]);
     assert_eq!(roles(&[shop, ("*", Level::Admin)]), ["*"]);
     assert!(roles(&[("*", Level::View)]).is_empty());
 }

@@ -17,9 +17,7 @@ fn build(version: &str, glibc: &str) -> Build {
 }
 
 fn hosts(before: Option<&App>, build: &Build, options: &HostOptions) -> App {
-    let mut app = bank()
-        .hosts(before.map(definition), build, options)
-        .unwrap();
+    let mut app = bank().hosts(before.map(definition), build, options).unwrap();
     deployment::spread(&mut app);
     let app = typed(&app).unwrap();
     app.validate().unwrap();
@@ -37,42 +35,23 @@ fn upgrade_keeps_the_options_that_it_does_not_name() {
     (options.hosts, options.cpus, options.mem_mib) = (Some(1), Some(1.0), Some(128.0)); // the defaults of all apps
     options.publish = Some("8000".to_owned());
     options.env = [("A".to_owned(), "1".to_owned())].into();
-    options.secrets = vec![
-        ("B".to_owned(), "b".to_owned()),
-        ("keys/c".to_owned(), "c".to_owned()),
-    ];
+    options.secrets = vec![("B".to_owned(), "b".to_owned()), ("keys/c".to_owned(), "c".to_owned())];
     options.constraints = vec!["rack:IS:r1".parse().unwrap()];
     let mut first = hosts(None, &build("1", "2.17"), &options);
     assert_eq!(first.id.as_str(), "/my-bank/hosts");
     assert_eq!(first.service().unwrap().ports[0].published, Some(8000));
     assert_eq!(hosts(Some(&first), &build("1", "2.17"), &options), first);
-    assert_eq!(
-        hosts(Some(&first), &build("1", "2.17"), &HostOptions::default()),
-        first
-    );
+    assert_eq!(hosts(Some(&first), &build("1", "2.17"), &HostOptions::default()), first);
 
     first.gpus = 1; // by `tepui services edit`
     let mut forced = HostOptions::default();
     forced.force = true;
     forced.env = [("D".to_owned(), "2".to_owned())].into();
     let second = hosts(Some(&first), &build("2", "2.39"), &forced);
-    assert_eq!(
-        (second.instances, second.cpus, second.mem, second.gpus),
-        (1, 1.0, 128.0, 1)
-    );
-    assert_eq!(
-        (second.service(), &second.container),
-        (first.service(), &first.container)
-    );
-    assert!(
-        ["A", "B", "D"]
-            .iter()
-            .all(|name| second.env.contains_key(*name))
-    );
-    assert_eq!(
-        rules(&second),
-        ["rack:IS:r1", "@glibc:AT_LEAST:2.39", "hostname:GROUP_BY:2"]
-    );
+    assert_eq!((second.instances, second.cpus, second.mem, second.gpus), (1, 1.0, 128.0, 1));
+    assert_eq!((second.service(), &second.container), (first.service(), &first.container));
+    assert!(["A", "B", "D"].iter().all(|name| second.env.contains_key(*name)));
+    assert_eq!(rules(&second), ["rack:IS:r1", "@glibc:AT_LEAST:2.39", "hostname:GROUP_BY:2"]);
     let uris: Vec<&String> = second.fetch.iter().map(|it| &it.uri).collect();
     assert_eq!(uris, [&build("2", "2.39").uri]);
 
@@ -92,10 +71,7 @@ fn upgrade_leaves_a_program_that_clients_can_reach() {
     reset.reset = true;
     assert_eq!(hosts(Some(&first), &build, &reset), plain);
 
-    let stopped = App {
-        instances: 0,
-        ..first.clone()
-    };
+    let stopped = App { instances: 0, ..first.clone() };
     assert_eq!(hosts(Some(&stopped), &build, &options), first);
 }
 
@@ -112,10 +88,7 @@ fn store_only_grows_and_keeps_its_replicas() {
     let shape = StoreShape::new(None, None, None).unwrap();
     let first = typed(&bank().store(None, shape, &["rack:IS:r1".parse().unwrap()])).unwrap();
     first.validate().unwrap();
-    assert_eq!(
-        (first.instances, first.mem, first.data_volumes()[0].size_mib),
-        (3, 768.0, 1_280)
-    );
+    assert_eq!((first.instances, first.mem, first.data_volumes()[0].size_mib), (3, 768.0, 1_280));
     assert_eq!(StoreShape::of_labels(&first.labels), Some(shape));
     let again = |shape| typed(&bank().store(Some(definition(&first)), shape, &[])).unwrap();
     assert_eq!(again(shape), first);
@@ -124,16 +97,10 @@ fn store_only_grows_and_keeps_its_replicas() {
     assert_eq!(change(Some(3), Some(shape.size)), Ok(shape));
     assert_eq!(change(Some(1), None), Err(Invalid::OtherReplicas(3)));
     assert_eq!(change(Some(2), None), Err(Invalid::Replicas(2)));
-    assert_eq!(
-        change(None, Some(1 << 20)),
-        Err(Invalid::Smaller(shape.size))
-    );
+    assert_eq!(change(None, Some(1 << 20)), Err(Invalid::Smaller(shape.size)));
     assert_eq!(change(None, Some(5 << 30)), Err(Invalid::Size(5 << 30)));
     let larger = again(change(None, Some(1 << 30)).unwrap());
-    assert_eq!(
-        (larger.mem, larger.data_volumes()[0].size_mib),
-        (3_072.0, 5_120)
-    );
+    assert_eq!((larger.mem, larger.data_volumes()[0].size_mib), (3_072.0, 5_120));
     assert_eq!(rules(&larger), ["rack:IS:r1", "hostname:UNIQUE"]);
     assert_eq!(
         json!(larger.cmd),
@@ -147,34 +114,17 @@ fn names_become_ids_of_groups() {
         let group = deployment::group(name).unwrap();
         assert_eq!(group.parse::<PathId>().unwrap().as_str(), group);
     }
-    for name in [
-        "",
-        ".",
-        "..",
-        "a/b",
-        "-a",
-        "a_",
-        "a..b",
-        "a b",
-        "a;b",
-        "bänk",
-        &"a".repeat(101),
-    ] {
+    for name in ["", ".", "..", "a/b", "-a", "a_", "a..b", "a b", "a;b", "bänk", &"a".repeat(101)]
+    {
         assert!(deployment::group(name).is_err(), "{name}");
     }
 }
 
 #[test]
 fn ports_and_sizes_are_parsed() {
+    assert!(["8000", "127.0.0.1:8000"].iter().all(|it| published(it).is_ok()));
     assert!(
-        ["8000", "127.0.0.1:8000"]
-            .iter()
-            .all(|it| published(it).is_ok())
-    );
-    assert!(
-        ["0", "8000:80", "10.0.0.1:80", "http", "70000"]
-            .iter()
-            .all(|it| published(it).is_err())
+        ["0", "8000:80", "10.0.0.1:80", "http", "70000"].iter().all(|it| published(it).is_err())
     );
     let sizes = ["64KB", "2", "1.5GB"].map(|it| store_size(it).unwrap());
     assert_eq!(sizes, [64 << 10, 2 << 20, 3 << 29]);
