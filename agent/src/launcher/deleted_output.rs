@@ -22,7 +22,7 @@ pub(super) fn restore() {
 fn restore_file(descriptor: i32, name: &str) -> io::Result<()> {
     let open = format!("/proc/self/fd/{descriptor}");
     let found = fs::metadata(&open)?;
-    let is_lost = found.is_file() && found.nlink() == 0 && (1..=SIZE_MAX).contains(&found.len());
+    let is_lost = found.is_file() && found.nlink() == 0 && found.len() <= SIZE_MAX;
     if !is_lost {
         return Ok(());
     }

@@ -150,7 +150,7 @@ pub(crate) async fn supervising_process_uses_little_memory(cluster: Cluster) {
 pub(crate) async fn output_is_complete_although_its_file_was_deleted(mut cluster: Cluster) {
     // The second task leaves a link that leads out of its sandbox in the last path of the file.
     for (name, line) in [
-        ("deleted", "echo a; rm stdout; echo b"),
+        ("deleted", "echo a; rm stdout stderr; echo b"),
         ("moved", "echo a; mkdir d; mv stdout d; rm -r d; ln -s .. d; echo b"),
     ] {
         let What::Command(command) = shell(line) else {
@@ -163,6 +163,7 @@ pub(crate) async fn output_is_complete_although_its_file_was_deleted(mut cluster
             cluster.launch(id, what).await;
             assert_eq!(cluster.exit().await, (id.clone(), ExitStatus::Exited(0)));
             assert_eq!(cluster.output(id, "stdout"), "a\nb\n", "{id}");
+            assert_eq!(cluster.output(id, "stderr"), "", "{id}");
         }
     }
 }
