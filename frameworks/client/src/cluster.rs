@@ -189,7 +189,17 @@ impl ClusterClient {
 
     fn advised(&self, error: Error) -> Error {
         let name = self.name();
+        // Over HTTP, a mismatch of TLS looks like a master that is missing or too old.
+        let (has_token, has_tls) = (self.route.relay.is_some(), self.security().is_tls());
         error.advised(|cause| match cause {
+            AskError::Refused | AskError::Unreachable | AskError::Lost if has_token && has_tls => Some(format!(
+                "no master at {name} answers over TLS: check that one is running, that --tls-ca contains the authority of \
+                 its certificate, and that it has --http-access=pages"
+            )),
+            AskError::NotAccepted | AskError::Undecodable if has_token && !has_tls => Some(format!(
+                "the master at {name} does not accept this request: if it uses TLS, add --tls-ca. Otherwise it has just \
+                 lost its leadership, or has an earlier version: try again, or upgrade the masters"
+            )),
             AskError::Refused | AskError::Unreachable | AskError::Timeout | AskError::Lost => {
                 Some(format!("no master is running at {name}: {OTHER_MASTER}"))
             }
