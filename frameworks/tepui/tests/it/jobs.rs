@@ -86,6 +86,7 @@ fn held_script_runs_in_the_directory_of_its_submission() {
     let done = typed("echo typed | tepui jobs run -i 'cat data -; exit 3'");
     assert_eq!(done.text(), "here\ntyped\n", "{}", done.stderr);
     assert_eq!(done.code, Some(3));
+    assert_eq!(typed("tepui jobs run -it bash").code, Some(2), "there is no terminal");
     let usage = queue.run(&["usage", "--by=role", "--all", "--json"]).json();
     assert_eq!((&usage[0]["role"], &usage[0]["attempts"]), (&json!("*"), &json!(2)));
 
