@@ -8,6 +8,7 @@ use std::io::{self, IsTerminal as _, Read as _};
 use std::os::fd::AsFd as _;
 use std::process::ExitCode;
 use std::sync::mpsc as blocking;
+use std::time::Duration;
 
 use anyhow::Result;
 use api::executor::Exit;
@@ -29,6 +30,9 @@ const PIECES_MAX: usize = 4;
 const READ_BYTES: usize = 16 << 10;
 /// Ctrl-D, which ends the input of a terminal.
 const END_OF_INPUT: u8 = 4;
+/// Interval at which Ctrl-D is repeated. It ends only one read, and is lost if the program changes the mode of its terminal
+/// first, as bash does.
+const END_REPEAT: Duration = Duration::from_secs(1);
 /// Ctrl-P, Ctrl-Q: detaches from a task.
 const DETACH: [u8; 2] = [16, 17];
 
@@ -205,15 +209,18 @@ pub(crate) async fn connect(
             }
         }
         // The end of input. On a terminal, the user has already typed it as a key.
-        let end = match (kind, reads) {
+        match (kind, reads) {
             (SessionKind::Task | SessionKind::TaskOnTerminal, _)
-            | (SessionKind::Terminal, InputSource::Nothing) => {
-                return false;
+            | (SessionKind::Terminal, InputSource::Nothing) => {}
+            (SessionKind::Terminal, InputSource::Stdin) => {
+                while node.ask(session, Input { data: vec![END_OF_INPUT] }).await.is_ok() {
+                    tokio::time::sleep(END_REPEAT).await;
+                }
             }
-            (SessionKind::Terminal, InputSource::Stdin) => vec![END_OF_INPUT],
-            (SessionKind::Pipes, _) => Vec::new(),
-        };
-        let _ = node.ask(session, Input { data: end }).await; // the process may have ended
+            (SessionKind::Pipes, _) => {
+                let _ = node.ask(session, Input { data: Vec::new() }).await; // the process may have ended
+            }
+        }
         false
     };
     // The session process normally ends after this function.

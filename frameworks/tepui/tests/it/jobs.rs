@@ -86,14 +86,15 @@ fn held_script_runs_in_the_directory_of_its_submission() {
     let done = typed("echo typed | tepui jobs run -i 'cat data -; exit 3'");
     assert_eq!(done.text(), "here\ntyped\n", "{}", done.stderr);
     assert_eq!(done.code, Some(3));
-    assert_eq!(typed("tepui jobs run -it bash").code, Some(2), "there is no terminal");
+    let done = typed("printf 'no newline' | tepui jobs run -it 'cat; cat; exit 4'");
+    assert_eq!(done.code, Some(4), "each read finds the end of the input");
     let usage = queue.run(&["usage", "--by=role", "--all", "--json"]).json();
-    assert_eq!((&usage[0]["role"], &usage[0]["attempts"]), (&json!("*"), &json!(2)));
+    assert_eq!((&usage[0]["role"], &usage[0]["attempts"]), (&json!("*"), &json!(3)));
 
     let address = format!("--jobs={}", queue.address);
     let line = "echo started; sleep 1000";
     for (job, signal, outcome) in
-        [("3", Signal::SIGINT, json!("killed")), ("4", Signal::SIGHUP, json!(null))]
+        [("4", Signal::SIGINT, json!("killed")), ("5", Signal::SIGHUP, json!(null))]
     {
         let run = queue.cluster.start_program(&["jobs", "run", &address, line]);
         eventually("the job has started", || queue.run(&["logs", job]).text() == "started\n");

@@ -4,7 +4,6 @@
 //! the pipe open and writes the code of the command. So the job has the result of the command, and also ends if this
 //! program is killed.
 
-use std::io::IsTerminal as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -71,10 +70,6 @@ impl InteractiveFlags {
                 "-t needs -i: -it gives the command a terminal, and --timeout=1h30m limits its time",
             ),
             _ if words.is_empty() && !has_image => refuse("-i needs a command, such as bash"),
-            // A terminal has no reliable end of input, so a shell would keep its resources for ever.
-            (true, true) if !std::io::stdin().is_terminal() => {
-                refuse("standard input is not a terminal: use -i without -t")
-            }
             (true, has_terminal) => Ok(Some(Session {
                 command: command_words::command(words, has_image),
                 has_terminal,
