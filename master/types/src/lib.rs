@@ -109,6 +109,7 @@ pub use quota::Quota;
 pub use ranges::{MAX_RANGES, Range, Ranges};
 pub use readiness::Readiness;
 pub use reason::Reason;
+pub use request::{ACCOUNT_LABEL, GANG_LABEL};
 pub use request::{MAX_REQUESTS, OfferedTasks, REQUEST_LABEL, TaskRequest, is_request_named};
 pub use reservation::{Reservation, ReservationKind};
 pub use resource::{MAX_RESERVATIONS, Resource};

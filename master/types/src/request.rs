@@ -18,6 +18,13 @@ const MAX_REASON_BYTES: usize = 4_096;
 /// Label of a task with the name of the request that it belongs to.
 pub const REQUEST_LABEL: &str = "tepui.request";
 
+/// Label of a task with the [account](TaskRequest::account) whose share it counts for.
+pub const ACCOUNT_LABEL: &str = "tepui.account";
+
+/// Label of a task with the name of its gang. Tasks of a framework with the same value lose their work together if one of them
+/// is stopped.
+pub const GANG_LABEL: &str = "tepui.gang";
+
 /// Tasks of one kind that a framework wants to run: what each needs, how many, and where. The allocator offers
 /// resources for them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +65,10 @@ pub struct TaskRequest {
     /// Time since which the tasks wait, in milliseconds since 1970. `None`: since the master received the request.
     #[serde(default)]
     pub since_ms: Option<u64>,
+    /// User for whom the tasks run. The accounts of a framework get equal shares of what it gets in a role. Give the tasks the
+    /// [label](ACCOUNT_LABEL), too. `None`: the default account of the framework.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
 }
 
 /// Tasks of a request for which an offer has room.
@@ -122,6 +133,7 @@ impl TaskRequest {
             gang: false,
             waits_for: None,
             since_ms: None,
+            account: None,
         }
     }
 
@@ -140,11 +152,12 @@ impl TaskRequest {
             spread,
             gang,
             waits_for,
+            account,
         } = self;
         (role, need, ports, spread, gang, priority)
             == (&other.role, &other.need, &other.ports, &other.spread, &other.gang, &other.priority)
-            && (constraints, time_limit, waits_for)
-                == (&other.constraints, &other.time_limit, &other.waits_for)
+            && (constraints, time_limit, waits_for, account)
+                == (&other.constraints, &other.time_limit, &other.waits_for, &other.account)
     }
 
     /// Checks the lengths of texts, the time limit and the resources.
@@ -154,6 +167,8 @@ impl TaskRequest {
     /// Fails when a text or the time limit is too long, or the resources are invalid or missing.
     pub fn validate(&self) -> Result<(), InvalidInfo> {
         InvalidInfo::limit("the name of the request", self.name.len(), MAX_NAME_BYTES)?;
+        let account = self.account.as_ref().map_or(0, String::len);
+        InvalidInfo::limit("the account of the request", account, MAX_NAME_BYTES)?;
         let reason = self.waits_for.as_ref().map_or(0, String::len);
         InvalidInfo::limit("the reason of the request", reason, MAX_REASON_BYTES)?;
         validate_duration("the time limit of the request", self.time_limit)?;
@@ -316,6 +331,7 @@ mod tests {
         assert!(one.is_like(&other));
         other.waits_for = Some("job 1 to end".into());
         assert!(!one.is_like(&other));
+        assert!(!one.is_like(&TaskRequest { account: Some("ann".into()), ..one.clone() }));
         let limited = |time| TaskRequest { time_limit: Some(time), ..one.clone() };
         assert!(!one.is_like(&limited(Duration::from_secs(9))));
         assert!(limited(Duration::MAX).validate().is_err());

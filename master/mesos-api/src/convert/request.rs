@@ -22,6 +22,7 @@ impl From<&TaskRequest> for Request {
             waits_for: tasks.waits_for.clone(),
             priority: (!tasks.priority.is_normal()).then(|| tasks.priority.as_str().to_owned()),
             max_completion_time: tasks.time_limit.map(Into::into),
+            account: tasks.account.clone(),
         }
     }
 }
@@ -62,6 +63,7 @@ fn request((index, message): (usize, Request)) -> Result<TaskRequest, FieldError
         spread: message.spread.unwrap_or(false),
         gang: message.gang.unwrap_or(false),
         waits_for: message.waits_for,
+        account: message.account,
         ..TaskRequest::new(name, need, message.count.unwrap_or(0))
     };
     let checked = request.validate();

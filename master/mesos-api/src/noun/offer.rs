@@ -90,5 +90,7 @@ message! {
         1008 priority: Option<String>,
         /// Maximum duration of each task. By default, it is unlimited.
         1009 max_completion_time: Option<DurationInfo>,
+        /// User for whom the tasks run. The accounts of a framework get equal shares.
+        1010 account: Option<String>,
     }
 }
