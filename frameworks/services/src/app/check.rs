@@ -203,6 +203,7 @@ impl App {
         flaws.extend(self.flaw_of_secrets());
         flaws.extend(self.flaws_of_published_ports());
         flaws.extend(self.flaws_of_volumes());
+        flaws.extend(self.flaws_of_externals());
         match flaws.is_empty() {
             true => Ok(()),
             false => Err(Flaws(flaws)),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use mesos_api::{BadContainerOption, ContainerOptions};
 use serde::{Deserialize, Serialize};
 
-use super::{App, Flaw, Persistent, PullConfig};
+use super::{App, External, Flaw, Persistent, PullConfig};
 
 /// Mode of the network of the agent, which is the default.
 pub const HOST: &str = "host";
@@ -86,6 +86,9 @@ pub struct Volume {
     /// Keeps the data when the instance ends. `None`: the volume is not persistent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistent: Option<Persistent>,
+    /// The named volume that is mounted here. `None`: the source is one of the other fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external: Option<External>,
 }
 
 /// A port of a container.
@@ -171,6 +174,7 @@ impl Volume {
             mode: if is_read_only { "RO" } else { "RW" }.to_owned(),
             secret: None,
             persistent: None,
+            external: None,
         }
     }
 }

@@ -8,6 +8,7 @@ mod constraints;
 mod container;
 mod disks;
 mod endings;
+mod external;
 mod fields;
 mod networks;
 pub(crate) mod publishing;
@@ -32,6 +33,7 @@ pub use container::{
 };
 pub use disks::{DiskChoice, DiskKind};
 pub use endings::{Completes, Limit, ResourceLimits, Unlimited};
+pub use external::External;
 pub(crate) use fields::GROUP;
 pub use publishing::{NAMES, PORTS, PUBLISH};
 pub(crate) use read::checked;

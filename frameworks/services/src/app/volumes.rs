@@ -77,9 +77,9 @@ impl Persistent {
 }
 
 impl App {
-    /// Returns whether instances have persistent volumes, and therefore numbered slots.
+    /// Returns whether instances have persistent or named volumes, and therefore numbered slots.
     pub fn keeps_data(&self) -> bool {
-        self.volumes().iter().any(|it| it.persistent.is_some())
+        self.volumes().iter().any(|it| it.persistent.is_some() || it.external.is_some())
     }
 
     /// Returns the persistent volumes. A volume whose `hostPath` is the `containerPath` of a persistent one says where that is

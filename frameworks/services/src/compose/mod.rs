@@ -6,6 +6,7 @@
 //! Every key of the format has a [decision](keys): it is carried out, ignored with a warning, or refused. There is no I/O: files
 //! are read through [`Files`].
 
+mod binds;
 mod canonical;
 mod converting;
 mod deletion;
@@ -17,6 +18,7 @@ mod keys;
 mod loading;
 mod merging;
 mod mounts;
+mod named;
 mod placement;
 mod ports;
 mod project;
