@@ -35,6 +35,7 @@ mod awaited;
 mod backlog;
 mod candidate;
 mod change_error;
+mod claims;
 mod cluster;
 mod conversion;
 mod converting;

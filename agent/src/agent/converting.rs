@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use api::agent::Convert;
+use api::agent::{Convert, LabelVolume};
 use api::master::{ConversionOutcome, Converted, ReportHoldings};
 use libproc::env;
 use libproc::prelude::*;
@@ -91,6 +91,20 @@ impl Handler<Convert> for Agent {
                 discarded.iter().for_each(Discarded::remove_label);
                 std::thread::spawn(move || discarded.iter().for_each(Discarded::delete));
             });
+        }
+    }
+}
+
+impl Handler<LabelVolume> for Agent {
+    type Result = ();
+    fn handle(&mut self, message: LabelVolume, ctx: &mut Context<Self>) {
+        let LabelVolume { role, id, label } = message;
+        if !self.obeys(ctx) {
+            return;
+        }
+        if let Some(holding) = self.state.label_volume(&role, &id, label) {
+            self.volumes.resized(holding);
+            self.once_written(ctx, |agent, ctx| agent.report_holdings(ctx));
         }
     }
 }

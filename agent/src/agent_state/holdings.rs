@@ -1,9 +1,9 @@
 //! Reservations and volumes: the part of the agent's resources that frameworks and operators have changed.
 
-use types::VolumeFiles;
 use types::{
     ContainerId, Conversion, FrameworkId, Holding, Operation, Resource, Resources, Scalar,
 };
+use types::{Role, VolumeFiles, VolumeLabel};
 
 use super::{AgentState, RejectReason};
 use crate::checkpoints::Key;
@@ -123,6 +123,26 @@ impl AgentState {
                 self.changed.insert(Key::Agent);
             }
         }
+    }
+
+    /// Sets the label of a volume, unless it has a later revision. Returns the volume if its label has changed.
+    pub(crate) fn label_volume(
+        &mut self,
+        role: &Role,
+        id: &str,
+        mut label: VolumeLabel,
+    ) -> Option<&Holding> {
+        let holding = self.holdings.iter_mut().find(|it| it.has_id(role, id))?;
+        match &holding.label {
+            Some(own) if own.revision >= label.revision => return None,
+            Some(own) => label.starts = own.starts,
+            // The master notices an empty volume in place of one with data by its lower number.
+            None if holding.files == VolumeFiles::Unused => label.starts = 0,
+            None => label.starts = label.starts.max(1),
+        }
+        holding.label = Some(label);
+        self.changed.insert(Key::Agent);
+        Some(holding)
     }
 
     /// Records what is known of the files of volumes. Returns whether that has changed.

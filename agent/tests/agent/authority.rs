@@ -18,7 +18,7 @@ use crate::rig::{Rig, custom};
 
 mod every {
     every_message! {
-    Registered, Reregistered, Refused, Ping, RunTask, RunGroup, Convert, Drain, KillTask,
+    Registered, Reregistered, Refused, Ping, RunTask, RunGroup, Convert, LabelVolume, Drain, KillTask,
     AcknowledgeUpdate, TellAgain, SetAccess, SetRoutes, ChangeRoutes, GetEnded, ShutdownFramework, ShutdownExecutor, ToExecutor,
     RegisterExecutor, ExecutorUpdate, ToFramework, ReadFile, ListFiles, GetAgent, WriteFile,
     MakeDirectory, Stop, Exec, Attach,

@@ -39,6 +39,7 @@ pub struct Task {
     secrets: UsedSecrets,
     published: Vec<PublishedPort>,
     docker_options: Vec<Parameter>,
+    mounts: Vec<mesos_api::Volume>,
     uses_entrypoint: bool,
     request: Option<String>,
     /// Hostnames of preferred agents, and the maximum time to wait for one.
@@ -66,6 +67,7 @@ impl Task {
             secrets: UsedSecrets::default(),
             published: Vec::new(),
             docker_options: Vec::new(),
+            mounts: Vec::new(),
             uses_entrypoint: false,
             request: None,
             near: (Vec::new(), Duration::ZERO),
@@ -348,6 +350,13 @@ impl Task {
     #[must_use]
     pub fn docker_option(mut self, name: impl Into<String>, value: impl Into<String>) -> Task {
         self.docker_options.push(Parameter { key: name.into(), value: value.into() });
+        self
+    }
+
+    /// Mounts a named volume. The master refuses the task on another agent than that of the volume.
+    #[must_use]
+    pub fn mount(mut self, mount: &types::VolumeMount) -> Task {
+        self.mounts.push(mount.into());
         self
     }
 

@@ -66,6 +66,9 @@ protocol! {
             #[serde(default)]
             repeated: bool,
         };
+        /// Sets the label of the volume with this role and id, unless the agent has a later revision. The agent keeps its
+        /// own number of starts. Only sent to agents that support named volumes.
+        message LabelVolume { role: Role, id: String, label: types::VolumeLabel };
         /// Kills all tasks except those of the `spared` frameworks, and rejects new ones until that
         /// is done.
         message Drain {

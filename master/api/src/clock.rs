@@ -17,6 +17,13 @@ pub fn elapsed(now_ms: u64, then_ms: u64) -> String {
     unit.map_or("0s".to_owned(), |(name, unit_ms)| format!("{}{name}", distance / unit_ms))
 }
 
+/// Returns the day in UTC of a time in milliseconds since 1970, such as `2026-12-24`.
+pub fn date(at_ms: u64) -> String {
+    let seconds = i64::try_from(at_ms / 1_000).unwrap_or(i64::MAX);
+    let at = time::OffsetDateTime::from_unix_timestamp(seconds);
+    at.unwrap_or(time::OffsetDateTime::UNIX_EPOCH).date().to_string()
+}
+
 /// Returns the time by which another machine's clock is ahead of this one, in milliseconds, rounded
 /// to 10 s. Negative if it is behind, 0 if the difference is less than [`TOLERANCE_MS`].
 #[must_use]

@@ -14,7 +14,7 @@
 //! encrypts the values of secrets between two processes. [`services`] describes published ports and the routes to their
 //! tasks. [`authority`] defines who may send which message, and as which user a caller may run commands. [`access`]
 //! contains the rules for what each client may do. [`audit`] records who has changed what. [`problems`] decides what
-//! is out of order.
+//! is out of order. [`claims`] describes the ports and named volumes that a role requests.
 //!
 //! Master and agent only depend on these protocols, not on each other. External clients use the public v1
 //! API of Apache Mesos, in the crate `mesos-api`.
@@ -28,6 +28,7 @@ pub mod audit;
 pub mod authentication;
 pub mod authority;
 pub mod certificates;
+pub mod claims;
 pub mod clock;
 pub mod ensemble;
 pub mod error_code;

@@ -15,6 +15,7 @@ use types::{
 use crate::access::{AccessChange, AccessQuestion, AccessSummary};
 use crate::agent::Agenting;
 use crate::audit::Entry;
+use crate::claims::{NamedVolume, Refusal, VolumeChange, VolumeList, Wanted};
 use crate::executor::Exit;
 use crate::explain::{ExplainQuery, Explanation};
 use crate::plan::TaskPlan;
@@ -204,6 +205,16 @@ protocol! {
         /// Adds changes that the sender, an agent or a scheduler, has made for clients to the history of the cluster. The
         /// answer confirms that they are stored.
         message ReportChanges { changes: Vec<Entry> } -> ();
+
+        // Ports and named volumes: see [`claims`](crate::claims).
+
+        /// Gives ports and volumes to a role, all or none. Returns the volumes in the order of the claim, once the registry
+        /// has them. A claim can be repeated.
+        message Claim { wanted: Wanted } -> Result<Vec<NamedVolume>, Refusal>;
+        /// Returns the named volumes, as soon as they differ from `version`, or after 30 s. `None`: at once.
+        message GetVolumes { version: Option<u64> } -> VolumeList;
+        /// Changes the volume with this name in [the role for the volumes](Role::for_volumes) of `role`, and returns it.
+        message ChangeVolume { role: Role, name: String, change: VolumeChange } -> Result<NamedVolume, Refusal>;
 
         // Uploads: see [`uploads`](crate::uploads).
 

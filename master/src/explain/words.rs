@@ -121,6 +121,12 @@ pub(super) fn excluded(constraint: &Constraint, agents: u64) -> String {
     let is_machine = MACHINE.contains(&constraint.field());
     let field = constraint.field().trim_start_matches('@');
     let is = |of: (&str, &str)| constraint.field() == of.0;
+    if let Some(ability) = types::Ability::of_field(constraint.field()) {
+        return format!(
+            "{do_not} support {}: upgrade the agent, or see its log",
+            ability.feature()
+        );
+    }
     match constraint.operator() {
         _ if is(NO_IMAGES) => {
             "cannot run images, or files with secrets: the log of the agent says why".to_owned()

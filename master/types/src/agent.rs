@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::executor::MAX_NAME_BYTES;
+use crate::{Abilities, Ability};
 use crate::{AgentId, Attribute, AttributeValue, Attributes, InvalidInfo, Platform, Resources};
 
 /// An optional feature of an agent.
@@ -77,6 +78,9 @@ pub struct AgentInfo {
     /// them.
     #[serde(default)]
     pub applies_rules: bool,
+    /// Further features that the agent has. Default: none, as in earlier versions.
+    #[serde(default)]
+    pub abilities: Abilities,
 }
 
 fn yes() -> bool {
@@ -124,7 +128,9 @@ impl FaultDomain {
     pub fn from_offer(attributes: &Attributes) -> (Option<FaultDomain>, Attributes) {
         let [region, zone] = DOMAIN.map(|name| attributes.get(name).map(ToString::to_string));
         let domain = region.zip(zone).map(|(region, zone)| FaultDomain { region, zone });
-        let says_missing = |name: &str| MISSING.iter().any(|(missing, _)| *missing == name);
+        let says_missing = |name: &str| {
+            MISSING.iter().any(|(missing, _)| *missing == name) || Ability::of_field(name).is_some()
+        };
         if domain.is_none() && !attributes.iter().any(|it| says_missing(&it.name)) {
             return (None, attributes.clone());
         }
@@ -176,12 +182,13 @@ impl AgentInfo {
             volumes: true,
             uploads: true,
             applies_rules: true,
+            abilities: Abilities::all(),
         }
     }
 
     /// Returns the attributes for offers: those of the agent, its fault domain, its platform, and whether it
     /// cannot run container images, publish their ports, run tasks with secrets, forward connections,
-    /// keep volumes, or fetch uploads.
+    /// keep volumes, or fetch uploads, and which [abilities](Ability) it lacks.
     pub fn attributes_in_offer(&self) -> Attributes {
         let mut attributes = FaultDomain::in_offer(self.domain.as_ref(), &self.attributes);
         if let Some(platform) = &self.platform {
@@ -198,11 +205,13 @@ impl AgentInfo {
             self.volumes,
             self.uploads,
         ]);
-        let missing: Vec<_> = missing.filter(|(_, able)| !able).collect();
+        let missing = missing.filter(|(_, able)| !able).map(|(attribute, _)| attribute);
+        let lacked = self.abilities.missing().map(|ability| (ability.field(), "no"));
+        let missing: Vec<_> = missing.chain(lacked).collect();
         if missing.is_empty() {
             return attributes;
         }
-        with(missing.into_iter().map(|(told, _)| told), &attributes)
+        with(missing.into_iter(), &attributes)
     }
 
     /// Checks everything that does not depend on the cluster.
@@ -249,9 +258,10 @@ mod tests {
         let without_bridge = AgentInfo { images: true, publishes_ports: false, ..agent.clone() };
         let told = without_bridge.attributes_in_offer();
         assert_eq!(told.to_string(), "@bridge:no;rack:r1");
-        let earlier = AgentInfo { secrets: false, ..agent };
+        let abilities = Abilities::all().without(Ability::ImageUser);
+        let earlier = AgentInfo { secrets: false, abilities, ..agent };
         let told = earlier.attributes_in_offer();
-        assert_eq!(told.to_string(), "@images:no;@secrets:no;rack:r1");
+        assert_eq!(told.to_string(), "@images:no;@secrets:no;@image-user:no;rack:r1");
         assert_eq!(FaultDomain::from_offer(&told), (None, own));
     }
 

@@ -247,6 +247,17 @@ impl Constraint {
         Constraint::new(field, "UNLIKE", Some(no)).expect("a field, an operator and a pattern")
     }
 
+    /// Returns a constraint for agents with an ability.
+    pub fn requires(ability: crate::Ability) -> Constraint {
+        let constraint = Constraint::new(ability.field(), "UNLIKE", Some("no"));
+        constraint.expect("a field, an operator and a pattern")
+    }
+
+    /// Returns a constraint for one agent.
+    pub fn on_agent(id: &AgentId) -> Constraint {
+        Constraint::new(AGENT, "IS", Some(id.as_str())).expect("an id is a valid value")
+    }
+
     /// Allows at most this number of tasks on one agent.
     pub fn per_agent(most: NonZero<u32>) -> Constraint {
         let most = most.to_string();

@@ -24,6 +24,9 @@ pub struct Holding {
     /// What is known of the files of a volume.
     #[serde(default)]
     pub files: VolumeFiles,
+    /// Name and history of a volume. `None`: it has no name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<crate::VolumeLabel>,
 }
 
 /// The files of a persistent volume.
@@ -79,6 +82,7 @@ impl Holding {
                 since_ms: now_ms,
                 used_ms: None,
                 files: VolumeFiles::Unused,
+                label: None,
             },
         };
         found.into_iter().map(holding).collect()
@@ -93,6 +97,14 @@ impl Holding {
     /// Returns whether this is the same volume.
     pub fn is_volume(&self, volume: &Resource) -> bool {
         self.volume().is_some_and(|own| key(own) == key(volume))
+    }
+
+    /// Returns whether this is the volume with this id in this role.
+    pub fn has_id(&self, role: &crate::Role, id: &str) -> bool {
+        let volume = self.volume();
+        volume.is_some_and(|it| {
+            it.persistence_id() == Some(id) && it.reservation_role() == Some(role)
+        })
     }
 
     /// Returns whether some resources include a part of this holding.

@@ -23,6 +23,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 #![warn(clippy::match_bool)]
 
+mod ability;
 mod agent;
 mod algebra;
 mod attributes;
@@ -44,6 +45,7 @@ mod json;
 mod labels;
 mod maintenance;
 mod master;
+mod named_volume;
 mod offer;
 mod opaque;
 mod operation;
@@ -72,6 +74,7 @@ mod task;
 mod upload;
 mod value;
 
+pub use ability::{Abilities, Ability};
 pub use agent::{
     AgentCapability, AgentInfo, FaultDomain, NO_BRIDGE, NO_FORWARDER, NO_IMAGES, NO_SECRETS,
     NO_UPLOADS, NO_VOLUMES,
@@ -98,6 +101,9 @@ pub use ids::{
 pub use labels::{Label, Labels, MAX_LABELS, MAX_LABELS_BYTES};
 pub use maintenance::{InverseOffer, MachineId, Unavailability};
 pub use master::MasterInfo;
+pub use named_volume::{
+    InvalidMount, MAX_VOLUME_NAME_BYTES, VolumeLabel, VolumeMount, check_volume_name,
+};
 pub use offer::{DEFAULT_REFUSE, Filters, MAX_REFUSE, Offer};
 pub use opaque::{MAX_OPAQUE_BYTES, Opaque};
 pub use operation::{Conversion, Operation};

@@ -43,6 +43,12 @@ impl fmt::Display for Unplaced {
 
 /// Returns the message for a constraint that excludes all `agents`.
 pub(super) fn allows_none(constraint: &Constraint, agents: &str) -> String {
+    if let Some(ability) = types::Ability::of_field(constraint.field()) {
+        return format!(
+            "none of {agents} supports {}: upgrade them, or see their logs",
+            ability.feature()
+        );
+    }
     match constraint.field() {
         field if field == NO_IMAGES.0 => format!(
             "none of {agents} runs images or has files with secrets: see the log of an agent for the reason"

@@ -165,6 +165,13 @@ impl Task {
             let name = joined.or(network.name);
             container.network_infos = vec![NetworkInfo { name, ..network }];
         }
+        if !self.mounts.is_empty() {
+            let plain = || mesos_api::ContainerInfo {
+                kind: mesos_api::ContainerType::Mesos,
+                ..mesos_api::ContainerInfo::default()
+            };
+            container.get_or_insert_with(plain).volumes.extend_from_slice(&self.mounts);
+        }
         if let Some(container) = &mut container
             && (self.uses_entrypoint || !self.docker_options.is_empty())
         {

@@ -39,6 +39,9 @@ pub enum BadTaskSpec {
         /// The field.
         what: &'static str,
     },
+    /// The mount of a named volume is invalid.
+    #[error(transparent)]
+    Mount(#[from] types::InvalidMount),
     /// A field only applies to images.
     #[error("{0} needs an image: add `image`")]
     NoImage(&'static str),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::secrets::SecretName;
 use mesos_api::ContainerOptions;
 use serde::{Deserialize, Serialize};
-use types::MAX_TASK_DURATION;
+use types::{MAX_TASK_DURATION, VolumeMount};
 
 use super::BadTaskSpec;
 use crate::task::Task;
@@ -28,6 +28,9 @@ pub struct TaskOptions {
     /// Secret with the credentials for the image, in the format of Docker's `config.json`. `None`: those of the agent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pull_secret: Option<String>,
+    /// Named volumes to mount. The task also needs [the constraint](api::claims::NamedVolume::constraint) for their machine.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<VolumeMount>,
 }
 
 impl TaskOptions {
@@ -56,6 +59,7 @@ impl TaskOptions {
             let name = name.parse::<SecretName>();
             name.map_err(|why| BadTaskSpec::Secret { place, why })?;
         }
+        self.volumes.iter().try_for_each(VolumeMount::validate)?;
         if self.stop_timeout > Some(MAX_TASK_DURATION) {
             return Err(BadTaskSpec::StopTimeout);
         }
@@ -65,13 +69,15 @@ impl TaskOptions {
     /// Returns the size of the options of the container in bytes.
     pub(super) fn bytes(&self) -> usize {
         let container = self.container.iter();
-        container.map(|it| it.0.len() + it.1.len()).sum()
+        let volumes = self.volumes.iter().map(|it| it.name.len() + it.path.len());
+        container.map(|it| it.0.len() + it.1.len()).chain(volumes).sum()
     }
 
     /// Adds the options to a task.
     pub(super) fn apply(&self, mut task: Task) -> Task {
         // All fields are listed, so that a new one cannot be forgotten here.
-        let TaskOptions { container, stop_timeout, pull_secret } = self;
+        let TaskOptions { container, stop_timeout, pull_secret, volumes } = self;
+        task = volumes.iter().fold(task, Task::mount);
         for (name, value) in container {
             task = task.docker_option(name, value);
         }

@@ -43,6 +43,8 @@ const MESSAGES: &[(&str, For, &str)] = &[
         "Teardown Accept Decline AnswerInverseOffers Revive Suppress SetRequests Wait Kill ShutdownExecutor Acknowledge Reconcile \
          ReconcileOperations ToExecutor SetServices WatchPorts Reregister Converted ReportHoldings Unregister UpdateStatus ExecutorExited ReportHealth ReportRoutes ToFramework FetchSecrets ReportChanges",
     ),
+    ("master", Anyone, "GetVolumes Claim"),
+    ("master", Owner, "ChangeVolume"),
     ("master", Anyone, "GetUploads FindUploads SendUpload"),
     ("master", Operator, "RemoveUpload LocateUpload ReportUploads"),
     ("master", Node, "SetUploads FetchUpload"),
@@ -58,7 +60,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
     (
         "agent",
         Node,
-        "Registered Reregistered Refused Ping RunTask RunGroup Convert Drain KillTask AcknowledgeUpdate TellAgain SetAccess SetRoutes ChangeRoutes GetEnded \
+        "Registered Reregistered Refused Ping RunTask RunGroup Convert LabelVolume Drain KillTask AcknowledgeUpdate TellAgain SetAccess SetRoutes ChangeRoutes GetEnded \
          ShutdownFramework ShutdownExecutor ToExecutor RegisterExecutor ExecutorUpdate ToFramework Stop",
     ),
     (

@@ -61,6 +61,8 @@ rights! {
         Serve: FetchUpload, ReportUploads;
         Read: GetUploads, LocateUpload;
         Write: FindUploads, SendUpload, RemoveUpload;
+        Read: GetVolumes;
+        Write: Claim, ChangeVolume;
         Schedule: Subscribe, Teardown, Accept, Decline, AnswerInverseOffers, Revive, Suppress, SetRequests, Wait,
             Kill, ShutdownExecutor, Acknowledge, Reconcile, ReconcileOperations, ToExecutor, SetServices, WatchPorts,
             GetLimitsLeft;
@@ -77,7 +79,7 @@ rights! {
 rights! {
     /// Rights for messages to an agent.
     AGENT of Agenting {
-        Command: Registered, Reregistered, Refused, Ping, RunTask, RunGroup, Convert, Drain, KillTask,
+        Command: Registered, Reregistered, Refused, Ping, RunTask, RunGroup, Convert, LabelVolume, Drain, KillTask,
             AcknowledgeUpdate, TellAgain, SetAccess, SetRoutes, ChangeRoutes, GetEnded, ShutdownFramework, ShutdownExecutor, ToExecutor;
         Execute: RegisterExecutor, ExecutorUpdate, ToFramework;
         Read: ReadFile, ListFiles, GetAgent;

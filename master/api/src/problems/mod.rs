@@ -9,6 +9,7 @@ mod masters;
 mod programs;
 mod uploads;
 mod versions;
+mod volumes;
 mod work;
 
 use std::collections::BTreeMap;
@@ -47,7 +48,7 @@ pub struct Problem {
     pub subject: String,
     /// One line that says what is wrong and what to do.
     pub text: String,
-    /// Kind of the subject: `machine`, `master`, `framework`, `upload`, or a [kind of work](crate::work::kind).
+    /// Kind of the subject: `machine`, `master`, `framework`, `upload`, `volume`, or a [kind of work](crate::work::kind).
     pub kind: String,
     /// Name of the subject for display.
     pub name: String,
@@ -174,6 +175,8 @@ pub struct Facts {
     pub certificate_expires: Option<u64>,
     /// The uploads. Those that have a copy may be left out.
     pub uploads: UploadList,
+    /// The named volumes, by role and name.
+    pub volumes: Vec<crate::claims::NamedVolume>,
     /// The present time, in milliseconds since 1970.
     pub now_ms: u64,
 }
@@ -184,6 +187,7 @@ impl Facts {
         let mut all = self.of_work();
         all.extend(self.of_programs());
         all.extend(self.of_uploads());
+        all.extend(self.of_volumes());
         all.extend(self.of_frameworks());
         all.extend(self.of_masters());
         all.extend(self.of_agents());

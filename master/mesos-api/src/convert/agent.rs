@@ -50,6 +50,7 @@ impl TryFrom<AgentInfo> for types::AgentInfo {
             volumes: true,
             uploads: true,
             applies_rules: true,
+            abilities: types::Abilities::all(),
         })
     }
 }
