@@ -6,7 +6,7 @@ use sdk::server::{Asked, FrameworkHandle, Page, Query, Refusal};
 use serde_json::{Value, json};
 
 use super::answer::{deployed, not_allowed, not_found, ok, with};
-use super::query::{embeds, flag, left_volumes, selects};
+use super::query::{Selector, embeds, flag, left_volumes};
 use super::{events, tasks};
 use crate::app::{App, Flaw, Flaws, read_app, update_app};
 use crate::group::group_json;
@@ -59,11 +59,13 @@ pub(super) fn path_of(parts: &[&str]) -> Result<PathId, Refusal> {
 }
 
 async fn list(handle: &FrameworkHandle<ServiceScheduler>, query: Query) -> Page {
+    let selector = Selector::parse(query.get("label").unwrap_or_default())?;
     let list = move |scheduler: &mut ServiceScheduler, calls: &mut Calls| {
         let root = PathId::root();
         let services = scheduler.services_in(&root);
         let views = services.filter_map(|it| scheduler.view(it, calls));
-        let chosen = views.filter(|view| is_chosen(view, &query));
+        let chosen =
+            views.filter(|view| is_chosen(view, &query) && selector.matches(&view.app.labels));
         let apps = chosen.map(|view| embedded(&view, &query, false));
         let mut json = json!({"apps": apps.collect::<Vec<Value>>()});
         if embeds(&query, "serving") {
@@ -120,7 +122,6 @@ fn is_chosen(view: &AppView, query: &Query) -> bool {
     };
     query.get("cmd").is_none_or(|cmd| has(app.cmd.as_deref(), cmd))
         && query.get("id").is_none_or(|id| has(Some(app.id.as_str()), id))
-        && query.get("label").is_none_or(|label| selects(label, &app.labels))
 }
 
 /// Returns the JSON of an app with the parts that `embed` asks for. With `alone`, tasks and the

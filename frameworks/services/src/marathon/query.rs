@@ -1,5 +1,7 @@
 //! Query parameters of requests.
 
+use std::collections::BTreeMap;
+
 use sdk::server::{Query, Refusal};
 
 use crate::scheduler::LeftVolumes;
@@ -53,33 +55,65 @@ impl Ending {
     }
 }
 
-/// Returns whether labels match a selector. A selector is a list of `a`, `a==b`, `a!=b`, `a in (b,
-/// c)` and `a notin (b, c)`, separated by commas.
-pub(super) fn selects(selector: &str, labels: &std::collections::BTreeMap<String, String>) -> bool {
-    let mut depth = 0_i32;
-    let parts = selector.split(|c: char| {
-        depth += i32::from(c == '(') - i32::from(c == ')');
-        c == ',' && depth == 0
-    });
-    let holds = |part: &str| {
-        let value = |key: &str| labels.get(key.trim()).map(String::as_str);
-        let among = |set: &str, value: Option<&str>| {
-            let set = set.trim().trim_start_matches('(').trim_end_matches(')');
-            set.split(',').any(|item| Some(item.trim()) == value)
+/// Conditions on labels, which all have to hold.
+#[derive(Debug, Default)]
+pub(super) struct Selector(Vec<LabelCondition>);
+
+#[derive(Debug)]
+struct LabelCondition {
+    key: String,
+    /// `None`: any value.
+    values: Option<Vec<String>>,
+    is_negated: bool,
+}
+
+impl Selector {
+    /// Parses a list of `a`, `a==b`, `a!=b`, `a in (b, c)` and `a notin (b, c)`, separated by commas.
+    pub(super) fn parse(text: &str) -> Result<Selector, Refusal> {
+        let mut depth = 0_i32;
+        let parts = text.split(|c: char| {
+            depth += i32::from(c == '(') - i32::from(c == ')');
+            c == ',' && depth == 0
+        });
+        let parts = parts.map(str::trim).filter(|part| !part.is_empty());
+        let condition = |part: &str| {
+            LabelCondition::parse(part).ok_or_else(|| {
+                Refusal::bad(format!(
+                    "invalid label selector {part:?}: expected a, a==b, a!=b, a in (b, c) or a notin (b, c)"
+                ))
+            })
         };
-        if let Some((key, wanted)) = part.split_once("!=") {
-            value(key) != Some(wanted.trim())
-        } else if let Some((key, wanted)) = part.split_once("==") {
-            value(key) == Some(wanted.trim())
-        } else if let Some((key, set)) = part.split_once(" notin ") {
-            !among(set, value(key))
-        } else if let Some((key, set)) = part.split_once(" in ") {
-            among(set, value(key))
-        } else {
-            value(part).is_some()
-        }
-    };
-    parts.map(str::trim).filter(|part| !part.is_empty()).all(holds)
+        parts.map(condition).collect::<Result<_, _>>().map(Selector)
+    }
+
+    pub(super) fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
+        self.0.iter().all(|condition| {
+            let is_listed = |value| condition.values.as_ref().is_none_or(|it| it.contains(value));
+            labels.get(&condition.key).is_some_and(is_listed) != condition.is_negated
+        })
+    }
+}
+
+impl LabelCondition {
+    fn parse(text: &str) -> Option<LabelCondition> {
+        let operators = [("!=", true), ("==", false), (" notin ", true), (" in ", false)];
+        let found = operators.into_iter().find_map(|(operator, is_negated)| {
+            text.split_once(operator).map(|(key, value)| (key, operator, value.trim(), is_negated))
+        });
+        let (key, values, is_negated) = match found {
+            None => (text, None, false),
+            Some((key, "!=" | "==", value, is_negated)) => {
+                (key, Some(vec![value.to_owned()]), is_negated)
+            }
+            Some((key, _, set, is_negated)) => {
+                let set = set.strip_prefix('(')?.strip_suffix(')')?.split(',');
+                (key, Some(set.map(|it| it.trim().to_owned()).collect()), is_negated)
+            }
+        };
+        let key = key.trim().to_owned();
+        let is_valid = !key.is_empty() && !key.contains(['=', '!', '(', ')']);
+        is_valid.then_some(LabelCondition { key, values, is_negated })
+    }
 }
 
 #[cfg(test)]
@@ -89,7 +123,11 @@ mod tests {
     #[test]
     fn label_selectors_match_labels() {
         let labels = [("tier", "web"), ("zone", "eu")].map(|(k, v)| (k.to_owned(), v.to_owned()));
-        let labels = labels.into();
+        let labels: BTreeMap<String, String> = labels.into();
+        let selects = |text, labels| Selector::parse(text).unwrap().matches(labels);
+        for invalid in ["tier=web", "tier in web", "tier in (web", "==web", "!tier"] {
+            assert!(Selector::parse(invalid).is_err(), "{invalid}");
+        }
         for yes in ["", "tier", "tier==web", "tier!=db,zone==eu", "tier in (db, web), zone"] {
             assert!(selects(yes, &labels), "{yes}");
         }
