@@ -225,9 +225,46 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
     ),
     (&["cron run"], &["-f", "--follow", "--wait"], "`tepui cron logs -f JOB` follows the run"),
     (
-        &["logs", "services logs", "cron logs"],
-        &["--since", "--until", "--timestamps"],
-        "output is stored without times: -n selects the last lines",
+        &["logs", "services logs", "cron logs", "compose logs"],
+        &["--since", "--until", "--timestamps", "-t"],
+        "output is stored without times: --tail=100 selects the last lines, and -f --tail=0 prints only new ones",
+    ),
+    (
+        &["compose logs"],
+        &["--no-log-prefix", "--index"],
+        "`tepui logs TASK` prints one instance without a prefix, and `tepui compose ps -q SERVICE` lists the tasks",
+    ),
+    (
+        &["compose exec", "compose cp", "compose port"],
+        &["--index"],
+        "`tepui compose ps -q SERVICE` lists the tasks, for `tepui exec TASK` and `tepui cp`",
+    ),
+    (
+        &["exec", "compose exec"],
+        &["-w", "--workdir"],
+        "change the directory in the command: sh -c 'cd DIRECTORY && COMMAND'",
+    ),
+    (
+        &["exec", "compose exec"],
+        &["-d", "--detach"],
+        "a command ends with its connection: add & to run this program in the background",
+    ),
+    (
+        &["compose run"],
+        &["-p", "--publish", "-P", "--service-ports", "--use-aliases", "-d", "--detach", "--name"],
+        "a container of `run` has no name and no ports, and ends with this program: add a service with a profile to the \
+         file, and start it with `tepui compose up SERVICE`",
+    ),
+    (
+        &["compose run"],
+        &["-v", "--volume"],
+        "add the volume to the service in a second file: `tepui compose -f compose.yaml -f other.yaml run SERVICE`",
+    ),
+    (&["compose ps"], &["--filter"], "--status=running or --status=exited selects services"),
+    (
+        &["compose"],
+        &["--ansi", "--progress", "--parallel", "--compatibility", "--no-ansi"],
+        "leave it out: the output is plain lines, and services start at the same time",
     ),
     (
         &["agents", "node", "nodes"],
@@ -236,6 +273,10 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
     ),
     (&["ps"], &["-q", "--quiet"], "--json prints ids for scripts"),
 ];
+
+/// Options of `tepui compose` that stand before its command, and whose value is the next word.
+const COMPOSE_OPTIONS: [&str; 7] =
+    ["-f", "--file", "-p", "--project-name", "--profile", "--env-file", "--project-directory"];
 
 /// Adds advice to the error about an unknown command or option. `words` is the command line.
 pub(crate) fn advise(error: &mut clap::Error, words: &[String]) {
@@ -266,9 +307,16 @@ pub(crate) fn advise(error: &mut clap::Error, words: &[String]) {
 
 /// Returns the names of the command before an unknown word, such as `services run`.
 fn before(words: &[String], unknown: &str) -> String {
-    let known = words.iter().skip(1).take_while(|word| *word != unknown);
-    let names = known.filter(|word| !word.starts_with('-')).take(2);
-    names.map(String::as_str).collect::<Vec<_>>().join(" ")
+    let mut known = words.iter().skip(1).take_while(|word| *word != unknown);
+    let mut names = Vec::new();
+    while let Some(word) = known.next().filter(|_| names.len() < 2) {
+        if names == ["compose"] && COMPOSE_OPTIONS.contains(&word.as_str()) {
+            known.next();
+        } else if !word.starts_with('-') {
+            names.push(word.as_str());
+        }
+    }
+    names.join(" ")
 }
 
 fn of_command(parent: &str, unknown: &str) -> Option<&'static str> {
@@ -318,6 +366,21 @@ mod tests {
             assert!(text.contains(advice), "{line}: {text}");
             assert_eq!(text.matches("tip:").count(), 1, "{line}: {text}");
         }
+    }
+
+    #[test]
+    fn usual_lines_of_docker_compose_are_accepted_or_get_advice() {
+        let lines = include_str!("../tests/clients/compose/habits.txt").lines();
+        let is_unhelpful = |line: &&str| {
+            let words = format!("tepui compose -f shop.yaml {line}");
+            let words: Vec<String> = words.split(' ').map(str::to_owned).collect();
+            let Err(mut error) = Cli::command().try_get_matches_from(&words) else {
+                return false;
+            };
+            advise(&mut error, &words);
+            error.get(ContextKind::Suggested).is_none()
+        };
+        assert_eq!(lines.filter(is_unhelpful).collect::<Vec<_>>(), [""; 0]);
     }
 
     #[test]

@@ -69,8 +69,16 @@ pub(crate) struct Reading {
     #[arg(long, value_name = "PATH", conflicts_with_all = ["stdout", "stderr"])]
     file: Option<String>,
     /// Print only the last lines: this number from each stream
-    #[arg(long, short = 'n', alias = "tail", value_name = "LINES")]
+    #[arg(long, short = 'n', alias = "tail", value_name = "LINES", value_parser = line_count)]
     lines: Option<u64>,
+}
+
+/// Parses a number of lines, or Docker's `all`.
+fn line_count(text: &str) -> Result<u64, String> {
+    match text {
+        "all" => Ok(u64::MAX),
+        _ => text.parse().map_err(|_| "expected a number, or all".to_owned()),
+    }
 }
 
 impl Reading {

@@ -28,6 +28,9 @@ pub(super) struct Args {
     services: Vec<String>,
     #[command(flatten)]
     reading: Reading,
+    /// Has no effect: output to a file or pipe has no colors
+    #[arg(long, hide = true)]
+    no_color: bool,
     #[command(flatten)]
     master: MasterFlag,
 }

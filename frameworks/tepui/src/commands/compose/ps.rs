@@ -25,6 +25,18 @@ pub(super) struct Args {
     /// Print JSON with the fields of `tepui services list`
     #[arg(long)]
     json: bool,
+    /// Output format
+    #[arg(long, value_enum, default_value = "table", conflicts_with = "json")]
+    format: Format,
+    /// Print only the task ids of the instances, for `tepui exec`, `logs` and `kill`
+    #[arg(long, short, conflicts_with = "json")]
+    quiet: bool,
+    /// Print only the names of the services
+    #[arg(long = "services", conflicts_with_all = ["json", "quiet"])]
+    names: bool,
+    /// Show only services that have a running instance, or only the others
+    #[arg(long, value_enum)]
+    status: Option<Status>,
     /// Has no effect: ended services are listed, too
     #[arg(long, short, hide = true)]
     all: bool,
@@ -32,17 +44,42 @@ pub(super) struct Args {
     scheduler: ServicesFlag,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Format {
+    Table,
+    Json,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Status {
+    Running,
+    Exited,
+}
+
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
     let (project, chosen) = flags.paths(&args.services)?;
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
-        let apps = deployed::views(&client, &project, &chosen).await?;
-        match args.json {
-            true => output::json(&apps.iter().map(json_of).collect::<Vec<_>>())?,
-            false => output::line(&listed(&apps))?,
+        let mut apps = deployed::views(&client, &project, &chosen).await?;
+        if let Some(status) = args.status {
+            let runs = |view: &AppView| view.tasks.iter().any(|it| it.state == "TASK_RUNNING");
+            apps.retain(|view| runs(view) == (status == Status::Running));
+        }
+        if args.quiet {
+            apps.iter().flat_map(|view| &view.tasks).try_for_each(|it| output::line(&it.id))?;
+        } else if args.names {
+            apps.iter().try_for_each(|view| output::line(&name_of(view)))?;
+        } else if args.json || args.format == Format::Json {
+            output::json(&apps.iter().map(json_of).collect::<Vec<_>>())?;
+        } else {
+            output::line(&listed(&apps))?;
         }
         Ok(ExitCode::SUCCESS)
     })
+}
+
+fn name_of(view: &AppView) -> String {
+    view.app.labels.get(SERVICE).cloned().unwrap_or_else(|| view.app.id.to_string())
 }
 
 fn listed(apps: &[AppView]) -> String {
@@ -50,10 +87,9 @@ fn listed(apps: &[AppView]) -> String {
     let or_nothing = |text: Option<String>| text.unwrap_or_else(|| format::NOTHING.to_owned());
     for view in apps {
         let (state, color) = state_of(view);
-        let name = view.app.labels.get(SERVICE).cloned();
         let docker = view.app.container.as_ref().and_then(|it| it.docker.as_ref());
         table.add_row(vec![
-            name.unwrap_or_else(|| view.app.id.to_string()).into(),
+            name_of(view).into(),
             table::state(&state, color),
             format!("{}/{}", view.ready(), view.app.instances).into(),
             or_nothing(docker.map(|docker| docker.image.clone())).into(),

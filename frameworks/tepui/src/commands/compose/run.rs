@@ -69,6 +69,12 @@ pub(super) struct Args {
     /// Run without the named volumes of the service, which only its own instances can use
     #[arg(long)]
     no_volumes: bool,
+    /// Has no effect: the command always gets standard input
+    #[arg(long, short, hide = true)]
+    interactive: bool,
+    /// Has no effect: the command gets a terminal if this is one
+    #[arg(long, short, hide = true, conflicts_with = "no_tty")]
+    tty: bool,
     /// Has no effect: the container is always removed
     #[arg(long, hide = true)]
     rm: bool,
