@@ -10,7 +10,9 @@ pub fn definition(app: &App) -> Value {
     let default = fields(&App::default());
     let mut definition = fields(app);
     if let Value::Object(fields) = &mut definition {
-        fields.retain(|name, value| name == "id" || default.get(name) != Some(value));
+        // A definition without portDefinitions gets a port.
+        let is_needed = |name: &str| ["id", "portDefinitions"].contains(&name);
+        fields.retain(|name, value| is_needed(name) || default.get(name) != Some(value));
         if app.default_port {
             fields.remove("portDefinitions");
         }
@@ -46,5 +48,23 @@ mod tests {
         let again = read(definition(&long));
         assert!(again.runs_like(&long), "{}", definition(&long));
         assert_eq!(again.upgrade_strategy, long.upgrade_strategy);
+    }
+
+    #[test]
+    fn saved_apps_run_alike_with_and_without_ports() {
+        let read = |json: Value| read_app(json, &PathId::root()).unwrap();
+        let mapped = json!([{"containerPort": 80, "hostPort": 0, "servicePort": 10_000}]);
+        for (mode, mappings) in
+            [("host", json!([])), ("container/bridge", json!([])), ("container/bridge", mapped)]
+        {
+            let app = read(json!({
+                "id": "/db", "portDefinitions": [], "networks": [{"mode": mode}],
+                "container": {"type": "MESOS", "docker": {"image": "db"}, "portMappings": mappings},
+            }));
+            let listed = crate::view::definition_json(&app, crate::version::Version(1));
+            for saved in [definition(&app), listed] {
+                assert!(read(saved.clone()).runs_like(&app), "{saved}");
+            }
+        }
     }
 }

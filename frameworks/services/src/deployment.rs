@@ -56,6 +56,15 @@ pub struct Deployment {
     pub current: usize,
 }
 
+/// The current step of a deployment. It is stored alone, because the deployment grows with the number of steps.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    /// Number of apps of the deployment. The steps are numbered anew when a newer deployment takes over apps.
+    pub(crate) apps: usize,
+    /// Index of the current step.
+    pub(crate) current: usize,
+}
+
 /// A change to one app, as a part of a step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Action {
@@ -96,7 +105,12 @@ pub enum Turn {
 impl Deployment {
     /// Returns the state of an app within the deployment.
     pub fn turn(&self, app: &PathId) -> Turn {
-        match self.find(app) {
+        self.turn_at(self.find(app))
+    }
+
+    /// Returns the state of an app that has this step and change.
+    pub(crate) fn turn_at(&self, step: Option<(usize, ActionKind)>) -> Turn {
+        match step {
             Some((step, _)) if step > self.current => Turn::Waits,
             Some((step, kind)) if step == self.current => Turn::Now(kind),
             Some(_) | None => Turn::Done,

@@ -21,6 +21,9 @@ use crate::view;
 const KEPT: usize = 10_000;
 /// Maximum number of events in one answer.
 const PAGE: usize = 500;
+/// Maximum number of steps of a plan that the event of each step repeats. Longer plans are only in the events of the first
+/// step and of the end, so that the events grow in proportion to the steps.
+const REPEATED_STEPS_MAX: usize = 20;
 
 /// An event.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -95,12 +98,14 @@ impl Journal {
 
     pub(crate) fn deployment(&mut self, kind: &str, deployment: &Deployment, now_ms: u64) {
         let step = view::step_json(deployment.actions());
-        let data = json!({"plan": plan(deployment), "currentStep": step});
+        let is_first = deployment.current == 0;
+        let plan = plan(deployment, is_first || deployment.steps.len() <= REPEATED_STEPS_MAX);
+        let data = json!({"plan": plan, "currentStep": step});
         self.add(kind, now_ms, data);
     }
 
     pub(crate) fn deployment_ended(&mut self, kind: &str, deployment: &Deployment, now_ms: u64) {
-        let data = json!({"id": deployment.id.to_string(), "plan": plan(deployment)});
+        let data = json!({"id": deployment.id.to_string(), "plan": plan(deployment, true)});
         self.add(kind, now_ms, data);
     }
 
@@ -237,13 +242,18 @@ fn condition(state: TaskState) -> &'static str {
     }
 }
 
-/// Returns the plan of a deployment in Marathon's JSON.
-fn plan(deployment: &Deployment) -> Value {
-    let steps = deployment.steps.iter().map(|step| view::step_json(step));
+/// Returns the plan of a deployment in Marathon's JSON. It lists steps and apps only if `is_whole`.
+fn plan(deployment: &Deployment, is_whole: bool) -> Value {
+    let no_apps = BTreeMap::new();
+    let (steps, apps) = match is_whole {
+        true => (deployment.steps.as_slice(), &deployment.before),
+        false => (&[][..], &no_apps),
+    };
+    let steps = steps.iter().map(|step| view::step_json(step));
     json!({
         "id": deployment.id.to_string(),
         "version": deployment.version.to_string(),
-        "original": before(&deployment.before),
+        "original": before(apps),
         "target": {"id": "/", "apps": [], "groups": [], "dependencies": [], "pods": [],
                    "version": deployment.version.to_string()},
         "steps": steps.collect::<Vec<_>>(),

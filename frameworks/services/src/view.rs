@@ -296,7 +296,10 @@ pub fn definition_json(app: &App, version: Version) -> Value {
         && let Value::Object(fields) = &mut json
     {
         // Ports of the agent are those of the container. An app without a container gets one for them.
-        fields.remove("portDefinitions");
+        // An empty list stays, because a definition without the field gets a port.
+        if !app.port_definitions.is_empty() {
+            fields.remove("portDefinitions");
+        }
         let container = &mut json["container"];
         if container.is_null() {
             *container = json!({"type": "MESOS", "volumes": []});

@@ -200,6 +200,7 @@ impl App {
         }
         flaws.extend(self.docker().into_iter().flat_map(super::Docker::flaws));
         flaws.extend(self.flaws_of_endings());
+        flaws.extend(self.flaws_of_conditions());
         flaws.extend(self.flaw_of_secrets());
         flaws.extend(self.flaws_of_published_ports());
         flaws.extend(self.flaws_of_volumes());

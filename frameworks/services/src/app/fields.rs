@@ -51,6 +51,8 @@ pub(super) const APP: Form = Form::Object(&[
     ("healthChecks", Form::List(&Form::Object(HEALTH_CHECK))),
     ("readinessChecks", Form::List(&Form::Object(READINESS_CHECK))),
     ("dependencies", TEXTS),
+    ("startConditions", Form::Map(&Form::Object(START_CONDITION))),
+    ("tty", Form::Flag),
     ("upgradeStrategy", Form::Object(UPGRADE)),
     ("labels", WORDS),
     ("acceptedResourceRoles", TEXTS),
@@ -92,8 +94,12 @@ pub(super) const APP: Form = Form::Object(&[
     ("secrets", Form::Map(&Form::Object(SECRET_SOURCE))),
     ("storeUrls", Form::Void("not supported: list the files in fetch")),
     ("taskRateLimit", Form::Void("not supported: set backoffSeconds and backoffFactor")),
-    ("tty", Form::Void("apps run without a terminal: open one with `tepui exec`")),
 ]);
+
+const START_CONDITION: &[Field] = &[
+    ("state", Form::Needed(&Form::Word(&["STARTED", "HEALTHY", "COMPLETE"]))),
+    ("optional", Form::Flag),
+];
 
 const NO_VOLUMES: &str = "external volumes are not supported: use a persistent one, or mount a directory of the agent \
                           with hostPath";

@@ -4,6 +4,7 @@
 mod build;
 mod check;
 mod checks;
+mod conditions;
 mod constraints;
 mod container;
 mod disks;
@@ -28,6 +29,7 @@ use crate::path::PathId;
 
 pub use check::{Flaw, Flaws};
 pub use checks::{CheckCommand, HealthCheck, HealthProtocol, ReadinessCheck};
+pub use conditions::{AwaitedState, StartCondition};
 pub use container::{
     BRIDGED, Container, Docker, HOST, JOINED, Network, Parameter, PortMapping, Volume,
 };
@@ -105,6 +107,13 @@ pub struct App {
     pub readiness_checks: Vec<ReadinessCheck>,
     /// Apps and groups that must run before this app.
     pub dependencies: Vec<PathId>,
+    /// What the first instances await of each dependency. Without conditions, they wait for their step of the deployment.
+    /// Not part of Marathon's JSON.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub start_conditions: BTreeMap<PathId, StartCondition>,
+    /// True if instances have a terminal, which keeps a shell running.
+    #[serde(skip_serializing_if = "is_false")]
+    pub tty: bool,
     /// Limits on the number of instances during an upgrade.
     pub upgrade_strategy: UpgradeStrategy,
     /// Labels.
@@ -354,6 +363,10 @@ impl App {
             let mut app = app.spelled_out();
             app.instances = 0;
             app.dependencies.clear();
+            app.start_conditions.clear();
+            if app.container.as_ref().is_some_and(|it| !it.mappings().is_empty()) {
+                app.port_definitions.clear(); // the mappings replace them
+            }
             if let Some(container) = &mut app.container {
                 // The order of secrets has no effect.
                 let key = |it: &Volume| it.secret.is_some().then(|| it.container_path.clone());
@@ -420,6 +433,8 @@ impl Default for App {
             health_checks: Vec::new(),
             readiness_checks: Vec::new(),
             dependencies: Vec::new(),
+            start_conditions: BTreeMap::new(),
+            tty: false,
             upgrade_strategy: UpgradeStrategy::default(),
             labels: BTreeMap::new(),
             accepted_resource_roles: Vec::new(),

@@ -12,7 +12,8 @@ use crate::version::Version;
 use crate::view::definition_json;
 
 /// Fields that exclude each other: an update that sets the first one removes the second.
-const EITHER: [(&str, &str); 5] = [
+const EITHER: [(&str, &str); 6] = [
+    ("dependencies", "startConditions"),
     ("cmd", "args"),
     ("cmd", "entrypoint"),
     ("args", "cmd"),
@@ -105,7 +106,12 @@ pub fn update_app(app: &App, mut json: Value) -> Result<App, Flaws> {
 
 /// Checks an object against a form. Fields that are null count as missing.
 pub(crate) fn checked(form: &Form, mut json: Value) -> Result<Map<String, Value>, Flaws> {
-    let flaws: Vec<Flaw> = form.check(&mut json).into_iter().map(Flaw::from).collect();
+    let variables = json.get("env").and_then(Value::as_object).into_iter().flatten();
+    let unset = variables.filter(|(_, value)| value.is_null()).map(|(name, _)| {
+        Flaw::new(format!("/env/{name}"), "has no value: write \"\" for an empty one, or remove it")
+    });
+    let mut flaws: Vec<Flaw> = unset.collect();
+    flaws.extend(form.check(&mut json).into_iter().map(Flaw::from));
     match json {
         Value::Object(fields) if flaws.is_empty() => Ok(fields),
         _ => Err(Flaws(flaws)),
@@ -131,6 +137,14 @@ fn build(
             let flaw = |error| Flaw::new(format!("/dependencies({place})"), error);
             *path = json!(absolute.map_err(flaw)?);
         }
+    }
+    if let Some(Value::Object(conditions)) = fields.get_mut("startConditions") {
+        let absolute = |(path, condition): (String, Value)| match PathId::parse(&path, from) {
+            Ok(path) => Ok((path.to_string(), condition)),
+            Err(error) => Err(Flaw::new(format!("/startConditions/{path}"), error)),
+        };
+        let all = std::mem::take(conditions).into_iter().map(absolute);
+        *conditions = all.collect::<Result<_, _>>()?;
     }
     if let Some(Value::Array(checks)) = fields.get_mut("healthChecks") {
         let checks = checks.iter_mut().filter_map(Value::as_object_mut);

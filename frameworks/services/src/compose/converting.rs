@@ -10,6 +10,7 @@ use super::loading::Files;
 use super::project::Project;
 use super::values::{Fields, text_of, texts};
 use super::volumes::{NamedVolume, plain};
+pub(super) use crate::app::AwaitedState as Awaited;
 use crate::app::{App, Flaw, Flaws};
 use crate::path::PathId;
 
@@ -52,6 +53,11 @@ impl Converted {
             let mut json = app.to_json();
             json["id"] = relative(&app.id);
             json["dependencies"] = app.dependencies.iter().map(relative).collect();
+            if let Some(conditions) = json.get_mut("startConditions") {
+                let name = |id: &PathId| id.names().next_back().map(str::to_owned);
+                let all = app.start_conditions.iter();
+                *conditions = all.filter_map(|(id, it)| Some((name(id)?, json!(it)))).collect();
+            }
             // Scripts expect these fields even if they are empty.
             json["secrets"] = json!(app.secrets);
             json["container"]["portMappings"] =
@@ -78,12 +84,14 @@ pub(super) struct Converter<'a> {
     pub(super) awaited: BTreeMap<String, Awaited>,
 }
 
-/// Condition under which other services start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Awaited {
-    Started,
-    Healthy,
-    Complete,
+/// Returns the state that an entry of `depends_on` awaits. `None`: its condition is invalid.
+pub(super) fn awaited_state(how: &Value) -> Option<Awaited> {
+    match how.get("condition").and_then(Value::as_str) {
+        Some("service_started") | None => Some(Awaited::Started),
+        Some("service_healthy") => Some(Awaited::Healthy),
+        Some("service_completed_successfully") => Some(Awaited::Complete),
+        Some(_) => None,
+    }
 }
 
 impl Project {
@@ -167,12 +175,12 @@ pub(super) fn id_of(name: &str) -> String {
 
 impl Converter<'_> {
     fn name_services(&mut self) {
+        let mut names = BTreeMap::new();
         for name in self.project.all.keys() {
             let id = id_of(name);
-            let other = self.ids.iter().find(|(_, other)| **other == id);
-            let error = match other {
+            let error = match names.insert(id.clone(), name) {
                 _ if id.is_empty() => Some("the name needs a letter or a digit".to_owned()),
-                Some((other, _)) => Some(format!("{other} has the same id: {id}")),
+                Some(other) => Some(format!("{other} has the same id: {id}")),
                 None => None,
             };
             if let Some(error) = error {
@@ -187,16 +195,11 @@ impl Converter<'_> {
         for (name, service) in &self.project.all {
             let needs = service.get("depends_on").and_then(Value::as_object);
             for (need, how) in needs.into_iter().flatten() {
-                let awaited = match how.get("condition").and_then(Value::as_str) {
-                    Some("service_started") | None => Awaited::Started,
-                    Some("service_healthy") => Awaited::Healthy,
-                    Some("service_completed_successfully") => Awaited::Complete,
-                    Some(_) => {
-                        let at = format!("/services/{name}/depends_on/{need}/condition");
-                        let text = "expected service_started, service_healthy or service_completed_successfully";
-                        self.findings.errors.push(Flaw::new(at, text));
-                        continue;
-                    }
+                let Some(awaited) = awaited_state(how) else {
+                    let at = format!("/services/{name}/depends_on/{need}/condition");
+                    let text = "expected service_started, service_healthy or service_completed_successfully";
+                    self.findings.errors.push(Flaw::new(at, text));
+                    continue;
                 };
                 let strictest = self.awaited.entry(need.clone()).or_insert(awaited);
                 *strictest = awaited.max(*strictest);
@@ -243,8 +246,10 @@ impl Converter<'_> {
         };
         let is_attached = |(_, service): &(&String, &Value)| service.get("network_mode").is_none();
         let all = self.project.services().filter(is_attached);
-        let all: Vec<(&String, BTreeSet<String>)> =
+        let mut all: Vec<(&String, BTreeSet<String>)> =
             all.map(|(name, it)| (name, networks(it))).collect();
+        let mut seen = BTreeSet::new();
+        all.retain(|(_, networks)| seen.insert(networks.clone()));
         let apart = all.iter().enumerate().find_map(|(place, (name, networks))| {
             let mut others = all[place + 1..].iter();
             let other = others.find(|(_, others)| others.is_disjoint(networks))?;

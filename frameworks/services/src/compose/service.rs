@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::services::TARGET;
 use serde_json::{Value, json};
 
-use super::converting::{Awaited, Converter};
+use super::converting::{Awaited, Converter, awaited_state};
 use super::findings::ignored;
 use super::resources::set_resources;
 use super::values::{Fields, flag, mebibytes, seconds, text, text_of, texts, whole};
 use super::{PROJECT, SERVICE, VOLUMES, health, placement, ports};
 use crate::app::publishing::{is_own_machine, name_error, port, words};
 use crate::app::{App, BRIDGED, Completes, Disabled, Flaw, HOST, NAMES, Network, PORTS, PUBLISH};
-use crate::app::{PortMapping, UnreachableStrategy};
+use crate::app::{PortMapping, StartCondition, UnreachableStrategy};
 use crate::path::PathId;
 
 /// A service, and where it is in the file.
@@ -87,11 +87,14 @@ impl Converter<'_> {
         let delay = service.read(&["deploy", "restart_policy", "delay"], seconds)?;
         let keeps_data = mounts.app.keeps_data();
         let has_fixed_port = published.iter().any(|port| port.host_port != Some(0));
+        let start_conditions = self.start_conditions(service)?;
         let mut app = App {
             id: self.id_of(service, name)?,
             instances,
             health_checks: check.into_iter().map(|check| check.check).collect(),
-            dependencies: self.dependencies(service)?,
+            dependencies: start_conditions.keys().cloned().collect(),
+            start_conditions,
+            tty: self.has_terminal(service)?,
             constraints: placement::constraints(
                 service.inner(&["deploy", "placement"]).unwrap_or(&Value::Null),
                 &service.at("deploy/placement"),
@@ -273,18 +276,33 @@ impl Converter<'_> {
         Ok(names.into_iter().collect())
     }
 
-    fn dependencies(&self, service: Service<'_>) -> Result<Vec<PathId>, Flaw> {
+    fn start_conditions(
+        &self,
+        service: Service<'_>,
+    ) -> Result<BTreeMap<PathId, StartCondition>, Flaw> {
         let needs = service.get("depends_on").and_then(Value::as_object);
-        let id = |name: &String| {
+        let condition = |(name, how): (&String, &Value)| {
             let missing = || {
                 let text = format!("there is no service {name}");
                 Flaw::new(service.at("depends_on"), text)
             };
             self.ids.get(name).ok_or_else(missing)?;
-            self.id_of(service, name)
+            // An invalid condition has been reported before.
+            let state = awaited_state(how).unwrap_or(Awaited::Started);
+            let optional = how.get("required") == Some(&Value::Bool(false));
+            Ok((self.id_of(service, name)?, StartCondition { state, optional }))
         };
-        let names = needs.into_iter().flat_map(Fields::keys);
-        names.map(id).collect()
+        needs.into_iter().flatten().map(condition).collect()
+    }
+
+    /// Returns whether a service has a terminal, whose input stays open.
+    fn has_terminal(&mut self, service: Service<'_>) -> Result<bool, Flaw> {
+        let has_terminal = service.read(&["tty"], flag)?.unwrap_or_default();
+        if service.read(&["stdin_open"], flag)?.unwrap_or_default() && !has_terminal {
+            let text = "standard input stays open only with `tty: true`";
+            self.findings.warnings.push(ignored(&service.at("stdin_open"), text));
+        }
+        Ok(has_terminal)
     }
 
     /// Returns whether a service has a network of its own, as by default.

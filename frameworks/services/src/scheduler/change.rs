@@ -20,6 +20,9 @@ use crate::version::Version;
 /// Maximum number of apps.
 pub const APPS_MAX: usize = 100_000;
 
+/// Number of failures in a row after which a rollback does not return to a version.
+const FAILURES: u64 = 3;
+
 /// A requested change.
 #[derive(Debug, Clone, Default)]
 pub struct Change {
@@ -116,15 +119,21 @@ impl ServiceScheduler {
         held.collect()
     }
 
-    /// Marks the current version of an app that is about to change, if its instances are still being replaced.
+    /// Marks the current version of an app that is about to change, if its instances are still being replaced, or all fail.
     fn note_stopped_update(&mut self, app: &PathId, calls: &mut Calls) {
         let Some(service) = self.services.get_mut(app) else {
             return;
         };
         let deployment = service.lock.and_then(|id| self.deployments.get(&id));
-        if deployment.and_then(|it| it.unfinished(app)) == Some(ActionKind::Restart)
-            && let Some(wanted) = &service.wanted
-        {
+        let is_replacing =
+            deployment.and_then(|it| it.unfinished(app)) == Some(ActionKind::Restart);
+        let fails = |wanted: &Definition| {
+            let mut members = service.members.iter().filter_map(|id| self.instances.get(id));
+            let failure = service.failure.as_ref();
+            failure.is_some_and(|it| it.config == wanted.config && it.count >= FAILURES)
+                && !members.any(|it| it.is_ready() || it.complete)
+        };
+        if let Some(wanted) = service.wanted.as_ref().filter(|it| is_replacing || fails(it)) {
             service.stopped.insert(wanted.version);
             service.stopped.retain(|version| service.history.contains_key(version));
             calls.store(variable::stopped(app), &(app, &service.stopped));

@@ -6,19 +6,15 @@ use sdk::server::Action as Audited;
 
 use super::plan::Plan;
 use super::service::variable;
-use super::{Change, Deployed, Refused, ServiceScheduler};
-use crate::deployment::{Deployment, DeploymentId, Turn};
+use super::{Change, Deployed, Refused, Service, ServiceScheduler};
+use crate::deployment::{Deployment, DeploymentId, Progress, Turn};
 use crate::path::PathId;
 
 impl ServiceScheduler {
     /// Begins a deployment. It locks its apps until it ends.
     pub(super) fn begin(&mut self, deployment: Deployment, calls: &mut Calls) {
         let id = deployment.id;
-        for app in deployment.before.keys() {
-            if let Some(service) = self.services.get_mut(app) {
-                service.lock = Some(id);
-            }
-        }
+        self.lock_apps(&deployment);
         calls.store(variable::deployment(id), &deployment);
         self.journal.deployment("deployment_info", &deployment, calls.now_ms());
         let apps: Vec<PathId> = deployment.before.keys().cloned().collect();
@@ -28,6 +24,28 @@ impl ServiceScheduler {
             self.reconcile(&app, calls);
         }
         self.advance(id, calls);
+    }
+
+    /// Locks the apps of a deployment, and notes their steps.
+    pub(super) fn lock_apps(&mut self, deployment: &Deployment) {
+        for app in deployment.before.keys() {
+            if let Some(service) = self.services.get_mut(app) {
+                (service.lock, service.step) = (Some(deployment.id), None);
+            }
+        }
+        for (index, step) in deployment.steps.iter().enumerate() {
+            for action in step.iter().filter(|it| deployment.before.contains_key(&it.app)) {
+                if let Some(service) = self.services.get_mut(&action.app) {
+                    service.step = Some((index, action.kind));
+                }
+            }
+        }
+    }
+
+    /// Returns the deployment that locks an app, and the state of the app within it.
+    pub(super) fn turn(&self, service: &Service) -> Option<(&Deployment, Turn)> {
+        let deployment = self.deployments.get(&service.lock?)?;
+        Some((deployment, deployment.turn_at(service.step)))
     }
 
     /// Moves a deployment on through all steps that are complete.
@@ -60,7 +78,8 @@ impl ServiceScheduler {
                 self.ended_deployments.succeeded += 1;
                 return self.release(id, calls);
             }
-            calls.store(variable::deployment(id), &*deployment);
+            let progress = Progress { apps: deployment.before.len(), current: deployment.current };
+            calls.store(variable::progress(id), &progress);
             self.journal.deployment("deployment_info", deployment, now_ms);
             let actions = deployment.actions().to_vec();
             for action in actions {
@@ -71,9 +90,8 @@ impl ServiceScheduler {
 
     /// Returns whether an app has reached its target, and no deployment will change that later.
     pub(super) fn is_deployed(&self, app: &PathId, calls: &Calls) -> bool {
-        let lock = self.services.get(app).and_then(|service| service.lock);
-        let deployment = lock.and_then(|id| self.deployments.get(&id));
-        deployment.is_none_or(|it| it.turn(app) != Turn::Waits) && self.is_reached(app, calls)
+        let turn = self.services.get(app).and_then(|service| self.turn(service));
+        turn.is_none_or(|(_, turn)| turn != Turn::Waits) && self.is_reached(app, calls)
     }
 
     /// Leaves the apps of a plan to its deployment. The earlier one continues with its other apps, in the order of their
@@ -95,6 +113,7 @@ impl ServiceScheduler {
         }
         calls.store(variable::deployment(id), &left);
         self.waits_for.remove(&id);
+        self.lock_apps(&left);
         self.note_others(&left);
         self.deployments.insert(id, left);
     }
@@ -139,6 +158,7 @@ impl ServiceScheduler {
         self.waits_for.remove(&id);
         self.wait_for_others.remove(&id);
         calls.expunge(variable::deployment(id));
+        calls.expunge(variable::progress(id));
         for app in deployment.before.keys() {
             let Some(service) = self.services.get_mut(app).filter(|it| it.lock == Some(id)) else {
                 continue;

@@ -14,6 +14,7 @@ mod admission;
 mod audited;
 mod backoff;
 mod change;
+mod conditions;
 mod container;
 mod deploy;
 mod graph;

@@ -52,7 +52,7 @@ impl ServiceScheduler {
         self.change(change, calls)
     }
 
-    /// Deploys an earlier version of an app. `None`: the last one with another definition whose update was not stopped, or
+    /// Deploys an earlier version of an app. `None`: the last one that runs something else and whose update was not stopped, or
     /// during a deployment the one that is in service. A deployment of only this app is stopped. Removed apps are brought back.
     /// For a group, the last deployment that changes nothing else is undone while it is in progress, and later the removal of
     /// its apps.
@@ -74,20 +74,18 @@ impl ServiceScheduler {
             };
         };
         let found = match version {
-            Some(version) => service.history.get(&version),
-            None => {
-                // A restart adds a version with the same definition.
-                let wanted = service.wanted.as_ref().map(|wanted| &wanted.app);
-                let before = service.deployed().find(|app| Some(*app) != wanted);
-                self.in_service(service).or(before)
-            }
+            Some(version) => service.history.get(&version).map(|app| App::clone(app)),
+            None => match self.in_service(service) {
+                Some(app) => Some(App::clone(app)),
+                None => service.previous(),
+            },
         };
         let force = force || self.changes_only(&[app].into());
         let missing = || match version {
             Some(version) => Refused::NoSuchVersion(app.clone(), version),
             None => Refused::NoEarlierVersion(app.clone()),
         };
-        let app = self.keep_volume_sizes(App::clone(found.ok_or_else(missing)?));
+        let app = self.keep_volume_sizes(found.ok_or_else(missing)?);
         self.change(Change { force, ..Change::of([app]) }, calls)
     }
 
@@ -125,10 +123,14 @@ impl ServiceScheduler {
         calls: &mut Calls,
     ) -> Result<Option<Deployed>, Refused> {
         let wanted = self.service(app).and_then(|it| it.wanted.as_ref());
-        match wanted.is_some_and(|it| it.version == from) {
-            true => self.bring_back(app, None, true, calls).map(Some),
-            false => Ok(None),
-        }
+        let Some(wanted) = wanted.filter(|it| it.version == from) else {
+            return Ok(None);
+        };
+        // If the change has only scaled the app, the release stays.
+        let before = self.service(app).and_then(|it| it.history.range(..from).next_back());
+        let scaled = before.filter(|(_, it)| **it != wanted.app && it.runs_like(&wanted.app));
+        let version = scaled.map(|(version, _)| *version);
+        self.bring_back(app, version, true, calls).map(Some)
     }
 
     /// Returns the earlier definition that instances still run while a deployment replaces them.

@@ -193,9 +193,8 @@ impl ServiceScheduler {
     /// Returns the deployment that has not reached an app yet, and the definition that it will deploy.
     pub(super) fn waiting(&self, app: &PathId) -> Option<(&Deployment, &Definition)> {
         let service = self.services.get(app)?;
-        let deployment = self.deployments.get(&service.lock?)?;
-        let waits = deployment.turn(app) == Turn::Waits;
-        Some((deployment, service.wanted.as_ref()?)).filter(|_| waits)
+        let (deployment, turn) = self.turn(service)?;
+        Some((deployment, service.wanted.as_ref()?)).filter(|_| turn == Turn::Waits)
     }
 
     /// Returns whether an app runs like this definition but has outdated instances that no deployment
@@ -293,7 +292,8 @@ fn define(
         return Some((definition, ActionKind::Start));
     };
     let scales = before.app.instances != app.instances;
-    let is_reordered = before.app.dependencies != app.dependencies;
+    let is_reordered = before.app.dependencies != app.dependencies
+        || before.app.start_conditions != app.start_conditions;
     let is_same = before.app.runs_like(&app);
     let replaces = replace != Replace::Changed || !is_same;
     let kind = match (replaces, scales || is_reordered) {

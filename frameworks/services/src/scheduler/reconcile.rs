@@ -5,6 +5,7 @@ use std::time::Duration;
 use sdk::Calls;
 use sdk::rolling::{Limits, Member, Target};
 
+use super::conditions::EarlyStart;
 use super::service::variable;
 use super::{ServiceScheduler, slots};
 use crate::app::{App, Completes, KillSelection, UnreachableStrategy};
@@ -27,6 +28,7 @@ impl ServiceScheduler {
     /// Reconciles an app, and continues the deployment that waits for it.
     pub(super) fn touch(&mut self, app: &PathId, calls: &mut Calls) {
         self.reconcile(app, calls);
+        self.wake_dependents(app, calls);
         if let Some(id) = self.services.get(app).and_then(|service| service.lock) {
             self.advance(id, calls);
         }
@@ -36,6 +38,7 @@ impl ServiceScheduler {
     pub(super) fn reconcile(&mut self, app: &PathId, calls: &mut Calls) {
         self.record_added_volumes(app, calls);
         self.give_up_unreachable(app, calls);
+        self.await_dependency(app);
         let Some(service) = self.services.get(app) else {
             return;
         };
@@ -83,13 +86,16 @@ impl ServiceScheduler {
     pub(super) fn aim(&self, app: &PathId) -> Option<(Target, &Definition)> {
         let service = self.services.get(app)?;
         let wanted = service.wanted.as_ref();
-        let deployment = service.lock.and_then(|id| self.deployments.get(&id));
-        let turn = deployment.map_or(Turn::Done, |deployment| deployment.turn(app));
-        let (definition, replace) = match turn {
-            Turn::Waits => (deployment?.until_step(app)?, false),
-            Turn::Now(ActionKind::Stop) => return None,
-            Turn::Now(ActionKind::Restart) => (wanted?, true),
-            Turn::Now(ActionKind::Start | ActionKind::Scale) | Turn::Done => (wanted?, false),
+        let (definition, replace) = match self.turn(service) {
+            Some((deployment, Turn::Waits)) => match self.early_start(service, deployment) {
+                EarlyStart::Now => (wanted?, false),
+                EarlyStart::Never | EarlyStart::After(..) => (deployment.until_step(app)?, false),
+            },
+            Some((_, Turn::Now(ActionKind::Stop))) => return None,
+            Some((_, Turn::Now(ActionKind::Restart))) => (wanted?, true),
+            Some((_, Turn::Now(ActionKind::Start | ActionKind::Scale) | Turn::Done)) | None => {
+                (wanted?, false)
+            }
         };
         Some((target(&definition.app, replace), definition))
     }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use sdk::{Calls, Kept};
 
 use super::ServiceScheduler;
-use super::service::Service;
+use super::service::{Service, variable};
 use crate::app::App;
-use crate::deployment::{Definition, Deployment, Group};
+use crate::deployment::{Definition, Deployment, Group, Progress};
 use crate::instance::{Instance, InstanceId};
 use crate::path::PathId;
 use crate::version::Version;
@@ -69,7 +69,12 @@ impl ServiceScheduler {
                 step.sort_by(|a, b| a.app.cmp(&b.app));
             }
             for app in deployment.before.keys() {
-                self.service_mut(app).lock = Some(deployment.id);
+                self.service_mut(app);
+            }
+            self.lock_apps(&deployment);
+            let progress = kept.take::<Progress>(&variable::progress(deployment.id))?;
+            if let Some(progress) = progress.filter(|it| it.apps == deployment.before.len()) {
+                deployment.current = progress.current;
             }
             self.note_others(&deployment);
             self.deployments.insert(deployment.id, deployment);

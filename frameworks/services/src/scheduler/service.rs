@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Refused;
 use super::backoff::Backoff;
 use crate::app::App;
-use crate::deployment::{Definition, DeploymentId};
+use crate::deployment::{ActionKind, Definition, DeploymentId};
 use crate::instance::{Instance, InstanceId};
 use crate::path::PathId;
 use crate::version::Version;
@@ -31,6 +31,10 @@ pub struct Service {
     pub members: BTreeSet<InstanceId>,
     /// Deployment that is changing the app.
     pub lock: Option<DeploymentId>,
+    /// Index of the step of that deployment that changes the app, and the change.
+    pub(super) step: Option<(usize, ActionKind)>,
+    /// Apps whose start waits for a state of this one.
+    pub(super) awaited_by: BTreeSet<PathId>,
     /// Number of instances that are missing.
     pub missing: u32,
     /// Number of instances to launch as soon as resources are offered: 0 during the delay after a
@@ -88,6 +92,8 @@ impl Service {
             stopped: BTreeSet::new(),
             members: BTreeSet::new(),
             lock: None,
+            step: None,
+            awaited_by: BTreeSet::new(),
             missing: 0,
             due: 0,
             due_since_ms: 0,
@@ -112,6 +118,24 @@ impl Service {
         let newest = self.history.iter().rev();
         let deployed = newest.filter(|(version, _)| !self.stopped.contains(version));
         deployed.map(|(_, app)| app)
+    }
+
+    /// Returns the definition that a rollback restores: the previous release, with the present number of instances if the
+    /// app was scaled since. Only the scaling is undone if it is in progress, has stopped the app, or is the only change.
+    pub(super) fn previous(&self) -> Option<App> {
+        let Some(wanted) = &self.wanted else {
+            return self.deployed().next().map(|app| App::clone(app));
+        };
+        // A restart adds a version with the same definition.
+        let last = self.deployed().find(|app| **app != wanted.app)?;
+        let is_scaling = self.lock.is_some() && matches!(self.step, Some((_, ActionKind::Scale)));
+        let release = self.deployed().find(|app| !app.runs_like(&wanted.app));
+        match release.filter(|_| !is_scaling && wanted.app.instances > 0) {
+            Some(release) if last.runs_like(&wanted.app) => {
+                Some(App { instances: wanted.app.instances, ..App::clone(release) })
+            }
+            Some(_) | None => Some(App::clone(last)),
+        }
     }
 
     /// Returns the definition that was in force at the time of a version. `None`: the app did not exist.
@@ -182,6 +206,10 @@ pub(super) mod variable {
 
     pub(in crate::scheduler) fn instance(id: crate::instance::InstanceId) -> String {
         format!("instance/{:016}", id.0)
+    }
+
+    pub(in crate::scheduler) fn progress(id: crate::deployment::DeploymentId) -> String {
+        format!("progress/{:016}", id.0)
     }
 
     pub(in crate::scheduler) fn deployment(id: crate::deployment::DeploymentId) -> String {

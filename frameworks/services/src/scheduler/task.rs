@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use api::services::{APP, DRAIN, READY, SERVICE, TARGET};
 use mesos_api::{
-    CheckInfo, CheckType, CommandInfo, HealthCheck as Checked, HealthCheckType, HttpCheck,
-    HttpHealthCheck, TcpHealthCheck,
+    CheckInfo, CheckType, CommandInfo, ContainerInfo, ContainerType, HealthCheck as Checked,
+    HealthCheckType, HttpCheck, HttpHealthCheck, TcpHealthCheck, TtyInfo,
 };
 use sdk::{Command, Task};
 use types::{DiscoveryInfo, Labels, Port, Priority, Resources, Role, Visibility};
@@ -108,7 +108,12 @@ pub(super) fn describe(app: &App, id: InstanceId, instance: &Instance, used: &Re
     if let Some(check) = app.readiness_checks.first() {
         task = task.check(readiness(check, app, &instance.ports));
     }
-    if let Some(container) = container::describe(app, &instance.ports) {
+    let mut container = container::describe(app, &instance.ports);
+    if app.tty {
+        let plain = || ContainerInfo { kind: ContainerType::Mesos, ..ContainerInfo::default() };
+        container.get_or_insert_with(plain).tty_info = Some(TtyInfo::default());
+    }
+    if let Some(container) = container {
         task = task.container(container);
     }
     task.limits(app.task_limits()).labels(task_labels(app)).discovery(discovery(

@@ -4,9 +4,10 @@ use api::work::Wait;
 use sdk::Calls;
 use sdk::server::FrameworkHandle;
 
+use super::conditions::EarlyStart;
 use super::requests::request_name;
 use super::{Service, ServiceScheduler, starting};
-use crate::app::{App, Completes, HealthCheck, HealthProtocol};
+use crate::app::{App, AwaitedState, Completes, HealthCheck, HealthProtocol};
 use crate::deployment::{Deployment, Turn};
 use crate::path::PathId;
 
@@ -63,10 +64,17 @@ impl ServiceScheduler {
         let Some(service) = self.services.get(app) else {
             return reasons;
         };
-        let deployment = service.lock.and_then(|id| self.deployments.get(&id));
-        if let Some(deployment) = deployment.filter(|it| it.turn(app) == Turn::Waits) {
-            let text = format!("waits for {}", self.unreached(deployment, calls));
-            reasons.push(Wait::new(Wait::TURN, text));
+        if let Some((deployment, Turn::Waits)) = self.turn(service) {
+            let awaited = match self.early_start(service, deployment) {
+                EarlyStart::Now => None,
+                EarlyStart::Never => Some(self.unreached(deployment, calls)),
+                EarlyStart::After(other, state) => Some(match state {
+                    AwaitedState::Started => format!("{other} to start"),
+                    AwaitedState::Healthy => format!("{other} to be healthy"),
+                    AwaitedState::Complete => format!("{other} to complete"),
+                }),
+            };
+            reasons.extend(awaited.map(|it| Wait::new(Wait::TURN, format!("waits for {it}"))));
         }
         let Some((aim, definition)) = self.aim(app) else {
             let left = service.members.len();

@@ -239,3 +239,21 @@ fn only_changed_definitions_replace_instances() {
     let twice = apply(&mut stage, told).unwrap();
     assert!(!stage.framework().deployments().contains_key(&twice.id), "nothing changes");
 }
+
+#[test]
+fn rollback_after_scaling_restores_the_release_before() {
+    let mut stage = stage(1, 2, 4.0);
+    for release in ["one", "two"] {
+        apply(&mut stage, with(app("/web", 2), json!({"cmd": release}))).unwrap();
+        assert!(stage.until(MINUTE, is_calm));
+    }
+    let web = path("/web");
+    for (instances, after) in [(4, ("one", 4)), (0, ("one", 4))] {
+        stage.visit(|scheduler, calls| scheduler.scale(&web, instances, false, calls)).unwrap();
+        assert!(stage.until(MINUTE, is_calm));
+        stage.visit(|scheduler, calls| scheduler.bring_back(&web, None, false, calls)).unwrap();
+        assert!(stage.until(MINUTE, is_calm));
+        let app = stage.framework().wanted(&web).unwrap();
+        assert_eq!((app.cmd.as_deref().unwrap(), app.instances), after);
+    }
+}

@@ -1,6 +1,7 @@
 //! Simulations of apps from their creation to their removal.
 
 mod changes;
+mod conditions;
 mod disks;
 mod endings;
 mod failures;

@@ -281,6 +281,7 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
         };
         for app in &mut apps {
             app.dependencies.retain(is_known);
+            app.start_conditions.retain(|need, _| is_known(need));
         }
     }
     // A list, not a group, so that other apps in the group stay.

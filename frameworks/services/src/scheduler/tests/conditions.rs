@@ -1,0 +1,92 @@
+//! Apps that start under conditions on their own dependencies, and long chains of dependencies.
+
+use super::*;
+
+fn after(id: &str, dependency: &str, condition: &Value) -> Value {
+    let needs = json!({"dependencies": [dependency], "startConditions": {dependency: condition}});
+    with(app(id, 1), needs)
+}
+
+fn checked(id: &str) -> Value {
+    with(app(id, 1), json!({"healthChecks": [{"protocol": "COMMAND", "command": {"value": "x"}}]}))
+}
+
+#[test]
+fn apps_wait_only_for_the_state_that_they_name() {
+    let mut stage = stage(1, 2, 4.0);
+    let (started, healthy) = (json!({"state": "STARTED"}), json!({"state": "HEALTHY"}));
+    let apps = json!([
+        checked("/db"),
+        with(app("/seed", 1), json!({"cmd": "fail", "completes": "MUST"})),
+        after("/eager", "/db", &started),
+        after("/third", "/eager", &healthy),
+        after("/patient", "/db", &healthy),
+        after("/optional", "/seed", &json!({"state": "COMPLETE", "optional": true})),
+        after("/required", "/seed", &json!({"state": "COMPLETE"})),
+    ]);
+    apply(&mut stage, apps).unwrap();
+    stage.run(Duration::from_secs(10));
+    let running = |stage: &Stage<ServiceScheduler>| {
+        ["/eager", "/third", "/patient", "/optional", "/required"]
+            .map(|app| members(stage.framework(), app))
+    };
+    assert_eq!(running(&stage), [1, 1, 0, 1, 0]);
+    let why = stage.visit(|scheduler, calls| scheduler.why(&path("/patient"), calls));
+    assert_eq!(why, ["waits for /db to be healthy"]);
+
+    stage.crash();
+    stage.run(Duration::from_secs(10));
+    assert!(!heal(&mut stage), "the seed still fails");
+    assert_eq!(running(&stage), [1, 1, 1, 1, 0]);
+    let tasks = stage.tasks().keys();
+    assert_eq!(tasks.filter(|id| id.as_str().starts_with("optional")).count(), 1);
+}
+
+#[test]
+fn update_waits_until_the_dependency_is_ready() {
+    let mut stage = stage(2, 2, 4.0);
+    let apps = |version: &str| {
+        let env = json!({"env": {"VERSION": version}});
+        let web = after("/web", "/db", &json!({"state": "STARTED"}));
+        json!([with(checked("/db"), env.clone()), with(web, env)])
+    };
+    apply(&mut stage, apps("1")).unwrap();
+    assert!(heal(&mut stage));
+    apply(&mut stage, apps("2")).unwrap();
+    stage.run(Duration::from_secs(10));
+    let started = |stage: &Stage<ServiceScheduler>| {
+        stage.tasks().keys().filter(|id| id.as_str().starts_with("web")).count()
+    };
+    assert_eq!(started(&stage), 1);
+    assert!(heal(&mut stage));
+    assert_eq!(started(&stage), 2);
+}
+
+#[test]
+fn condition_without_dependency_is_rejected() {
+    let json = with(app("/web", 1), json!({"startConditions": {"/db": {"state": "STARTED"}}}));
+    let flaws = read_app(json, &PathId::root()).unwrap_err();
+    assert_eq!(flaws.0[0].path, "/startConditions");
+}
+
+#[test]
+fn events_of_a_chain_grow_in_proportion() {
+    let bytes = |length: u32| {
+        let mut stage = stage(3, 1, 1.0);
+        let link = |n: u32| {
+            let needs: Vec<String> =
+                n.checked_sub(1).map(|it| format!("/s{it}")).into_iter().collect();
+            with(app(&format!("/s{n}"), 0), json!({"dependencies": needs}))
+        };
+        apply(&mut stage, (0..length).map(link).collect()).unwrap();
+        assert!(is_calm(stage.framework()));
+        let (mut sum, mut last) = (0, 0);
+        loop {
+            let events = stage.framework().journal().after(last);
+            let Some(newest) = events.last() else { return sum };
+            last = newest.number;
+            sum += events.iter().map(|event| event.data.len()).sum::<usize>();
+        }
+    };
+    assert!(bytes(1_000) < 12 * bytes(100));
+}
