@@ -16,6 +16,7 @@ mod containers;
 mod copying;
 mod device_flags;
 mod early_options;
+mod escaping;
 mod exit;
 mod fetching;
 mod file_names;

@@ -1,4 +1,5 @@
-//! Output on stdout: text and JSON, with colours only on terminals.
+//! Output on stdout: text and JSON, with colours only on terminals. All text is escaped: only bytes of tasks and files are
+//! printed as they are.
 
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
@@ -7,6 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Result, anyhow};
 use archives::{Access, OutputFile, Shown};
 use serde::Serialize;
+
+use crate::escaping;
 
 /// True while the last line of our stdout has no newline.
 static STDOUT_IS_OPEN: AtomicBool = AtomicBool::new(false);
@@ -46,6 +49,7 @@ pub(crate) fn has_colours() -> bool {
 /// # Errors
 /// Fails if stdout is closed.
 pub(crate) fn line(text: &str) -> Result<()> {
+    let text = escaping::lines(text, text.contains('\x1b') && has_colours());
     write(io::stdout().lock(), format!("{text}\n").as_bytes())?;
     STDOUT_IS_OPEN.store(false, Ordering::Relaxed);
     Ok(())
@@ -77,7 +81,7 @@ pub(crate) fn note(text: &str) {
         open = true;
     }
     let newline = if open { "\n" } else { "" };
-    let _ = writeln!(stderr, "{newline}{text}");
+    let _ = writeln!(stderr, "{newline}{}", escaping::lines(text, false));
 }
 
 /// Prints an error that does not end the command.
@@ -100,6 +104,7 @@ pub(crate) fn confirm(text: &str) -> Result<bool> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(true);
     }
+    let text = escaping::lines(text, false);
     error_bytes(format!("{text} Continue? [y/N] ").as_bytes())?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;

@@ -1,20 +1,13 @@
 //! Tables for terminals: one line for each row, coloured states.
 //!
-//! Users choose the names in them, so control characters are escaped.
+//! Users choose the names in them, so each cell is escaped to one line.
 
 use std::borrow::Cow;
 
 use comfy_table::{Cell, Color, ContentArrangement, Row, presets};
 
+pub(crate) use crate::escaping::one_line as plain;
 use crate::output;
-
-/// Invisible characters that change the direction of text.
-const TURNS: [std::ops::RangeInclusive<char>; 4] = [
-    '\u{200e}'..='\u{200f}',
-    '\u{2028}'..='\u{202e}',
-    '\u{2066}'..='\u{2069}',
-    '\u{61c}'..='\u{61c}',
-];
 
 /// Rows of cells.
 pub(crate) struct Table(comfy_table::Table);
@@ -34,19 +27,6 @@ impl Table {
     pub(crate) fn add_rows(&mut self, rows: impl IntoIterator<Item: Into<Row>>) {
         rows.into_iter().for_each(|row| self.add_row(row));
     }
-}
-
-/// Escapes characters that control terminals, as in `\u{1b}` and `\n`.
-pub(crate) fn plain(text: &str) -> Cow<'_, str> {
-    let acts = |c: char| c.is_control() || TURNS.iter().any(|turns| turns.contains(&c));
-    if !text.contains(acts) {
-        return Cow::Borrowed(text);
-    }
-    let escaped = text.chars().map(|c| match acts(c) {
-        true => c.escape_default().to_string(),
-        false => c.to_string(),
-    });
-    Cow::Owned(escaped.collect())
 }
 
 /// Creates a table with these headings.
@@ -113,7 +93,7 @@ mod tests {
         table.add_row(vec!["2", "\u{202e}b"]);
         let text = text(&table);
         assert_eq!(text.lines().count(), 3, "{text}");
-        assert!(text.contains(r"a\nroot\u{1b}[2J") && text.contains(r"\u{202e}b"), "{text}");
+        assert!(text.contains(r"a\nroot\u001b[2J") && text.contains(r"\u202eb"), "{text}");
         assert_eq!(pairs(&[("name", "a\r\nb".to_owned())]), r"name  a\r\nb");
         assert!(matches!(plain("Grüße, 日本"), Cow::Borrowed(_)));
     }
