@@ -14,6 +14,7 @@ mod from_executor;
 mod from_launcher;
 mod from_master;
 mod from_operator;
+mod from_scheduler;
 pub(crate) mod launching;
 pub(crate) mod limiting;
 pub(crate) mod logs;

@@ -64,19 +64,27 @@ impl Archive {
         store: &Store,
         meter: &Meter,
     ) -> Result<Archive, ImageError> {
-        let name = format!("{}:{}", reference.repository, reference.tag);
-        let whole = directory.join(&name);
-        if whole.is_dir() {
-            return Ok(Archive::Directory(whole));
+        let path = Archive::path(reference, directory);
+        if path.is_dir() {
+            return Ok(Archive::Directory(path));
         }
-        let paths = EXTENSIONS.map(|extension| directory.join(format!("{name}.{extension}")));
-        let path = paths.iter().find(|it| it.exists()).unwrap_or(&paths[0]);
-        let mut file = File::open(path).map_err(|it| ImageError::Missing(path.clone(), it))?;
+        let mut file = File::open(&path).map_err(|it| ImageError::Missing(path.clone(), it))?;
         let mut start = [0; 4];
         if file.read_exact_at(&mut start, 0).is_ok() && layer::is_compressed(&start) {
             file = store.spool(layer::decompressed(file).map_err(ImageError::Read)?, meter)?;
         }
-        Archive::read(path.clone(), file)
+        Archive::read(path, file)
+    }
+
+    /// Returns the path of an image in a directory of archives. It may not exist.
+    pub(crate) fn path(reference: &Reference, directory: &Path) -> PathBuf {
+        let name = format!("{}:{}", reference.repository, reference.tag);
+        let whole = directory.join(&name);
+        if whole.is_dir() {
+            return whole;
+        }
+        let paths = EXTENSIONS.map(|extension| directory.join(format!("{name}.{extension}")));
+        paths.iter().find(|it| it.exists()).unwrap_or(&paths[0]).clone()
     }
 
     fn read(path: PathBuf, file: File) -> Result<Archive, ImageError> {

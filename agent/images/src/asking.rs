@@ -7,8 +7,8 @@ use ureq::{Body, Error};
 
 use crate::{ImageError, Meter};
 
-/// Maximum number of attempts for a request.
-const ATTEMPTS: u32 = 5;
+/// Maximum number of attempts for a request of a pull.
+pub(crate) const ATTEMPTS: u32 = 5;
 /// Pause before the second attempt. Doubles with each attempt.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Maximum pause. If a server asks for a longer one, the request fails.
@@ -20,13 +20,14 @@ const PAUSE_MAX: Duration = Duration::from_secs(5 * 60);
 /// The server cannot be reached.
 pub(crate) fn ask(
     url: &str,
+    attempts: u32,
     meter: &Meter,
     send: &dyn Fn() -> Result<Response<Body>, Error>,
 ) -> Result<Response<Body>, ImageError> {
     let mut pause = PAUSE;
     let mut attempt = 1;
     loop {
-        let last = attempt == ATTEMPTS;
+        let last = attempt >= attempts;
         let (wait, why) = match send() {
             Ok(response) if !last && is_busy(response.status()) => {
                 let asked = response.headers().get("retry-after");
@@ -53,7 +54,9 @@ pub(crate) fn ask(
 /// Returns whether the status means that a later attempt may succeed.
 fn is_busy(status: StatusCode) -> bool {
     [
+        StatusCode::REQUEST_TIMEOUT,
         StatusCode::TOO_MANY_REQUESTS,
+        StatusCode::INTERNAL_SERVER_ERROR,
         StatusCode::BAD_GATEWAY,
         StatusCode::SERVICE_UNAVAILABLE,
         StatusCode::GATEWAY_TIMEOUT,

@@ -184,6 +184,24 @@ impl From<ArchiveError> for ImageError {
 }
 
 impl ImageError {
+    /// Returns whether the source has answered that it lacks the image, denies it, or has an unusable one.
+    pub fn is_final(&self) -> bool {
+        match self {
+            ImageError::Refused { status, .. } => [401, 403, 404].contains(status),
+            ImageError::Name(_)
+            | ImageError::Digest(_)
+            | ImageError::Unauthorized(_)
+            | ImageError::Missing(..)
+            | ImageError::NoArchive(_)
+            | ImageError::NotThere(_)
+            | ImageError::OtherImage { .. }
+            | ImageError::Schema1
+            | ImageError::Platform { .. }
+            | ImageError::Layers(_) => true,
+            _ => false,
+        }
+    }
+
     /// Returns whether another attempt may succeed.
     pub(crate) fn may_pass(&self) -> bool {
         matches!(self, ImageError::Read(error) if error.kind() != io::ErrorKind::StorageFull)

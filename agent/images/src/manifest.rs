@@ -107,6 +107,9 @@ pub struct Run {
     /// Directories for volumes, as keys.
     #[serde(default, deserialize_with = "null")]
     pub volumes: BTreeMap<String, serde_json::Value>,
+    /// Exposed ports such as `80/tcp`, as keys.
+    #[serde(default, deserialize_with = "null")]
+    pub exposed_ports: BTreeMap<String, serde_json::Value>,
     /// Health check.
     #[serde(default, deserialize_with = "null")]
     pub healthcheck: ImageHealthCheck,

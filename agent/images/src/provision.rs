@@ -8,8 +8,6 @@ use std::time::Duration;
 use containers::{IMAGE_CHECK_VARIABLE, Image, Layers, Root, Rules, UserNamespace, signal_number};
 use serde::{Deserialize, Serialize};
 
-use crate::archive::Archive;
-use crate::registry::Registry;
 use crate::source::{Blob, Found, Source};
 use crate::store::{Provisioned, Record};
 use crate::{Credentials, Digest, ImageError, Meter, Reference, Run, Store, overlay};
@@ -41,6 +39,14 @@ pub struct Request {
     /// User namespace of the container. `None`: it is created by root.
     #[serde(default)]
     pub user_namespace: Option<UserNamespace>,
+}
+
+impl Request {
+    /// Returns the directory of archives that has an image. `None`: it is in a registry.
+    pub(crate) fn directory_of(&self, reference: &Reference) -> Option<&Path> {
+        let directory = Path::new(&self.registry);
+        (reference.registry.is_none() && directory.is_absolute()).then_some(directory)
+    }
 }
 
 /// Prepares an image for a container. [`Store::image_of`] returns the same result later.
@@ -76,23 +82,30 @@ fn pull(
     meter: &Meter,
 ) -> Result<Record, ImageError> {
     eprintln!("image: pulling '{reference}'");
-    let local = Path::new(&request.registry);
-    let mut source = match reference.registry.is_none() && local.is_absolute() {
-        true => Source::Archive(Archive::of(reference, local, store, meter)?),
-        false => {
-            let (usual, credentials) = (&request.registry, &request.credentials);
-            let ca_file = request.ca_file.as_deref();
-            let registry = Registry::of(reference, usual, credentials, ca_file)?;
-            Source::Registry(Box::new(registry))
-        }
-    };
-    let Found { config, layers } = source.find(reference, meter)?;
+    let _turn = store.lead_pull(reference, &request.registry, meter)?;
+    let known = store.recall(reference, &request.registry);
+    if let Some(record) = known.as_ref().filter(|_| request.cached) {
+        return Ok(record.clone()); // another process has just pulled it
+    }
+    let mut source = Source::of(request, reference, store, meter)?;
+    if let Some(record) = known.filter(|it| it.digest.is_some())
+        && source.current(reference, meter)? == record.digest
+    {
+        eprintln!("image: '{reference}' is up to date");
+        return Ok(record);
+    }
+    let Found { digest, config, layers } = source.find(reference, meter)?;
     let mut names = Vec::new();
     for (blob, tar) in layers.iter().zip(&config.rootfs.diff_ids) {
         let name = unpack(store, &mut source, &names, (blob, tar), meter)?;
         names.push(name);
     }
-    let record = Record { reference: reference.familiar(), run: config.config, layers: names };
+    let record = Record {
+        reference: reference.familiar(),
+        digest: Some(digest),
+        run: config.config,
+        layers: names,
+    };
     store.remember(reference, &request.registry, &record)?;
     eprintln!("image: pulled '{reference}', {} layers", layers.len());
     if let Some(line) = record.run.health_line() {

@@ -35,13 +35,16 @@ pub fn prune(store: &Store, excluded: &[String]) -> Result<Option<Pruned>, Image
     }
     let mut pruned = Pruned::default();
     for (file, record) in store.records() {
-        if excluded.contains(&record.reference) || images.contains(&record.reference) {
+        let tag = record.reference.split('@').next().unwrap_or_default();
+        let is_excluded = excluded.contains(&record.reference) || excluded.contains(tag);
+        if is_excluded || images.contains(&record.reference) {
             layers.extend(record.layers);
         } else {
             fs::remove_file(file).map_err(ImageError::Write)?;
             pruned.images += 1;
         }
     }
+    store.remove_lookups()?;
     let all = store.layers().into_iter();
     let names = all.filter_map(|layer| layer.file_name()?.to_str().map(str::to_owned));
     let unused: Vec<String> = names.filter(|name| !layers.contains(name)).collect();

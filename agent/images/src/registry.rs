@@ -1,13 +1,13 @@
 //! Client for registries, with the distribution API of OCI.
 
-use std::io::Read;
+use std::io::{self, Read as _};
 use std::path::Path;
 
 use serde::Deserialize;
 use ureq::http::Response;
 use ureq::{Agent, Body, BodyReader};
 
-use crate::asking::ask;
+use crate::asking::{ATTEMPTS, ask};
 use crate::credentials::Login;
 use crate::source::{Blob, Found, MANIFEST_BYTES_MAX, read_small};
 use crate::{Credentials, Descriptor, Digest, ImageError, Kind, Manifest, Meter, Reference};
@@ -27,7 +27,20 @@ const CLIENT: &str = "tepui";
 /// Maximum number of nested manifest lists.
 const LISTS_MAX: usize = 3;
 
+/// Maximum number of redirects of a request.
+const REDIRECTS_MAX: usize = 10;
+
+/// The part of a resource that a request asks for.
+#[derive(Clone, Copy)]
+enum Part {
+    /// Only the headers.
+    Head,
+    /// The content from this offset.
+    From(u64),
+}
+
 /// An image repository in a registry.
+#[derive(Clone)]
 pub(crate) struct Registry {
     client: Agent,
     /// Client for token services on other machines. `None`: the same.
@@ -39,6 +52,8 @@ pub(crate) struct Registry {
     /// URL of the registry.
     url: String,
     credentials: Credentials,
+    /// Maximum number of attempts for a request.
+    pub(crate) attempts: u32,
 }
 
 /// Response of a token service. It contains one of the two fields, or both with the same value.
@@ -87,6 +102,7 @@ impl Registry {
             authorization: None,
             url: registry,
             credentials: credentials.clone(),
+            attempts: ATTEMPTS,
         })
     }
 
@@ -95,66 +111,135 @@ impl Registry {
         reference: &Reference,
         meter: &Meter,
     ) -> Result<Found, ImageError> {
-        let mut wanted = reference.digest.clone();
+        let mut bytes = self.named_manifest(reference, meter)?;
+        let digest = reference.digest.clone().unwrap_or_else(|| Digest::of(&bytes));
         for _ in 0..=LISTS_MAX {
-            let name = wanted.as_ref().map(Digest::to_string);
-            let name = name.unwrap_or_else(|| reference.tag.clone());
-            let body = self.get(&format!("/manifests/{name}"), meter)?;
-            let bytes = read_small(body, MANIFEST_BYTES_MAX, wanted.as_ref())?;
             match Manifest::read(&bytes)? {
                 Kind::List(list) => {
-                    let found = manifest::choose(&list, manifest::architecture())?;
-                    wanted = Some(found.digest.clone());
+                    let found = &manifest::choose(&list, manifest::architecture())?.digest;
+                    bytes = self.manifest(&found.to_string(), Some(found), meter)?;
                 }
                 Kind::Image(config, layers) => {
-                    let body = self.open(&config.digest, meter)?;
+                    let body = self.open(&config.digest.to_string(), 0, meter)?;
                     let config = read_small(body, MANIFEST_BYTES_MAX, Some(&config.digest))?;
                     let blob = |layer: Descriptor| Blob {
                         name: layer.digest.to_string(),
                         digest: Some(layer.digest),
                     };
-                    return Found::new(&config, layers.into_iter().map(blob).collect());
+                    let found = Found::new(&config, layers.into_iter().map(blob).collect())?;
+                    return Ok(Found { digest, ..found });
                 }
             }
         }
         Err(ImageError::Lists)
     }
 
+    /// Returns the manifest or index of a name. Some mirrors serve it only under its tag.
+    fn named_manifest(
+        &mut self,
+        reference: &Reference,
+        meter: &Meter,
+    ) -> Result<Vec<u8>, ImageError> {
+        let Some(digest) = &reference.digest else {
+            return self.manifest(&reference.tag, None, meter);
+        };
+        match self.manifest(&digest.to_string(), Some(digest), meter) {
+            Err(missing @ ImageError::Refused { status: 404, .. }) => {
+                self.manifest(&reference.tag, Some(digest), meter).map_err(|_| missing)
+            }
+            found => found,
+        }
+    }
+
+    fn manifest(
+        &mut self,
+        name: &str,
+        digest: Option<&Digest>,
+        meter: &Meter,
+    ) -> Result<Vec<u8>, ImageError> {
+        let response = self.get(&format!("/manifests/{name}"), Part::From(0), meter)?;
+        read_small(response.into_body().into_reader(), MANIFEST_BYTES_MAX, digest)
+    }
+
+    /// Returns the digest that a name refers to. `None`: the registry does not report it in response to HEAD.
+    pub(crate) fn current(
+        &mut self,
+        reference: &Reference,
+        meter: &Meter,
+    ) -> Result<Option<Digest>, ImageError> {
+        let name = reference.digest.as_ref().map(Digest::to_string);
+        let path = format!("/manifests/{}", name.as_ref().unwrap_or(&reference.tag));
+        match self.get(&path, Part::Head, meter) {
+            Ok(response) => {
+                Ok(header(&response, "docker-content-digest")
+                    .and_then(|digest| digest.parse().ok()))
+            }
+            // The response to GET has a text that explains the error.
+            Err(ImageError::Refused { status: ..408 | 501, .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the content of a blob from an offset.
     pub(crate) fn open(
         &mut self,
-        digest: &impl ToString,
+        digest: &str,
+        offset: u64,
         meter: &Meter,
     ) -> Result<BodyReader<'static>, ImageError> {
-        self.get(&format!("/blobs/{}", digest.to_string()), meter)
+        let response = self.get(&format!("/blobs/{digest}"), Part::From(offset), meter)?;
+        // A server without support for ranges sends everything.
+        let skipped = if response.status() == 206 { 0 } else { offset };
+        let mut body = response.into_body().into_reader();
+        io::copy(&mut body.by_ref().take(skipped), &mut io::sink()).map_err(ImageError::Read)?;
+        Ok(body)
     }
 
     /// Sends a request, and repeats it with credentials if the registry requires them.
-    fn get(&mut self, path: &str, meter: &Meter) -> Result<BodyReader<'static>, ImageError> {
+    fn get(&mut self, path: &str, part: Part, meter: &Meter) -> Result<Response<Body>, ImageError> {
         let url = format!("{}{path}", self.base);
-        let mut response = self.try_get(&url, meter)?;
+        let mut response = self.follow(&url, part, meter)?;
         if response.status() == 401 {
             let headers = response.headers().get_all("www-authenticate").into_iter();
             let headers: Vec<&str> = headers.filter_map(|header| header.to_str().ok()).collect();
             let challenges = challenges(&headers.join(", "));
             if !challenges.is_empty() {
                 self.authorization = Some(self.authorize(&challenges, meter)?);
-                response = self.try_get(&url, meter)?;
+                response = self.follow(&url, part, meter)?;
             }
         }
         match response.status().is_success() {
-            true => Ok(response.into_body().into_reader()),
+            true => Ok(response),
             false => Err(refused(url, response)),
         }
     }
 
-    fn try_get(&self, url: &str, meter: &Meter) -> Result<Response<Body>, ImageError> {
-        ask(url, meter, &|| {
-            let mut request = self.client.get(url).header("accept", ACCEPTED);
-            if let Some(authorization) = &self.authorization {
-                request = request.header("authorization", authorization);
+    /// Sends a request, and follows its redirects.
+    fn follow(&self, first: &str, part: Part, meter: &Meter) -> Result<Response<Body>, ImageError> {
+        let mut url = first.to_owned();
+        for _ in 0..=REDIRECTS_MAX {
+            // The URL of a redirect may contain a signature, which must not appear in messages.
+            let response = ask(first, self.attempts, meter, &|| self.send(&url, part))?;
+            match header(&response, "location").filter(|_| response.status().is_redirection()) {
+                Some(location) => url = redirected(&url, location),
+                None => return Ok(response),
             }
-            request.call()
-        })
+        }
+        Err(ImageError::Registry(first.to_owned(), "too many redirects".to_owned()))
+    }
+
+    fn send(&self, url: &str, part: Part) -> Result<Response<Body>, ureq::Error> {
+        let mut request = match part {
+            Part::Head => self.client.head(url),
+            Part::From(0) => self.client.get(url),
+            Part::From(offset) => self.client.get(url).header("range", format!("bytes={offset}-")),
+        };
+        if let Some(authorization) = &self.authorization
+            && is_same_server(&self.url, url)
+        {
+            request = request.header("authorization", authorization);
+        }
+        request.header("accept", ACCEPTED).config().max_redirects(0).build().call()
     }
 
     /// Returns the `Authorization` header for one of several challenges: preferably a token from
@@ -182,7 +267,9 @@ impl Registry {
             let header = header.filter(|_| schemes.any(|scheme| scheme == "basic"));
             return header.ok_or_else(unauthorized);
         };
-        let response = ask(realm, meter, &|| self.request_token(challenge, realm, login.as_ref()))?;
+        let response = ask(realm, self.attempts, meter, &|| {
+            self.request_token(challenge, realm, login.as_ref())
+        })?;
         match response.status().as_u16() {
             200..300 => {}
             401 | 403 => return Err(unauthorized()),
@@ -221,6 +308,40 @@ impl Registry {
         }
         request.call()
     }
+}
+
+fn header<'a>(response: &'a Response<Body>, name: &str) -> Option<&'a str> {
+    response.headers().get(name)?.to_str().ok()
+}
+
+/// Splits a URL into its scheme, its host with the port, and the rest.
+fn parts(url: &str) -> (&str, &str, &str) {
+    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+    let (host, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    (scheme, host, path)
+}
+
+/// Returns the URL to which a `Location` header leads from `url`.
+fn redirected(url: &str, location: &str) -> String {
+    let (scheme, host, path) = parts(url);
+    if ["http", "https"].contains(&parts(location).0) {
+        return location.to_owned();
+    }
+    if location.starts_with("//") {
+        return format!("{scheme}:{location}");
+    }
+    let path = path.split('?').next().unwrap_or_default();
+    let directory = match location.starts_with('/') {
+        true => "",
+        false => &path[..path.rfind('/').map_or(0, |slash| slash + 1)],
+    };
+    format!("{scheme}://{host}{directory}{location}")
+}
+
+/// Returns whether the credentials of a registry may be sent to a URL. A storage service on another port refuses them.
+fn is_same_server(registry: &str, url: &str) -> bool {
+    let ((before, own, _), (scheme, host, _)) = (parts(registry), parts(url));
+    host.eq_ignore_ascii_case(own) && (scheme == before || scheme == "https")
 }
 
 /// Creates the error for an unsuccessful response.
@@ -310,6 +431,21 @@ mod tests {
         for nonsense in ["", "=", "a=b", ",,", "Bearer =", "\"", "= = ="] {
             let found = challenges(nonsense);
             assert!(found.iter().all(|one| one.find("realm").is_none()));
+        }
+    }
+
+    #[test]
+    fn credentials_follow_redirects_only_to_the_same_server() {
+        let registry = "https://r.example:5000";
+        for (location, url, is_same) in [
+            ("/b?x=http://y", "https://r.example:5000/b?x=http://y", true),
+            ("b", "https://r.example:5000/v2/b", true),
+            ("//r.example:9000/b", "https://r.example:9000/b", false),
+            ("http://r.example:5000/b", "http://r.example:5000/b", false),
+            ("https://r.example:5000.other.example", "https://r.example:5000.other.example", false),
+        ] {
+            assert_eq!(redirected("https://r.example:5000/v2/a?q=/", location), url);
+            assert_eq!(is_same_server(registry, url), is_same, "{url}");
         }
     }
 

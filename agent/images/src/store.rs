@@ -7,6 +7,7 @@
 //! staging/PID-N.new         a file that is being written
 //! unsynced/DIGITS           id of the boot in which a layer was unpacked, until the layer is on disk
 //! images/DIGITS.json        a known image
+//! lookups/DIGITS.json       the image that a name referred to when it was last inspected
 //! containers/ID/            image.json, root, upper and work of a container
 //! ```
 
@@ -19,6 +20,7 @@ use std::time::Duration;
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use crate::inspect::Lookup;
 use crate::registry::DOCKER_HUB;
 use crate::{Digest, ImageError, Meter, Reference, Run, Verified, layer};
 
@@ -28,6 +30,9 @@ const DIGITS: usize = 32;
 
 /// Directory with a file for each layer that may not be on disk yet.
 const UNSYNCED: &str = "unsynced";
+
+/// Directory with the results of inspections.
+const LOOKUPS: &str = "lookups";
 
 /// Polling interval for locks.
 const LOOK: Duration = Duration::from_millis(20);
@@ -42,6 +47,9 @@ pub struct Store {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) reference: String,
+    /// Digest that selects the image in its source. `None`: an earlier version has pulled it.
+    #[serde(default)]
+    pub(crate) digest: Option<Digest>,
     pub(crate) run: Run,
     /// Names of its layers, from the lowest up.
     pub(crate) layers: Vec<String>,
@@ -192,7 +200,13 @@ impl Store {
 
     /// Returns a known image, if all of its layers still exist.
     pub(crate) fn recall(&self, reference: &Reference, from: &str) -> Option<Record> {
-        let record: Record = self.read(&self.record(reference, from))?;
+        let by_tag = || {
+            let digest = reference.digest.as_ref()?;
+            let tag = Reference { digest: None, ..reference.clone() };
+            let record: Record = self.read(&self.record(&tag, from))?;
+            (record.digest.as_ref() == Some(digest)).then_some(record)
+        };
+        let record: Record = self.read(&self.record(reference, from)).or_else(by_tag)?;
         let mut layers = record.layers.iter();
         layers.all(|name| self.is_whole(name)).then_some(record)
     }
@@ -205,6 +219,44 @@ impl Store {
     ) -> Result<(), ImageError> {
         self.make("images")?;
         self.write(&self.record(reference, from), record)
+    }
+
+    /// Locks a name for a pull. If another process has locked it, waits for that one and returns `None`: processes that
+    /// wait for a registry that fails must not try it one after the other.
+    pub(crate) fn lead_pull(
+        &self,
+        reference: &Reference,
+        from: &str,
+        meter: &Meter,
+    ) -> Result<Option<StoreLock>, ImageError> {
+        let path = self.make("staging")?.join(file_name(reference, from));
+        let file = File::create(path.with_extension("pull")).map_err(ImageError::Write)?;
+        if flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok() {
+            return Ok(Some(StoreLock(file)));
+        }
+        lock(&file, FlockOperation::NonBlockingLockShared, meter)?;
+        Ok(None)
+    }
+
+    pub(crate) fn last_lookup(&self, reference: &Reference, from: &str) -> Option<Lookup> {
+        self.read(&self.directory.join(LOOKUPS).join(file_name(reference, from)))
+    }
+
+    pub(crate) fn note_lookup(
+        &self,
+        reference: &Reference,
+        from: &str,
+        lookup: &Lookup,
+    ) -> Result<(), ImageError> {
+        self.write(&self.make(LOOKUPS)?.join(file_name(reference, from)), lookup)
+    }
+
+    /// Removes the lookups of images that the store does not have.
+    pub(crate) fn remove_lookups(&self) -> Result<(), ImageError> {
+        let known: Vec<Digest> = self.records().into_iter().filter_map(|it| it.1.digest).collect();
+        let mut files = children(&self.directory.join(LOOKUPS));
+        files.retain(|file| self.read(file).is_none_or(|it: Lookup| !known.contains(&it.digest)));
+        files.iter().try_for_each(fs::remove_file).map_err(ImageError::Write)
     }
 
     /// Creates a file with a name that no other process uses. The store must be locked with [`Store::use_it`].
@@ -244,13 +296,7 @@ impl Store {
     }
 
     fn record(&self, reference: &Reference, from: &str) -> PathBuf {
-        let from = match reference.is_of_docker() {
-            true => DOCKER_HUB,
-            false => from,
-        };
-        let digest = Digest::of(format!("{from} {}", reference.familiar()).as_bytes());
-        let name = format!("{}.json", &digest.digits()[..DIGITS]);
-        self.directory.join("images").join(name)
+        self.directory.join("images").join(file_name(reference, from))
     }
 
     /// Returns all known images with the paths of their records.
@@ -307,6 +353,25 @@ impl Store {
     fn read<T: DeserializeOwned>(&self, file: &Path) -> Option<T> {
         serde_json::from_slice(&fs::read(file).ok()?).ok()
     }
+}
+
+/// Returns the name of the files about an image.
+fn file_name(reference: &Reference, from: &str) -> String {
+    let from = match reference.is_of_docker() {
+        true => DOCKER_HUB,
+        false => from,
+    };
+    let digest = Digest::of(format!("{from} {}", reference.familiar()).as_bytes());
+    format!("{}.json", &digest.digits()[..DIGITS])
+}
+
+/// Returns the names of the layers with these digests, from the lowest up.
+pub(crate) fn layer_names(layers: &[Digest]) -> Vec<String> {
+    let mut names = Vec::new();
+    for layer in layers {
+        names.push(name_of(&names, layer));
+    }
+    names
 }
 
 /// Waits for a lock.

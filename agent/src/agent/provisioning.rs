@@ -106,6 +106,22 @@ impl Agent {
         }
     }
 
+    /// Returns a request for an image with the settings of the agent, without a container.
+    pub(super) fn image_request(&self, name: String, cached: bool) -> Request {
+        let options = &self.options.images;
+        Request {
+            store: options.store_directory(&self.options.work_dir),
+            container_id: String::new(),
+            name,
+            cached,
+            registry: options.registry.clone(),
+            credentials: options.credentials.clone(),
+            ca_file: self.options.fetcher.ca_file.clone(),
+            stall: self.options.fetcher.stall_timeout,
+            user_namespace: self.options.containerizer.user_namespace(),
+        }
+    }
+
     /// Starts a process in `place` that pulls an image for a container. `own_id` is the id under
     /// which the container stores the image.
     ///
@@ -119,22 +135,11 @@ impl Agent {
         purpose: Purpose,
         ctx: &mut Context<Self>,
     ) -> Result<(), String> {
-        let options = &self.options.images;
-        let credentials = match asked.credentials.as_deref().map(Credentials::read) {
-            None => options.credentials.clone(),
-            Some(credentials) => credentials.map_err(|error| error.to_string())?,
-        };
-        let wanted = Request {
-            store: options.store_directory(&self.options.work_dir),
-            container_id: own_id.to_string(),
-            name: asked.name,
-            cached: asked.cached,
-            registry: options.registry.clone(),
-            credentials,
-            ca_file: self.options.fetcher.ca_file.clone(),
-            stall: self.options.fetcher.stall_timeout,
-            user_namespace: self.options.containerizer.user_namespace(),
-        };
+        let mut wanted = self.image_request(asked.name, asked.cached);
+        wanted.container_id = own_id.to_string();
+        if let Some(credentials) = asked.credentials.as_deref().map(Credentials::read) {
+            wanted.credentials = credentials.map_err(|error| error.to_string())?;
+        }
         let Some(activity) = self.state.activity(container_id) else {
             return Ok(()); // killed meanwhile
         };

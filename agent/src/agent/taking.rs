@@ -120,7 +120,11 @@ impl Agent {
         if !self.state.are_new(framework_id, std::slice::from_ref(task)) {
             return Ok(());
         }
-        let user = user_of(framework, task.command.as_ref());
+        self.supports(task, user_of(framework, task.command.as_ref()))
+    }
+
+    /// Checks whether the agent supports the settings of a task that runs as `user`.
+    pub(super) fn supports(&self, task: &TaskInfo, user: Option<&str>) -> Result<(), RejectReason> {
         let able = self.options.containerizer.abilities();
         check_task(task, user, able).map_err(|unmet| RejectReason::Invalid(unmet.to_string()))?;
         self.networks.check_request(match &task.executor {

@@ -20,7 +20,7 @@ mod every {
     every_message! {
     Registered, Reregistered, Refused, Ping, RunTask, RunGroup, Convert, LabelVolume, Drain, KillTask,
     AcknowledgeUpdate, TellAgain, SetAccess, SetRoutes, ChangeRoutes, GetEnded, ShutdownFramework, ShutdownExecutor, ToExecutor,
-    RegisterExecutor, ExecutorUpdate, ToFramework, ReadFile, ListFiles, GetAgent, WriteFile,
+    RegisterExecutor, ExecutorUpdate, ToFramework, InspectImage, CheckTasks, ReadFile, ListFiles, GetAgent, WriteFile,
     MakeDirectory, Stop, Exec, Attach,
     }
 }

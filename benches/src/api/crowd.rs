@@ -362,6 +362,20 @@ impl Handler<agent::GetEnded> for PretendedAgent {
     }
 }
 
+impl Handler<agent::InspectImage> for PretendedAgent {
+    type Result = Later<Result<api::images::ImageFacts, api::images::ImageProblem>>;
+    fn handle(&mut self, _: agent::InspectImage, _: &mut Context<Self>) -> Self::Result {
+        Later::new().1
+    }
+}
+
+impl Handler<agent::CheckTasks> for PretendedAgent {
+    type Result = Later<Vec<api::images::Verdict>>;
+    fn handle(&mut self, _: agent::CheckTasks, _: &mut Context<Self>) -> Self::Result {
+        Later::new().1
+    }
+}
+
 impl Handler<agent::GetAgent> for PretendedAgent {
     type Result = Later<agent::AgentReport>;
     fn handle(&mut self, _: agent::GetAgent, _: &mut Context<Self>) -> Self::Result {

@@ -1,6 +1,7 @@
 //! Messages between `tepui services` and the scheduler of services.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use libproc::protocol;
 use types::AgentId;
@@ -8,6 +9,8 @@ use types::AgentId;
 use crate::deployment::DeploymentId;
 use crate::journal::Event;
 use crate::path::PathId;
+use crate::project::Project;
+use crate::request::{Applied, Request};
 use crate::scheduler::{AppVolume, Deployed, Impossibles, LeftVolumes, Preview};
 use crate::version::Version;
 use crate::view::{AppView, DeploymentView};
@@ -27,6 +30,18 @@ protocol! {
         message Recreate { json: String, force: bool } -> Result<Deployed, String>;
         /// Returns what the same [`Apply`] would change, without changing it.
         message Foresee { json: String, force: bool, impossible: Impossibles } -> Result<Preview, String>;
+        /// Resolves the images of a change, checks it with agents and the master, and deploys it.
+        message Deploy { request: Request } -> Result<Applied, String>;
+        /// Returns what the same [`Deploy`] would change or refuse, without changing anything.
+        message Rehearse { request: Request } -> Result<Applied, String>;
+        /// Returns the Compose project that has this group.
+        message ShowProject { group: PathId } -> Result<Option<Project>, String>;
+        /// Deletes the record of a Compose project, with the digests of its images. No effect while it has apps.
+        message ForgetProject { group: PathId } -> Result<(), String>;
+        /// Gives apps without instances the number that they last had.
+        message Resume { apps: Vec<PathId> } -> Result<Deployed, String>;
+        /// Sets the time between SIGTERM and SIGKILL for the present instances of apps, which the next change will end.
+        message SetStopTimeout { apps: Vec<PathId>, timeout: Duration } -> Result<(), String>;
         /// Returns the apps of a group, or one app.
         message List { group: PathId } -> Result<Vec<AppView>, String>;
         /// Returns an app.
@@ -87,8 +102,8 @@ protocol! {
 api::rights! {
     /// Rights that the messages need.
     RIGHTS of Serving {
-        Read: Foresee, List, Show, Vacating, Stranded, Volumes, Peers, Deployments, Events;
-        Write: Apply, Recreate, Scale, Restart, RestartAll, RollBack, Revert, Remove, AbandonSlot,
+        Read: Foresee, Rehearse, ShowProject, List, Show, Vacating, Stranded, Volumes, Peers, Deployments, Events;
+        Write: Apply, Deploy, ForgetProject, Resume, SetStopTimeout, Recreate, Scale, Restart, RestartAll, RollBack, Revert, Remove, AbandonSlot,
             ReattachVolume, Undo, Abandon;
     }
 }

@@ -12,14 +12,17 @@ use serde_json::Value;
 
 use crate::journal::Event;
 use crate::path::PathId;
+use crate::project::Project;
 use crate::protocol::{
-    Abandon, AbandonSlot, Apply, Deployments, Events, Foresee, List, Peers, RIGHTS, ReattachVolume,
-    Recreate, Remove, Restart, RestartAll, Revert, RollBack, SERVICES, SERVICES_PORT, Scale,
-    Serving, Show, Stranded, Undo, Vacating, Volumes,
+    Abandon, AbandonSlot, Apply, Deploy, Deployments, Events, Foresee, ForgetProject, List, Peers,
+    RIGHTS, ReattachVolume, Recreate, Rehearse, Remove, Restart, RestartAll, Resume, Revert,
+    RollBack, SERVICES, SERVICES_PORT, Scale, Serving, SetStopTimeout, Show, ShowProject, Stranded,
+    Undo, Vacating, Volumes,
 };
+use crate::request::Applied;
 use crate::scheduler::{
-    AppVolume, Change, Deployed, Impossibles, Preview, Refused, ServiceScheduler, explain, lines,
-    lines_of_apps,
+    AppVolume, Change, Deployed, Impossibles, Mode, Preview, Refused, ServiceScheduler, apply,
+    explain, lines, lines_of_apps,
 };
 use crate::view::{AppView, DeploymentView};
 use crate::{group, marathon};
@@ -90,6 +93,44 @@ impl Answers<Foresee> for ServiceScheduler {
             ..in_words(group::read_any(self, &message.json).map_err(Refused::from))?
         };
         in_words(self.preview(&change, calls))
+    }
+}
+
+impl Handler<Deploy> for ApiServer<ServiceScheduler> {
+    type Result = Later<TextResult<Applied>>;
+    fn handle(&mut self, Deploy { request }: Deploy, ctx: &mut Context<Self>) -> Self::Result {
+        self.later(ctx, move |handle| Box::pin(apply(handle, request, Mode::Deploy)))
+    }
+}
+
+impl Handler<Rehearse> for ApiServer<ServiceScheduler> {
+    type Result = Later<TextResult<Applied>>;
+    fn handle(&mut self, Rehearse { request }: Rehearse, ctx: &mut Context<Self>) -> Self::Result {
+        self.later(ctx, move |handle| Box::pin(apply(handle, request, Mode::Rehearse)))
+    }
+}
+
+impl Answers<ShowProject> for ServiceScheduler {
+    fn answer(&mut self, message: ShowProject, _: &mut Calls) -> TextResult<Option<Project>> {
+        Ok(self.project(&message.group).cloned())
+    }
+}
+
+impl Answers<ForgetProject> for ServiceScheduler {
+    fn answer(&mut self, message: ForgetProject, calls: &mut Calls) -> TextResult<()> {
+        in_words(self.forget_project(&message.group, calls))
+    }
+}
+
+impl Answers<Resume> for ServiceScheduler {
+    fn answer(&mut self, Resume { apps }: Resume, calls: &mut Calls) -> TextResult<Deployed> {
+        in_words(self.start_again(&apps, calls))
+    }
+}
+
+impl Answers<SetStopTimeout> for ServiceScheduler {
+    fn answer(&mut self, message: SetStopTimeout, calls: &mut Calls) -> TextResult<()> {
+        in_words(self.set_stop_timeout(&message.apps, message.timeout, calls))
     }
 }
 

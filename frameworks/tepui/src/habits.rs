@@ -96,15 +96,10 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         &["build", "push"],
         "agents do not build images: `docker compose build --push` builds and pushes them",
     ),
-    (
-        "compose",
-        &["pull"],
-        "agents pull images that they do not have. `tepui compose up --pull=always` starts the newest ones",
-    ),
     ("compose", &["images"], "`tepui compose config --images` prints their names"),
     (
         "compose",
-        &["kill", "rm", "pause"],
+        &["kill", "pause"],
         "`tepui compose stop SERVICE` ends a service until `start`, and `down` removes all and keeps their volumes",
     ),
     (
@@ -112,7 +107,6 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         &["create", "unpause", "watch"],
         "`tepui compose up` starts services, and applies changes of the file",
     ),
-    ("compose", &["scale"], "`tepui compose up --scale=SERVICE=3` changes the number of instances"),
     ("compose", &["top", "stats"], "`tepui ps --usage` shows the memory that tasks use"),
     ("compose", &["export", "commit"], "`tepui compose cp SERVICE:PATH .` copies files"),
     (
@@ -222,6 +216,40 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
         &["jobs submit", "jobs run"],
         &["-A", "--account", "--partition", "--qos", "--role"],
         "a queue uses the share of one role: `tepui jobs start --role=ROLE` starts one, and --jobs selects it",
+    ),
+    (
+        &["compose up"],
+        &["--exit-code-from", "--abort-on-container-exit", "--abort-on-container-failure"],
+        "`tepui compose run SERVICE` starts what the service depends on, prints its output and exits with its code. \
+         `tepui compose down` then ends the others",
+    ),
+    (
+        &["compose up"],
+        &["--no-start"],
+        "containers are created when they start: `tepui compose up --dry-run` checks the project, and `pull` its images",
+    ),
+    (
+        &["compose up"],
+        &["-V", "--renew-anon-volumes"],
+        "`tepui compose down -v` deletes the volumes of the project, and `tepui volumes` lists them by name",
+    ),
+    (
+        &["compose up"],
+        &[
+            "--attach",
+            "--no-attach",
+            "--attach-dependencies",
+            "--no-color",
+            "--no-log-prefix",
+            "--timestamps",
+        ],
+        "`up` prints no output of services: run `tepui compose logs -f` after it",
+    ),
+    (&["compose up"], &["--watch", "-w"], "run `tepui compose up` again after a change"),
+    (
+        &["compose rm"],
+        &["-v", "--volumes"],
+        "run it without -v, which keeps the volumes. `tepui compose down -v` deletes those of the project",
     ),
     (&["cron run"], &["-f", "--follow", "--wait"], "`tepui cron logs -f JOB` follows the run"),
     (

@@ -129,7 +129,7 @@ pub(crate) struct TaskFlags {
     pub(crate) container_user: Option<String>,
     /// When to pull the image: always, or only if it is missing on the agent
     #[arg(long, value_name = "always|missing", requires = "image", help_heading = CONTAINER, value_parser = ["always", "missing"])]
-    pull: Option<String>,
+    pub(crate) pull: Option<String>,
     /// Secret with the credentials for the registry, in the format of Docker's config.json [default: those of the agent]
     #[arg(long, value_name = "NAME", requires = "image", help_heading = CONTAINER)]
     pull_secret: Option<String>,

@@ -15,6 +15,7 @@ use types::{
 
 use crate::access::Rules;
 use crate::executor::Executing;
+use crate::images::{ImageFacts, ImageProblem, PlannedTask, Verdict};
 use crate::services::{Backend, Scopes, Service, Terms};
 use crate::session::{Attached, Attending, FileCopy, SessionError, Sessioning, Window};
 
@@ -154,6 +155,14 @@ protocol! {
             data: Vec<u8>,
         };
 
+        // Sent by schedulers.
+
+        /// Returns the image that a name refers to now, without pulling its layers. Answers within [`INSPECTION`]. With
+        /// `prefers_pulled`, an image that the agent has pulled under this name takes precedence.
+        message InspectImage { name: String, prefers_pulled: bool } -> Result<ImageFacts, ImageProblem>;
+        /// Returns for each task whether the agent supports its settings. Starts nothing.
+        message CheckTasks { tasks: Vec<PlannedTask> } -> Vec<Verdict>;
+
         // Sent by operators.
 
         /// Reads part of a file in the sandbox of a task, at most [`READ_MAX`] bytes. For `stdout`
@@ -217,6 +226,9 @@ protocol! {
         } -> Result<Attached, SessionError>;
     }
 }
+
+/// Maximum time for which [`InspectImage`] waits for a registry.
+pub const INSPECTION: Duration = Duration::from_secs(8);
 
 /// Maximum number of bytes returned by one [`ReadFile`].
 pub const READ_MAX: u32 = 1 << 20;

@@ -34,6 +34,7 @@ pub mod ensemble;
 pub mod error_code;
 pub mod executor;
 pub mod explain;
+pub mod images;
 pub mod master;
 pub mod plan;
 pub mod problems;

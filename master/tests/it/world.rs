@@ -226,6 +226,20 @@ impl Handler<agent::GetEnded> for AgentStand {
     }
 }
 
+impl Handler<agent::InspectImage> for AgentStand {
+    type Result = Later<Result<api::images::ImageFacts, api::images::ImageProblem>>;
+    fn handle(&mut self, _: agent::InspectImage, _: &mut Context<Self>) -> Self::Result {
+        Later::new().1
+    }
+}
+
+impl Handler<agent::CheckTasks> for AgentStand {
+    type Result = Later<Vec<api::images::Verdict>>;
+    fn handle(&mut self, _: agent::CheckTasks, _: &mut Context<Self>) -> Self::Result {
+        Later::new().1
+    }
+}
+
 impl Handler<agent::GetAgent> for AgentStand {
     type Result = Later<agent::AgentReport>;
     fn handle(&mut self, _: agent::GetAgent, _: &mut Context<Self>) -> Self::Result {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod archives;
+mod digests;
 mod hostile;
 mod registry;
 mod rig;

@@ -143,12 +143,17 @@ impl Survey {
 
     /// Returns the number of agents that could run a task if they were idle. Constraints that compare tasks do not count.
     pub fn suitable(&self, need: Need<'_>) -> usize {
-        let is_suitable = |agent: &&Offer| {
+        self.suitable_agents(need).count()
+    }
+
+    /// Returns the [suitable](Survey::suitable) agents.
+    pub fn suitable_agents<'a>(&'a self, need: Need<'a>) -> impl Iterator<Item = &'a AgentId> {
+        let is_suitable = move |agent: &&Offer| {
             let mut of_agent = need.testable_constraints().filter(|it| it.is_of_agent());
             has(&agent.resources, need, &agent.role)
                 && of_agent.all(|it| it.fits(agent, &Siblings::default()))
         };
-        self.all.values().filter(is_suitable).count()
+        self.all.values().filter(is_suitable).map(|agent| &agent.agent_id)
     }
 
     /// Returns how many of `count` tasks would find a place without one agent, if all others were idle. Only

@@ -9,12 +9,13 @@ use std::time::Duration;
 use api::audit::Action;
 use api::authority::Requester;
 use api::explain::ExplainQuery;
-use api::master::Explain;
+use api::master::{Explain, Mastering};
 use bytes::Bytes;
 use libproc::http::{Body, Respond as _, Response, StatusCode};
-use libproc::{Local, Node};
+use libproc::{Local, Node, Pid};
 use state::StorageError;
 use tokio::sync::mpsc;
+use types::FrameworkId;
 
 use super::audited::Audited;
 use super::{ApiServer, Served};
@@ -190,15 +191,20 @@ impl<F: Served> FrameworkHandle<F> {
     /// Asks the master why the [requests](crate::Framework::requests) of the framework wait. Returns a line for each name.
     /// Empty if the master does not answer in time, or has an earlier version.
     pub async fn explain_requests(&self) -> BTreeMap<String, String> {
-        let about =
-            |_: &mut F, calls: &mut Calls| calls.explaining_master().zip(calls.framework_id());
-        let Some((master, id)) = self.framework.ask(about).await.flatten() else {
+        let Some((master, id)) = self.master().await else {
             return BTreeMap::new();
         };
         let query = ExplainQuery { framework_id: Some(id), ..ExplainQuery::default() };
         let asked = self.node.ask_within(&master, Explain { query }, EXPLAIN).await;
         let explained = asked.ok().and_then(Result::ok).unwrap_or_default().into_iter();
         explained.map(|it| (it.name, it.summary)).collect()
+    }
+
+    /// Returns the master and the id of the framework. `None`: it is not subscribed, or the master has an earlier version.
+    pub async fn master(&self) -> Option<(Pid<Mastering>, FrameworkId)> {
+        let about =
+            |_: &mut F, calls: &mut Calls| calls.explaining_master().zip(calls.framework_id());
+        self.framework.ask(about).await.flatten()
     }
 
     /// Returns the node of the framework.

@@ -78,6 +78,11 @@ impl Task {
         &self.resources
     }
 
+    /// Returns the task as an agent would receive it, for [`CheckTasks`](api::agent::CheckTasks).
+    pub fn as_launched(self, agent_id: AgentId) -> TaskInfo {
+        self.describe(|| TaskId::new("planned").expect("a plain word"), agent_id, None)
+    }
+
     /// Converts the task for the master. `request`: name of the request that the task belongs to, unless it names another one.
     pub(crate) fn describe(
         self,

@@ -115,13 +115,14 @@ impl App {
         let seconds = self.task_kill_grace_period_seconds;
         options.stop_timeout = seconds.and_then(|it| Duration::try_from_secs_f64(it).ok());
         options.pull_secret = self.image_secret().map(str::to_owned);
+        let (image, force_pull) = self.task_image().unzip();
         let mut spec = TaskSpec {
             need: self.need(),
             ports: 0,
             port_names: Vec::new(),
             publish: Vec::new(),
-            image: docker.map(|docker| docker.image.clone()),
-            force_pull: docker.is_some_and(|docker| docker.force_pull_image),
+            image,
+            force_pull: force_pull == Some(true),
             volumes: directories.collect(),
             network: self.joined_network().or(bridge).map(str::to_owned),
             env: texts.collect(),

@@ -232,7 +232,7 @@ impl ServiceScheduler {
         let Plan { apps, unfinished, steps, version, layers: _ } = plan;
         self.counters.deployment += 1;
         let id = DeploymentId(self.counters.deployment);
-        calls.store("counters", &self.counters);
+        self.store_counters(calls);
         let mut groups_before = BTreeMap::new();
         for (path, group) in groups {
             let before = self.set_group(&path, group, version, calls);
@@ -281,6 +281,10 @@ impl ServiceScheduler {
             self.forget_removed(path, calls);
         }
         let app = wanted.as_ref().map(|definition| &*definition.app);
+        if let Some(app) = app {
+            self.require_format(app.format(), calls);
+            self.follow_digest(app, calls);
+        }
         self.published.set(path, app);
         let new = || Service::new(path.clone());
         let service = self.services.entry(path.clone()).or_insert_with(new);

@@ -40,7 +40,7 @@ pub(super) fn describe(app: &App, ports: &[u16]) -> Option<ContainerInfo> {
     }
     Some(ContainerInfo {
         kind: ContainerType::Mesos,
-        mesos: docker.and_then(|it| ContainerInfo::in_image(&it.image, !it.force_pull_image).mesos),
+        mesos: app.task_image().and_then(|(it, pulls)| ContainerInfo::in_image(&it, !pulls).mesos),
         network_infos: network(app, ports).into_iter().collect(),
         volumes,
         ..ContainerInfo::default()
@@ -95,8 +95,9 @@ fn by_docker(app: &App, docker: &Docker, ports: &[u16]) -> DockerInfo {
         container_port: needed.container.unwrap_or(*port).into(),
         protocol: Some(needed.protocol.clone()),
     };
+    let (image, pulls) = app.task_image().unwrap_or_default();
     DockerInfo {
-        image: docker.image.clone(),
+        image,
         port_mappings: match network {
             DockerNetwork::Host => Vec::new(), // uses the ports of the agent directly
             DockerNetwork::Bridge | DockerNetwork::None | DockerNetwork::User => {
@@ -108,7 +109,7 @@ fn by_docker(app: &App, docker: &Docker, ports: &[u16]) -> DockerInfo {
         },
         network,
         privileged: docker.privileged,
-        force_pull_image: Some(docker.force_pull_image),
+        force_pull_image: Some(pulls),
         ..DockerInfo::default()
     }
 }

@@ -70,7 +70,7 @@ impl ServiceScheduler {
             self.launch_missing(&app, &mut rooms, calls);
         }
         if self.counters != before {
-            calls.store("counters", &self.counters);
+            self.store_counters(calls);
         }
         for room in rooms {
             // The remaining resources fit no waiting app. Freed resources are offered again in any

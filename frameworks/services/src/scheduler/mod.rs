@@ -11,19 +11,25 @@
 //! started twice.
 
 mod admission;
+mod applying;
+mod asking_agents;
 mod audited;
 mod backoff;
 mod change;
 mod conditions;
 mod container;
 mod deploy;
+mod draft;
+mod format;
 mod graph;
 mod launch;
 mod orders;
 mod peers;
+mod pinning;
 mod plan;
 mod ports;
 mod preview;
+mod projects;
 mod publishing;
 mod reconcile;
 mod recover;
@@ -65,8 +71,10 @@ use crate::instance::{Instance, InstanceId};
 use crate::journal::Journal;
 use crate::metrics::EndedDeployments;
 use crate::path::{PathId, entries_in};
+use crate::project::Project;
 use crate::version::Version;
 
+pub(crate) use applying::{Mode, apply};
 pub use change::{APPS_MAX, Change, Deployed, Impossibles};
 pub use preview::{AppChange, GroupChange, Preview};
 pub use refused::Refused;
@@ -94,6 +102,12 @@ pub struct ServiceScheduler {
     /// Deployments that wait for apps which newer ones have taken over.
     wait_for_others: BTreeSet<DeploymentId>,
     counters: Counters,
+    /// Format of the stored state.
+    format: u32,
+    /// Compose projects, by group.
+    projects: BTreeMap<PathId, Project>,
+    /// Times between SIGTERM and SIGKILL that clients have set for running instances. Not stored.
+    stop_timeouts: BTreeMap<InstanceId, Duration>,
     /// Apps with instances to launch, and the total number of these instances.
     pending: BTreeSet<PathId>,
     due: u64,
@@ -140,6 +154,9 @@ impl ServiceScheduler {
             waits_for: BTreeMap::new(),
             wait_for_others: BTreeSet::new(),
             counters: Counters::default(),
+            format: 1,
+            projects: BTreeMap::new(),
+            stop_timeouts: BTreeMap::new(),
             pending: BTreeSet::new(),
             due: 0,
             survey: Survey::default(),

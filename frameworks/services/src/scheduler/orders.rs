@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use sdk::Calls;
 use sdk::server::Action;
@@ -29,6 +30,35 @@ impl ServiceScheduler {
         let force = force || instances == 0 && self.changes_only(&[app].into());
         let app = App { instances, ..self.wanted(app)? };
         self.change(Change { force, ..Change::of([app]) }, calls)
+    }
+
+    /// Gives apps without instances the number that they last had, in the order of their dependencies.
+    pub(crate) fn start_again(
+        &mut self,
+        paths: &[PathId],
+        calls: &mut Calls,
+    ) -> Result<Deployed, Refused> {
+        let mut apps = Vec::new();
+        for path in paths {
+            let history = self.service(path).into_iter().flat_map(|it| it.history.values());
+            let instances = history.map(|it| it.instances).rfind(|it| *it > 0).unwrap_or(0);
+            apps.push(App { instances, ..self.wanted(path)? });
+        }
+        self.change(Change { force: true, ..Change::of(apps) }, calls)
+    }
+
+    /// Sets the time between SIGTERM and SIGKILL for the present instances of apps.
+    pub(crate) fn set_stop_timeout(
+        &mut self,
+        apps: &[PathId],
+        timeout: Duration,
+        calls: &Calls,
+    ) -> Result<(), Refused> {
+        self.check_owners(apps, calls)?;
+        self.stop_timeouts.retain(|id, _| self.instances.contains_key(id));
+        let services = apps.iter().filter_map(|app| self.services.get(app));
+        self.stop_timeouts.extend(services.flat_map(|it| &it.members).map(|id| (*id, timeout)));
+        Ok(())
     }
 
     /// Replaces all instances of apps, and of the apps in groups, in the order of their dependencies.

@@ -10,7 +10,7 @@ use crate::deployment::{ActionKind, Definition, Group};
 use crate::path::PathId;
 
 /// Effects that a change would have.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Preview {
     /// Apps that it would change.
     pub apps: Vec<AppChange>,

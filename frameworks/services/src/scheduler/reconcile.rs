@@ -179,7 +179,11 @@ impl ServiceScheduler {
         };
         instance.killing = true;
         calls.store(variable::instance(id), &*instance);
-        calls.kill(&id.task_id(&instance.app));
+        let task_id = id.task_id(&instance.app);
+        match self.stop_timeouts.remove(&id) {
+            Some(timeout) => calls.kill_with_grace(&task_id, timeout),
+            None => calls.kill(&task_id),
+        }
         self.journal.instance(id, instance, "Killing", calls.now_ms());
         let again_ms = calls.steady_ms() + KILL_AGAIN.as_millis() as u64;
         self.reminders.insert(id, again_ms);

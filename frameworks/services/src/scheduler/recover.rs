@@ -20,7 +20,8 @@ impl ServiceScheduler {
         calls: &mut Calls,
     ) -> Result<(), state::Error> {
         self.journal.begin(calls.now_ms());
-        self.counters = kept.take("counters")?.unwrap_or_default();
+        self.restore_counters(&mut kept)?;
+        self.restore_projects(&mut kept)?;
         for (_, (path, group)) in kept.take_all::<(PathId, Group)>("group/")? {
             self.groups.insert(path, group);
         }

@@ -204,6 +204,10 @@ pub(super) mod variable {
         format!("group/{}", plain(path))
     }
 
+    pub(in crate::scheduler) fn project(group: &PathId) -> String {
+        format!("project/{}", plain(group))
+    }
+
     pub(in crate::scheduler) fn instance(id: crate::instance::InstanceId) -> String {
         format!("instance/{:016}", id.0)
     }

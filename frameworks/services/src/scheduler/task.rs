@@ -85,7 +85,9 @@ pub(super) fn describe(app: &App, id: InstanceId, instance: &Instance, used: &Re
     let is_in_project = app.labels.contains_key(PROJECT);
     let mut given = match is_in_project {
         true => Vec::new(),
-        false => marathon_variables(app, task_id.as_str(), instance, spec.image.as_ref()),
+        false => {
+            marathon_variables(app, task_id.as_str(), instance, app.docker().map(|it| &it.image))
+        }
     };
     given.extend(instance.slot.map(|slot| ("TEPUI_INSTANCE".to_owned(), slot.to_string())));
     let own = std::mem::replace(&mut spec.env, given.into_iter().collect());

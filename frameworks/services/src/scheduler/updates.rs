@@ -25,7 +25,7 @@ impl ServiceScheduler {
             let number = InstanceId::of_task(task_id.as_str()).map_or(0, |id| id.0);
             if number > self.counters.instance {
                 self.counters.instance = number;
-                calls.store("counters", &self.counters);
+                self.store_counters(calls);
             }
             if !update.state.is_terminal() && update.state != TaskState::Unreachable {
                 calls.kill(task_id);

@@ -114,17 +114,39 @@ fn use_project(identity: Identity) {
     compose("exec db cat /dev/shm/mark");
     assert_eq!(ask(""), (200, "created\nsecond\n".to_owned()));
 
-    compose("down");
+    // Stopped services start as they were, whatever the file contains by then.
+    compose("scale web=2");
+    compose("stop -t 0 web");
+    fs::write(project.join("compose.yaml"), PROJECT.replace("-h /web", "-h /none")).unwrap();
+    compose("start");
+    assert_eq!(
+        finish(cluster.shell(&project, "tepui services export shop/web")).json()["instances"],
+        2
+    );
+    assert_eq!(ask("").0, 200);
+    fs::write(project.join("compose.yaml"), PROJECT).unwrap();
+
+    compose("down -t 0");
     eventually("the port is closed", || std::net::TcpStream::connect(("127.0.0.1", port)).is_err());
     compose("up");
     assert_eq!(ask(""), (200, "created\nsecond\ncreated\n".to_owned()));
     compose("down -v");
 
-    // The first failure is enough if there is no such image.
-    fs::write(project.join("compose.yaml"), "services: {web: {image: 'none:1'}}").unwrap();
-    let missing = finish(cluster.shell(&project, "tepui compose up"));
-    let why = "web does not start: Failed to provision the image";
-    assert!(missing.code == Some(1) && missing.stderr.contains(why), "{}", missing.stderr);
+    // The dry run refuses what `up` refuses.
+    for (service, why) in [
+        ("{image: 'none:1'}", "/shop/web cannot get the image none:1"),
+        ("{image: 'shop:1', cap_add: [NET_ADMIN]}", "no agent can run /shop/web"),
+    ] {
+        fs::write(project.join("compose.yaml"), format!("services: {{web: {service}}}")).unwrap();
+        for (line, code) in [("tepui compose up -d", 1), ("tepui compose up --dry-run", 2)] {
+            let refused = finish(cluster.shell(&project, line));
+            assert!(
+                refused.code == Some(code) && refused.stderr.contains(why),
+                "{}",
+                refused.stderr
+            );
+        }
+    }
 }
 
 #[test]

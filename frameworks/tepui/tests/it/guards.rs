@@ -55,7 +55,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
         Operator,
         "Read Names Commit TakeSnapshot ReadSnapshot Upload ReplaceAll CopyEntries ReadCopy SendPart CommitParts",
     ),
-    ("agent", Anyone, "GetAgent"),
+    ("agent", Anyone, "GetAgent InspectImage CheckTasks"),
     ("agent", Owner, "ReadFile ListFiles WriteFile MakeDirectory Exec Attach"),
     (
         "agent",
@@ -74,11 +74,15 @@ const MESSAGES: &[(&str, For, &str)] = &[
     ("jobs", Owner, "Kill ReadOutput ListOutput PutApp RemoveApp Update"),
     ("cron", Anyone, "List Show Outputs Upload TaskFormat"),
     ("cron", Owner, "Add AddUploaded RunNow Enable Disable Remove Kill"),
-    ("services", Anyone, "Foresee List Show Vacating Stranded Volumes Peers Deployments Events"),
+    (
+        "services",
+        Anyone,
+        "Foresee Rehearse ShowProject List Show Vacating Stranded Volumes Peers Deployments Events",
+    ),
     (
         "services",
         Owner,
-        "Apply Recreate Scale Restart RestartAll RollBack Revert Remove AbandonSlot ReattachVolume Undo Abandon",
+        "Apply Deploy ForgetProject Resume SetStopTimeout Recreate Scale Restart RestartAll RollBack Revert Remove AbandonSlot ReattachVolume Undo Abandon",
     ),
 ];
 

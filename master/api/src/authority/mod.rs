@@ -82,6 +82,7 @@ rights! {
         Command: Registered, Reregistered, Refused, Ping, RunTask, RunGroup, Convert, LabelVolume, Drain, KillTask,
             AcknowledgeUpdate, TellAgain, SetAccess, SetRoutes, ChangeRoutes, GetEnded, ShutdownFramework, ShutdownExecutor, ToExecutor;
         Execute: RegisterExecutor, ExecutorUpdate, ToFramework;
+        Schedule: InspectImage, CheckTasks;
         Read: ReadFile, ListFiles, GetAgent;
         Write: WriteFile, MakeDirectory;
         // Only the program that runs the agent may stop it, so HTTP clients cannot send this message.

@@ -5,6 +5,7 @@ mod conditions;
 mod disks;
 mod endings;
 mod failures;
+mod images;
 mod mounts;
 mod peers;
 mod removals;

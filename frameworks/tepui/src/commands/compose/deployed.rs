@@ -8,7 +8,7 @@ use api::master::FrameworkState;
 use services::compose::{PROJECT, Project};
 use services::instance::InstanceId;
 use services::path::PathId;
-use services::protocol::{List, SERVICES, Volumes};
+use services::protocol::{List, SERVICES, ShowProject, Volumes};
 use services::scheduler::AppVolume;
 use services::view::AppView;
 use types::{FrameworkInfo, Role};
@@ -22,6 +22,8 @@ use crate::commands::services::{Client, ServicesFlag};
 pub(super) struct State {
     pub(super) views: Vec<AppView>,
     pub(super) volumes: Vec<AppVolume>,
+    /// Record of the project. `None`: it has none, or the scheduler has an earlier version.
+    pub(super) record: Option<services::project::Project>,
 }
 
 impl State {
@@ -37,7 +39,17 @@ impl State {
             let owner = volume.labels.get(PROJECT);
             check_owner(project, &volume.app, owner.map(String::as_str))?;
         }
-        Ok(State { views, volumes })
+        let record = match client.ask(ShowProject { group: group.clone() }).await {
+            Err(error) if error.is_unsupported() => None,
+            record => record?,
+        };
+        if let Some(record) = &record {
+            record
+                .check_name(&project.name, &group, !views.is_empty())
+                .map_err(anyhow::Error::msg)?;
+        }
+        let record = record.filter(|it| it.name == project.name);
+        Ok(State { views, volumes, record })
     }
 }
 

@@ -3,16 +3,17 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use services::compose::PROJECT;
 use services::deployment::DeploymentId;
 use services::path::PathId;
-use services::protocol::{Deployments, Remove};
+use services::protocol::{Deployments, ForgetProject, Remove};
 use services::scheduler::LeftVolumes;
 
 use super::deletion::Plan;
 use super::project::ProjectFlags;
-use super::{deployed, secrets, stop};
+use super::stop::TimeoutFlag;
+use super::{deployed, rm, secrets, stop};
 use crate::client::Client as Master;
 use crate::commands::services::{Client, ServicesFlag};
 use crate::schedulers::SchedulerFlag as _;
@@ -26,10 +27,14 @@ const LOOK: Duration = Duration::from_millis(200);
 #[command(after_help = "\
 Examples:
   tepui compose down
+  tepui compose down worker           # only this service
   tepui compose down -v               # deletes the volumes of the file with their data, and the stored files
   tepui compose down -v --remove-orphans  # also the volumes of other files and profiles of the project
 ")]
 pub(super) struct Args {
+    /// Services to end [default: all]
+    #[arg(id = "chosen", value_name = "SERVICE")]
+    services: Vec<String>,
     /// Delete the volumes that the file declares with their data, and the stored secrets and configs. Waits until they are deleted
     #[arg(long, short)]
     volumes: bool,
@@ -37,16 +42,36 @@ pub(super) struct Args {
     /// in any case
     #[arg(long)]
     remove_orphans: bool,
+    /// Has no effect: agents remove unused images themselves
+    #[arg(long, value_name = "local|all", value_parser = ["local", "all"])]
+    rmi: Option<String>,
+    #[command(flatten)]
+    timeout: TimeoutFlag,
     #[command(flatten)]
     scheduler: ServicesFlag,
 }
 
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
-    let project = flags.load_or_name()?;
+    let (project, chosen) = flags.paths(&args.services)?;
+    if args.volumes && !chosen.is_empty() {
+        bail!(
+            "volumes belong to the project, not to a service: run this command without -v, and then delete those that \
+             `tepui volumes` lists by name. `tepui compose down -v` deletes all"
+        );
+    }
+    if args.rmi.is_some() {
+        output::note("--rmi has no effect: agents remove unused images when their disks fill up");
+    }
     let path: PathId = project.group().parse()?;
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
         let state = deployed::State::read(&client, &project).await?;
+        if !chosen.is_empty() {
+            let mut views = state.views;
+            views.retain(|view| chosen.contains(&view.app.id));
+            args.timeout.set(&client, &views).await?;
+            return rm::remove(&client, views).await;
+        }
         let mut deletion = None;
         if args.volumes {
             let master = Master::new(args.scheduler.master()).await?;
@@ -63,6 +88,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         }
         let runs = !views.is_empty();
         views.retain(|view| view.app.instances > view.complete);
+        args.timeout.set(&client, &views).await?;
         // Errors are ignored here: the removal reports them, too.
         let _ = stop::end(&client, views, |_| Ok(())).await;
         let left = match &deletion {
@@ -85,7 +111,11 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         if let Some((master, plan)) = deletion {
             let role = deployed::role(&client, &master).await?;
             secrets::remove(&master, &role, &project.name).await?;
+            let forgets = state.record.is_some() && plan.covers_group();
             plan.finish(&client, &master, &project).await?;
+            if forgets {
+                client.ask(ForgetProject { group: path }).await?;
+            }
         }
         Ok(ExitCode::SUCCESS)
     })

@@ -1,4 +1,4 @@
-//! The images of services: when agents pull them again, and which of their directories lose their files.
+//! The images of services: when they are updated, and which of their directories lose their files.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -7,12 +7,13 @@ use agent::ImageSummary;
 use anyhow::{Result, bail};
 use client::Sandbox;
 use futures_util::future::join_all;
-use libproc::env::unix_ms;
 use services::app::App;
-use services::compose::{Project, SERVICE};
+use services::compose::Project;
+use services::request::{Pull, Request};
 use services::view::{AppView, TaskView};
 use types::TaskId;
 
+use super::deployed::State;
 use super::stop::name;
 use crate::client::Client as Master;
 use crate::commands::services::{Client, ServicesFlag};
@@ -20,75 +21,44 @@ use crate::output;
 use crate::run::attachments::image_of;
 use crate::schedulers::SchedulerFlag as _;
 
-/// Label with the time at which `up` last asked for the newest image. A new value replaces the instances.
-const PULLED: &str = "tepui.compose.pulled";
-/// Label of an app that was started with --pull=always. Without it, a later instance could use an older image of its agent.
-const PULLS: &str = "tepui.compose.pull";
-
-/// When agents pull images.
+/// When services get the images that their tags refer to now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum Pull {
-    /// Now, which replaces the instances, and at each later start
+pub(super) enum When {
+    /// Now, also services with volumes
     Always,
-    /// Only if an agent does not have the image, or the file has `pull_policy: always`
+    /// Only services that have never had an image of this name
+    #[value(alias = "never")]
     Missing,
+    /// As without this option
+    Policy,
 }
 
-/// Decides which apps pull their images. `renews`: `pull_policy: always` replaces the instances of services without data.
-/// Returns the services that may use the images that agents have, although their tags may have changed.
-pub(super) fn choose(
-    apps: &mut [App],
-    views: &[AppView],
-    pull: Option<Pull>,
-    renews: bool,
-) -> Vec<String> {
-    let mut not_pulled = Vec::new();
+/// Sets in a request which of its apps get new images.
+pub(super) fn set_policy(request: &mut Request, project: &Project, when: When) {
+    request.pull = Some(match when {
+        When::Always => Pull::Always,
+        When::Missing => Pull::Missing,
+        When::Policy => Pull::Newer,
+    });
+    let is_kept = |policy: &str| ["missing", "if_not_present", "never"].contains(&policy);
+    let kept = project.services().filter(|(_, service)| {
+        service.get("pull_policy").and_then(|it| it.as_str()).is_some_and(is_kept)
+    });
+    request.pull_if_missing =
+        kept.filter_map(|(name, _)| project.app_of(name).parse().ok()).collect();
+}
+
+/// Gives the apps of single commands the images of their services.
+pub(super) fn use_deployed(apps: &mut [App], state: &State) {
     for app in apps {
-        let docker = app.container.as_mut().and_then(|it| it.docker.as_mut());
-        // A digest always means the same image.
-        let Some(docker) = docker.filter(|it| !it.image.contains('@')) else {
-            continue;
-        };
-        let has_image = |app: &&App| app.docker().is_some_and(|it| it.image == docker.image);
-        let before = views.iter().find(|it| it.app.id == app.id);
-        let before = before.map(|view| &view.app).filter(has_image);
-        let label = |name: &str| before.and_then(|app| app.labels.get(name));
-        // A database must not restart, or get a new major version, without a request.
-        let has_data = before.is_some_and(writes_files);
-        let by_file = renews && docker.force_pull_image && !has_data;
-        let is_asked = pull == Some(Pull::Always);
-        let is_renewed = is_asked || by_file && before.is_some();
-        if is_asked || pull.is_none() && label(PULLS).is_some() {
-            docker.force_pull_image = true;
-            app.labels.insert(PULLS.to_owned(), "always".to_owned());
+        let view = state.views.iter().find(|it| it.app.id == app.id);
+        let pinned = state.record.as_ref().and_then(|it| it.images.get(&app.id));
+        let has_name = |name: &str| app.docker().is_some_and(|it| it.image == name);
+        match (pinned.filter(|it| has_name(&it.image)), view) {
+            (_, Some(view)) => app.pin_like(&view.app),
+            (Some(pinned), None) => app.pin(&pinned.facts.digest),
+            (None, None) => {}
         }
-        let now = is_renewed.then(|| unix_ms().to_string());
-        if let Some(time) = now.or_else(|| label(PULLED).cloned()) {
-            app.labels.insert(PULLED.to_owned(), time);
-        }
-        let starts_with_pull = before.is_none() && docker.force_pull_image;
-        if !is_renewed && !starts_with_pull {
-            not_pulled.extend(app.labels.get(SERVICE).cloned());
-        }
-    }
-    not_pulled
-}
-
-/// Returns whether an app can write to a volume or a directory that outlives its instances.
-fn writes_files(app: &App) -> bool {
-    let mut volumes = app.container.iter().flat_map(|it| &it.volumes);
-    let is_lasting = |path: &String| path.starts_with('/');
-    app.keeps_data()
-        || volumes.any(|it| it.mode != "RO" && it.host_path.as_ref().is_some_and(is_lasting))
-}
-
-/// Prints how services get images that were pushed under the same tags.
-pub(super) fn note_not_pulled(services: &[String]) {
-    if !services.is_empty() {
-        output::note(&format!(
-            "{}: not checked for new images. After a push, run `tepui compose up --pull=always SERVICE`",
-            services.join(", ")
-        ));
     }
 }
 
@@ -241,65 +211,10 @@ mod tests {
         let tmpfs = json!({"key": "tmpfs", "value": "/cache:size=1m"});
         let docker = json!({"image": image, "forcePullImage": policy, "parameters": [tmpfs]});
         let app = json!({
-            "id": "/shop/web", "labels": {SERVICE: "web"},
+            "id": "/shop/web",
             "container": {"type": "MESOS", "docker": docker, "volumes": volumes},
         });
         read_app(app, &PathId::root()).unwrap()
-    }
-
-    fn view(app: &App) -> AppView {
-        let view =
-            json!({"app": app, "version": 1, "config": 1, "scaled": 1, "tasks": [], "waits": []});
-        serde_json::from_value(view).unwrap()
-    }
-
-    /// Returns an app as `up` sends it, and whether `up` says that it keeps its image.
-    fn chosen(app: &App, before: &App, pull: Option<Pull>) -> (App, bool) {
-        let mut apps = [app.clone()];
-        let not_pulled = choose(&mut apps, &[view(before)], pull, true);
-        (apps[0].clone(), not_pulled == ["web"])
-    }
-
-    #[test]
-    fn pulled_service_never_returns_to_an_older_image() {
-        let plain = app("a", false, json!([]));
-        assert_eq!(chosen(&plain, &plain, None), (plain.clone(), true));
-        let (pulled, is_noted) = chosen(&plain, &plain, Some(Pull::Always));
-        assert!(pulled.docker().unwrap().force_pull_image && !is_noted);
-        assert_eq!(chosen(&plain, &pulled, None), (pulled.clone(), true));
-        let (reset, _) = chosen(&plain, &pulled, Some(Pull::Missing));
-        assert_eq!(reset.container, plain.container);
-        let other = app("b", false, json!([]));
-        assert_eq!(chosen(&other, &pulled, None), (other, true));
-    }
-
-    #[test]
-    fn new_service_is_named_unless_it_asks_the_registry() {
-        let named = |policy, pull| choose(&mut [app("a", policy, json!([]))], &[], pull, true);
-        assert_eq!(named(false, None), ["web"]);
-        assert_eq!(named(false, Some(Pull::Missing)), ["web"]);
-        assert!(named(true, None).is_empty() && named(false, Some(Pull::Always)).is_empty());
-    }
-
-    #[test]
-    fn single_command_follows_the_choice_of_its_service() {
-        let mut apps = [app("a", false, json!([]))];
-        let (pulled, _) = chosen(&apps[0], &apps[0], Some(Pull::Always));
-        choose(&mut apps, &[view(&pulled)], None, false);
-        assert!(apps[0].docker().unwrap().force_pull_image);
-    }
-
-    #[test]
-    fn pull_policy_replaces_only_services_without_data() {
-        let web = app("a", true, json!([]));
-        let (renewed, is_noted) = chosen(&web, &web, None);
-        assert!(renewed != web && !is_noted);
-        let data = json!([{"containerPath": "/data", "hostPath": "/srv", "mode": "RW"}]);
-        let db = app("a", true, data);
-        assert_eq!(chosen(&db, &db, None), (db.clone(), true));
-        assert_ne!(chosen(&db, &db, Some(Pull::Always)).0, db);
-        let pinned = app(&format!("a@sha256:{}", "0".repeat(64)), true, json!([]));
-        assert_eq!(chosen(&pinned, &pinned, None), (pinned, false));
     }
 
     #[test]

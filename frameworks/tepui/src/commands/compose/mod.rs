@@ -12,13 +12,17 @@ mod ls;
 mod port;
 mod project;
 mod ps;
+mod pull;
 mod restart;
+mod rm;
 mod run;
+mod scale;
 mod secrets;
 mod stop;
 mod up;
 mod users;
 mod volumes;
+mod waiting;
 
 pub(super) use deployed::role;
 pub(super) use volumes::{await_deletion, note_kept_directories};
@@ -64,6 +68,9 @@ enum Command {
     Restart(restart::Args),
     Stop(stop::StopArgs),
     Start(stop::StartArgs),
+    Pull(pull::Args),
+    Scale(scale::Args),
+    Rm(rm::Args),
     Exec(exec::Args),
     Run(run::Args),
     Cp(cp::Args),
@@ -87,6 +94,9 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
         Command::Restart(args) => restart::run(project, &args),
         Command::Stop(args) => stop::stop(project, &args),
         Command::Start(args) => stop::start(project, &args),
+        Command::Pull(args) => pull::run(project, &args),
+        Command::Scale(args) => scale::run(project, &args),
+        Command::Rm(args) => rm::run(project, &args),
         Command::Exec(args) => exec::run(project, args),
         Command::Run(args) => run::run(project, args),
         Command::Cp(args) => cp::run(project, args),

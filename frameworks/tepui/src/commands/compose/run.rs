@@ -107,7 +107,7 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
         volumes::check(&project, &converted, &state, target)?;
         let mut apps = std::mem::take(&mut converted.apps);
         args.run_as.apply(&mut apps, &state, &project);
-        images::choose(&mut apps, &state.views, None, false);
+        images::use_deployed(&mut apps, &state);
         let app = apps.into_iter().next();
         let app = app.context("the file has no such service")?;
         app.validate()?;

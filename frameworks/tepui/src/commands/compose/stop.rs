@@ -1,20 +1,43 @@
 //! `tepui compose stop` and `start`: end the instances of services for a while.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
+use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use services::compose::SERVICE;
 use services::path::PathId;
-use services::protocol::Scale;
+use services::protocol::{Resume, Scale, SetStopTimeout};
 use services::view::AppView;
 
 use super::down::wait_for;
 use super::project::ProjectFlags;
-use super::users::RunAsFlag;
-use super::{deployed, images, up};
+use super::waiting::{Deploying, WaitFlags, seconds, wait};
+use super::{deployed, images};
 use crate::commands::services::{Client, ServicesFlag};
 use crate::{commands, output};
+
+/// The option for the time that instances get to exit.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub(super) struct TimeoutFlag {
+    /// Time between SIGTERM and SIGKILL for the instances that end [default: their `stop_grace_period`]
+    #[arg(long, short, value_name = "SECONDS", value_parser = seconds)]
+    timeout: Option<Duration>,
+}
+
+impl TimeoutFlag {
+    /// Sets the time for the instances of services that are about to end.
+    ///
+    /// # Errors
+    /// Fails if the scheduler does not answer or refuses.
+    pub(super) async fn set(&self, client: &Client, views: &[AppView]) -> Result<()> {
+        if let Some(timeout) = self.timeout {
+            let apps = views.iter().map(|it| it.app.id.clone()).collect();
+            client.ask(SetStopTimeout { apps, timeout }).await?;
+        }
+        Ok(())
+    }
+}
 
 /// Ends the instances of services, and waits for that. `tepui compose start` starts them again.
 #[derive(Debug, clap::Args)]
@@ -28,15 +51,21 @@ pub(super) struct StopArgs {
     #[arg(id = "chosen", value_name = "SERVICE")]
     services: Vec<String>,
     #[command(flatten)]
+    timeout: TimeoutFlag,
+    #[command(flatten)]
     scheduler: ServicesFlag,
 }
 
-/// Starts services that `tepui compose stop` has ended, as the file describes them.
+/// Starts services that `tepui compose stop` has ended, as they were, and waits until they are ready.
+///
+/// Changes of the file are not applied: `tepui compose up` does that.
 #[derive(Debug, clap::Args)]
 pub(super) struct StartArgs {
     /// Services to start [default: all that were ended]
     #[arg(id = "chosen", value_name = "SERVICE")]
     services: Vec<String>,
+    #[command(flatten)]
+    waiting: WaitFlags,
     #[command(flatten)]
     scheduler: ServicesFlag,
 }
@@ -52,6 +81,7 @@ pub(super) fn stop(flags: &ProjectFlags, args: &StopArgs) -> Result<ExitCode> {
             output::note("no service is running");
         }
         images::confirm_losses(&client, &args.scheduler, &project, &views).await?;
+        args.timeout.set(&client, &views).await?;
         let print = |view: &AppView| output::line(&format!("{} has ended", name(view)));
         end(&client, views, print).await?;
         Ok(ExitCode::SUCCESS)
@@ -100,16 +130,42 @@ pub(super) fn start(flags: &ProjectFlags, args: &StartArgs) -> Result<ExitCode> 
     commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
         let (project, chosen) = flags.paths(&args.services)?;
-        let mut views = deployed::views(&client, &project, &chosen).await?;
-        views.retain(|view| view.app.instances == 0);
-        if views.is_empty() {
+        let views = deployed::views(&client, &project, &[]).await?;
+        for (id, service) in chosen.iter().zip(&args.services) {
+            if !views.iter().any(|it| it.app.id == *id) {
+                bail!(
+                    "{service} does not exist on the cluster: `tepui compose up {service}` starts it"
+                );
+            }
+        }
+        let stopped = stopped_with_needs(&views, &chosen);
+        if stopped.is_empty() {
             output::note("no service was ended: `tepui compose up` starts those that do not exist");
             return Ok(ExitCode::SUCCESS);
         }
-        let services = views.iter().map(name).collect();
-        up::up_services(&client, flags, services, (&args.scheduler, &RunAsFlag::default())).await?;
+        let apps = stopped.iter().map(PathId::to_string).collect();
+        let last = client.ask(Resume { apps: stopped }).await?;
+        wait(&client, &Deploying { group: project.group().parse()?, apps, last }, &args.waiting)
+            .await?;
         Ok(ExitCode::SUCCESS)
     })
+}
+
+/// Returns the services without instances among the `chosen` ones and those that they depend on. None chosen means all.
+pub(super) fn stopped_with_needs(views: &[AppView], chosen: &[PathId]) -> Vec<PathId> {
+    let mut left: BTreeMap<_, _> = views.iter().map(|it| (&it.app.id, &it.app)).collect();
+    let mut open: Vec<&PathId> = match chosen {
+        [] => left.keys().copied().collect(),
+        _ => chosen.iter().collect(),
+    };
+    let mut stopped = Vec::new();
+    while let Some(id) = open.pop() {
+        if let Some(app) = left.remove(id) {
+            open.extend(&app.dependencies);
+            stopped.extend((app.instances == 0).then(|| id.clone()));
+        }
+    }
+    stopped
 }
 
 /// Returns the name of a service in the file.
@@ -127,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn services_end_before_those_that_they_need() {
+    fn services_start_with_and_end_before_those_that_they_need() {
         let view = |(id, needs): (&str, &[&str])| {
             let app = json!({"id": id, "cmd": "x", "dependencies": needs});
             AppView {
@@ -150,6 +206,16 @@ mod tests {
             ("/cache", &["/db"]),
             ("/mail", &["/other"]),
         ];
+        let mut stopped = all.map(view);
+        stopped
+            .iter_mut()
+            .filter(|it| it.app.id.as_str() != "/cache")
+            .for_each(|it| it.app.instances = 0);
+        let started = |chosen: &str| {
+            let started = stopped_with_needs(&stopped, &[chosen.parse().unwrap()]);
+            started.iter().map(PathId::to_string).collect::<String>()
+        };
+        assert_eq!(["/web", "/cache", "/mail"].map(started), ["/web/db", "/db", "/mail"]);
         let (mut left, mut order) = (all.map(view).to_vec(), Vec::new());
         while !left.is_empty() {
             let (now, later) = not_needed(left);

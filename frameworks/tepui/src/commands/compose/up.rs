@@ -3,40 +3,29 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
-use api::work::Wait;
-use client::earlier;
-use libproc::env::Instant;
+use anyhow::{Context as _, Result, bail};
 use serde_json::Value;
 use services::app::App;
 use services::compose::Project;
-use services::outcome::{Observer, Outcome};
 use services::path::PathId;
-use services::protocol::{Apply, Deployments, Foresee, List, Recreate, Remove};
-use services::scheduler::{Deployed, Impossibles, LeftVolumes};
+use services::protocol::{Deploy, Rehearse};
+use services::request::{Existing, Request};
+use services::scheduler::Impossibles;
 use services::view::AppView;
 
-use super::images::{self, Pull};
+use super::images::{self, When};
 use super::project::{ProjectFlags, target, warn};
+use super::stop::TimeoutFlag;
 use super::users::{self, RunAsFlag};
+use super::waiting::{Deploying, WaitFlags, wait};
 use super::{deployed, secrets, volumes};
 use crate::client::Client as Master;
 use crate::commands::services::{
-    ChangeFlags, Client, ServicesFlag, closed, finish_apps, for_submitter, print_preview, url,
+    ChangeFlags, Client, ServicesFlag, finish_apps, for_submitter, print_notes, print_preview,
 };
 use crate::schedulers::SchedulerFlag as _;
 use crate::{commands, exit, output};
-
-/// Interval at which the services are checked.
-const LOOK: Duration = Duration::from_millis(200);
-/// Time after which it is printed what services wait for.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// Maximum time to wait until machines listen on published ports.
-const LISTEN: Duration = Duration::from_secs(20);
-/// Advice after [`LISTEN`] for services that never open this port.
-const UNCHECKED: &str = "if the program does not use that port, add `healthcheck: {disable: true}`";
 
 /// Starts or updates the services, and waits until they are ready or complete.
 ///
@@ -48,7 +37,7 @@ Examples:
   tepui compose up -d                 # returns at once
   tepui compose up web                # and the services that it depends on
   tepui compose up --scale=worker=5
-  tepui compose up --pull=always web  # after a new image was pushed under the same tag
+  tepui compose up --pull=always db   # a new image under the same tag, also for a service with volumes
   tepui compose up --dry-run          # what would change, field by field
 ")]
 pub(super) struct Args {
@@ -59,7 +48,7 @@ pub(super) struct Args {
     #[arg(long, short)]
     detach: bool,
     /// Number of instances of a service, in place of that in the file. Repeatable
-    #[arg(long, value_name = "SERVICE=COUNT", value_parser = scale)]
+    #[arg(long, value_name = "SERVICE=COUNT", value_parser = super::scale::parse)]
     scale: Vec<(String, u32)>,
     /// Start only the named services
     #[arg(long, requires = "chosen")]
@@ -67,10 +56,17 @@ pub(super) struct Args {
     /// Replace all instances, also of services that have not changed
     #[arg(long)]
     force_recreate: bool,
-    /// When agents pull images. The choice holds for these services until their `image` changes, or until `down` [default:
-    /// the `pull_policy` of each]
+    /// Do not apply changes of the file to services that exist
+    #[arg(long, conflicts_with = "force_recreate")]
+    no_recreate: bool,
+    /// When services get the images that their tags refer to now [default: those without volumes, and those with
+    /// `pull_policy: always`]
     #[arg(long, value_name = "WHEN")]
-    pull: Option<Pull>,
+    pull: Option<When>,
+    #[command(flatten)]
+    timeout: TimeoutFlag,
+    #[command(flatten)]
+    waiting: WaitFlags,
     #[command(flatten)]
     run_as: RunAsFlag,
     /// Change the user of services, although the files in their volumes belong to the former one
@@ -79,7 +75,7 @@ pub(super) struct Args {
     /// End services that the file no longer contains
     #[arg(long)]
     remove_orphans: bool,
-    /// Refuse a file with keys that have no effect here
+    /// Refuse a file with keys that have no effect here, or with other warnings
     #[arg(long)]
     strict: bool,
     /// Only print what would change
@@ -94,20 +90,8 @@ pub(super) struct Args {
     /// Has no effect, as agents do not build images
     #[arg(long, hide = true)]
     no_build: bool,
-    /// Has no effect, as this is the default
-    #[arg(long, hide = true, conflicts_with = "detach")]
-    wait: bool,
-    /// True if another command starts the services, which is no reason to pull their images again.
-    #[arg(skip)]
-    is_indirect: bool,
     #[command(flatten)]
     scheduler: ServicesFlag,
-}
-
-fn scale(text: &str) -> Result<(String, u32), String> {
-    let parts = text.split_once('=');
-    let parts = parts.and_then(|(name, count)| Some((name.to_owned(), count.parse().ok()?)));
-    parts.ok_or_else(|| "expected a service and a number, such as web=3".to_owned())
 }
 
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
@@ -147,7 +131,7 @@ pub(in crate::commands) fn apply(
         let client = Client::new(&args.scheduler).await?;
         match start(&client, &flags, &args).await? {
             Started::Preview(code) => Ok(code),
-            Started::Deployment(started) => {
+            Started::Deployment(started, _) => {
                 let apps = started.apps.iter().filter_map(|id| id.parse().ok()).collect();
                 finish_apps(&client, started.last, apps, change).await
             }
@@ -172,7 +156,10 @@ impl Args {
             scale: Vec::new(),
             no_deps: false,
             force_recreate: false,
+            no_recreate: false,
             pull: None,
+            timeout: TimeoutFlag::default(),
+            waiting: WaitFlags::default(),
             run_as: RunAsFlag::default(),
             force: false,
             remove_orphans: false,
@@ -181,8 +168,6 @@ impl Args {
             json: false,
             build: false,
             no_build: false,
-            wait: false,
-            is_indirect: false,
             scheduler: scheduler.clone(),
         }
     }
@@ -192,16 +177,7 @@ impl Args {
 enum Started {
     /// Nothing: it has printed what would change.
     Preview(ExitCode),
-    Deployment(Deploying),
-}
-
-/// The last deployment of a change, and the apps that it contains.
-struct Deploying {
-    project: Box<Project>,
-    master: Box<Master>,
-    group: PathId,
-    apps: BTreeSet<String>,
-    last: Deployed,
+    Deployment(Deploying, Box<(Project, Master)>),
 }
 
 /// Starts some services and those that they depend on, and waits until they are ready.
@@ -214,28 +190,28 @@ pub(super) async fn up_services(
     services: Vec<String>,
     (scheduler, run_as): (&ServicesFlag, &RunAsFlag),
 ) -> Result<()> {
-    let args =
-        Args { services, run_as: run_as.clone(), is_indirect: true, ..Args::with(scheduler) };
+    let (run_as, pull) = (run_as.clone(), Some(When::Missing));
+    let args = Args { services, run_as, pull, ..Args::with(scheduler) };
     match start(client, flags, &args).await? {
         Started::Preview(_) => Ok(()),
-        Started::Deployment(started) => wait(client, &started).await,
+        Started::Deployment(started, _) => wait(client, &started, &args.waiting).await,
     }
 }
 
 async fn up(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
-    let started = match start(client, flags, args).await? {
+    let (started, (project, master)) = match start(client, flags, args).await? {
         Started::Preview(code) => return Ok(code),
-        Started::Deployment(started) => started,
+        Started::Deployment(started, rest) => (started, *rest),
     };
-    if args.detach {
+    if args.detach && !args.waiting.wait {
         let (group, id) = (&started.group, started.last.id);
         output::line(&format!("{group}: deployment {id}"))?;
         return Ok(ExitCode::SUCCESS);
     }
-    wait(client, &started).await?;
-    let mut views = deployed::views(client, &started.project, &[]).await?;
+    wait(client, &started, &args.waiting).await?;
+    let mut views = deployed::views(client, &project, &[]).await?;
     views.retain(|view| started.apps.contains(view.app.id.as_str()));
-    images::warn_about_instances(client, &started.master, &views).await?;
+    images::warn_about_instances(client, &master, &views).await?;
     if output::is_terminal() {
         output::note(
             "`tepui compose logs -f` follows the output, and `tepui compose down` ends the services",
@@ -258,7 +234,6 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let mut apps = std::mem::take(&mut converted.apps);
     apps.iter_mut().for_each(|app| existing.keep_names(app));
     args.run_as.apply(&mut apps, &state, &project);
-    let not_pulled = images::choose(&mut apps, &state.views, args.pull, !args.is_indirect);
     for (name, instances) in &args.scale {
         let id = project.app_of(name);
         let app = apps.iter_mut().find(|app| app.id.as_str() == id);
@@ -287,14 +262,23 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     // A list, not a group, so that other apps in the group stay.
     let json: Value = apps.iter().map(App::to_json).collect();
     let json = for_submitter(client, json.to_string()).await;
-    let (force, impossible) = (true, Impossibles::Refused); // the last `up` counts
-    let foresee = Foresee { json: json.clone(), force, impossible };
+    let mut request = Request::new(json, true, Impossibles::Refused); // the last `up` counts
+    request.project = Some(project.name.clone());
+    request.remove = orphans(&project, &state.views, args);
+    request.existing = match (args.force_recreate, args.no_recreate) {
+        (true, _) => Existing::Recreated,
+        (_, true) => Existing::Kept,
+        _ => Existing::Updated,
+    };
+    images::set_policy(&mut request, &project, args.pull.unwrap_or(When::Policy));
     // A change that is refused must leave no directories or secrets behind.
-    let preview = client.ask(foresee.clone()).await;
-    if let Ok(preview) = &preview
-        && !args.force
-        && !converted.volumes.is_empty()
-    {
+    let rehearsed = client.ask(Rehearse { request: request.clone() }).await?;
+    print_notes(&rehearsed.notes);
+    if args.strict && rehearsed.notes.iter().any(|it| it.is_warning) {
+        bail!("nothing was changed: --strict allows no warnings");
+    }
+    let preview = &rehearsed.preview;
+    if !args.force && !converted.volumes.is_empty() {
         let scheduler = deployed::scheduler(client, &master).await?;
         let default = scheduler.and_then(|it| it.user);
         for app in preview.apps.iter().filter_map(|it| it.after.as_ref()) {
@@ -302,165 +286,47 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
         }
     }
     if args.dry_run {
-        let printed = print_preview(client, foresee, args.json).await;
-        return printed.map(Started::Preview);
+        return print_preview(preview, args.json).map(Started::Preview);
     }
-    let preview = preview?;
-    let is_replaced = |view: &&AppView| {
-        let mut changes = preview.apps.iter();
-        let is_ended = changes.any(|it| it.app == view.app.id && it.ended > 0);
-        is_ended || args.force_recreate && ids.contains(view.app.id.as_str())
-    };
+    let ended = preview.apps.iter().filter(|it| it.ended > 0);
+    let ended: BTreeSet<PathId> = ended.map(|it| it.app.clone()).collect();
+    let is_replaced = |view: &&AppView| ended.contains(&view.app.id);
     let replaced: Vec<AppView> = state.views.iter().filter(is_replaced).cloned().collect();
     images::warn_about_losses(client, &master, &project, &replaced).await?;
     volumes::warn_if_temporary(&master, &converted).await?;
     volumes::make_directories(&converted)?;
     secrets::store(&master, &converted.files).await?;
     secrets::warn_about_missing(&master, &apps).await;
-    let last = match args.force_recreate {
-        true => client.ask(Recreate { json, force }).await?,
-        false => {
-            let apply = Apply { json, force, impossible };
-            client.ask(apply).await?
-        }
-    };
+    args.timeout.set(client, &replaced).await?;
+    if !request.remove.is_empty() {
+        output::note(&format!("removing {}. Their volumes are kept", listed(&request.remove)));
+    }
+    request.images = rehearsed.images;
+    let applied = client.ask(Deploy { request }).await?;
+    let last = applied.deployed.context("the scheduler has started no deployment")?;
     let views = deployed::views(client, &project, &[]).await?;
     let applied = views.iter().filter(|it| ids.contains(it.app.id.as_str()));
     users::warn(applied);
-    if !args.is_indirect {
-        images::note_not_pulled(&not_pulled);
-    }
-    if args.services.is_empty() {
-        let all = views.into_iter().map(|view| view.app.id);
-        let orphans = all.filter(|id| !project.has_app(id.as_str()));
-        remove_orphans(client, orphans.collect(), args.remove_orphans).await?;
-    }
-    Ok(Started::Deployment(Deploying {
-        project: Box::new(project),
-        master: Box::new(master),
-        group,
-        apps: ids,
-        last,
-    }))
+    let deploying = Deploying { group, apps: ids, last };
+    Ok(Started::Deployment(deploying, Box::new((project, master))))
 }
 
-/// Removes apps that the file does not contain, or names them.
-async fn remove_orphans(client: &Client, orphans: Vec<PathId>, is_asked: bool) -> Result<()> {
-    let names: Vec<&str> = orphans.iter().map(PathId::as_str).collect();
-    let names = names.join(", ");
-    match (names.is_empty(), is_asked) {
-        (true, _) => return Ok(()),
-        (false, true) => output::note(&format!("removing {names}. Their volumes are kept")),
-        (false, false) => output::note(&format!(
-            "warning: not in the file, but still running: {names}. --remove-orphans ends them"
-        )),
+/// Returns the apps of a project that its file does not contain, if they are to be removed. Otherwise warns about them.
+fn orphans(project: &Project, views: &[AppView], args: &Args) -> Vec<PathId> {
+    let all = views.iter().map(|view| &view.app.id);
+    let orphans: Vec<PathId> = all.filter(|id| !project.has_app(id.as_str())).cloned().collect();
+    if args.remove_orphans {
+        return orphans;
     }
-    for path in orphans.into_iter().filter(|_| is_asked) {
-        let remove = Remove { path, force: true, volumes: Some(LeftVolumes::Kept) };
-        client.ask(remove).await?;
+    if !orphans.is_empty() && args.services.is_empty() {
+        output::note(&format!(
+            "warning: not in the file, but still running: {}. --remove-orphans ends them",
+            listed(&orphans)
+        ));
     }
-    Ok(())
+    Vec::new()
 }
 
-/// Waits until all services work, and prints each one when it does.
-async fn wait(client: &Client, started: &Deploying) -> Result<()> {
-    let Deploying { group, apps, last, .. } = started;
-    let (since, mut observer) = (Instant::now(), Observer::default());
-    let (mut printed, mut told) = (BTreeSet::new(), BTreeSet::new());
-    let names = apps.iter().map(|id| short(id, group).len());
-    let width = names.max().unwrap_or(0);
-    loop {
-        let deployments = client.ask_patiently(Deployments {}).await?;
-        let is_complete = !deployments.iter().any(|deployment| deployment.id == last.id);
-        let all = List { group: group.clone() };
-        let mut views = client.ask_patiently(all).await?;
-        views.retain(|view| apps.contains(view.app.id.as_str()));
-        // Includes services that have not changed, but not those that others have changed since.
-        let judged = views.iter().filter(|view| view.version <= last.version);
-        let outcome = observer.look(judged, last.version, is_complete, since.elapsed());
-        let (works, is_late) = (outcome == Outcome::Works, since.elapsed() > LISTEN);
-        for view in &views {
-            let id = view.app.id.as_str();
-            let name = short(id, group);
-            if printed.contains(id) {
-                continue;
-            }
-            if let Some(state) = state(view, works, is_late) {
-                output::line(&format!("{name:width$}  {state}"))?;
-                printed.insert(id.to_owned());
-                continue;
-            }
-            let reasons = earlier::reasons(&view.reasons, &view.waits);
-            for note in notes(&reasons, since.elapsed()) {
-                let line = format!("{name:width$}  {note}");
-                if told.insert(line.clone()) {
-                    output::note(&line);
-                }
-            }
-        }
-        match outcome {
-            Outcome::Works if printed.len() >= views.len() => {
-                views.retain(|view| view.app.instances > 0);
-                let ports = views.iter().filter_map(|view| view.published.first());
-                return closed(ports).map_or(Ok(()), |closed| Err(anyhow!(closed)));
-            }
-            Outcome::Fails(app, reason) | Outcome::Unready(app, reason) => {
-                let name = short(app.as_str(), group);
-                bail!("{name} {reason}. `tepui compose logs {name}` prints its output")
-            }
-            _ => {}
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-}
-
-/// Returns what is printed about a service that has not been ready for some time.
-fn notes(reasons: &[Wait], waited: Duration) -> Vec<&str> {
-    let shown = reasons.iter().filter(|it| it.code != Wait::TURN && waited > PATIENCE);
-    let is_closed = waited > LISTEN && reasons.iter().any(|it| it.code == Wait::PORT);
-    shown.map(|it| it.text.as_str()).chain(is_closed.then_some(UNCHECKED)).collect()
-}
-
-/// Returns the name of an app within its group.
-fn short<'a>(id: &'a str, group: &PathId) -> &'a str {
-    let inner = id.strip_prefix(group.as_str());
-    inner.map_or(id, |inner| inner.trim_start_matches('/'))
-}
-
-/// Describes a service that works. `None`: it does not yet, or no machine listens on its port. `works`: all services have run
-/// for a while. `is_late`: machines should listen by now.
-fn state(view: &AppView, works: bool, is_late: bool) -> Option<String> {
-    let instances = view.app.instances;
-    let is_current = view.tasks.iter().all(|task| task.config == view.config);
-    let is_checked = !view.app.health_checks.is_empty();
-    let text = match url(view) {
-        _ if !is_current || view.lacks_instances() => {
-            return (works && is_late).then(|| "started, but not ready yet".to_owned());
-        }
-        _ if instances == 0 => "stopped".to_owned(),
-        _ if view.complete >= instances => "complete".to_owned(),
-        // Its program may still exit.
-        _ if !is_checked && !works => return None,
-        Some(url) => format!("ready at {url}"),
-        None if view.published.is_empty() => "ready".to_owned(),
-        None if !is_late => return None,
-        None => "ready, but no machine listens on its port".to_owned(),
-    };
-    Some(text)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn notes_follow_codes_whatever_the_texts_are() {
-        for text in ["", "/db, which is deployed first", "to accept connections"] {
-            let reasons =
-                [Wait::TURN, Wait::STARTING, Wait::PORT].map(|code| Wait::new(code, text));
-            assert_eq!(notes(&reasons, PATIENCE), [""; 0]);
-            assert_eq!(notes(&reasons[..2], 2 * LISTEN), [text]);
-            assert_eq!(notes(&reasons, 2 * LISTEN), [text, text, UNCHECKED]);
-        }
-    }
+fn listed(apps: &[PathId]) -> String {
+    apps.iter().map(PathId::as_str).collect::<Vec<_>>().join(", ")
 }

@@ -143,8 +143,11 @@ mod tests {
         let volume = json!({
             "id": "shop_db.1.data-6b2c", "app": "/shop/db", "name": volume, "user": before, "labels": labels,
         });
-        let state =
-            State { views: Vec::new(), volumes: vec![serde_json::from_value(volume).unwrap()] };
+        let state = State {
+            record: None,
+            views: Vec::new(),
+            volumes: vec![serde_json::from_value(volume).unwrap()],
+        };
         check(&app, &state, &[], Some("tepui")).is_ok()
     }
 

@@ -6,13 +6,14 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use serde_json::{Value, json};
 use services::path::PathId;
-use services::protocol::{Apply, Foresee};
+use services::protocol::Foresee;
+use services::request::{Pull, Request};
 use services::scheduler::Impossibles;
 use text_file::definition;
 
 use super::change::{ChangeFlags, finish_apps};
 use super::client::Client;
-use super::preview;
+use super::{deploying, preview};
 use crate::commands::compose;
 use crate::{commands, exit, output};
 
@@ -77,7 +78,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
                 true => Removal::Confirmed,
                 false => Removal::Asked,
             };
-            apply(json?, impossible, removal, &args.change)
+            apply(json?, (impossible, None), removal, &args.change)
         }
     }
 }
@@ -150,13 +151,13 @@ fn is_group(value: &Value) -> bool {
     value.get("apps").or(value.get("groups")).is_some()
 }
 
-/// Asks the scheduler for a change, and waits for it if requested.
+/// Asks the scheduler for a change, and waits for it if requested. `pull`: when images get new digests.
 ///
 /// # Errors
 /// Fails if the scheduler does not answer, or refuses.
 pub(super) fn apply(
     json: String,
-    impossible: Impossibles,
+    (impossible, pull): (Impossibles, Option<Pull>),
     removal: Removal,
     flags: &ChangeFlags,
 ) -> Result<ExitCode> {
@@ -166,7 +167,9 @@ pub(super) fn apply(
         let json = for_submitter(&client, json).await;
         let removed = removed(&client, &json, (force, impossible), removal).await?;
         let apps = services::group::named_apps(&json);
-        let deployed = client.ask(Apply { json, force, impossible }).await?;
+        let mut request = Request::new(json, force, impossible);
+        request.pull = pull;
+        let deployed = deploying::deploy(&client, request).await?;
         if let Some(group) = common_path(&removed) {
             output::note(&format!(
                 "tepui: removed {}, which the file does not contain. To undo that: `tepui services rollback {group}`",

@@ -39,6 +39,13 @@ pub(in crate::commands) struct ChangeFlags {
     pub(in crate::commands) services: ServicesFlag,
 }
 
+impl ChangeFlags {
+    /// Returns these options with --wait.
+    pub(in crate::commands) fn waiting(&self) -> ChangeFlags {
+        ChangeFlags { wait: true, ..self.clone() }
+    }
+}
+
 /// Sets the number of instances of an app.
 #[derive(Debug, clap::Args)]
 pub(super) struct ScaleArgs {

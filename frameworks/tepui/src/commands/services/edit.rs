@@ -83,7 +83,7 @@ pub(super) fn edit(args: &EditArgs) -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let (text, refused) = (after.to_string(), Impossibles::Refused);
-    let applied = apply(text, refused, Removal::Asked, &args.change).map_err(kept)?;
+    let applied = apply(text, (refused, None), Removal::Asked, &args.change).map_err(kept)?;
     fs::remove_file(&path)?;
     Ok(applied)
 }

@@ -3,6 +3,7 @@
 mod apply;
 mod change;
 mod client;
+mod deploying;
 mod edit;
 mod events;
 mod explain;
@@ -19,8 +20,9 @@ use anyhow::Result;
 use clap::Subcommand;
 
 pub(super) use apply::for_submitter;
-pub(super) use change::{ChangeFlags, finish, finish_apps};
+pub(super) use change::{ChangeFlags, finish_apps};
 pub(super) use client::{Client, ServicesFlag};
+pub(super) use deploying::print_notes;
 pub(crate) use explain::explain;
 pub(super) use preview::print as print_preview;
 pub(super) use published::{address_of, closed, url};

@@ -7,36 +7,32 @@ use serde_json::{Value, json};
 use services::app::App;
 use services::deployment::{ActionKind, Group};
 use services::difference::{Difference, differences};
-use services::protocol::Foresee;
+use services::request::Request;
 use services::scheduler::{AppChange, GroupChange, Impossibles, Preview};
 
 use super::apply::for_submitter;
 use super::change::ChangeFlags;
 use super::client::Client;
+use super::deploying;
 use crate::{commands, exit, output};
 
 pub(super) fn run(json: String, impossible: Impossibles, flags: &ChangeFlags) -> Result<ExitCode> {
     commands::alone(async {
         let client = Client::new(&flags.services).await?;
         let json = for_submitter(&client, json).await;
-        let foresee = Foresee { json, force: flags.force, impossible };
-        print(&client, foresee, flags.json).await
+        let request = Request::new(json, flags.force, impossible);
+        print(&deploying::rehearse(&client, request).await?, flags.json)
     })
 }
 
 /// Prints what a change would do. The exit code tells whether it would do anything.
 ///
 /// # Errors
-/// Fails if the scheduler does not answer, or would refuse the change.
-pub(in crate::commands) async fn print(
-    client: &Client,
-    foresee: Foresee,
-    as_json: bool,
-) -> Result<ExitCode> {
-    let preview = client.ask(foresee).await?;
+/// Fails if standard output is closed.
+pub(in crate::commands) fn print(preview: &Preview, as_json: bool) -> Result<ExitCode> {
     match as_json {
-        true => output::json(&json_of(&preview))?,
-        false => output::line(&shown(&preview))?,
+        true => output::json(&json_of(preview))?,
+        false => output::line(&shown(preview))?,
     }
     if let Some(blocked) = preview.blocked.as_ref().filter(|_| !as_json) {
         output::note(&format!("tepui: apply would fail at present: {blocked}"));

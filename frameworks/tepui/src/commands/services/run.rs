@@ -7,6 +7,7 @@ use api::services::PROXY;
 use containers::CHECK_OF_IMAGE;
 use services::app::{App, HealthCheck};
 use services::path::PathId;
+use services::request::Pull;
 use services::scheduler::Impossibles;
 
 use super::apply::{Removal, apply};
@@ -94,7 +95,11 @@ pub(super) fn run(args: Args) -> Result<ExitCode> {
     {
         published::note_separate_data(&args.app, args.instances, port);
     }
-    apply(app, Impossibles::Refused, Removal::Confirmed, &args.change)
+    let pull = match args.task.pull.as_deref() {
+        Some("missing") => Pull::Missing,
+        Some(_) | None => Pull::Newer,
+    };
+    apply(app, (Impossibles::Refused, Some(pull)), Removal::Confirmed, &args.change)
 }
 
 /// Value of `--health` for the health check of the image.

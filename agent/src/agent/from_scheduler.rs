@@ -1,0 +1,111 @@
+//! Questions of schedulers that check a change before they store it. They need no permission: anyone who may run a task can
+//! learn the same from it.
+
+use api::agent::{CheckTasks, INSPECTION, InspectImage};
+use api::images::{ImageFacts, ImageProblem, PlannedTask, Verdict};
+use images::{Inspected, Request};
+use libproc::prelude::*;
+use libproc::text::Chain;
+use nix::unistd::geteuid;
+use types::{ResourceName, Scalar};
+
+use crate::agent::Agent;
+use crate::agent_state::RejectReason;
+use crate::containerizer::remedy;
+
+/// Setting with the first port on which ordinary users may listen.
+const FIRST_OPEN_PORT: &str = "/proc/sys/net/ipv4/ip_unprivileged_port_start";
+/// Number of the capability to listen on the ports below it.
+const CAP_NET_BIND_SERVICE: u32 = 10;
+
+impl Handler<InspectImage> for Agent {
+    type Result = Later<Result<ImageFacts, ImageProblem>>;
+    fn handle(&mut self, message: InspectImage, ctx: &mut Context<Self>) -> Self::Result {
+        let (answer, later) = Later::new();
+        if !self.options.containerizer.abilities().mounts {
+            let text = format!("images require Linux containers: {}", remedy());
+            answer.send(Err(ImageProblem::passing(text)));
+            return later;
+        }
+        let request = self.image_request(message.name, message.prefers_pulled);
+        ctx.defer(inspect(request), |_, result, _| answer.send(result));
+        later
+    }
+}
+
+/// Inspects an image. A slow inspection continues in its thread, and stores its result for the next one.
+async fn inspect(request: Request) -> Result<ImageFacts, ImageProblem> {
+    let asked = request.clone();
+    let found = libproc::blocking(move || images::inspect(&asked));
+    let mut problem = match tokio::time::timeout(INSPECTION, found).await {
+        Ok(Ok(found)) => return Ok(facts(found)),
+        Ok(Err(error)) => {
+            let mut problem = ImageProblem::passing(Chain(&error).to_string());
+            problem.is_final = error.is_final();
+            problem
+        }
+        Err(_) => {
+            ImageProblem::passing(format!("its registry did not answer within {INSPECTION:?}"))
+        }
+    };
+    let pulled = libproc::blocking(move || images::inspect_pulled(&request)).await;
+    problem.pulled = pulled.map(|it| Box::new(facts(it)));
+    Err(problem)
+}
+
+fn facts(Inspected { digest, run, .. }: Inspected) -> ImageFacts {
+    let mut facts = ImageFacts::default();
+    facts.digest = digest.map(String::from).unwrap_or_default();
+    facts.volumes = run.volumes.into_keys().collect();
+    facts.user = Some(run.user).filter(|user| !user.is_empty());
+    facts.ports = run.exposed_ports.into_keys().collect();
+    facts
+}
+
+impl Handler<CheckTasks> for Agent {
+    type Result = Reply<Vec<Verdict>>;
+    fn handle(&mut self, CheckTasks { tasks }: CheckTasks, _: &mut Context<Self>) -> Self::Result {
+        let first_port = first_open_port();
+        Reply(tasks.iter().map(|planned| self.verdict(planned, first_port)).collect())
+    }
+}
+
+impl Agent {
+    fn verdict(&self, planned: &PlannedTask, first_port: u16) -> Verdict {
+        let task = &planned.task;
+        let user = task.command.as_ref().and_then(|command| command.user.as_deref());
+        let unsupported = match self.supports(task, user) {
+            Err(RejectReason::Invalid(why)) => Some(why),
+            Ok(()) | Err(_) => None,
+        };
+        let closed = planned.published.iter().filter(|port| (1..first_port).contains(port)).min();
+        let mut verdict = Verdict::default();
+        verdict.refusal = unsupported;
+        verdict.warnings.extend(closed.map(|port| {
+            format!(
+                "port {port} stays closed, because the agent does not run as root: publish a port from {first_port}, or run \
+                 `sysctl net.ipv4.ip_unprivileged_port_start={port}`"
+            )
+        }));
+        let is_limited = |name| task.limits.get(&name).is_some_and(|it| it != Scalar::MAX);
+        if [ResourceName::CPUS, ResourceName::MEM].into_iter().any(is_limited)
+            && !self.options.containerizer.abilities().cgroups
+        {
+            let text = "its limits for CPUs and memory have no effect, because the agent cannot write to control groups";
+            verdict.warnings.push(text.to_owned());
+        }
+        verdict
+    }
+}
+
+/// Returns the first port on which the forwarder of this agent may listen.
+fn first_open_port() -> u16 {
+    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
+    let status = read("/proc/self/status");
+    let sets = status.lines().filter_map(|line| line.strip_prefix("CapEff:"));
+    let mut sets = sets.filter_map(|set| u64::from_str_radix(set.trim(), 16).ok());
+    match geteuid().is_root() || sets.any(|set| set >> CAP_NET_BIND_SERVICE & 1 == 1) {
+        true => 0,
+        false => read(FIRST_OPEN_PORT).trim().parse().unwrap_or(0),
+    }
+}

@@ -1,0 +1,57 @@
+//! The digest of an app's image, with which all instances of a version run the same bytes.
+
+use super::App;
+
+/// Label with the image and its digest, `NAME:TAG@DIGEST`. It has no effect once the app has an image of another name.
+pub const PINNED: &str = "tepui.image";
+
+impl App {
+    /// Returns the digest that instances run. `None`: the name of the image alone decides.
+    pub fn pinned_digest(&self) -> Option<&str> {
+        let (name, digest) = self.labels.get(PINNED)?.split_once('@')?;
+        (name == self.docker()?.image).then_some(digest)
+    }
+
+    /// Sets the digest of the image. No effect if it is empty, or if the name of the image has one.
+    pub fn pin(&mut self, digest: &str) {
+        let docker = self.docker().filter(|it| !it.image.contains('@') && !digest.is_empty());
+        if let Some(pinned) = docker.map(|it| format!("{}@{digest}", it.image)) {
+            self.labels.insert(PINNED.to_owned(), pinned);
+        }
+    }
+
+    /// Copies the digest of another app, if that has an image of the same name.
+    pub fn pin_like(&mut self, other: &App) {
+        if let Some(digest) = other.pinned_digest().filter(|_| self.has_image_of(other)) {
+            self.pin(digest);
+        }
+    }
+
+    pub(crate) fn has_image_of(&self, other: &App) -> bool {
+        self.docker().map(|it| &it.image) == other.docker().map(|it| &it.image)
+    }
+
+    /// Returns the image for agents, and whether they ask the registry although they have it.
+    pub(crate) fn task_image(&self) -> Option<(String, bool)> {
+        let docker = self.docker()?;
+        Some(match self.pinned_digest() {
+            Some(digest) => (format!("{}@{digest}", docker.image), false),
+            None => (docker.image.clone(), docker.force_pull_image),
+        })
+    }
+
+    /// Returns whether the app can write to a volume or a directory that outlives its instances.
+    pub(crate) fn has_data(&self) -> bool {
+        let mut writable = self.volumes().iter().filter(|it| it.mode != "RO");
+        self.keeps_data()
+            || writable.any(|it| it.host_path.as_ref().is_some_and(|path| path.starts_with('/')))
+    }
+
+    /// Returns the earliest format of the scheduler's state that can hold this definition.
+    pub(crate) fn format(&self) -> u32 {
+        match self.pinned_digest().is_some() {
+            true => 2,
+            false => 1,
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Changes that the scheduler checks with agents and the master before it stores them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::images::{ImageFacts, ImageProblem};
+use serde::{Deserialize, Serialize};
+
+use crate::path::PathId;
+use crate::scheduler::{Deployed, Impossibles, Preview};
+
+/// The answer of an agent about the name of an image.
+pub type Inspected = Result<ImageFacts, ImageProblem>;
+
+/// A change of apps.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Request {
+    /// An app, a list of apps, or a group.
+    pub json: String,
+    /// Stops deployments that are changing the same apps.
+    pub force: bool,
+    /// Policy for apps that no agent could run, or whose images do not exist.
+    pub impossible: Impossibles,
+    /// Exact name of the Compose project that the apps belong to. `None`: they belong to none.
+    pub project: Option<String>,
+    /// When images get the digests that their tags have now. `None`: each agent resolves the tags itself.
+    pub pull: Option<Pull>,
+    /// Apps for which [`Pull::Newer`] means [`Pull::Missing`].
+    pub pull_if_missing: BTreeSet<PathId>,
+    /// Treatment of apps that exist.
+    pub existing: Existing,
+    /// Apps to remove in the same change. Their volumes are kept.
+    pub remove: Vec<PathId>,
+    /// Images about which no agent needs to be asked, by name.
+    pub images: BTreeMap<String, Inspected>,
+    /// Stores only the digests of the project, for its next change.
+    pub only_pull: bool,
+}
+
+impl Request {
+    /// Creates a request for the definitions in this JSON.
+    pub fn new(json: String, force: bool, impossible: Impossibles) -> Request {
+        Request { json, force, impossible, ..Request::default() }
+    }
+}
+
+/// When an app gets the digest that the tag of its image has now. A new app, or one with another tag, always does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Pull {
+    /// If it has no data, or has `forcePullImage`.
+    Newer,
+    /// In any case.
+    Always,
+    /// Never.
+    Missing,
+}
+
+/// Treatment of the apps of a request that exist.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Existing {
+    /// Their instances are replaced if the definition has changed.
+    #[default]
+    Updated,
+    /// Their instances are replaced in any case.
+    Recreated,
+    /// Only their number of instances changes.
+    Kept,
+}
+
+/// The result of a request.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Applied {
+    /// Deployment that carries out the change. `None` for a rehearsal, or if only digests were stored.
+    pub deployed: Option<Deployed>,
+    /// Effects that the change would have. Empty unless this is a rehearsal.
+    pub preview: Preview,
+    /// Remarks for the user.
+    pub notes: Vec<Note>,
+    /// Answers of the agents, for [`Request::images`].
+    pub images: BTreeMap<String, Inspected>,
+}
+
+/// A remark about an app of a request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Note {
+    /// ID of the app.
+    pub app: PathId,
+    /// True if the app may not work as it is defined.
+    pub is_warning: bool,
+    /// The remark, for people.
+    pub text: String,
+}
+
+impl Note {
+    pub(crate) fn warning(app: &PathId, text: impl Into<String>) -> Note {
+        Note { app: app.clone(), is_warning: true, text: text.into() }
+    }
+
+    pub(crate) fn info(app: &PathId, text: impl Into<String>) -> Note {
+        Note { is_warning: false, ..Note::warning(app, text) }
+    }
+}

@@ -1,0 +1,73 @@
+//! The path of a [`Request`]: resolve its images, check its apps with the agents, and only then store it. A rehearsal takes the
+//! same path without the last step, so it refuses the same requests.
+
+use std::time::Duration;
+
+use api::master::GetAgents;
+use sdk::Calls;
+use sdk::placement::Survey;
+use sdk::server::FrameworkHandle;
+
+use super::{ServiceScheduler, asking_agents};
+use crate::request::{Applied, Request};
+
+/// Maximum time for the master to list its agents.
+const LIST: Duration = Duration::from_secs(2);
+
+/// Whether a request is carried out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Deploy,
+    Rehearse,
+}
+
+/// Checks a request, and carries it out unless it is a rehearsal.
+pub(crate) async fn apply(
+    handle: FrameworkHandle<ServiceScheduler>,
+    request: Request,
+    mode: Mode,
+) -> Result<Applied, String> {
+    if mode == Mode::Deploy {
+        handle.check_room(request.json.len()).await?;
+    }
+    find_first_agents(&handle).await?;
+    let begin = move |it: &mut ServiceScheduler, calls: &mut Calls| {
+        let draft = it.draft(request, calls)?;
+        let queries = it.queries(&draft, calls);
+        let agents = it.processes(queries.iter().flat_map(|query| &query.agents));
+        Ok::<_, String>((draft, queries, agents))
+    };
+    let (mut draft, queries, agents) = handle.ask(begin).await??;
+    asking_agents::inspect(handle.node(), queries, &agents, &mut draft).await;
+
+    let resolve = move |it: &mut ServiceScheduler, calls: &mut Calls| {
+        it.resolve(&mut draft, calls)?;
+        Ok::<_, String>((it.candidates(&draft), draft))
+    };
+    let (candidates, mut draft) = handle.ask(resolve).await??;
+    asking_agents::check(handle.node(), &candidates, &mut draft).await?;
+
+    let mut applied = Applied::default();
+    match mode {
+        Mode::Rehearse => applied.preview = std::mem::take(&mut draft.preview),
+        Mode::Deploy => {
+            let store = move |it: &mut ServiceScheduler, calls: &mut Calls| {
+                Ok::<_, String>((it.store_draft(&mut draft, calls)?, draft))
+            };
+            (applied.deployed, draft) = handle.ask(store).await??;
+        }
+    }
+    (applied.notes, applied.images) = (draft.notes, draft.request.images);
+    Ok(applied)
+}
+
+/// Asks the master for its agents if the last survey found none. In a new cluster, they register just after the scheduler.
+async fn find_first_agents(handle: &FrameworkHandle<ServiceScheduler>) -> Result<(), String> {
+    if handle.ask(|it, _| it.survey.is_empty()).await?
+        && let Some((master, _)) = handle.master().await
+        && let Ok(agents) = handle.node().ask_within(&master, GetAgents {}, LIST).await
+    {
+        handle.ask(move |it, _| it.survey = Survey::of(agents)).await?;
+    }
+    Ok(())
+}

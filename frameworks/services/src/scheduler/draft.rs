@@ -1,0 +1,139 @@
+//! The pure steps of [`apply`](super::apply): from a request to a stored change.
+
+use std::collections::BTreeMap;
+
+use api::images::ImageFacts;
+use sdk::Calls;
+use sdk::server::Action;
+
+use super::{Change, Deployed, Preview, Refused, ServiceScheduler};
+use crate::app::App;
+use crate::group;
+use crate::path::PathId;
+use crate::project::{Pinned, Project};
+use crate::request::{Existing, Inspected, Note, Request};
+
+/// A request that is being checked.
+#[derive(Debug)]
+pub(super) struct Draft {
+    pub(super) request: Request,
+    pub(super) change: Change,
+    /// Group of the project. `None`: the request has no project.
+    pub(super) group: Option<PathId>,
+    /// Answers about the images that apps with data and without a digest have run so far.
+    pub(super) pulled: BTreeMap<PathId, Inspected>,
+    /// Images that the apps will run, as far as they are known.
+    pub(super) images: BTreeMap<PathId, ImageFacts>,
+    pub(super) preview: Preview,
+    pub(super) notes: Vec<Note>,
+}
+
+fn in_words(refused: impl Into<Refused>) -> String {
+    refused.into().to_string()
+}
+
+/// Names a change in the audit log, in case it is refused.
+fn name_for_audit(change: &Change, calls: &mut Calls) {
+    calls.audit(change.apps.keys().map(|app| Action::change("deploy_app", app)));
+}
+
+impl ServiceScheduler {
+    /// Parses a request, and checks that the client may change its apps.
+    pub(super) fn draft(&self, mut request: Request, calls: &mut Calls) -> Result<Draft, String> {
+        let json = std::mem::take(&mut request.json);
+        let mut change = group::read_any(self, &json).map_err(in_words)?;
+        (change.force, change.impossible) = (request.force, request.impossible);
+        let removed = request.remove.iter().filter(|it| self.service(it).is_some());
+        change.apps.extend(removed.map(|path| (path.clone(), None)));
+        let group = self.group_of(&request, &change)?;
+        match request.existing {
+            Existing::Updated => {}
+            Existing::Recreated => {
+                change.restart = change.apps.values().flatten().map(|it| it.id.clone()).collect();
+            }
+            Existing::Kept => {
+                for app in change.apps.values_mut().flatten() {
+                    if let Ok(stored) = self.wanted(&app.id) {
+                        *app = App { instances: app.instances, ..stored };
+                    }
+                }
+            }
+        }
+        name_for_audit(&change, calls);
+        calls.check_access().map_err(in_words)?;
+        let (pulled, images) = Default::default();
+        let (preview, notes) = Default::default();
+        Ok(Draft { request, change, group, pulled, images, preview, notes })
+    }
+
+    /// Returns the group of the project of a request, if that may use it.
+    fn group_of(&self, request: &Request, change: &Change) -> Result<Option<PathId>, String> {
+        let (Some(name), Some(first)) = (&request.project, change.apps.keys().next()) else {
+            return Ok(None);
+        };
+        let group = first.names().next().and_then(|it| PathId::parse(it, &PathId::root()).ok());
+        let is_common =
+            |group: &PathId| change.apps.keys().all(|it| it.is_in(group) && it != group);
+        let Some(group) = group.filter(is_common) else {
+            return Err(format!("the apps of the project {name} must be in one group"));
+        };
+        if let Some(project) = self.project(&group) {
+            project.check_name(name, &group, self.services_in(&group).next().is_some())?;
+        }
+        Ok(Some(group))
+    }
+
+    /// Completes the apps with what the agents have answered, and makes all checks that need no others.
+    pub(super) fn resolve(&self, draft: &mut Draft, calls: &mut Calls) -> Result<(), String> {
+        name_for_audit(&draft.change, calls);
+        self.pin_images(draft)?;
+        if draft.request.only_pull {
+            return self.check_owners(draft.change.apps.keys(), calls).map_err(in_words);
+        }
+        draft.preview = self.preview(&draft.change, calls).map_err(in_words)?;
+        Ok(())
+    }
+
+    /// Stores the change and its project. Returns `None` if only digests were stored.
+    pub(super) fn store_draft(
+        &mut self,
+        draft: &mut Draft,
+        calls: &mut Calls,
+    ) -> Result<Option<Deployed>, String> {
+        // Another project may have taken the group meanwhile.
+        self.group_of(&draft.request, &draft.change)?;
+        let project = self.project_after(draft);
+        // Without its record, the project is not stored once for each app that gets another digest.
+        let before = draft.group.as_ref().and_then(|it| self.projects.remove_entry(it));
+        let deployed = match draft.request.only_pull {
+            true => {
+                calls.audit(draft.group.iter().map(|it| Action::change("pull_images", it)));
+                self.check_owners(draft.change.apps.keys(), calls).map(|()| None)
+            }
+            false => self.change(std::mem::take(&mut draft.change), calls).map(Some),
+        };
+        self.projects.extend(before);
+        let deployed = deployed.map_err(in_words)?;
+        if let Some((group, project)) = project {
+            self.set_project(group, project, calls);
+        }
+        Ok(deployed)
+    }
+
+    /// Returns the project with the images of a draft.
+    fn project_after(&self, draft: &Draft) -> Option<(PathId, Project)> {
+        let (group, name) = (draft.group.clone()?, draft.request.project.clone()?);
+        let before = self.project(&group).filter(|it| it.name == name).cloned();
+        let mut project = before.unwrap_or(Project { name, ..Project::default() });
+        for app in draft.change.apps.values().flatten() {
+            if let (Some(facts), Some(docker)) = (draft.images.get(&app.id), app.docker()) {
+                let (image, facts) = (docker.image.clone(), facts.clone());
+                // A pull names only the images of apps.
+                let had_data = project.images.get(&app.id).is_some_and(|it| it.has_data);
+                let has_data = if draft.request.only_pull { had_data } else { app.has_data() };
+                project.images.insert(app.id.clone(), Pinned { image, facts, has_data });
+            }
+        }
+        Some((group, project))
+    }
+}

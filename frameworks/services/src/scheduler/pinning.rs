@@ -1,0 +1,234 @@
+//! Decides which digest each app of a request gets. Pure.
+
+use std::collections::BTreeMap;
+
+use api::images::ImageFacts;
+use sdk::Calls;
+use types::AgentId;
+
+use super::draft::Draft;
+use super::{Impossibles, ServiceScheduler};
+use crate::app::App;
+use crate::path::PathId;
+use crate::request::{Existing, Inspected, Note, Pull};
+
+/// Beginning of the names of images that a client has built. No registry has them.
+const BUILT: &str = "built.invalid/";
+
+/// A question to agents about an image.
+#[derive(Debug)]
+pub(super) struct Query {
+    pub(super) name: String,
+    /// App that keeps the image which its agent has pulled. `None`: the question is what the name refers to now.
+    pub(super) pulled_by: Option<PathId>,
+    /// Agents to ask, one after the other.
+    pub(super) agents: Vec<AgentId>,
+}
+
+/// Everything that decides about the image of an app.
+#[derive(Debug)]
+struct Situation<'a> {
+    /// The image that the app has had under this name. `None`: the name is new.
+    known: Option<ImageFacts>,
+    /// True if the app keeps the known image, whatever its tag refers to.
+    stays: bool,
+    /// What the tag refers to now. `None`: no agent was asked.
+    answer: Option<&'a Inspected>,
+}
+
+/// The image of an app.
+#[derive(Debug, PartialEq)]
+enum Choice {
+    /// This one is what was asked for.
+    Use(ImageFacts),
+    /// This one, although the tag refers to another.
+    Outdated(ImageFacts),
+    /// This one, because the tag could not be resolved for this reason.
+    Unconfirmed(ImageFacts, String),
+    /// The image is unknown for this reason. `is_final`: it does not exist, or access is denied.
+    Unknown { why: String, is_final: bool },
+}
+
+fn choose(Situation { known, stays, answer }: Situation<'_>) -> Choice {
+    match (known, answer) {
+        (Some(known), Some(Ok(now))) if stays && known.digest != now.digest => {
+            Choice::Outdated(known)
+        }
+        (_, Some(Ok(now))) => Choice::Use(now.clone()),
+        (Some(known), None) => Choice::Use(known),
+        (known, Some(Err(problem))) => match known.or(problem.pulled.as_deref().cloned()) {
+            Some(facts) => Choice::Unconfirmed(facts, problem.text.clone()),
+            None => Choice::Unknown { why: problem.text.clone(), is_final: problem.is_final },
+        },
+        (None, None) => Choice::Unknown { why: "no agent was asked".to_owned(), is_final: false },
+    }
+}
+
+impl ServiceScheduler {
+    /// Returns the name of an app's image, and its policy. `None`: the request does not resolve it.
+    fn policy<'a>(&self, app: &'a App, draft: &Draft) -> Option<(&'a String, Pull)> {
+        let docker = app.docker().filter(|it| !it.image.starts_with(BUILT))?;
+        if draft.request.existing == Existing::Kept && self.service(&app.id).is_some() {
+            return None;
+        }
+        Some(match draft.request.pull? {
+            Pull::Newer if docker.force_pull_image => (&docker.image, Pull::Always),
+            Pull::Newer if draft.request.pull_if_missing.contains(&app.id) => {
+                (&docker.image, Pull::Missing)
+            }
+            pull => (&docker.image, pull),
+        })
+    }
+
+    /// Returns the stored definition of an app, if it has the same image.
+    fn with_same_image(&self, app: &App) -> Option<&App> {
+        let stored = &self.service(&app.id)?.wanted.as_ref()?.app;
+        stored.has_image_of(app).then_some(&**stored)
+    }
+
+    /// Returns the image that an app has had under its present name, and whether the app has data.
+    fn known(&self, app: &App, name: &str, draft: &Draft) -> (Option<ImageFacts>, bool) {
+        let project = draft.group.as_ref().and_then(|group| self.project(group));
+        let pinned = project.and_then(|it| it.images.get(&app.id)).filter(|it| it.image == name);
+        let stored = self.with_same_image(app);
+        let had_data = stored.map_or(pinned.is_some_and(|it| it.has_data), App::has_data);
+        let of_label = || {
+            let mut facts = ImageFacts::default();
+            stored?.pinned_digest()?.clone_into(&mut facts.digest);
+            Some(facts)
+        };
+        let pulled = || match draft.pulled.get(&app.id)? {
+            Ok(facts) => Some(facts.clone()),
+            Err(problem) => Some(problem.pulled.as_deref().cloned().unwrap_or_default()),
+        };
+        let known = pinned.map(|it| it.facts.clone()).or_else(of_label).or_else(pulled);
+        (known, had_data || app.has_data())
+    }
+
+    /// Returns the questions about the images of a draft.
+    pub(super) fn queries(&self, draft: &Draft, calls: &Calls) -> Vec<Query> {
+        let (mut by_name, mut queries) = (BTreeMap::new(), Vec::new());
+        let homes = self.volumes().into_iter().filter_map(|it| Some((it.app, it.agent_id?)));
+        let homes: BTreeMap<PathId, AgentId> = homes.collect();
+        for app in draft.change.apps.values().flatten() {
+            let Some((name, pull)) = self.policy(app, draft) else { continue };
+            // Agents use their credentials only for clients that may run the app.
+            if calls.claim(&mut app.user.clone()).is_err() {
+                continue;
+            }
+            let (known, has_data) = self.known(app, name, draft);
+            // Data that a release without digests has left belongs to the image on its agent.
+            if known.is_none() && pull != Pull::Always && has_data {
+                let service = self.service(&app.id).filter(|_| self.with_same_image(app).is_some());
+                let members = service.into_iter().flat_map(|it| &it.members);
+                let mut agents = members.filter_map(|id| Some(&self.instance(*id)?.place.agent_id));
+                if let Some(agent) = agents.next().or(homes.get(&app.id)) {
+                    let (pulled_by, agents) = (Some(app.id.clone()), vec![agent.clone()]);
+                    queries.push(Query { name: name.clone(), pulled_by, agents });
+                }
+            }
+            if (known.is_none() || pull != Pull::Missing)
+                && !draft.request.images.contains_key(name)
+            {
+                by_name.entry(name.clone()).or_insert_with(|| self.agents_for(app));
+            }
+        }
+        let query = |(name, agents)| Query { name, pulled_by: None, agents };
+        by_name.into_iter().map(query).chain(queries).collect()
+    }
+
+    /// Sets the digests of the apps in a draft.
+    pub(super) fn pin_images(&self, draft: &mut Draft) -> Result<(), String> {
+        let mut apps = std::mem::take(&mut draft.change.apps);
+        let pinned = apps.values_mut().flatten().try_for_each(|app| self.pin_image(app, draft));
+        draft.change.apps = apps;
+        pinned
+    }
+
+    fn pin_image(&self, app: &mut App, draft: &mut Draft) -> Result<(), String> {
+        let Some((name, pull)) = self.policy(app, draft) else {
+            // The client may know an image that no agent is asked about.
+            let given = app.docker().and_then(|it| draft.request.images.get(&it.image));
+            if let Some(Ok(facts)) = given.filter(|_| draft.request.existing != Existing::Kept) {
+                draft.images.insert(app.id.clone(), facts.clone());
+            }
+            return Ok(());
+        };
+        let (id, name) = (app.id.clone(), name.clone());
+        let (known, has_data) = self.known(app, &name, draft);
+        let stays = pull == Pull::Missing || pull == Pull::Newer && has_data;
+        let answer = draft.request.images.get(&name);
+        let update = match (&draft.group, id.names().next_back()) {
+            (Some(_), Some(last)) => {
+                let service = app.labels.get(crate::compose::SERVICE).map_or(last, String::as_str);
+                format!("`tepui compose up --pull=always {service}`")
+            }
+            _ => "--pull=always".to_owned(),
+        };
+        let facts = match choose(Situation { known, stays, answer }) {
+            Choice::Use(facts) => Some(facts),
+            Choice::Outdated(facts) => {
+                let why = if has_data { ", because it has data" } else { "" };
+                let text = format!(
+                    "keeps its image{why}, although {name} has changed: {update} updates it"
+                );
+                draft.notes.push(Note::info(&id, text));
+                Some(facts)
+            }
+            Choice::Unconfirmed(facts, why) => {
+                let text = format!(
+                    "keeps the last known image of {name}, which could not be checked: {why}"
+                );
+                draft.notes.push(Note::warning(&id, text));
+                Some(facts)
+            }
+            // Agents get the secret for a registry only with a task.
+            Choice::Unknown { .. } if app.image_secret().is_some() => {
+                let text = format!(
+                    "each agent resolves the tag of {name} itself, because it needs a secret: add a digest to the name, so that \
+                     all instances run the same image"
+                );
+                draft.notes.extend((!name.contains('@')).then(|| Note::warning(&id, text)));
+                None
+            }
+            Choice::Unknown { why, is_final: true }
+                if draft.request.impossible == Impossibles::Refused && app.instances > 0 =>
+            {
+                return Err(format!("{id} cannot get the image {name}: {why}"));
+            }
+            Choice::Unknown { why, .. } => {
+                let text = format!(
+                    "could not look up {name}, so its instances may run different images: {why}"
+                );
+                draft.notes.push(Note::warning(&id, text));
+                None
+            }
+        };
+        if let Some(facts) = facts {
+            app.pin(&facts.digest);
+            draft.images.insert(id, facts);
+        }
+        if app.pinned_digest().is_none() && !name.contains('@') {
+            self.leave_to_agents(app, draft);
+        }
+        Ok(())
+    }
+
+    /// Lets agents pull the image of an app without a digest, if the request asks for the newest. They continue to do so, because
+    /// an agent could otherwise return to an older image.
+    fn leave_to_agents(&self, app: &mut App, draft: &mut Draft) {
+        let stored = self.with_same_image(app).filter(|it| it.pinned_digest().is_none());
+        let pulled = stored.and_then(App::docker).is_some_and(|it| it.force_pull_image);
+        let is_asked = draft.request.pull == Some(Pull::Always);
+        let is_renewed = is_asked
+            || self.policy(app, draft).is_some_and(|it| it.1 == Pull::Always) && !app.has_data();
+        if is_renewed && draft.group.is_some() {
+            draft.change.restart.insert(app.id.clone());
+        }
+        if let Some(docker) = app.container.as_mut().and_then(|it| it.docker.as_mut()) {
+            let continues =
+                pulled && draft.group.is_some() && draft.request.pull != Some(Pull::Missing);
+            docker.force_pull_image |= is_asked || continues;
+        }
+    }
+}

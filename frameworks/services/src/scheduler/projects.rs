@@ -1,0 +1,72 @@
+//! Stores the records of Compose projects.
+
+use sdk::server::Action;
+use sdk::{Calls, Kept};
+use serde::{Deserialize, Serialize};
+
+use super::service::variable;
+use super::{Refused, ServiceScheduler};
+use crate::app::App;
+use crate::path::PathId;
+use crate::project::Project;
+
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    group: PathId,
+    project: Project,
+}
+
+impl ServiceScheduler {
+    /// Returns the project that has a group.
+    pub fn project(&self, group: &PathId) -> Option<&Project> {
+        self.projects.get(group)
+    }
+
+    pub(super) fn set_project(&mut self, group: PathId, project: Project, calls: &mut Calls) {
+        if self.projects.get(&group) != Some(&project) {
+            let stored = Stored { group, project };
+            calls.store(variable::project(&stored.group), &stored);
+            self.projects.insert(stored.group, stored.project);
+        }
+    }
+
+    /// Records in its project that an app is about to get another digest, so that the next `up` does not undo a rollback.
+    pub(super) fn follow_digest(&mut self, app: &App, calls: &mut Calls) {
+        let wanted = self.service(&app.id).and_then(|it| it.wanted.as_ref());
+        let before = wanted.and_then(|it| it.app.pinned_digest());
+        let (Some(digest), Some(docker)) = (app.pinned_digest(), app.docker()) else { return };
+        let group = app.id.parent();
+        let pinned = self.project(&group).and_then(|it| it.images.get(&app.id));
+        let differs = pinned.is_some_and(|it| it.facts.digest != digest);
+        if differs
+            && before != Some(digest)
+            && let Some(mut project) = self.projects.get(&group).cloned()
+            && let Some(pinned) = project.images.get_mut(&app.id)
+        {
+            pinned.image.clone_from(&docker.image);
+            digest.clone_into(&mut pinned.facts.digest);
+            self.set_project(group, project, calls);
+        }
+    }
+
+    /// Deletes the record of a project. No effect while it has apps.
+    pub(crate) fn forget_project(
+        &mut self,
+        group: &PathId,
+        calls: &mut Calls,
+    ) -> Result<(), Refused> {
+        calls.audit([Action::change("remove_project", group)]);
+        calls.check_access()?;
+        self.check_left_volumes(group, calls)?;
+        if self.services_in(group).next().is_none() && self.projects.remove(group).is_some() {
+            calls.expunge(variable::project(group));
+        }
+        Ok(())
+    }
+
+    pub(super) fn restore_projects(&mut self, kept: &mut Kept) -> Result<(), state::Error> {
+        let all = kept.take_all_up_to::<Stored, 1>("project/")?.into_iter();
+        self.projects = all.map(|(_, it)| (it.group, it.project)).collect();
+        Ok(())
+    }
+}

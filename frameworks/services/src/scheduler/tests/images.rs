@@ -1,0 +1,165 @@
+//! Digests of images, from a request to the tasks.
+
+use api::images::{ImageFacts, ImageProblem};
+
+use super::*;
+use crate::request::{Existing, Inspected, Pull, Request};
+
+type Scheduler = Stage<ServiceScheduler>;
+
+fn facts(digest: &str) -> Inspected {
+    let mut facts = ImageFacts::default();
+    facts.digest = digest.to_owned();
+    Ok(facts)
+}
+
+fn problem(is_final: bool) -> Inspected {
+    let mut problem = ImageProblem::passing("no answer");
+    problem.is_final = is_final;
+    Err(problem)
+}
+
+/// Returns the request for a project with the services `db`, which has data, and `web`. Their tag has this `answer`.
+fn shop(pull: Pull, answer: Inspected) -> Request {
+    let service = |id: &str, volumes: Value| {
+        let container = json!({"type": "MESOS", "docker": {"image": "shop:1"}, "volumes": volumes});
+        with(app(id, 1), json!({"container": container}))
+    };
+    let data = json!([{"containerPath": "/data", "hostPath": "/srv", "mode": "RW"}]);
+    let apps = json!([service("/my-shop/db", data), service("/my-shop/web", json!([]))]);
+    let mut request = Request::new(apps.to_string(), true, Impossibles::Refused);
+    (request.project, request.pull) = (Some("my_shop".to_owned()), Some(pull));
+    request.images.insert("shop:1".to_owned(), answer);
+    request
+}
+
+/// Takes the pure steps of a request. Returns its notes.
+fn send(stage: &mut Scheduler, request: Request) -> Result<String, String> {
+    let notes = stage.visit(|scheduler, calls| {
+        let mut draft = scheduler.draft(request, calls)?;
+        scheduler.resolve(&mut draft, calls)?;
+        scheduler.store_draft(&mut draft, calls)?;
+        let notes = draft.notes.iter().map(|it| format!("{}: {}", it.app, it.text));
+        Ok(notes.collect::<Vec<_>>().join("\n"))
+    });
+    assert!(stage.until(HOUR, is_calm));
+    notes
+}
+
+/// Returns the images of the tasks of `db` and `web`.
+fn running(stage: &Scheduler) -> Vec<String> {
+    let mut images = Vec::new();
+    for app in ["/my-shop/db", "/my-shop/web"] {
+        for (id, _) in stage.framework().task_ids().filter(|(_, it)| it.app.as_str() == app) {
+            let task = mesos_api::TaskInfo::from(&stage.tasks()[&id].task);
+            let image = task.container.unwrap().mesos.unwrap().image.unwrap();
+            images.push(image.docker.unwrap().name.replace("shop:1", ""));
+        }
+    }
+    images
+}
+
+fn down(stage: &mut Scheduler) {
+    stage.visit(|it, calls| it.remove(&path("/my-shop"), true, calls)).unwrap();
+    assert!(stage.until(HOUR, is_calm));
+}
+
+#[test]
+fn service_with_data_gets_a_new_image_only_on_request() {
+    let mut stage = stage(1, 2, 4.0);
+    assert_eq!(send(&mut stage, shop(Pull::Newer, facts("1"))).unwrap(), "");
+    assert_eq!(running(&stage), ["@1", "@1"]);
+    send(&mut stage, shop(Pull::Missing, facts("2"))).unwrap();
+    assert_eq!(running(&stage), ["@1", "@1"]);
+    let notes = send(&mut stage, shop(Pull::Newer, facts("2"))).unwrap();
+    assert!(notes.starts_with("/my-shop/db: keeps its image, because it has data"), "{notes}");
+    assert_eq!(running(&stage), ["@1", "@2"]);
+
+    down(&mut stage);
+    stage.crash();
+    stage.run(MINUTE);
+    send(&mut stage, shop(Pull::Newer, facts("3"))).unwrap();
+    assert_eq!(running(&stage), ["@1", "@3"]);
+
+    let mut pull = shop(Pull::Always, facts("4"));
+    pull.only_pull = true;
+    send(&mut stage, pull).unwrap();
+    stage.visit(|it, calls| it.scale(&path("/my-shop/db"), 2, false, calls)).unwrap();
+    assert!(stage.until(HOUR, is_calm));
+    assert_eq!(running(&stage), ["@1", "@1", "@3"]);
+    send(&mut stage, shop(Pull::Newer, facts("5"))).unwrap();
+    assert_eq!(running(&stage), ["@4", "@5"]);
+
+    // The next change does not undo a rollback.
+    stage.visit(|it, calls| it.bring_back(&path("/my-shop/db"), None, true, calls)).unwrap();
+    send(&mut stage, shop(Pull::Newer, facts("5"))).unwrap();
+    assert_eq!(running(&stage), ["@1", "@5"]);
+    let mut kept = shop(Pull::Always, facts("6"));
+    kept.existing = Existing::Kept;
+    send(&mut stage, kept).unwrap();
+    assert_eq!(running(&stage), ["@1", "@5"]);
+    send(&mut stage, shop(Pull::Always, facts("6"))).unwrap();
+    assert_eq!(running(&stage), ["@6", "@6"]);
+}
+
+#[test]
+fn digests_are_kept_while_the_registry_fails() {
+    let mut stage = stage(2, 1, 4.0);
+    let refused = send(&mut stage, shop(Pull::Newer, problem(true))).unwrap_err();
+    assert_eq!(refused, "/my-shop/db cannot get the image shop:1: no answer");
+    assert!(stage.framework().project(&path("/my-shop")).is_none());
+    let notes = send(&mut stage, shop(Pull::Newer, problem(false))).unwrap();
+    assert!(notes.contains("may run different images"), "{notes}");
+    assert_eq!((running(&stage), stage.framework().format), (vec![String::new(); 2], 1));
+    send(&mut stage, shop(Pull::Newer, facts("1"))).unwrap();
+    stage.crash();
+    stage.run(MINUTE);
+    assert_eq!(stage.framework().format, 2);
+    for is_final in [false, true] {
+        let notes = send(&mut stage, shop(Pull::Always, problem(is_final))).unwrap();
+        assert!(notes.contains("keeps the last known image"), "{notes}");
+        assert_eq!(running(&stage), ["@1", "@1"]);
+    }
+}
+
+#[test]
+fn data_from_before_digests_keeps_the_image_of_its_agent() {
+    let mut stage = stage(3, 1, 4.0);
+    let earlier = serde_json::from_str(&shop(Pull::Newer, facts("")).json).unwrap();
+    apply(&mut stage, earlier).unwrap();
+    assert!(stage.until(HOUR, is_calm));
+    stage.visit(|scheduler, calls| {
+        let mut draft = scheduler.draft(shop(Pull::Newer, facts("2")), calls).unwrap();
+        let queries = scheduler.queries(&draft, calls).into_iter();
+        assert_eq!(queries.map(|it| it.pulled_by).collect::<Vec<_>>(), [Some(path("/my-shop/db"))]);
+        draft.pulled.insert(path("/my-shop/db"), facts("1"));
+        scheduler.resolve(&mut draft, calls).unwrap();
+        scheduler.store_draft(&mut draft, calls).unwrap();
+    });
+    assert!(stage.until(HOUR, is_calm));
+    assert_eq!(running(&stage), ["@1", "@2"]);
+}
+
+#[test]
+fn project_with_data_holds_its_group_until_it_is_forgotten() {
+    let mut stage = stage(4, 1, 4.0);
+    send(&mut stage, shop(Pull::Newer, facts("1"))).unwrap();
+    down(&mut stage);
+    let mut other = shop(Pull::Newer, facts("2"));
+    other.project = Some("my-shop".to_owned());
+    assert!(send(&mut stage, other.clone()).unwrap_err().contains("add -p my_shop"));
+    stage.visit(|it, calls| it.forget_project(&path("/my-shop"), calls)).unwrap();
+    send(&mut stage, other).unwrap();
+    assert_eq!(running(&stage), ["@2", "@2"]);
+}
+
+#[test]
+fn digest_of_another_image_has_no_effect() {
+    let container = json!({"type": "MESOS", "docker": {"image": "a:1"}});
+    let app = with(app("/a", 1), json!({"container": container}));
+    let mut app = read_app(app, &PathId::root()).unwrap();
+    app.pin("1");
+    assert_eq!(app.task_spec().image.unwrap(), "a:1@1");
+    app.container.as_mut().unwrap().docker.as_mut().unwrap().image = "a:2".to_owned();
+    assert_eq!(app.task_spec().image.unwrap(), "a:2");
+}

@@ -1,0 +1,97 @@
+//! `tepui compose pull`: chooses the newest images for the next `up`.
+
+use std::process::ExitCode;
+
+use anyhow::{Result, bail};
+use serde_json::{Value, json};
+use services::protocol::Deploy;
+use services::request::{Pull, Request};
+use services::scheduler::Impossibles;
+
+use super::deployed;
+use super::project::ProjectFlags;
+use crate::commands::services::{Client, ServicesFlag, for_submitter};
+use crate::{commands, output};
+
+/// Looks up the images that the tags of services refer to now. The next `up` starts them, also for services with volumes.
+///
+/// Running services do not change. Agents download an image when they start it.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  tepui compose pull && tepui compose up
+  tepui compose pull db
+")]
+pub(super) struct Args {
+    /// Services whose images are looked up [default: all]
+    #[arg(id = "chosen", value_name = "SERVICE")]
+    services: Vec<String>,
+    /// Include the services that they depend on
+    #[arg(long)]
+    include_deps: bool,
+    /// Leave out services with `build`
+    #[arg(long)]
+    ignore_buildable: bool,
+    /// Exit with 0 even if an image cannot be looked up
+    #[arg(long)]
+    ignore_pull_failures: bool,
+    /// Print only errors
+    #[arg(long, short)]
+    quiet: bool,
+    #[command(flatten)]
+    scheduler: ServicesFlag,
+}
+
+pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
+    let mut project = flags.load()?;
+    project
+        .select(&args.services, !args.include_deps)
+        .map_err(|flaw| services::app::Flaws(vec![flaw]))?;
+    let chosen = project.services().filter_map(|(name, service)| {
+        let is_buildable = service.get("build").is_some();
+        let image = service.get("image")?.as_str()?;
+        (!is_buildable || !args.ignore_buildable).then_some((name, image, is_buildable))
+    });
+    let chosen: Vec<_> = chosen.collect();
+    let app = |(name, image, _): &(&String, &str, bool)| {
+        let container = json!({"type": "MESOS", "docker": {"image": image}});
+        json!({"id": project.app_of(name), "cpus": 0.01, "mem": 32, "container": container})
+    };
+    let apps: Value = chosen.iter().map(app).collect();
+    commands::alone(async {
+        let client = Client::new(&args.scheduler).await?;
+        let state = deployed::State::read(&client, &project).await?;
+        let json = for_submitter(&client, apps.to_string()).await;
+        let mut request = Request::new(json, false, Impossibles::Wait);
+        (request.project, request.pull) = (Some(project.name.clone()), Some(Pull::Always));
+        request.only_pull = true;
+        let images = client.ask(Deploy { request }).await?.images;
+        let mut failed = Vec::new();
+        for (name, image, is_buildable) in &chosen {
+            let id = project.app_of(name);
+            let view = state.views.iter().find(|it| it.app.id.as_str() == id);
+            let why = match images.get(*image) {
+                Some(Ok(facts)) => {
+                    let runs = view.and_then(|it| it.app.pinned_digest());
+                    let is_new = runs.is_some_and(|it| it != facts.digest);
+                    let next = if is_new { ", new: `tepui compose up` starts it" } else { "" };
+                    if !args.quiet {
+                        output::line(&format!("{name}: {image} is {}{next}", facts.digest))?;
+                    }
+                    continue;
+                }
+                Some(Err(problem)) => &problem.text,
+                None => "you may not run services in the role of the scheduler",
+            };
+            output::note(&format!("warning: {name}: could not look up {image}: {why}"));
+            failed.extend((!is_buildable).then_some(name.as_str()));
+        }
+        if !failed.is_empty() && !args.ignore_pull_failures {
+            bail!(
+                "could not look up the images of {}: they keep their present ones",
+                failed.join(", ")
+            );
+        }
+        Ok(ExitCode::SUCCESS)
+    })
+}

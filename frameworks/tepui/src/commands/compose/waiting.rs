@@ -1,0 +1,189 @@
+//! Waits until the services of a change work, and prints each one when it does.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, bail};
+use api::work::Wait;
+use client::earlier;
+use libproc::env::Instant;
+use serde_json::Value;
+use services::app::{HealthCheck, Variable};
+use services::compose::{CHECK_VARIABLES, IMAGE_CHECK};
+use services::outcome::{Observer, Outcome};
+use services::path::PathId;
+use services::protocol::{Deployments, List};
+use services::scheduler::Deployed;
+use services::view::AppView;
+
+use crate::commands::services::{Client, closed, url};
+use crate::output;
+
+/// Interval at which the services are checked.
+const LOOK: Duration = Duration::from_millis(200);
+/// Time after which it is printed what services wait for.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// Maximum time to wait until machines listen on published ports.
+const LISTEN: Duration = Duration::from_secs(20);
+/// Advice after [`LISTEN`] for services that never open this port.
+const UNCHECKED: &str = "if the program does not use that port, add `healthcheck: {disable: true}`";
+
+/// The last deployment of a change, and the apps that it contains.
+pub(super) struct Deploying {
+    pub(super) group: PathId,
+    pub(super) apps: BTreeSet<String>,
+    pub(super) last: Deployed,
+}
+
+/// Options for waiting.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub(super) struct WaitFlags {
+    /// Wait for the services. This is the default, unless -d is set
+    #[arg(long)]
+    pub(super) wait: bool,
+    /// Fail if the services are not ready after this time. They continue to start [default: no limit]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    wait_timeout: Option<Duration>,
+    /// Do not print the progress of downloads
+    #[arg(long)]
+    quiet_pull: bool,
+}
+
+/// Parses a number of seconds, or a duration with a unit.
+pub(super) fn seconds(text: &str) -> Result<Duration, String> {
+    text.parse().map(Duration::from_secs).or_else(|_| crate::flags::duration(text))
+}
+
+/// Waits until all services work, and prints each one when it does.
+///
+/// # Errors
+/// Fails if a service does not work, or is not ready in time.
+pub(super) async fn wait(client: &Client, started: &Deploying, flags: &WaitFlags) -> Result<()> {
+    let Deploying { group, apps, last } = started;
+    let (since, mut observer) = (Instant::now(), Observer::default());
+    let (mut printed, mut told) = (BTreeSet::new(), BTreeSet::new());
+    let names = apps.iter().map(|id| short(id, group).len());
+    let width = names.max().unwrap_or(0);
+    loop {
+        let deployments = client.ask_patiently(Deployments {}).await?;
+        let is_complete = !deployments.iter().any(|deployment| deployment.id == last.id);
+        let all = List { group: group.clone() };
+        let mut views = client.ask_patiently(all).await?;
+        views.retain(|view| apps.contains(view.app.id.as_str()));
+        // Includes services that have not changed, but not those that others have changed since.
+        let judged = views.iter().filter(|view| view.version <= last.version);
+        let outcome = observer.look(judged, last.version, is_complete, since.elapsed());
+        let (works, is_late) = (outcome == Outcome::Works, since.elapsed() > LISTEN);
+        for view in &views {
+            let id = view.app.id.as_str();
+            let name = short(id, group);
+            if printed.contains(id) {
+                continue;
+            }
+            if let Some(state) = state(view, works, is_late) {
+                output::line(&format!("{name:width$}  {state}"))?;
+                printed.insert(id.to_owned());
+                continue;
+            }
+            if let Some(cause) = unhealthy(view) {
+                bail!("{name} is unhealthy: {cause}. `tepui compose logs {name}` prints its output")
+            }
+            let mut reasons = earlier::reasons(&view.reasons, &view.waits);
+            reasons.retain(|it| !flags.quiet_pull || it.code != Wait::STARTING);
+            for note in notes(&reasons, since.elapsed()) {
+                let line = format!("{name:width$}  {note}");
+                if told.insert(line.clone()) {
+                    output::note(&line);
+                }
+            }
+        }
+        match outcome {
+            Outcome::Works if printed.len() >= views.len() => {
+                views.retain(|view| view.app.instances > 0);
+                let ports = views.iter().filter_map(|view| view.published.first());
+                return closed(ports).map_or(Ok(()), |closed| Err(anyhow!(closed)));
+            }
+            Outcome::Fails(app, reason) | Outcome::Unready(app, reason) => {
+                let name = short(app.as_str(), group);
+                bail!("{name} {reason}. `tepui compose logs {name}` prints its output")
+            }
+            _ => {}
+        }
+        // As in Docker, 0 means no limit.
+        if let Some(limit) = flags.wait_timeout.filter(|it| !it.is_zero() && since.elapsed() > *it)
+        {
+            let late = apps.difference(&printed).map(|id| short(id, group));
+            let late = late.collect::<Vec<_>>().join(", ");
+            if !late.is_empty() {
+                bail!(
+                    "not ready after {limit:?}: {late}. They continue to start: see `tepui compose ps`"
+                )
+            }
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// Returns why a new instance has failed all retries of the health check in the file. Its agent ends it only minutes later,
+/// because it may be starting slowly.
+fn unhealthy(view: &AppView) -> Option<&str> {
+    let Variable::Text(config) = view.app.env.get(CHECK_VARIABLES[1])? else { return None };
+    let retries = serde_json::from_str::<Value>(config).ok()?["Retries"].as_u64();
+    let usual = HealthCheck::of_image(IMAGE_CHECK).max_consecutive_failures;
+    let retries = retries.filter(|it| *it > 0).unwrap_or(usual.into());
+    let new = view.tasks.iter().filter(|it| it.config == view.config).map(|it| &it.health);
+    let mut new = new.filter(|it| it.first_success_ms.is_none());
+    let failed = new.find(|it| u64::from(it.consecutive_failures) >= retries)?;
+    Some(failed.last_failure_cause.as_deref().unwrap_or("its health check fails"))
+}
+
+/// Returns what is printed about a service that has not been ready for some time.
+fn notes(reasons: &[Wait], waited: Duration) -> Vec<&str> {
+    let shown = reasons.iter().filter(|it| it.code != Wait::TURN && waited > PATIENCE);
+    let is_closed = waited > LISTEN && reasons.iter().any(|it| it.code == Wait::PORT);
+    shown.map(|it| it.text.as_str()).chain(is_closed.then_some(UNCHECKED)).collect()
+}
+
+/// Returns the name of an app within its group.
+fn short<'a>(id: &'a str, group: &PathId) -> &'a str {
+    let inner = id.strip_prefix(group.as_str());
+    inner.map_or(id, |inner| inner.trim_start_matches('/'))
+}
+
+/// Describes a service that works. `None`: it does not yet, or no machine listens on its port. `works`: all services have run
+/// for a while. `is_late`: machines should listen by now.
+fn state(view: &AppView, works: bool, is_late: bool) -> Option<String> {
+    let instances = view.app.instances;
+    let is_current = view.tasks.iter().all(|task| task.config == view.config);
+    let is_checked = !view.app.health_checks.is_empty();
+    let text = match url(view) {
+        _ if !is_current || view.lacks_instances() => {
+            return (works && is_late).then(|| "started, but not ready yet".to_owned());
+        }
+        _ if instances == 0 => "stopped".to_owned(),
+        _ if view.complete >= instances => "complete".to_owned(),
+        // Its program may still exit.
+        _ if !is_checked && !works => return None,
+        Some(url) => format!("ready at {url}"),
+        None if view.published.is_empty() => "ready".to_owned(),
+        None if !is_late => return None,
+        None => "ready, but no machine listens on its port".to_owned(),
+    };
+    Some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notes_follow_codes_whatever_the_texts_are() {
+        for text in ["", "/db, which is deployed first", "to accept connections"] {
+            let reasons =
+                [Wait::TURN, Wait::STARTING, Wait::PORT].map(|code| Wait::new(code, text));
+            assert_eq!(notes(&reasons, PATIENCE), [""; 0]);
+            assert_eq!(notes(&reasons[..2], 2 * LISTEN), [text]);
+            assert_eq!(notes(&reasons, 2 * LISTEN), [text, text, UNCHECKED]);
+        }
+    }
+}
