@@ -1,4 +1,4 @@
-//! The path of a [`Request`]: resolve its images, check its apps with the agents, and only then store it. A rehearsal takes the
+//! The path of a [`Request`]: resolve its images, check its apps with the agents, claim from the master, and only then store it. A rehearsal takes the
 //! same path without the last step, so it refuses the same requests.
 
 use std::time::Duration;
@@ -8,7 +8,7 @@ use sdk::Calls;
 use sdk::placement::Survey;
 use sdk::server::FrameworkHandle;
 
-use super::{ServiceScheduler, asking_agents};
+use super::{ServiceScheduler, asking_agents, claiming};
 use crate::request::{Applied, Request};
 
 /// Maximum time for the master to list its agents.
@@ -42,10 +42,12 @@ pub(crate) async fn apply(
 
     let resolve = move |it: &mut ServiceScheduler, calls: &mut Calls| {
         it.resolve(&mut draft, calls)?;
-        Ok::<_, String>((it.candidates(&draft), draft))
+        Ok::<_, String>((it.candidates(&draft), it.claim_of_draft(&draft), draft))
     };
-    let (candidates, mut draft) = handle.ask(resolve).await??;
+    let (candidates, mut wanted, mut draft) = handle.ask(resolve).await??;
     asking_agents::check(handle.node(), &candidates, &mut draft).await?;
+    wanted.dry_run = mode == Mode::Rehearse;
+    draft.volumes = claiming::claim(&handle, wanted).await?;
 
     let mut applied = Applied::default();
     match mode {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::claims::NamedVolume;
 use api::images::ImageFacts;
 use sdk::Calls;
 use sdk::server::Action;
@@ -24,6 +25,8 @@ pub(super) struct Draft {
     pub(super) pulled: BTreeMap<PathId, Inspected>,
     /// Images that the apps will run, as far as they are known.
     pub(super) images: BTreeMap<PathId, ImageFacts>,
+    /// Named volumes of the apps, as the master has granted them.
+    pub(super) volumes: Vec<NamedVolume>,
     pub(super) preview: Preview,
     pub(super) notes: Vec<Note>,
 }
@@ -62,8 +65,8 @@ impl ServiceScheduler {
         name_for_audit(&change, calls);
         calls.check_access().map_err(in_words)?;
         let (pulled, images) = Default::default();
-        let (preview, notes) = Default::default();
-        Ok(Draft { request, change, group, pulled, images, preview, notes })
+        let (volumes, preview, notes) = Default::default();
+        Ok(Draft { request, change, group, pulled, images, volumes, preview, notes })
     }
 
     /// Returns the group of the project of a request, if that may use it.

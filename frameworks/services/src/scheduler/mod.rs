@@ -17,6 +17,7 @@ mod audited;
 mod backoff;
 mod change;
 mod conditions;
+mod claiming;
 mod container;
 mod deploy;
 mod draft;

@@ -1,6 +1,6 @@
 //! Apps with names and published ports: tells the master about them, and refuses a port that is in use.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::services::{
@@ -97,6 +97,17 @@ impl ServiceScheduler {
     /// Returns the ports of an app on which all machines listen.
     pub(crate) fn published_ports(&self, path: &PathId) -> Vec<PublishedSummary> {
         self.published.ports(path)
+    }
+
+    /// Returns the ports that these definitions publish, and no stored one does.
+    pub(super) fn new_ports<'a>(&self, apps: impl Iterator<Item = &'a App>) -> Vec<PortOfMachines> {
+        let ports = apps.filter_map(App::service).flat_map(|it| it.ports);
+        let mut new: BTreeSet<_> = ports.filter_map(|it| it.on_machines()).collect();
+        let stored = self.published.apps.values().flat_map(|it| &it.ports);
+        for port in stored.filter_map(ServicePort::on_machines) {
+            new.remove(&port);
+        }
+        new.into_iter().collect()
     }
 
     /// Checks the published ports of new definitions. `None` in `apps` removes an app.
