@@ -170,7 +170,12 @@ impl SimulatedLauncher {
             };
             let status = running.and_then(|running| running.fate).unwrap_or(natural);
             // The agent may have exited.
-            let _ = events.send(LauncherEvent::Exited { container_id, pid: number, status });
+            let _ = events.send(LauncherEvent::Exited {
+                container_id,
+                pid: number,
+                status,
+                usage: None,
+            });
         });
         number
     }

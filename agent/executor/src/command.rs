@@ -108,7 +108,8 @@ impl CommandExecutor {
         let Phase::Running(run) = std::mem::replace(&mut self.phase, Phase::Ended) else {
             return;
         };
-        let status = calls.status(&run.task_id, TaskState::Failed);
+        let usage = crate::usage::of_children();
+        let status = TaskStatus { usage, ..calls.status(&run.task_id, TaskState::Failed) };
         calls.update(match ended {
             Ok(ended) => tell_end(status, ended, run.killed),
             Err(error) => status.because(

@@ -58,6 +58,7 @@ mod task_command;
 mod task_process;
 pub mod testing;
 mod unacknowledged;
+mod usage;
 
 use std::sync::Arc;
 
@@ -72,6 +73,7 @@ pub use run::{ExecutorError, run, run_async};
 pub use start::{BuiltinTasks, Start, run_builtin};
 pub use task_command::{TaskCommand, TaskOutput};
 pub use task_process::{Ended, TaskProcess};
+pub use usage::{usage_of_process, usage_with_cgroup};
 
 /// Former name of [`BuiltinTasks`].
 #[deprecated(note = "renamed to `BuiltinTasks`")]

@@ -11,7 +11,7 @@ use executor::{Ended, KILL_GRACE, Killed, tell_end};
 use libproc::{Context, env};
 use mesos_api::convert::{checks, terminal};
 use types::{ContainerId, ExecutorKind, FrameworkCapability, Reason};
-use types::{Source, TaskInfo, TaskState, TaskStatus};
+use types::{Source, TaskInfo, TaskState, TaskStatus, TaskUsage};
 
 use crate::agent::Agent;
 use crate::agent_state::{CommandOnly, Executor};
@@ -62,6 +62,7 @@ impl Agent {
         &mut self,
         container_id: &ContainerId,
         status: ExitStatus,
+        usage: Option<TaskUsage>,
         ctx: &mut Context<Self>,
     ) {
         self.command_runs(container_id, ctx); // if the command ended before its start was reported
@@ -79,7 +80,7 @@ impl Agent {
         };
         let ended = Ended { exit_code, signal, out_of_memory };
         let killed = (command_only == CommandOnly::Killed).then_some(Killed::OnRequest);
-        let tell = |status| tell_end(status, ended, killed);
+        let tell = |status| tell_end(TaskStatus { usage, ..status }, ended, killed);
         self.update_command_only(container_id, TaskState::Failed, tell, ctx);
     }
 

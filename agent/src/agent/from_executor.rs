@@ -234,6 +234,11 @@ impl Agent {
         }
         status.source = Source::Executor;
         status.shorten();
+        if let (Some(usage), Some((_, executor))) = (&mut status.usage, self.state.executor_of(of))
+            && let Some(cgroup) = self.options.containerizer.usage(executor.container_id.as_str())
+        {
+            *usage = ::executor::usage_with_cgroup(*usage, &cgroup);
+        }
         self.counters.status_update(true);
         match self.take_update(of, status, ctx) {
             Taken::Fresh | Taken::Duplicate => true,

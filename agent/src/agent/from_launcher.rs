@@ -4,7 +4,7 @@ use api::agent::TaskOf;
 use api::executor::Exit;
 use api::master::ExecutorExited;
 use libproc::Context;
-use types::{ContainerId, ExecutorKind, Reason, TaskState};
+use types::{ContainerId, ExecutorKind, Reason, TaskState, TaskUsage};
 
 use crate::agent::Agent;
 use crate::agent::stopping::{Leaving, Stopping};
@@ -29,7 +29,7 @@ impl Agent {
 
     fn handle_launcher_event(&mut self, event: LauncherEvent, ctx: &mut Context<Self>) {
         match event {
-            LauncherEvent::Exited { container_id, status, .. } => {
+            LauncherEvent::Exited { container_id, status, usage, .. } => {
                 let name = Name::launched(&container_id);
                 if self.nested_beside(&name).ended(name, status) {
                     return self.nested_ended(&container_id);
@@ -44,7 +44,7 @@ impl Agent {
                 let Ok(container_id) = ContainerId::new(container_id) else {
                     return; // the agent has no container with such an id
                 };
-                self.container_ended(&container_id, Some(status), ctx);
+                self.container_ended(&container_id, Some((status, usage)), ctx);
             }
             LauncherEvent::ZygoteDied => {
                 // If the agent continued, it would attract tasks from the whole cluster and fail
@@ -55,20 +55,21 @@ impl Agent {
         }
     }
 
-    /// Handles the exit of a container. `status` is `None` if it was never started.
+    /// Handles the exit of a container. `exited` is `None` if it was never started.
     pub(crate) fn container_ended(
         &mut self,
         container_id: &ContainerId,
-        status: Option<ExitStatus>,
+        exited: Option<(ExitStatus, Option<TaskUsage>)>,
         ctx: &mut Context<Self>,
     ) {
         if let Err(error) = self.options.containerizer.clean(container_id.as_str()) {
             tracing::warn!(container = %container_id, %error, "could not remove the control group of a container");
             self.counters.container_destroy_errors += 1;
         }
-        if let Some(status) = status {
-            self.command_ended(container_id, status, ctx);
+        if let Some((status, usage)) = exited {
+            self.command_ended(container_id, status, usage, ctx);
         }
+        let status = exited.map(|(status, _)| status);
         let executor = self.state.executor_in(container_id);
         if executor.is_some_and(|executor| !executor.earlier_keys.is_empty()) {
             let none: [&[u8]; 0] = [];

@@ -93,7 +93,7 @@ fn end_of(program: u32) -> ExitStatus {
 fn end_of_first(program: u32, room: &Room) -> ExitStatus {
     loop {
         match raw::wait_for_any() {
-            Ok(Some((pid, status))) if pid.as_raw() as u32 == program => {
+            Ok(Some((pid, status, _))) if pid.as_raw() as u32 == program => {
                 return match status {
                     ExitStatus::Signaled(signal) => ExitStatus::Signaled(room.cause_of(signal)),
                     status => status,

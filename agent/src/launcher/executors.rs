@@ -16,6 +16,7 @@ use nix::{
     unistd::{ForkResult, Pid},
 };
 use tracing::warn;
+use types::TaskUsage;
 
 use super::{
     Destroy, ExitStatus, LaunchRequest, What, attended::ASKED, child::Prepared, descriptors,
@@ -82,6 +83,7 @@ struct ExitedExecutor {
     cgroup: Option<Cgroup>,
     outlives_agent: bool,
     status: ExitStatus,
+    usage: TaskUsage,
 }
 
 struct Starting {
@@ -414,7 +416,7 @@ impl Executors {
     }
 
     fn wait_for_dead(&mut self) -> io::Result<()> {
-        while let Some((pid, status)) = raw::wait_for_any()? {
+        while let Some((pid, status, usage)) = raw::wait_for_any()? {
             self.orphans.reaped(pid);
             self.take_answer(pid);
             let Some(Executor {
@@ -448,6 +450,7 @@ impl Executors {
                     cgroup,
                     outlives_agent,
                     status,
+                    usage,
                 });
             }
         }
@@ -497,6 +500,7 @@ impl ExitedExecutor {
         let Some(cgroup) = self.cgroup.take() else {
             return;
         };
+        self.usage = executor::usage_with_cgroup(self.usage, &cgroup.counters());
         if self.status != ExitStatus::Exited(0)
             && let Some(memory) = cgroup.memory().filter(|memory| memory.oom_kills > 0)
         {
@@ -522,6 +526,7 @@ impl ExitedExecutor {
             container_id: self.container_id.clone(),
             pid: self.pid.as_raw() as u32,
             status: self.status,
+            usage: Some(self.usage),
         }
     }
 }

@@ -333,7 +333,7 @@ async fn read(
     running.sort();
     for (pid, container_id) in running {
         let status = ExitStatus::Unknown;
-        let _ = events.send(LauncherEvent::Exited { container_id, pid, status });
+        let _ = events.send(LauncherEvent::Exited { container_id, pid, status, usage: None });
     }
     if own {
         let _ = events.send(LauncherEvent::ZygoteDied);
@@ -355,10 +355,10 @@ async fn read_reports(
                 Report::NotExecuted { token, error } => {
                     lock(containers).refused(token, LaunchError::NotExecuted(error));
                 }
-                Report::Exited { container_id, pid, status } => {
+                Report::Exited { container_id, pid, status, usage } => {
                     lock(containers).running.remove(&container_id);
                     // The agent is shutting down if there is no receiver.
-                    let _ = events.send(LauncherEvent::Exited { container_id, pid, status });
+                    let _ = events.send(LauncherEvent::Exited { container_id, pid, status, usage });
                 }
                 // Only sent before this loop starts.
                 Report::Listening { .. } | Report::Runs { .. } | Report::EndOfList => {}

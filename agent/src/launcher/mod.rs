@@ -248,6 +248,8 @@ pub enum LauncherEvent {
         pid: u32,
         /// Exit status.
         status: ExitStatus,
+        /// What its processes have used. `None`: it was not measured.
+        usage: Option<types::TaskUsage>,
     },
     /// The zygote has exited, so no launch can succeed. This is the last event, after an `Exited`
     /// for every executor.

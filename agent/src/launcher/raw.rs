@@ -18,6 +18,7 @@ use nix::{
     unistd::{self, ForkResult, Pid},
 };
 use rustix::process::{self, WaitOptions};
+use types::TaskUsage;
 
 use super::ExitStatus;
 
@@ -38,8 +39,8 @@ pub(super) fn fork() -> io::Result<ForkResult> {
 /// There are no children.
 pub(super) fn wait_for_next() -> io::Result<(Pid, ExitStatus)> {
     loop {
-        match wait(WaitOptions::empty()) {
-            Ok(Some(dead)) => return Ok(dead),
+        match wait(0) {
+            Ok(Some((pid, status, _))) => return Ok((pid, status)),
             Ok(None) => return Err(Errno::ECHILD.into()),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
@@ -54,22 +55,32 @@ pub(super) fn wait_for_next() -> io::Result<(Pid, ExitStatus)> {
 ///
 /// # Errors
 /// The system call fails, which is not expected.
-pub(super) fn wait_for_any() -> io::Result<Option<(Pid, ExitStatus)>> {
-    wait(WaitOptions::NOHANG)
+pub(super) fn wait_for_any() -> io::Result<Option<(Pid, ExitStatus, TaskUsage)>> {
+    wait(libc::WNOHANG)
 }
 
-fn wait(options: WaitOptions) -> io::Result<Option<(Pid, ExitStatus)>> {
-    let (pid, status) = match process::wait(options) {
-        Ok(Some(dead)) => dead,
-        Ok(None) | Err(rustix::io::Errno::CHILD) => return Ok(None),
+#[expect(
+    unsafe_code,
+    reason = "neither nix nor rustix has wait4, which returns the usage of a child"
+)]
+fn wait(options: libc::c_int) -> io::Result<Option<(Pid, ExitStatus, TaskUsage)>> {
+    let mut status = 0;
+    // SAFETY: `rusage` consists of integers, so zeros are valid. Both pointers are valid during the call.
+    let (pid, usage) = unsafe {
+        let mut usage: libc::rusage = std::mem::zeroed();
+        (libc::wait4(-1, &raw mut status, options, &raw mut usage), usage)
+    };
+    let pid = match Errno::result(pid) {
+        Ok(0) | Err(Errno::ECHILD) => return Ok(None),
+        Ok(pid) => Pid::from_raw(pid),
         Err(errno) => return Err(errno.into()),
     };
     // Stopped and continued children are not reported.
-    let how = match (status.exit_status(), status.terminating_signal()) {
-        (Some(code), _) => ExitStatus::Exited(code),
-        (None, signal) => ExitStatus::Signaled(signal.unwrap_or_default()),
+    let how = match libc::WIFEXITED(status) {
+        true => ExitStatus::Exited(libc::WEXITSTATUS(status)),
+        false => ExitStatus::Signaled(libc::WTERMSIG(status)),
     };
-    Ok(Some((Pid::from_raw(pid.as_raw_pid()), how)))
+    Ok(Some((pid, how, executor::usage_of_process(&usage))))
 }
 
 /// Reaps all children in the process group of this process, including orphans that are adopted

@@ -41,7 +41,14 @@ pub(super) enum Report {
     /// A process was forked for this `token`, but could not execute its program.
     NotExecuted { token: u64, error: String },
     /// An executor and all of its processes have exited.
-    Exited { container_id: String, pid: u32, status: ExitStatus },
+    Exited {
+        container_id: String,
+        pid: u32,
+        status: ExitStatus,
+        /// `None`: the zygote is of an earlier release.
+        #[serde(default)]
+        usage: Option<types::TaskUsage>,
+    },
     /// The zygote listens for later agents, unless there is an `error`.
     Listening { error: Option<String> },
     /// An executor with checkpoints. If it has exited, `Exited` follows after `EndOfList`.
@@ -127,7 +134,12 @@ mod tests {
     use super::*;
 
     fn exited(name: &str) -> Report {
-        Report::Exited { container_id: name.into(), pid: 7, status: ExitStatus::Signaled(9) }
+        Report::Exited {
+            container_id: name.into(),
+            pid: 7,
+            status: ExitStatus::Signaled(9),
+            usage: None,
+        }
     }
 
     #[test]

@@ -109,7 +109,7 @@ impl Processes {
 }
 
 fn exited(rig: &Rig, container_id: String, status: ExitStatus) {
-    let exited = LauncherEvent::Exited { container_id, pid: 7, status };
+    let exited = LauncherEvent::Exited { container_id, pid: 7, status, usage: None };
     rig.events.send(exited).unwrap();
 }
 

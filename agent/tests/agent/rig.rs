@@ -229,7 +229,9 @@ impl Rig {
 
     pub(crate) fn exited(&self, executor: &StandIn, status: ExitStatus) {
         let container_id = executor.container_id.to_string();
-        self.events.send(LauncherEvent::Exited { container_id, pid: 7, status }).unwrap();
+        self.events
+            .send(LauncherEvent::Exited { container_id, pid: 7, status, usage: None })
+            .unwrap();
     }
 
     /// Waits until nothing happens any more without the clock advancing. Requires virtual time.

@@ -63,12 +63,32 @@ pub struct TaskStatus {
     /// Signal that ended the task. `None`: it was not ended by a signal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signal: Option<i32>,
+    /// CPU time and peak memory of a command that has ended. `None`: the task has not ended, or was not measured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage: Option<TaskUsage>,
     /// Time since when the agent is unreachable, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreachable_since_ms: Option<u64>,
     /// Results of checks, exceeded limits and networks, encoded as messages of the v1 API.
     #[serde(default, skip_serializing_if = "Opaque::is_empty")]
     pub opaque: Opaque,
+}
+
+/// What the processes of a task have used, from its start to its end.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TaskUsage {
+    /// CPU time in user mode and in the kernel, in milliseconds.
+    pub cpu_ms: u64,
+    /// Peak memory in bytes: of the task's control group, with its file cache, or else of its largest process.
+    pub peak_memory_bytes: u64,
+}
+
+impl TaskUsage {
+    /// Creates a measurement.
+    pub const fn new(cpu_ms: u64, peak_memory_bytes: u64) -> TaskUsage {
+        TaskUsage { cpu_ms, peak_memory_bytes }
+    }
 }
 
 /// Status of a running container.
@@ -99,6 +119,7 @@ impl TaskStatus {
             container: None,
             exit_code: None,
             signal: None,
+            usage: None,
             unreachable_since_ms: None,
             opaque: Opaque::new(),
         }

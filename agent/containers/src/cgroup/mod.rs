@@ -387,6 +387,11 @@ impl Cgroup {
         })
     }
 
+    /// Reads only the memory usage and the CPU time.
+    pub fn counters(&self) -> Usage {
+        Usage { memory: self.memory(), cpu: self.cpu(), ..Usage::default() }
+    }
+
     fn cpu(&self) -> Option<Cpu> {
         let stat = self.read(Controller::Cpu, "cpu.stat").unwrap_or_default();
         let get = |text: &str, key| number(text, key).unwrap_or(0);

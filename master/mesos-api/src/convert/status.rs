@@ -132,6 +132,7 @@ impl TryFrom<TaskStatus> for types::TaskStatus {
             container: container.transpose().at("container_status")?,
             exit_code: None,
             signal: None,
+            usage: None,
             unreachable_since_ms: message.unreachable_time.as_ref().map(super::time_ms),
             opaque: to_opaque(&rest).at("container_status")?,
         })
