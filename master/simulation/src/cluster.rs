@@ -3,6 +3,7 @@
 mod preemption;
 mod time_limits;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -16,13 +17,16 @@ use types::{
     ResourceName, ResourceQuantities, Resources, Role, TaskRequest,
 };
 
-use super::outcome::{Outcome, RoleOutcome};
+use super::outcome::{Capacity, JobClass, JobSize, Outcome, RoleOutcome, Sums};
 use super::trace::{AgentRecord, Record, RoleRecord, TasksRecord, milliseconds};
 
 /// Interval at which tasks are stopped for others, in milliseconds, as in a master.
 const PREEMPTION_MS: u64 = 1_000;
 /// Maximum time in milliseconds in which nothing runs, because the agents are kept for tasks that cannot start.
 const IDLE_MAX_MS: u64 = 24 * 3_600_000;
+
+/// Maximum number of tasks in a trace. Each takes time and memory.
+const TASKS_MAX: u64 = 10_000_000;
 
 /// What happens next.
 #[derive(Debug)]
@@ -48,9 +52,16 @@ struct Group {
 
 #[derive(Debug, Clone)]
 struct Submission {
-    since_ms: u64,
+    /// Position among all submissions.
+    number: u64,
+    submitted_ms: u64,
+    /// Time of the last stop, in milliseconds. `None`: the tasks have not started yet.
+    stopped_ms: Option<u64>,
     runs_ms: u64,
     count: u32,
+    class: JobClass,
+    /// The part of a job that each task is: less than 1 in a gang.
+    part: f64,
 }
 
 /// A running task.
@@ -64,7 +75,7 @@ struct Running {
     agent: AgentId,
     resources: Resources,
     started_ms: u64,
-    runs_ms: u64,
+    submission: Submission,
     /// When it ends at the latest. `None`: it has no time limit.
     ends_by_ms: Option<u64>,
 }
@@ -88,14 +99,33 @@ struct Simulation {
     frameworks: BTreeMap<FrameworkId, Vec<Group>>,
     running: BTreeMap<u64, Running>,
     outcome: Outcome,
+    capacity: Capacity,
     cpu_ms: f64,
+    /// Time up to which cpu time is counted, in milliseconds.
+    until_ms: u64,
 }
 
 /// Runs a trace until all tasks that have room have ended.
 ///
 /// # Errors
-/// Fails if a name in the trace is invalid, or it describes no agent.
+/// Fails if a name in the trace is invalid, or it describes no agent or too many tasks.
 pub fn simulate(records: &[Record]) -> Result<Outcome> {
+    simulate_until(records, None)
+}
+
+/// Like [`simulate`], but use, shares and lost work only count up to a time. `None`: until the last task has ended.
+///
+/// # Errors
+/// As for [`simulate`].
+pub fn simulate_until(records: &[Record], until: Option<Duration>) -> Result<Outcome> {
+    let tasks = records.iter().map(|record| match record {
+        Record::Tasks(record) => u64::from(record.tasks),
+        Record::Agent(_) | Record::Role(_) => 0,
+    });
+    let tasks: u64 = tasks.sum();
+    if tasks > TASKS_MAX {
+        bail!("the trace has {tasks} tasks, and the maximum is {TASKS_MAX}: simulate a part of it");
+    }
     let joins = |record: &Record| matches!(record, Record::Agent(it) if it.resources.is_some());
     if !records.iter().any(joins) {
         bail!(
@@ -117,7 +147,9 @@ pub fn simulate(records: &[Record]) -> Result<Outcome> {
         frameworks: BTreeMap::new(),
         running: BTreeMap::new(),
         outcome: Outcome::default(),
+        capacity: Capacity::default(),
         cpu_ms: 0.0,
+        until_ms: until.and_then(|it| it.as_millis().try_into().ok()).unwrap_or(u64::MAX),
     };
     for record in records {
         simulation.plan(milliseconds(record.at())?, Step::Record(record.clone()));
@@ -132,21 +164,22 @@ impl Group {
 
     /// Returns the request for the waiting tasks.
     fn entry(&self) -> RequestEntry {
+        let since_ms = self.waiting.front().map(|first| first.submitted_ms);
         RequestEntry {
-            tasks: TaskRequest { count: self.waits(), ..self.request.clone() },
+            tasks: TaskRequest { count: self.waits(), since_ms, ..self.request.clone() },
             running: self.running.clone(),
         }
     }
 
     /// Takes the task that has waited longest.
-    fn take(&mut self) -> Option<(u64, u64)> {
+    fn take(&mut self) -> Option<Submission> {
         let first = self.waiting.front_mut()?;
-        let times = (first.since_ms, first.runs_ms);
+        let one = Submission { count: 1, ..first.clone() };
         first.count -= 1;
         if first.count == 0 {
             self.waiting.pop_front();
         }
-        Some(times)
+        Some(one)
     }
 }
 
@@ -164,8 +197,7 @@ impl Simulation {
             && let Some(((at_ms, _), step)) = self.steps.pop_first()
         {
             let was_idle = self.pending == 0;
-            let cpus: f64 = self.agents.values().map(|it| it.total_cpus().as_f64()).sum();
-            self.cpu_ms += cpus * (at_ms - self.now_ms) as f64;
+            self.cpu_ms += self.capacity.cpus() * self.counted_ms(self.now_ms, at_ms);
             self.now_ms = at_ms;
             self.apply(step)?;
             let next = self.steps.first_key_value();
@@ -220,7 +252,7 @@ impl Simulation {
             }
             Step::End(number) => {
                 self.pending -= 1;
-                self.end(number);
+                self.complete(number);
             }
             Step::Preempt => {
                 self.is_preempting = false;
@@ -238,7 +270,9 @@ impl Simulation {
             self.repeat(number); // the agent is replaced, or gone
         }
         self.allocator.remove_agent(&id);
-        self.agents.remove(&id);
+        if let Some(resources) = self.agents.remove(&id) {
+            self.capacity.remove(&resources);
+        }
         if let Some(resources) = &record.resources {
             let resources: Resources = resources.parse()?;
             let info = AgentInfo {
@@ -249,6 +283,7 @@ impl Simulation {
                 traits: Traits::from(&info),
                 ..AgentEntry::new(id.clone(), resources.clone())
             });
+            self.capacity.add(&resources);
             self.agents.insert(id, resources);
         }
         Ok(())
@@ -273,6 +308,9 @@ impl Simulation {
     }
 
     fn submit(&mut self, record: &TasksRecord) -> Result<()> {
+        if record.tasks == 0 {
+            return Ok(());
+        }
         let id =
             FrameworkId::new(format!("{} of {}", record.framework, record.role).replace('/', "-"))?;
         if !self.frameworks.contains_key(&id) {
@@ -287,12 +325,23 @@ impl Simulation {
             constraints: record.constraints.clone(),
             priority: record.priority,
             gang: record.gang,
+            account: record.account.clone(),
             time_limit: limit_ms.map(Duration::from_millis),
             ..TaskRequest::new(format!("tasks {}", self.sequence), record.need.parse()?, 0)
         };
         self.sequence += 1;
+        let together = if record.gang { record.tasks.max(1) } else { 1 };
         let submission = Submission {
-            since_ms: self.now_ms,
+            number: self.sequence,
+            submitted_ms: self.now_ms,
+            stopped_ms: None,
+            class: JobClass {
+                role: record.role.clone(),
+                account: record.account.clone(),
+                size: JobSize::of(&request.need, together, &self.capacity),
+                priority: record.priority,
+            },
+            part: 1.0 / f64::from(together),
             runs_ms: milliseconds(record.runs)?.min(limit_ms.unwrap_or(u64::MAX)),
             count: record.tasks,
         };
@@ -309,12 +358,14 @@ impl Simulation {
         Ok(())
     }
 
-    /// Sends the requests of a framework to the allocator.
+    /// Sends the requests of a framework to the allocator, in the order of a job queue: by priority, then by their oldest task.
     fn request(&mut self, id: &FrameworkId) {
         let Some(groups) = self.frameworks.get_mut(id) else {
             return;
         };
         groups.retain(|group| !group.waiting.is_empty() || !group.running.is_empty());
+        let first = |group: &Group| group.waiting.front().map(|first| first.number);
+        groups.sort_by_key(|group| (Reverse(group.request.priority), first(group)));
         let entries = groups.iter().map(Group::entry);
         self.allocator.set_requests(id, entries.collect());
     }
@@ -327,8 +378,15 @@ impl Simulation {
             if round.is_empty() {
                 break;
             }
+            let mut served: Vec<FrameworkId> =
+                round.iter().map(|it| it.framework.clone()).collect();
+            served.sort_unstable();
+            served.dedup();
             for offer in round {
                 self.launch(offer);
+            }
+            for framework in &served {
+                self.request(framework); // other tasks are the oldest now
             }
         }
         if !self.is_preempting && !self.is_settled && self.claims().next().is_some() {
@@ -359,8 +417,7 @@ impl Simulation {
                 break;
             };
             let found = left.find(&group.request.need, &offer.role);
-            let Some((resources, (since_ms, runs_ms))) =
-                found.and_then(|it| Some((it, group.take()?)))
+            let Some((resources, submission)) = found.and_then(|it| Some((it, group.take()?)))
             else {
                 break;
             };
@@ -369,8 +426,8 @@ impl Simulation {
             launched += 1;
             let is_low = group.request.priority == Priority::Low;
             let limit = group.request.time_limit;
-            self.of_role(&offer.role).waits_ms.push(now_ms - since_ms);
-            self.plan(now_ms + runs_ms, Step::End(self.sequence + 1));
+            self.count_start(&submission);
+            self.plan(now_ms + submission.runs_ms, Step::End(self.sequence + 1));
             let task = Running {
                 framework: offer.framework.clone(),
                 request: tasks.request.clone(),
@@ -379,7 +436,7 @@ impl Simulation {
                 agent: offer.agent.clone(),
                 resources,
                 started_ms: now_ms,
-                runs_ms,
+                submission,
                 ends_by_ms: limit.map(|limit| now_ms + limit.as_millis() as u64),
             };
             self.running.insert(self.sequence, task);
@@ -394,6 +451,35 @@ impl Simulation {
         self.outcome.roles.entry(role.clone()).or_default()
     }
 
+    fn sums_of(&mut self, submission: &Submission) -> &mut Sums {
+        self.outcome.classes.entry(submission.class.clone()).or_default()
+    }
+
+    /// Returns the part of a period that counts for use and shares, in milliseconds.
+    fn counted_ms(&self, from_ms: u64, to_ms: u64) -> f64 {
+        to_ms.min(self.until_ms).saturating_sub(from_ms) as f64
+    }
+
+    fn cpu_ms_of(&self, task: &Running) -> f64 {
+        self.counted_ms(task.started_ms, self.now_ms) * task.resources.total_cpus().as_f64()
+    }
+
+    fn count_start(&mut self, submission: &Submission) {
+        let wait_ms = self.now_ms - submission.stopped_ms.unwrap_or(submission.submitted_ms);
+        self.of_role(&submission.class.role).waits_ms.push(wait_ms);
+        if submission.stopped_ms.is_none() {
+            self.sums_of(submission).started(submission.part, wait_ms);
+        }
+    }
+
+    /// Ends a task that has run for its whole time.
+    fn complete(&mut self, number: u64) {
+        if let Some((Running { submission, .. }, _)) = self.end(number) {
+            let took_ms = self.now_ms - submission.submitted_ms;
+            self.sums_of(&submission).ended(submission.part, took_ms, submission.runs_ms);
+        }
+    }
+
     /// Ends a task. Returns it, and its role.
     fn end(&mut self, number: u64) -> Option<(Running, Role)> {
         let task = self.running.remove(&number)?;
@@ -405,8 +491,8 @@ impl Simulation {
         group.running.retain(|_, count| *count > 0);
         let mut constraints = group.request.constraints.iter();
         let compares = constraints.any(Constraint::is_of_siblings);
-        let ran_ms = (self.now_ms - task.started_ms) as f64;
-        self.of_role(&role).cpu_ms += ran_ms * task.resources.total_cpus().as_f64();
+        let cpu_ms = self.cpu_ms_of(&task);
+        self.sums_of(&task.submission).used(cpu_ms);
         let freed = Allocation {
             framework: task.framework.clone(),
             role: role.clone(),
@@ -421,17 +507,37 @@ impl Simulation {
         Some((task, role))
     }
 
-    /// Stops a task, which starts again from the beginning.
+    /// Stops a task and the rest of its gang. They start again from the beginning.
     fn repeat(&mut self, number: u64) {
-        let Some((task, role)) = self.end(number) else {
+        let Some(task) = self.running.get(&number) else {
             return;
         };
-        self.of_role(&role).stopped += 1;
-        let submission = Submission { since_ms: self.now_ms, runs_ms: task.runs_ms, count: 1 };
-        if let Some(group) = self.group_of(&task.framework, &task.request) {
-            group.waiting.push_front(submission);
+        let (framework, mut stopped) = (task.framework.clone(), vec![number]);
+        if task.submission.part < 1.0 {
+            let gang = self.running.iter();
+            let gang = gang.filter(|(_, other)| other.submission.number == task.submission.number);
+            stopped = gang.map(|(number, _)| *number).collect();
         }
-        self.request(&task.framework);
+        for number in stopped {
+            self.queue_again(number);
+        }
+        self.request(&framework);
+    }
+
+    fn queue_again(&mut self, number: u64) {
+        let Some(task) = self.running.get(&number) else {
+            return;
+        };
+        let submission = Submission { stopped_ms: Some(self.now_ms), ..task.submission.clone() };
+        let (framework, request) = (task.framework.clone(), task.request.clone());
+        self.outcome.lost_cpu_ms += self.cpu_ms_of(task);
+        self.of_role(&submission.class.role).stopped += 1;
+        // Before the end, which removes a group without tasks.
+        if let Some(group) = self.group_of(&framework, &request) {
+            let at = group.waiting.partition_point(|other| other.number < submission.number);
+            group.waiting.insert(at, submission);
+        }
+        self.end(number);
     }
 }
 

@@ -4,8 +4,9 @@
 
 mod cluster;
 mod outcome;
+pub mod swf;
 mod trace;
 
-pub use cluster::simulate;
-pub use outcome::{Outcome, RoleOutcome};
+pub use cluster::{simulate, simulate_until};
+pub use outcome::{JobClass, JobSize, Outcome, RoleOutcome, Waits};
 pub use trace::{AgentRecord, Record, RoleRecord, TasksRecord, parse, recorded, text};

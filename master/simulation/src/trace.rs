@@ -1,11 +1,12 @@
 //! Traces: the agents, tasks and quotas of a cluster over time, as one JSON object per line.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use anyhow::{Context as _, Result, anyhow};
 use api::master::{AgentState, AgentSummary, TaskSummary};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use types::{ACCOUNT_LABEL, GANG_LABEL, WAITED_LABEL};
 use types::{Attributes, Constraint, Priority, ResourceQuantities, Resources, Role, TaskState};
 
 /// A line of a trace.
@@ -66,6 +67,9 @@ pub struct TasksRecord {
     /// Role whose share they use.
     #[serde(default)]
     pub role: Role,
+    /// User for whom they run. The accounts of a framework get equal shares. `None`: the default account.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
     /// Priority of each task.
     #[serde(default, skip_serializing_if = "Priority::is_normal")]
     pub priority: Priority,
@@ -98,6 +102,25 @@ pub struct RoleRecord {
     /// Maximum amounts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<String>,
+}
+
+impl TasksRecord {
+    /// Creates independent tasks without a time limit in the role `*`. Times are in seconds.
+    pub fn new(at: f64, tasks: u32, need: String, runs: f64) -> TasksRecord {
+        TasksRecord {
+            at,
+            tasks,
+            need,
+            runs,
+            framework: default_framework(),
+            role: Role::any(),
+            account: None,
+            priority: Priority::Normal,
+            constraints: Vec::new(),
+            gang: false,
+            time_limit: None,
+        }
+    }
 }
 
 fn default_framework() -> String {
@@ -196,7 +219,8 @@ pub fn text(records: &[Record]) -> Result<String> {
     Ok(lines.join("\n") + "\n")
 }
 
-/// Creates a trace of the tasks that a master remembers. Each is submitted when it started. Tasks that still run end now.
+/// Creates a trace of the tasks that a master remembers. Each is submitted when it began to wait, if its
+/// [label](WAITED_LABEL) tells that, or else when it started. Tasks that still run end now.
 pub fn recorded(agents: &[AgentSummary], tasks: &[TaskSummary], now_ms: u64) -> Vec<Record> {
     let amounts = |resources: &Resources| {
         let amounts = ResourceQuantities::from(&resources.unreserved().non_revocable());
@@ -226,25 +250,33 @@ pub fn recorded(agents: &[AgentSummary], tasks: &[TaskSummary], now_ms: u64) -> 
         let last_ms = task.statuses.last()?.timestamp_ms;
         let ends = task.state.is_terminal() && task.state != TaskState::Error;
         let end_ms = if ends { last_ms } else { now_ms };
-        Some((start_ms, end_ms.saturating_sub(start_ms), summary))
+        let waited_ms = task.labels.get(WAITED_LABEL).and_then(|ms| ms.parse().ok());
+        let at_ms = start_ms.saturating_sub(waited_ms.unwrap_or(0));
+        Some((at_ms, end_ms.saturating_sub(start_ms), summary))
     });
     let mut ran: Vec<(u64, u64, &TaskSummary)> = ran.collect();
-    ran.sort_by_key(|(start_ms, ..)| *start_ms);
-    let first_ms = ran.first().map_or(0, |(start_ms, ..)| *start_ms);
-    let tasks = ran.into_iter().map(|(start_ms, runs_ms, summary)| {
-        Record::Tasks(TasksRecord {
-            at: (start_ms - first_ms) as f64 / 1e3,
-            tasks: 1,
-            need: amounts(&summary.task.resources),
-            runs: runs_ms as f64 / 1e3,
-            framework: summary.framework.clone(),
-            role: summary.task.role.clone(),
-            priority: Priority::of(&summary.task.labels),
-            constraints: Vec::new(),
-            gang: false,
-            time_limit: summary.task.max_completion_time.map(|it| it.as_secs_f64()),
-        })
-    });
+    ran.sort_by_key(|(at_ms, ..)| *at_ms);
+    let first_ms = ran.first().map_or(0, |(at_ms, ..)| *at_ms);
+    let (mut tasks, mut gangs) = (Vec::<TasksRecord>::new(), HashMap::new());
+    for (at_ms, runs_ms, TaskSummary { task, framework, .. }) in ran {
+        let (at, runs) = ((at_ms - first_ms) as f64 / 1e3, runs_ms as f64 / 1e3);
+        let gang = task.labels.get(GANG_LABEL);
+        let place =
+            gang.map(|name| *gangs.entry((&task.framework_id, name)).or_insert(tasks.len()));
+        match place.and_then(|place| tasks.get_mut(place)) {
+            Some(gang) => (gang.tasks, gang.runs) = (gang.tasks + 1, gang.runs.max(runs)),
+            None => tasks.push(TasksRecord {
+                framework: framework.clone(),
+                role: task.role.clone(),
+                account: task.labels.get(ACCOUNT_LABEL).map(str::to_owned),
+                priority: Priority::of(&task.labels),
+                gang: gang.is_some(),
+                time_limit: task.max_completion_time.map(|it| it.as_secs_f64()),
+                ..TasksRecord::new(at, 1, amounts(&task.resources), runs)
+            }),
+        }
+    }
+    let tasks = tasks.into_iter().map(Record::Tasks);
     agents.chain(tasks.filter(|record| record.check().is_ok())).collect()
 }
 

@@ -125,7 +125,7 @@ pub use role::{MAX_ROLE_BYTES, MAX_ROLE_LEVELS, Role};
 pub use scalar::{MAX_SCALAR_UNITS, Scalar};
 pub use set::{MAX_SET_ITEMS, Set};
 pub use state::TaskState;
-pub use status::{ContainerStatus, MAX_MESSAGE_BYTES, Source, TaskStatus, TaskUsage};
+pub use status::{ContainerStatus, MAX_MESSAGE_BYTES, Source, TaskStatus, TaskUsage, WAITED_LABEL};
 pub use task::{KillPolicy, MAX_STATUSES, MAX_TASK_DURATION, Task, TaskInfo};
 pub use upload::{InvalidUploadDigest, UploadDigest};
 pub use value::Value;

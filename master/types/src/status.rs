@@ -9,6 +9,9 @@ use crate::{TaskState, UpdateId};
 /// Maximum size of a message in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 64 << 10;
 
+/// Label of a task with the time for which it has waited for resources, in milliseconds. Simulations submit it that much earlier.
+pub const WAITED_LABEL: &str = "tepui.waited_ms";
+
 /// The component that created a status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Source {

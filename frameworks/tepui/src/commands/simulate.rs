@@ -1,7 +1,7 @@
 //! `tepui simulate`: repeats the work of a cluster with other agents, weights or quotas.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use anyhow::{Context as _, Result, bail};
 use client::Operator;
 use libproc::env::unix_ms;
 use serde_json::{Value, json};
-use simulation::{AgentRecord, Outcome, Record, RoleRecord};
+use simulation::swf::{AGENTS_MAX, Log};
+use simulation::{AgentRecord, Outcome, Record, RoleRecord, Waits};
 use types::{Role, format_duration};
 
 use crate::client::{Client, MasterFlag};
@@ -18,29 +19,31 @@ use crate::{flags, output, table};
 /// Simulates how long tasks would wait with other agents, weights or quotas.
 ///
 /// The tasks come from a trace, or from the master, which remembers those that ended recently. The simulation uses the
-/// allocator of the master. Tasks that are stopped start again from the beginning.
+/// allocator of the master. Tasks that are stopped start again from the beginning, with all of their gang.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   tepui simulate --remove-agents=10                  # the last tasks of this cluster, with fewer agents
   tepui simulate --save=day.jsonl                    # keeps them as a trace
   tepui simulate day.jsonl --weight=batch=2 --guarantee='web=cpus:40;mem:65536'
+  tepui simulate log.swf --until=30days              # a log in the Standard Workload Format
 
 A trace has an object per line. Times are in seconds:
   {\"agent\": \"n1\", \"resources\": \"cpus:16;mem:65536\", \"attributes\": \"rack:r1\"}
   {\"role\": \"web\", \"weight\": 2, \"guarantee\": \"cpus:8\", \"limit\": \"cpus:12\"}
   {\"at\": 60, \"tasks\": 100, \"need\": \"cpus:1;mem:512\", \"runs\": 300, \"role\": \"batch\", \"priority\": \"low\"}
   {\"at\": 900, \"agent\": \"n1\"}
-Tasks can also have the fields framework, constraints, time_limit and gang, which means that they start together. Agents
+Tasks can also have the fields framework, account, constraints, time_limit and gang, which means that they start together. Agents
 can have the hostname of their machine. An agent without resources leaves.
 ")]
 pub(crate) struct Args {
-    /// Trace to repeat [default: the tasks that the master remembers]
+    /// Trace to repeat, or a log whose name ends with .swf [default: the tasks that the master remembers]
     #[arg(value_name = "FILE")]
     trace: Option<PathBuf>,
     /// Number of agents to add, each like the first one
-    #[arg(long, value_name = "COUNT", default_value = "0")]
-    add_agents: usize,
+    #[arg(long, value_name = "COUNT", default_value = "0",
+          value_parser = clap::value_parser!(u32).range(..=i64::from(AGENTS_MAX)))]
+    add_agents: u32,
     /// Number of agents to remove, the last ones first
     #[arg(long, value_name = "COUNT", default_value = "0")]
     remove_agents: usize,
@@ -53,6 +56,9 @@ pub(crate) struct Args {
     /// Maximum resources of a role. Repeatable
     #[arg(long = "limit", value_name = "ROLE=RESOURCES", value_parser = limit)]
     limits: Vec<(Role, String)>,
+    /// Count use, shares and lost work only up to this time of the trace [default: until the last task has ended]
+    #[arg(long, value_name = "DURATION", value_parser = flags::duration)]
+    until: Option<Duration>,
     /// Write the trace to this file
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
@@ -93,22 +99,18 @@ fn limit(text: &str) -> Result<(Role, String), String> {
 /// Fails if the trace is invalid or cannot be read, or no master answers.
 pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     let records = match &args.trace {
-        Some(path) => {
-            let text = std::fs::read_to_string(path);
-            let text = text.with_context(|| format!("{} cannot be read", path.display()))?;
-            simulation::parse(&text).with_context(|| path.display().to_string())?
-        }
+        Some(path) => read(path)?,
         None => super::alone(remembered(&args.master))?,
     };
     if let Some(path) = &args.save {
         std::fs::write(path, simulation::text(&records)?)
             .with_context(|| format!("{} cannot be written", path.display()))?;
     }
-    let before = simulation::simulate(&records)?;
+    let before = simulation::simulate_until(&records, args.until)?;
     let changed = args.changed(&records)?;
     let after = match changed == records {
         true => None,
-        false => Some(simulation::simulate(&changed)?),
+        false => Some(simulation::simulate_until(&changed, args.until)?),
     };
     if args.json {
         output::json(&json!({"before": before, "after": after}))?;
@@ -118,27 +120,102 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the results by role.
-fn table_of(outcome: &Outcome) -> String {
-    let headings =
-        ["role", "started", "median wait", "longest wait", "cpus", "stopped", "never started"];
-    let mut rows = table::new(&headings);
-    let time = |ms: u64| match ms.div_ceil(1_000) {
+/// Reads a trace, or a log in the Standard Workload Format.
+fn read(path: &Path) -> Result<Vec<Record>> {
+    let name = path.display();
+    let bytes = std::fs::read(path).with_context(|| format!("{name} cannot be read"))?;
+    if path.extension().is_none_or(|it| it != "swf") {
+        let text = String::from_utf8(bytes).with_context(|| format!("{name} cannot be read"))?;
+        return simulation::parse(&text).with_context(|| name.to_string());
+    }
+    // Comments of old logs are in Latin-1.
+    let log = Log::parse(&String::from_utf8_lossy(&bytes)).with_context(|| name.to_string())?;
+    if log.skipped > 0 {
+        output::note(&format!(
+            "Note: jobs of the log without a duration or processors are left out: {}.",
+            log.skipped
+        ));
+    }
+    log.trace().with_context(|| name.to_string())
+}
+
+fn time(ms: u64) -> String {
+    match ms.div_ceil(1_000) {
         0 => "0secs".to_owned(),
         seconds => format_duration(Duration::from_secs(seconds)),
-    };
+    }
+}
+
+fn percent(value: f64) -> String {
+    format!("{value:.0} %")
+}
+
+fn by_role(outcome: &Outcome) -> String {
+    let headings = [
+        "role",
+        "started",
+        "median wait",
+        "longest wait",
+        "cpus",
+        "stopped",
+        "never started",
+        "share",
+    ];
+    let mut rows = table::new(&headings);
     for (name, role) in &outcome.roles {
         rows.add_row(vec![
             name.to_string(),
             role.started.to_string(),
             time(role.median_wait_ms),
             time(role.longest_wait_ms),
-            format!("{:.0} %", role.cpus_percent),
+            percent(role.cpus_percent),
             role.stopped.to_string(),
             role.never_started.to_string(),
+            percent(role.share_percent),
         ]);
     }
     table::text(&rows)
+}
+
+/// Returns the cells for the jobs with a name.
+fn cells(name: String, waits: &Waits) -> Vec<String> {
+    let (mean, longest) = (time(waits.mean_wait_ms), time(waits.longest_wait_ms));
+    vec![name, waits.jobs.to_string(), mean, longest, format!("{:.1}", waits.slowdown)]
+}
+
+fn by_size(outcome: &Outcome) -> String {
+    let mut rows = table::new(&["size", "jobs", "mean wait", "longest wait", "slowdown"]);
+    for (size, waits) in &outcome.sizes {
+        rows.add_row(cells(size.name().to_owned(), waits));
+    }
+    table::text(&rows)
+}
+
+/// Returns `None` if the trace does not have several accounts.
+fn by_account(outcome: &Outcome) -> Option<String> {
+    let mut rows =
+        table::new(&["account", "jobs", "mean wait", "longest wait", "slowdown", "share", "role"]);
+    let mut count = 0;
+    for (role, of_role) in &outcome.roles {
+        for (account, share) in &of_role.account_percents {
+            let waits =
+                outcome.waits(|it| it.role == *role && it.account.as_ref() == Some(account));
+            let mut row = cells(account.clone(), &waits);
+            row.extend([percent(*share), role.to_string()]);
+            rows.add_row(row);
+            count += 1;
+        }
+    }
+    (count > 1).then(|| table::text(&rows))
+}
+
+/// Returns all results.
+fn table_of(outcome: &Outcome) -> String {
+    let (used, lost) = (percent(outcome.used_percent), percent(outcome.lost_percent));
+    let sums =
+        format!("{used} of the cpus did useful work. Stopped tasks lost {lost} of all work.");
+    let parts = [Some(by_role(outcome)), by_account(outcome), Some(by_size(outcome)), Some(sums)];
+    parts.into_iter().flatten().collect::<Vec<_>>().join("\n\n")
 }
 
 fn shown(before: &Outcome, after: Option<&Outcome>) -> String {
@@ -170,6 +247,10 @@ async fn remembered(master: &MasterFlag) -> Result<Vec<Record>> {
             "the master remembers no tasks: name a file with a trace, see `tepui simulate --help`"
         );
     }
+    output::note(
+        "Note: tasks that still wait are missing, and so are ended ones that the master has forgotten. It remembers 1,000 of each \
+         framework, unless its --max-completed-tasks-per-framework says otherwise.",
+    );
     Ok(records)
 }
 
@@ -207,10 +288,10 @@ fn weights_of(answer: &Value) -> impl Iterator<Item = RoleRecord> {
 impl Args {
     /// Returns the records with the changes that the options describe.
     fn changed(&self, records: &[Record]) -> Result<Vec<Record>> {
-        let mut names: Vec<&str> = Vec::new();
+        let (mut names, mut seen) = (Vec::<&str>::new(), BTreeSet::new());
         for record in records {
             if let Record::Agent(agent) = record
-                && !names.contains(&agent.agent.as_str())
+                && seen.insert(&agent.agent)
             {
                 names.push(&agent.agent);
             }
