@@ -1,5 +1,6 @@
 //! Launches waiting items on offers.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use types::{DEFAULT_REFUSE, Filters, Offer, Resources};
@@ -183,8 +184,27 @@ impl<T> WorkQueue<T> {
         };
         let last_ranks: Vec<Option<Rank>> = offers.iter().map(last_on).collect();
         let mut bytes = 0;
+        // The master may have kept the room of an offer for the item that it names, so no other item may take it first.
+        let mut served = BTreeSet::new();
+        for (index, offer) in offers.iter().enumerate() {
+            let named = offer.request.as_ref().and_then(|tasks| self.waiting_item(&tasks.request));
+            let Some((number, item)) = named.filter(|(number, _)| !served.contains(number)) else {
+                continue;
+            };
+            let waited = Duration::from_millis(now_ms.saturating_sub(item.since_ms));
+            let own = &mut left[index..=index];
+            let chosen = choose(item, fleet.as_ref(), own);
+            if let Ok((_, task)) = take_room(chosen, own, waited, calls) {
+                if let Some(fleet) = &mut fleet {
+                    fleet.add(&item.id, offer);
+                }
+                bytes += task.bytes();
+                served.insert(number);
+                plan.launches.push((number, index, task));
+            }
+        }
         for rank @ (_, number) in &candidates {
-            let Some(item) = self.items.get(number) else {
+            let Some(item) = self.items.get(number).filter(|_| !served.contains(number)) else {
                 continue;
             };
             let waited = Duration::from_millis(now_ms.saturating_sub(item.since_ms));
@@ -224,7 +244,7 @@ impl<T> WorkQueue<T> {
                 break;
             }
         }
-        plan.is_full = bytes >= LAUNCH_MAX || plan.launches.len() == TRIED_MAX;
+        plan.is_full = bytes >= LAUNCH_MAX || plan.launches.len() >= TRIED_MAX;
         plan.from = match last {
             Some((priority, number)) if !plan.is_full && candidates.len() == TRIED_MAX => {
                 Some((priority, number + 1))
@@ -232,6 +252,13 @@ impl<T> WorkQueue<T> {
             Some(_) | None => None,
         };
         plan
+    }
+
+    /// Returns the item with an id and its number, if it waits for an offer.
+    fn waiting_item(&self, id: &str) -> Option<(u64, &WorkItem<T>)> {
+        let number = *self.numbers.get(id)?;
+        let item = self.items.get(&number)?;
+        self.waiting.contains(&item.rank(number)).then_some((number, item))
     }
 
     /// Launches the selected items, and declines what is left of the offers.

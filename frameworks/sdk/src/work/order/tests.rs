@@ -268,6 +268,21 @@ fn large_item_starts_despite_a_stream_of_small_ones() {
 }
 
 #[test]
+fn offer_is_used_for_the_item_that_it_names() {
+    let (mut queue, mut calls) = (WorkQueue::<f64>::new("q"), Calls::default());
+    for (id, cpus) in [("retried", 1.0), ("large", 4.0)] {
+        queue.add(id, cpus, &mut calls);
+    }
+    let mut offer = crate::testing::offer("n1", Resources::new().cpus(4.0));
+    offer.request = serde_json::from_str(r#"{"request": "large", "count": 1}"#).unwrap();
+    queue.on_offers(vec![offer], &mut calls, |item, _| {
+        Some(Task::command("true", &Resources::new().cpus(item.work)))
+    });
+    let is_launched = |id| queue.get(id).unwrap().launch().is_some();
+    assert_eq!((is_launched("retried"), is_launched("large")), (false, true));
+}
+
+#[test]
 fn no_agent_is_kept_for_an_item_that_cannot_start() {
     for (first, cpus) in [((1, 9), 5), ((1, 1_000_000), 4)] {
         let mut stage = overtaken(1, first, cpus, 30);
