@@ -163,6 +163,7 @@ impl Record {
                 others: None,
                 killing: attempt.killing,
                 unseen_ms: None,
+                usage: None,
             })),
         };
         let run =

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sdk::attempt::{Attempts, Launched, Verdict};
 use serde::{Deserialize, Serialize};
-use types::{AgentId, Resources};
+use types::{AgentId, Resources, TaskUsage};
 
 use crate::ids::{JobId, QueueName, RunId};
 use crate::queue::Submitted;
@@ -79,6 +79,9 @@ pub struct Active {
     /// Since when its agent is unreachable, by the steady clock. `None`: it is not.
     #[serde(skip)]
     pub unseen_ms: Option<u64>,
+    /// What the attempt has used, while its end is being handled.
+    #[serde(skip)]
+    pub usage: Option<TaskUsage>,
 }
 
 /// Why a run of a job on several machines is killed because of another one.
@@ -120,6 +123,9 @@ pub struct Over {
     pub started_ms: Option<u64>,
     /// Time at which it ended, in milliseconds since 1970.
     pub ended_ms: u64,
+    /// CPU time and peak memory of its last attempt. `None`: its agent has not reported them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage: Option<TaskUsage>,
 }
 
 /// How a run ended.

@@ -43,10 +43,10 @@ pub(crate) async fn list(
 /// Returns the sandbox of the first run that a target names.
 async fn sandbox(handle: &FrameworkHandle<Queue>, target: Target) -> Result<Sandbox, String> {
     let first = move |queue: &mut Queue, calls: &mut sdk::Calls| {
-        let run = queue.show(target).and_then(|job| job.run.into_iter().next());
+        let run = queue.show_for(target, 0, calls).and_then(|job| job.run.into_iter().next());
         let run = run.ok_or_else(|| no_such(target))?;
         calls.audit([Action::access("read_output", target)]);
-        let allowed = calls.check_user(queue.user_of(target.job));
+        let allowed = queue.check_reader(target.job, calls);
         allowed.map_err(|error| error.to_string())?;
         Ok::<_, String>((run, queue.framework_id().cloned()))
     };

@@ -2,10 +2,11 @@
 
 use api::agent::{Chunk, FileEntry};
 use libproc::protocol;
+use types::Role;
 
 use crate::ids::{JobId, Target};
 use crate::job::App;
-use crate::queue::{Change, Usage};
+use crate::queue::{Change, Terms, Usage};
 use crate::spec::Spec;
 use crate::view::{JobView, Page, Query};
 
@@ -47,13 +48,16 @@ protocol! {
         message Update { job: JobId, change: Change } -> Result<u32, String>;
         /// Returns what the runs of each user have held since the beginning of a day in UTC. `since_ms`: a time on that day.
         message GetUsage { since_ms: u64 } -> Result<Vec<Usage>, String>;
+        /// Returns what the client may submit in a role, or in its default one. Queues that would ignore the role of a job do not
+        /// accept this message.
+        message GetTerms { role: Option<Role> } -> Result<Terms, String>;
     }
 }
 
 api::rights! {
     /// The purposes of the messages to a queue.
     RIGHTS of Jobbing {
-        Read: List, Show, ReadOutput, ListOutput, Apps, Find, TaskFormat, GetUsage;
+        Read: List, Show, ReadOutput, ListOutput, Apps, Find, TaskFormat, GetUsage, GetTerms;
         Write: Submit, Kill, PutApp, RemoveApp, Update;
     }
 }

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use crate::ids::{JobId, Target};
 use crate::job::App;
 use crate::protocol::{
-    Apps, Find, GetUsage, JOBS, JOBS_PORT, Jobbing, Kill, List, ListOutput, PutApp, RIGHTS,
-    ReadOutput, RemoveApp, Show, Submit, TaskFormat, Update,
+    Apps, Find, GetTerms, GetUsage, JOBS, JOBS_PORT, Jobbing, Kill, List, ListOutput, PutApp,
+    RIGHTS, ReadOutput, RemoveApp, Show, Submit, TaskFormat, Update,
 };
-use crate::queue::{Queue, Usage};
+use crate::queue::{Queue, Terms, Usage};
 use crate::view::JobView;
 use crate::{output, retz, view};
 
@@ -27,6 +27,7 @@ impl Served for Queue {
     const CHECKS_USERS: bool = true;
     const KEEPS_UPLOADS: bool = true;
     const NAMES_ACTIONS: bool = true;
+    const SERVES_ALL_ROLES: bool = true;
     const PAGES: &'static str =
         "Jobs, on the paths of Retz: /jobs, /job/ID, /apps, /app/ID, /status, /ping";
 
@@ -56,9 +57,16 @@ impl Answers<TaskFormat> for Queue {
     }
 }
 
-impl Answers<List> for Queue {
-    fn answer(&mut self, List { query }: List, _: &mut Calls) -> Result<view::Page, String> {
-        Ok(self.list(&query))
+impl Answers<GetTerms> for Queue {
+    fn answer(&mut self, GetTerms { role }: GetTerms, calls: &mut Calls) -> Result<Terms, String> {
+        Ok(self.terms(role, calls))
+    }
+}
+
+impl Handler<List> for ApiServer<Queue> {
+    type Result = Later<Result<view::Page, String>>;
+    fn handle(&mut self, List { query }: List, ctx: &mut Context<Self>) -> Self::Result {
+        self.later(ctx, move |handle| async move { view::list(&handle, query).await })
     }
 }
 
@@ -66,8 +74,9 @@ impl Handler<Show> for ApiServer<Queue> {
     type Result = Later<Result<JobView, String>>;
     fn handle(&mut self, Show { target, skip }: Show, ctx: &mut Context<Self>) -> Self::Result {
         self.later(ctx, move |handle| async move {
-            let show =
-                move |queue: &mut Queue, _: &mut Calls| queue.show_from(target, skip as usize);
+            let show = move |queue: &mut Queue, calls: &mut Calls| {
+                queue.show_for(target, skip as usize, calls)
+            };
             let mut job = handle.ask(show).await?.ok_or_else(|| no_such(target))?;
             view::explain(&handle, &mut job).await;
             Ok(job)
@@ -76,16 +85,19 @@ impl Handler<Show> for ApiServer<Queue> {
 }
 
 impl Answers<Find> for Queue {
-    fn answer(&mut self, Find { key }: Find, _: &mut Calls) -> Result<JobId, String> {
-        let id = self.by_key(&key);
+    fn answer(&mut self, Find { key }: Find, calls: &mut Calls) -> Result<JobId, String> {
+        let id = self.by_key(&key).filter(|id| self.is_seen(*id, calls));
         id.ok_or_else(|| format!("there is no job with the key {key:?}, or it ended too long ago"))
     }
 }
 
 impl Answers<Kill> for Queue {
     fn answer(&mut self, Kill { target }: Kill, calls: &mut Calls) -> Result<u64, String> {
+        if !self.is_seen(target.job, calls) {
+            return Err(no_such(target));
+        }
         calls.audit([self.kill_action(target)]);
-        let allowed = calls.check_owner(self.user_of(target.job));
+        let allowed = self.check_owner(target.job, calls);
         allowed.map_err(|error| error.to_string())?;
         self.kill_all(target, calls).ok_or_else(|| no_such(target))
     }
@@ -100,13 +112,15 @@ impl Answers<Update> for Queue {
 
 impl Answers<GetUsage> for Queue {
     fn answer(&mut self, message: GetUsage, calls: &mut Calls) -> Result<Vec<Usage>, String> {
-        Ok(self.usage(message.since_ms, calls.now_ms()))
+        let mut usage = self.usage(message.since_ms, calls.now_ms());
+        usage.retain(|it| calls.client_sees(Some(&it.role)));
+        Ok(usage)
     }
 }
 
 impl Answers<Apps> for Queue {
-    fn answer(&mut self, _: Apps, _: &mut Calls) -> Result<Vec<App>, String> {
-        Ok(self.apps().values().cloned().collect())
+    fn answer(&mut self, _: Apps, calls: &mut Calls) -> Result<Vec<App>, String> {
+        Ok(self.seen_apps(calls).cloned().collect())
     }
 }
 

@@ -9,7 +9,7 @@ use sdk::placement::Constraint;
 use sdk::retry::Retries;
 use sdk::{BadTaskSpec, TaskSpec};
 use serde::{Deserialize, Serialize};
-use types::Uri;
+use types::{Role, Uri};
 
 use crate::ids::JobId;
 
@@ -36,9 +36,13 @@ pub struct Spec {
     /// The application that the job belongs to.
     #[serde(default = "default_app")]
     pub app: String,
-    /// The user whose share of the cluster the job uses.
+    /// The user whose share of the cluster the job uses. The queue replaces it by the name of the submitter, unless that one
+    /// manages the role.
     #[serde(default = "default_user")]
     pub user: String,
+    /// The role whose share the job uses. `None`: the default role of the queue.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<Role>,
     /// The command to run.
     pub command: Command,
     /// The task of each run. Variables and the user of the application apply where it sets none.
@@ -184,6 +188,7 @@ impl Spec {
             name: None,
             app: default_app(),
             user: default_user(),
+            role: None,
             command,
             task: TaskSpec::default(),
             files: Vec::new(),
@@ -204,9 +209,10 @@ impl Spec {
     }
 
     /// Returns the earliest [format](TaskSpec::format) that can hold the job. Queues with format 1 would ignore its directory,
-    /// its output and a hold.
+    /// its output, its role and a hold.
     pub fn format(&self) -> u32 {
-        let is_plain = self.chdir.is_none() && self.output.is_none() && !self.held;
+        let is_plain =
+            self.chdir.is_none() && self.output.is_none() && self.role.is_none() && !self.held;
         self.task.format().max(if is_plain { 1 } else { 2 })
     }
 

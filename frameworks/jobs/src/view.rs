@@ -1,7 +1,9 @@
 //! Jobs as clients see them.
 
 use sdk::server::FrameworkHandle;
+use sdk::{Calls, merge_requests};
 use serde::{Deserialize, Serialize};
+use types::{Role, TaskUsage};
 
 use crate::ids::{JobId, RunId, Target};
 use crate::job::{Job, Outcome, Run, RunState};
@@ -55,6 +57,24 @@ pub struct JobView {
     /// The outcome that all runs have, or else [`Outcome::Failed`]. `None`: the job has not ended.
     #[serde(default)]
     pub outcome: Option<Outcome>,
+    /// When its next run starts. Only in lists. `None`: no run waits for resources, or the master has not said.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub turn: Option<Turn>,
+}
+
+/// The turn of a job among everything that waits in the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Turn {
+    /// Room is booked, and is free by this time, in milliseconds since 1970.
+    StartsByMs(u64),
+    /// Room is booked, but tasks without a time limit still use it.
+    Booked,
+    /// Its place in line, from 1.
+    Place(u64),
+    /// It follows the equal runs of this job of the same user.
+    After(JobId),
 }
 
 /// A run of a job.
@@ -89,6 +109,9 @@ pub struct RunView {
     pub started_ms: Option<u64>,
     /// Time at which it ended, in milliseconds since 1970.
     pub ended_ms: Option<u64>,
+    /// CPU time and peak memory of its last attempt. `None`: it has not ended, or its agent has not reported them.
+    #[serde(default)]
+    pub usage: Option<TaskUsage>,
 }
 
 /// Selects jobs of a list.
@@ -110,6 +133,9 @@ pub struct Query {
     /// Also jobs that have ended with failed runs, whatever their state.
     #[serde(default)]
     pub failed: bool,
+    /// Only jobs that have named this role, or have it by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<Role>,
 }
 
 /// A page of jobs.
@@ -160,11 +186,18 @@ impl Job {
 impl Queue {
     /// Returns a page of jobs.
     pub fn list(&self, query: &Query) -> Page {
+        self.list_for(query, &Calls::default())
+    }
+
+    /// Returns a page of the jobs that the present client may see.
+    pub(crate) fn list_for(&self, query: &Query, calls: &Calls) -> Page {
         let limit = query.limit.unwrap_or(100).clamp(1, PAGE_MAX);
         let wanted = |job: &Job| {
             let spec = &job.spec;
             query.tag.as_ref().is_none_or(|tag| spec.tags.contains(tag))
                 && query.user.as_ref().is_none_or(|user| spec.user == *user)
+                && query.role.as_ref().is_none_or(|role| self.settings().role_of(spec) == role)
+                && calls.client_sees(spec.role.as_ref())
                 && query.app.as_ref().is_none_or(|app| spec.app == *app)
                 && (query.states.is_empty() && !query.failed
                     || query.states.contains(&job.phase())
@@ -185,6 +218,21 @@ impl Queue {
         let more = |id: &JobId| self.jobs_before(*id).next().is_some();
         let next = next.filter(more);
         Page { jobs, next }
+    }
+
+    /// Returns for each job of a page the request for its next run. `None`: none of its runs waits for resources.
+    fn requests_of(&self, page: &Page) -> Vec<Option<String>> {
+        let sent = std::cell::LazyCell::new(|| merge_requests(self.requests()));
+        let request = |view: &JobView| {
+            let job = self.job(view.id).filter(|job| job.open > job.active && job.may_start())?;
+            self.request_among(job.queued().next()?, &sent)
+        };
+        page.jobs.iter().map(request).collect()
+    }
+
+    /// Like [`show_from`](Queue::show_from), if the present client may see the job.
+    pub(crate) fn show_for(&self, target: Target, skip: usize, calls: &Calls) -> Option<JobView> {
+        self.is_seen(target.job, calls).then(|| self.show_from(target, skip))?
     }
 
     /// Returns a job with the runs that a target names. `None`: there is no such job or index.
@@ -233,6 +281,7 @@ impl Queue {
             launched_ms: active.map(|active| active.launched_ms),
             started_ms: active.map_or_else(|| over?.started_ms, |active| active.started_ms),
             ended_ms: over.map(|over| over.ended_ms),
+            usage: over.and_then(|over| over.usage),
         })
     }
 }
@@ -251,6 +300,31 @@ pub(crate) async fn explain(handle: &FrameworkHandle<Queue>, job: &mut JobView) 
     }
 }
 
+/// Returns a page of jobs, with the turns that the master has given to those that wait.
+pub(crate) async fn list(handle: &FrameworkHandle<Queue>, query: Query) -> Result<Page, String> {
+    let asked = handle.ask(move |queue: &mut Queue, calls: &mut Calls| {
+        let page = queue.list_for(&query, calls);
+        (queue.requests_of(&page), page)
+    });
+    let (requests, mut page) = asked.await?;
+    if requests.iter().all(Option::is_none) {
+        return Ok(page);
+    }
+    let explained = handle.explanations().await;
+    for (job, request) in page.jobs.iter_mut().zip(requests) {
+        let Some(request) = request else { continue };
+        let first = request.strip_prefix("job ").and_then(|number| number.parse().ok()).map(JobId);
+        job.turn = match explained.iter().find(|it| it.name == request) {
+            _ if first != Some(job.id) => first.map(Turn::After),
+            Some(it) if it.booked_agents > 0 => {
+                Some(it.starts_by_ms.map_or(Turn::Booked, Turn::StartsByMs))
+            }
+            other => other.and_then(|it| it.place).map(Turn::Place),
+        };
+    }
+    Ok(page)
+}
+
 fn view(job: &Job) -> JobView {
     JobView {
         id: job.id,
@@ -262,6 +336,7 @@ fn view(job: &Job) -> JobView {
         failed: job.failed,
         run: Vec::new(),
         outcome: outcome(job),
+        turn: None,
     }
 }
 
@@ -278,8 +353,6 @@ fn outcome(job: &Job) -> Option<Outcome> {
 
 #[cfg(test)]
 mod tests {
-    use sdk::Calls;
-
     use super::*;
     use crate::queue::Limits;
     use crate::spec::Command;

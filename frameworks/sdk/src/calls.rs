@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::access::{Object, Permission, Rules};
+use api::access::Rules;
 use api::audit::{Action, Entry};
 use api::authority::Requester;
 use api::master::Mastering;
@@ -56,6 +56,8 @@ pub struct Calls {
     /// Rules for what each client may do, and the role in which the framework runs tasks.
     rules: Arc<Rules>,
     role: Option<Role>,
+    /// Roles of the framework after the first one.
+    other_roles: Vec<Role>,
     /// The local user that runs the master. `None`: not subscribed yet.
     master_user: Option<LocalUser>,
     /// True if the next start of the framework takes over its tasks.
@@ -104,6 +106,7 @@ impl Calls {
             changes: Vec::new(),
             rules: Arc::default(),
             role: None,
+            other_roles: Vec::new(),
             master_user: None,
             resumable: false,
             node: None,
@@ -117,18 +120,19 @@ impl Calls {
         self.rules = Arc::new(rules);
     }
 
-    pub(crate) fn set_role(&mut self, role: Option<Role>) {
-        self.role = role;
+    pub(crate) fn set_roles(&mut self, roles: &[Role]) {
+        self.role = roles.first().cloned();
+        self.other_roles = roles.iter().skip(1).cloned().collect();
     }
 
     /// Returns a client with the present rules, for something in the role of the framework. `None`: the framework does not
-    /// exist for it.
-    pub(crate) fn admit(&self, client: Requester) -> Option<Requester> {
+    /// exist for it. `in_all_roles`: the framework also serves clients who only see one of its other roles.
+    pub(crate) fn admit(&self, client: Requester, in_all_roles: bool) -> Option<Requester> {
         client.set_rules(&self.rules);
-        let role = self.role.clone();
-        let object = Object { role: role.as_ref(), ..Object::default() };
-        let is_visible = client.sees_all() || client.sees(Permission::ViewRoles, &object);
-        is_visible.then(|| client.in_role(role))
+        let mut others = self.other_roles.iter().filter(|_| in_all_roles);
+        let is_visible = client::sees(&client, self.role.as_ref())
+            || others.any(|role| client::sees(&client, Some(role)));
+        is_visible.then(|| client.in_role(self.role.clone()))
     }
 
     pub(crate) fn set_explaining_master(&mut self, master: Option<Pid<Mastering>>) {

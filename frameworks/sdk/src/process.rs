@@ -98,7 +98,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         let (open, closed) = oneshot::channel();
         let visits = wiring.visits;
         let mut calls = Calls::with_prefix(prefix);
-        calls.set_role(info.roles.first().cloned());
+        calls.set_roles(&info.roles);
         SchedulerProcess {
             framework,
             calls,

@@ -67,9 +67,10 @@ impl Queue {
             Some(false) => "release_job",
             None => "update_job",
         };
-        let job = self.jobs.get(&id).ok_or(Refused::Unknown(id))?;
+        let job = self.jobs.get(&id).filter(|_| self.is_seen(id, calls));
+        let job = job.ok_or(Refused::Unknown(id))?;
         calls.audit([Action::change(action, id).labelled(job.spec.title())]);
-        calls.check_owner(self.user_of(id))?;
+        self.check_owner(id, calls)?;
         let waiting = job.open - job.active;
         if waiting == 0 {
             return Err(Refused::NothingWaits(id));

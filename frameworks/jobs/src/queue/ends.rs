@@ -125,6 +125,7 @@ impl<O: Origin> Queue<O> {
             place: None,
             started_ms: None,
             ended_ms: calls.now_ms(),
+            usage: None,
         });
         let (mut changed, mut ended) = (Vec::new(), 0);
         for (place, run) in (0..).zip(&mut job.runs) {
@@ -171,9 +172,9 @@ impl<O: Origin> Queue<O> {
         self.failures.remove(&id);
         let job = self.jobs.get_mut(&id.job)?;
         self.pending.remove(&job.spec, id);
-        let (place, started_ms) = match active {
-            Some(active) => (Some(active.place), active.started_ms),
-            None => (None, None),
+        let (place, started_ms, usage) = match active {
+            Some(active) => (Some(active.place), active.started_ms, active.usage),
+            None => (None, None, None),
         };
         let run = job.runs.get_mut(id.place as usize)?;
         run.state = RunState::Over(Arc::new(Over {
@@ -184,6 +185,7 @@ impl<O: Origin> Queue<O> {
             place,
             started_ms,
             ended_ms: calls.now_ms(),
+            usage,
         }));
         self.last_end = run.share_end(&self.last_end);
         job.open -= 1;

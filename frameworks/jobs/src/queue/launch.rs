@@ -1,6 +1,7 @@
 //! Launching runs on offers, fairly between users.
 
 use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
 
 use sdk::placement::Fleet;
 use sdk::{Calls, Task};
@@ -9,8 +10,8 @@ use types::{Offer, Priority, Resources};
 use super::pending::{Group, KINDS_MAX};
 use super::share::Amounts;
 use super::{Origin, Queue};
-use crate::ids::RunId;
-use crate::job::{Active, AgentAddress, RunState};
+use crate::ids::{JobId, RunId};
+use crate::job::{Active, AgentAddress, Job, RunState};
 use crate::spec::Spec;
 
 /// Maximum number of tasks per offer, and maximum size of their commands and variables in bytes: a
@@ -32,23 +33,46 @@ fn is_full(tasks: &[Task], bytes: usize) -> bool {
     tasks.len() >= LAUNCHES_MAX || bytes >= MESSAGE_MAX
 }
 
+/// Returns whether the runs of a job are part of the request that is named after another job of the same user.
+fn shares_request(spec: &Arc<Spec>, named: &Arc<Spec>) -> bool {
+    let (task, other) = (&spec.task, &named.task);
+    let is_alike = || {
+        (&task.need, task.urgency, task.timeout, task.offered_ports())
+            == (&other.need, other.urgency, other.timeout, other.offered_ports())
+            && task.constraints().eq(other.constraints())
+            && !task.has_siblings()
+    };
+    spec.nodes == 0 && (Arc::ptr_eq(spec, named) || is_alike())
+}
+
 impl<O: Origin> Queue<O> {
-    /// Selects all runs that fit an offer: urgent ones first, and each time of the user with the lowest share. The first
-    /// run is one of the request that the offer names, because the master may have kept the room for it. The caller has to accept the offer with their tasks.
+    /// Selects all runs that fit an offer. Those of the request that it names come first: the master has chosen them by the
+    /// shares of all users, and may have kept the room for them. The rest goes to urgent runs first, and each time to the user with
+    /// the lowest share. The caller has to accept the offer with their tasks.
     pub fn fill(&mut self, offer: &Offer, calls: &mut Calls) -> Launched {
         let mut left = offer.resources.clone();
         let (mut tasks, mut bytes) = (Vec::new(), 0);
-        let is_for_one = offer.request.as_ref().is_some_and(|tasks| tasks.count == 1);
-        let listed = match is_for_one || self.pending.groups() > KINDS_MAX {
+        let listed = match self.pending.groups() > KINDS_MAX {
             true => self.listed(),
             false => Vec::new(),
         };
-        if let Some(run) = self.requested(offer, &listed)
-            && let Some(used) = self.room(run, offer, &left)
-        {
-            left -= &used;
-            bytes += self.jobs.get(&run.job).map_or(0, |job| job.spec.bytes());
-            tasks.extend(self.launch(run, used, offer, calls));
+        if let Some((named, count)) = self.named_by(offer) {
+            let mut misses = HashSet::new();
+            while tasks.len() < count as usize && !is_full(&tasks, bytes) {
+                let mut found = None;
+                let run = self.pending.next(&named.user, &listed, &mut misses, |run| {
+                    let is_meant = self
+                        .jobs
+                        .get(&run.job)
+                        .is_some_and(|job| shares_request(&job.spec, &named));
+                    found = is_meant.then(|| self.room(run, offer, &left)).flatten();
+                    found.is_some()
+                });
+                let Some((run, used)) = run.zip(found) else { break };
+                left -= &used;
+                bytes += self.jobs.get(&run.job).map_or(0, |job| job.spec.bytes());
+                tasks.extend(self.launch(run, used, offer, calls));
+            }
         }
         for urgency in self.pending.urgencies() {
             let launched = (&mut tasks, &mut bytes);
@@ -58,24 +82,18 @@ impl<O: Origin> Queue<O> {
         Launched { tasks, is_full }
     }
 
-    /// Returns the next run of the request that an offer names, if the offer is for a single run. A request stands for the
-    /// equal runs of all users, whose shares may have changed since it was sent.
-    ///
-    /// Offers for several runs go to the users by their shares: the master does not know users, and offers a whole idle cluster
-    /// for the first request.
-    fn requested(&self, offer: &Offer, listed: &[Group]) -> Option<RunId> {
-        let offered = offer.request.as_ref().filter(|tasks| tasks.count == 1)?;
-        let listed = listed.iter().map(|group| group.first);
-        let jobs = listed.filter_map(|run| Some((run, self.jobs.get(&run.job)?)));
-        let jobs: Vec<_> = jobs.filter(|(_, job)| job.spec.nodes == 0).collect();
-        let mut named = jobs.iter();
-        let (_, named) = named.find(|(run, job)| job.origin.request(run.job) == offered.request)?;
-        let task = &named.spec.task;
-        let mut alike = jobs.iter().filter(|(_, job)| {
-            job.spec.task.need == task.need && job.spec.task.urgency == task.urgency
-        });
-        let fits = |run: RunId| self.room(run, offer, &offer.resources).is_some();
-        alike.find(|(run, _)| fits(*run)).map(|(run, _)| *run)
+    /// Returns the job after which the request of an offer is named, and the number of runs that the offer is for. All runs of
+    /// that job may have been launched meanwhile: the request also stands for the equal runs of later jobs of the user.
+    fn named_by(&self, offer: &Offer) -> Option<(Arc<Spec>, u32)> {
+        let offered = offer.request.as_ref()?;
+        let is_named = |job: &&Job<O>| job.origin.request(job.id) == offered.request;
+        let number = offered.request.strip_prefix("job ").and_then(|number| number.parse().ok());
+        let by_number = number.and_then(|number| self.jobs.get(&JobId(number))).filter(is_named);
+        let job = by_number.or_else(|| {
+            let listed = self.listed().into_iter();
+            listed.filter_map(|group| self.jobs.get(&group.first.job)).find(is_named)
+        })?;
+        Some((job.spec.clone(), offered.count))
     }
 
     /// Adds the tasks of runs with one urgency that fit the rest of an offer, and their size.
@@ -121,7 +139,9 @@ impl<O: Origin> Queue<O> {
     fn room(&self, run: RunId, offer: &Offer, left: &Resources) -> Option<Resources> {
         let job = self.jobs.get(&run.job)?;
         let spec = &job.spec;
-        if spec.at_once > 0 && job.active >= spec.at_once {
+        if spec.at_once > 0 && job.active >= spec.at_once
+            || !self.settings.may_use(spec, &offer.role)
+        {
             return None;
         }
         let alone = Fleet::default();
@@ -141,7 +161,7 @@ impl<O: Origin> Queue<O> {
             return None;
         }
         let request = self.jobs.get(&id.job)?.origin.request(id.job);
-        let task = self.task(id, &spec, &used, offer)?.request(request);
+        let task = self.task(id, &spec, &used, offer, calls.now_ms())?.request(request);
         self.shares.add(&spec.user, Amounts::of(&used));
         if spec.task.has_siblings() {
             let fleet = self.fleets.entry(id.job).or_default();
@@ -163,6 +183,7 @@ impl<O: Origin> Queue<O> {
             killing: false,
             others: None,
             unseen_ms: None,
+            usage: None,
         }));
         self.store(id, calls);
         Some(task)

@@ -31,6 +31,7 @@ mod sizes;
 mod status;
 mod submit;
 mod task;
+mod teams;
 #[cfg(test)]
 mod tests;
 mod together;
@@ -68,6 +69,7 @@ pub use launch::Launched;
 pub use origin::{Launch, Origin, Submitted};
 pub use settings::Settings;
 pub use submit::{BATCH_MAX, Refused};
+pub use teams::Terms;
 pub use usage::{USAGE_DAYS, Usage, Used};
 pub use why::Why;
 
@@ -112,6 +114,8 @@ pub struct Queue<O = Submitted> {
     limits: Limits,
     settings: Settings,
     framework_id: Option<FrameworkId>,
+    /// Address of the leading master. `None`: not subscribed yet.
+    master: Option<String>,
     jobs: BTreeMap<JobId, Job<O>>,
     keys: HashMap<String, JobId>,
     apps: BTreeMap<String, App>,
@@ -149,6 +153,7 @@ impl<O> Default for Queue<O> {
             limits: Limits::default(),
             settings: Settings::default(),
             framework_id: None,
+            master: None,
             jobs: BTreeMap::new(),
             keys: HashMap::new(),
             apps: BTreeMap::new(),
@@ -179,10 +184,14 @@ impl Queue {
         Queue { limits, ..Queue::default() }
     }
 
-    /// Sets the name, the role and the time limits of the queue.
+    /// Sets the name, the roles and the time limits of the queue.
     #[must_use]
     pub fn with_settings(self, settings: Settings) -> Queue {
         Queue { settings, ..self }
+    }
+
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.settings
     }
 
     /// Returns the jobs from an id on, the oldest first.
@@ -211,6 +220,12 @@ impl Queue {
         &self.apps
     }
 
+    /// Returns the applications that the present client may see. They belong to the default role.
+    pub(crate) fn seen_apps(&self, calls: &Calls) -> impl Iterator<Item = &App> + use<'_> {
+        let is_seen = calls.client_sees(None);
+        self.apps.values().filter(move |_| is_seen)
+    }
+
     /// Adds or changes an application.
     ///
     /// # Errors
@@ -231,6 +246,9 @@ impl Queue {
     /// Checks that the present client may change an application. The user of its jobs may, and its owner if that is a
     /// user of this machine.
     pub(crate) fn check_app(&self, id: &str, calls: &Calls) -> Result<(), NotAllowed> {
+        if !calls.client_sees(None) {
+            return calls.check_user(None); // fails, and names the missing grant
+        }
         let user = self.apps.get(id).and_then(|app| {
             let owner = Some(app.owner.as_str()).filter(|owner| LocalUser::named(owner).is_some());
             app.run_as.as_deref().or(owner)
@@ -358,6 +376,7 @@ impl Framework for Queue {
     }
 
     fn on_subscribed(&mut self, subscribed: Subscribed, calls: &mut Calls) {
+        self.master = Some(subscribed.master.address.clone());
         self.subscribed(subscribed, calls);
     }
 

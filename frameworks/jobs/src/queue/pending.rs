@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
-use types::{Priority, Resources};
+use types::{Priority, Resources, Role};
 
 use super::ranges::RunSet;
 use super::sizes::{Readiness, Size, Sizes};
@@ -23,6 +23,7 @@ pub(super) type KindId = u64;
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Kind {
     user: String,
+    role: Option<Role>,
     urgency: Reverse<Priority>,
     priority: i8,
     need: Resources,
@@ -288,6 +289,7 @@ fn kind(spec: &Spec, job: JobId) -> Kind {
     let task = &spec.task;
     Kind {
         user: spec.user.clone(),
+        role: spec.role.clone(),
         urgency: Reverse(task.urgency),
         priority: spec.priority,
         need: task.need.clone(),

@@ -13,6 +13,7 @@ use super::pending::Group;
 use super::sizes::Readiness;
 use super::{Origin, Queue};
 use crate::ids::{JobId, RunId};
+use crate::job::Job;
 
 /// Maximum number of jobs to list that wait for others.
 const BLOCKED_MAX: usize = 20;
@@ -32,6 +33,18 @@ const UNLISTED: &str = "unlisted runs";
 pub(super) struct Paging {
     pub(super) page: usize,
     has_timer: bool,
+}
+
+impl<O: Origin> Job<O> {
+    /// Returns the request for some runs of the job. Its user is the account.
+    pub(super) fn request(&self, count: u32) -> TaskRequest {
+        TaskRequest {
+            role: self.spec.role.clone().unwrap_or_default(),
+            account: Some(self.spec.user.clone()),
+            since_ms: Some(self.submitted_ms),
+            ..self.spec.task.request(self.origin.request(self.id), count)
+        }
+    }
 }
 
 impl Queue {
@@ -93,6 +106,7 @@ impl<O: Origin> Queue<O> {
             return 0;
         };
         match job.spec.at_once {
+            _ if !self.settings.serves(&job.spec) => 0,
             _ if job.spec.nodes > 0 && job.open as usize != group.count => 0,
             0 => group.count,
             most => group.count.min(most.saturating_sub(job.active) as usize),
@@ -129,10 +143,7 @@ impl<O: Origin> Queue<O> {
             return self.request_together(job, count);
         }
         let count = u32::try_from(count).unwrap_or(u32::MAX);
-        Some(TaskRequest {
-            since_ms: Some(job.submitted_ms),
-            ..job.spec.task.request(job.origin.request(first.job), count)
-        })
+        Some(job.request(count))
     }
 
     /// Returns jobs that wait for others to end, with the number of their runs.
@@ -140,26 +151,29 @@ impl<O: Origin> Queue<O> {
         let mut seen = BTreeSet::new();
         let first = move |(before, dependents): (&JobId, &Vec<JobId>)| {
             let job = self.jobs.get(dependents.first()?)?;
-            let name = job.origin.request(job.id);
             let request = TaskRequest {
                 waits_for: Some(format!("job {before} to end")),
-                since_ms: Some(job.submitted_ms),
-                ..job.spec.task.request(name, job.open)
+                ..job.request(job.open)
             };
-            seen.insert(job.id).then_some((request, job.open.into()))
+            (self.settings.serves(&job.spec) && seen.insert(job.id))
+                .then_some((request, job.open.into()))
         };
         self.dependents.iter().take(BLOCKED_MAX).filter_map(first)
     }
 
     /// Returns the name under which the master knows the request for a waiting run. Equal runs of several jobs share one.
     pub fn request_of(&self, id: RunId) -> Option<String> {
+        self.request_among(id, &merge_requests(self.requests()))
+    }
+
+    /// Like [`request_of`](Queue::request_of), with the requests as they are sent.
+    pub(crate) fn request_among(&self, id: RunId, sent: &[TaskRequest]) -> Option<String> {
         let job = self.jobs.get(&id.job)?;
         let count = if job.spec.nodes > 0 { job.open } else { 1 };
         let own = self.request(id, count as usize)?;
-        let all = merge_requests(self.requests()).into_iter();
-        let alike = all.filter(|request| request.is_like(&own));
+        let alike = sent.iter().filter(|request| request.is_like(&own));
         let alike = alike.max_by_key(|request| request.name == own.name);
-        alike.map(|request| request.name)
+        alike.map(|request| request.name.clone())
     }
 }
 

@@ -1,11 +1,13 @@
 //! Settings of a queue that apply to the jobs that are submitted to it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use types::Role;
 
 use super::Refused;
 use crate::ids::QueueName;
+use crate::spec::Spec;
 
 /// Settings of a queue. Jobs keep what applied at their submission.
 #[derive(Debug, Clone, Default)]
@@ -13,8 +15,14 @@ use crate::ids::QueueName;
 pub struct Settings {
     /// Name that the ids of tasks begin with. `None`: they begin with `job`.
     pub name: Option<QueueName>,
-    /// Role under which the usage is recorded.
+    /// Role of jobs that name none, and the first role of the framework.
     pub role: Role,
+    /// The other roles of the framework, each with the users and groups that may submit jobs in it. `*` stands for all.
+    pub roles: BTreeMap<Role, Vec<String>>,
+    /// Users and groups that may submit urgent jobs, besides those who manage the role. `*` stands for all.
+    pub urgent: Vec<String>,
+    /// Value of `TEPUI_MASTER` in runs. `None`: the address of the leading master.
+    pub masters: Option<String>,
     /// Time limit of jobs that set none. `None`: `max_timeout`.
     pub default_timeout: Option<Duration>,
     /// Maximum time limit of a job. `None`: unlimited.
@@ -22,6 +30,21 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Returns the role that a job uses.
+    pub(crate) fn role_of<'a>(&'a self, spec: &'a Spec) -> &'a Role {
+        spec.role.as_ref().unwrap_or(&self.role)
+    }
+
+    /// Returns whether the queue has the role of a job. It may have been restarted without it.
+    pub(super) fn serves(&self, spec: &Spec) -> bool {
+        spec.role.as_ref().is_none_or(|role| *role == self.role || self.roles.contains_key(role))
+    }
+
+    /// Returns whether a job may use resources that are offered to a role.
+    pub(super) fn may_use(&self, spec: &Spec, offered: &Role) -> bool {
+        spec.role.as_ref().map_or(!self.roles.contains_key(offered), |role| role == offered)
+    }
+
     /// Returns the time limit of a job that asks for `wanted`.
     pub(super) fn timeout(&self, wanted: Option<Duration>) -> Result<Option<Duration>, Refused> {
         let timeout = wanted.or(self.default_timeout).or(self.max_timeout);

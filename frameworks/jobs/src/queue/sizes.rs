@@ -1,11 +1,11 @@
 //! Orders the groups of waiting runs by size, to choose which of them the queue requests from the master.
 //!
-//! A group *covers* another one if their constraints and urgency are equal, and it needs no more of any resource, nor more
+//! A group *covers* another one if their role, constraints and urgency are equal, and it needs no more of any resource, nor more
 //! time. While the master finds no room for a group, it has none for those that the group covers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{Priority, ResourceName};
+use types::{Priority, ResourceName, Role};
 
 use super::pending::KindId;
 use crate::spec::Spec;
@@ -20,6 +20,7 @@ const COMPARED: [ResourceName; 4] =
 /// What has to be equal for a group to cover another one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Class {
+    role: Option<Role>,
     urgency: Priority,
     constraints: Vec<String>,
     /// Resources that sizes do not compare.
@@ -40,6 +41,7 @@ impl Size {
         let task = &spec.task;
         let others = task.need.iter().filter(|it| !COMPARED.contains(&it.name));
         let class = Class {
+            role: spec.role.clone(),
             urgency: task.urgency,
             constraints: task.constraints().map(ToString::to_string).collect(),
             other_resources: others.map(ToString::to_string).collect(),

@@ -18,7 +18,9 @@ impl Queue {
     pub(super) fn failed_jobs(&self, now_ms: u64) -> Vec<WorkStatus> {
         let (mut failed, mut succeeded) = (Vec::new(), BTreeSet::new());
         let recent = self.jobs_before(JobId(u64::MAX)).take(RECENT);
-        for job in recent.filter(|job| job.is_over()) {
+        // The master shows the report to all who see the default role. Those who see `*` see all roles.
+        let is_public = |job: &Job| job.spec.role.is_none() || self.settings.role.is_any();
+        for job in recent.filter(|job| job.is_over() && is_public(job)) {
             let name = job.spec.name.as_ref();
             if job.failed == 0 {
                 succeeded.extend(name);

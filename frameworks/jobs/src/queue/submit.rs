@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use sdk::Calls;
 use sdk::server::Action;
+use types::Role;
 
 use super::agents::Impossible;
+use super::teams::Submitter;
 use super::{Origin, Queue, Submitted};
 use crate::ids::JobId;
 use crate::job::Job;
@@ -90,6 +92,28 @@ pub enum Refused {
         /// The maximum.
         most: Duration,
     },
+    /// The queue does not serve the role, or the client may not see it.
+    #[error(
+        "the queue has no role {0} for you: leave out --role, or ask an operator to start the queue with --roles={0}"
+    )]
+    NoSuchRole(Role),
+    /// The client is not among the users of the role.
+    #[error(
+        "you may not submit jobs in the role {0}: ask an operator to add you to --roles={0}=USERS of `tepui jobs start`"
+    )]
+    NotMember(Role),
+    /// The job names no role, and the client may use several, but not the default one.
+    #[error(
+        "you have grants in the roles {}: choose one with --role or TEPUI_ROLE",
+        .0.iter().map(Role::as_str).collect::<Vec<_>>().join(", ")
+    )]
+    ChooseRole(Vec<Role>),
+    /// The client may not submit urgent jobs.
+    #[error(
+        "you may not submit urgent jobs in the role {0}: order your own jobs with --priority, or ask an operator to add you to \
+         --allow-urgent of `tepui jobs start`"
+    )]
+    Urgent(Role),
     /// The job to change does not exist.
     #[error("there is no job {0}, or it ended too long ago")]
     Unknown(JobId),
@@ -129,7 +153,13 @@ impl Queue {
         let count = specs.len();
         let name = specs.first().map(Spec::title).unwrap_or_default();
         calls.audit([Action::work("submit_job", &name)]);
+        let submitter = Submitter::of(calls);
         for spec in &mut specs {
+            submitter.settle(spec, &self.settings)?;
+            if spec.app != "default" && !calls.client_sees(None) {
+                return Err(Refused::NoSuchApp(spec.app.clone()));
+            }
+            calls.act_in(spec.role.as_ref());
             self.settle_user(spec, calls)?;
             spec.task.timeout = self.settings.timeout(spec.task.timeout)?;
             let of_app = self.apps.get(&spec.app).into_iter().flat_map(|app| &app.files);
@@ -137,7 +167,7 @@ impl Queue {
             let all = spec.files.iter().chain(uris).chain(of_app);
             spec.task.require_agents_for(all.map(String::as_str));
         }
-        let dependencies = self.check(&specs)?;
+        let dependencies = self.check(&specs, calls)?;
         let beside = |list: &Vec<Dependency>| {
             let places = list.iter().filter_map(|dependency| match dependency {
                 Dependency::Beside(place) => Some(*place),
@@ -192,7 +222,7 @@ impl Queue {
         }
     }
 
-    fn check(&self, specs: &[Spec]) -> Result<Vec<Vec<Dependency>>, Refused> {
+    fn check(&self, specs: &[Spec], calls: &Calls) -> Result<Vec<Vec<Dependency>>, Refused> {
         if specs.is_empty() || specs.len() > BATCH_MAX {
             return Err(Refused::Count);
         }
@@ -218,7 +248,7 @@ impl Queue {
             return Err(Refused::Full { more, open, most });
         }
         let of_spec = |spec: &Spec| {
-            let find = |after: &crate::spec::After| self.find(&after.job, after.on, &keys);
+            let find = |after: &crate::spec::After| self.find(&after.job, after.on, &keys, calls);
             spec.after.iter().map(find).collect::<Result<Vec<_>, _>>()
         };
         specs.iter().map(of_spec).collect()
@@ -229,6 +259,7 @@ impl Queue {
         job: &JobRef,
         on: On,
         keys: &BTreeMap<&str, usize>,
+        calls: &Calls,
     ) -> Result<Dependency, Refused> {
         let id = match job {
             JobRef::Id(id) => *id,
@@ -238,8 +269,8 @@ impl Queue {
                 (None, None) => return Err(Refused::NoSuchJob(key.clone())),
             },
         };
-        let Some(there) = self.jobs.get(&id) else {
-            return Err(Refused::NoSuchJob(id.to_string()));
+        let Some(there) = self.jobs.get(&id).filter(|_| self.is_seen(id, calls)) else {
+            return Err(Refused::NoSuchJob(job.to_string()));
         };
         if there.is_over() && !is_met(there, on) {
             return Err(Refused::EndedOtherwise(id));

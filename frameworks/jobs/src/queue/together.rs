@@ -35,7 +35,7 @@ impl<O: Origin> Queue<O> {
     pub(super) fn request_together(&self, job: &Job<O>, waiting: usize) -> Option<TaskRequest> {
         let each = job.spec.runs_per_node();
         let all = usize::try_from(job.open).is_ok_and(|open| open == waiting);
-        let request = job.spec.task.request(job.origin.request(job.id), 0);
+        let request = job.request(0);
         let mut constraints = request.constraints.clone();
         constraints.push(Constraint::per_agent(std::num::NonZero::<u32>::MIN));
         all.then(|| TaskRequest {
@@ -43,7 +43,6 @@ impl<O: Origin> Queue<O> {
             ports: request.ports.saturating_mul(each),
             count: job.open.div_ceil(each),
             gang: true,
-            since_ms: Some(job.submitted_ms),
             constraints,
             ..request
         })
@@ -103,7 +102,9 @@ impl<O: Origin> Queue<O> {
         let request = job.origin.request(id);
         let is_meant = |(index, offer): &(usize, &Offer)| {
             let tasks = offer.request.as_ref();
-            !taken.contains_key(index) && tasks.is_none_or(|tasks| tasks.request == request)
+            !taken.contains_key(index)
+                && self.settings.may_use(&job.spec, &offer.role)
+                && tasks.is_none_or(|tasks| tasks.request == request)
         };
         let mut open: Vec<(usize, &Offer)> = offers.iter().enumerate().filter(is_meant).collect();
         let each = job.spec.runs_per_node() as usize;

@@ -35,6 +35,9 @@ impl<O: Origin> Queue<O> {
             }
             Observed::Unreachable => calls.after(self.limits.patience, id.token()),
             Observed::Ended(next) => {
+                if let Some(Run { state: RunState::Active(active), .. }) = self.run_mut(id) {
+                    active.usage = update.usage;
+                }
                 let next = self.with_others(id, next);
                 self.follow(id, next, calls);
             }

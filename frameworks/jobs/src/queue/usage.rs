@@ -44,7 +44,7 @@ impl std::ops::AddAssign for Used {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Usage {
-    /// The role of the queue.
+    /// The role of the jobs.
     pub role: Role,
     /// The user of the jobs.
     pub user: String,
@@ -122,7 +122,7 @@ impl<O: Origin> Queue<O> {
             return;
         };
         for (day, used) in by_day(&active.used, started_ms, calls.now_ms()) {
-            let key = (day, self.settings.role.clone(), job.spec.user.clone());
+            let key = (day, self.settings.role_of(&job.spec).clone(), job.spec.user.clone());
             ledger.add(key, used, calls);
         }
     }
@@ -144,7 +144,7 @@ impl Queue {
             let active = job.runs.iter().filter_map(|run| run.active());
             let started = active.filter_map(|it| Some((&it.used, it.started_ms?)));
             for (day, used) in started.flat_map(|(held, at_ms)| by_day(held, at_ms, now_ms)) {
-                add(day, &self.settings.role, job.spec.user.as_str(), used);
+                add(day, self.settings.role_of(&job.spec), job.spec.user.as_str(), used);
             }
         }
         let usage = |((role, user), used): ((&Role, &str), Used)| Usage {

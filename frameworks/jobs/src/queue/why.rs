@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use types::Role;
+
 use super::{Origin, Queue};
 use crate::ids::{JobId, RunId};
 use crate::job::RunState;
@@ -16,6 +18,8 @@ const BEFORE_MAX: usize = 10_000;
 pub enum Why {
     /// A user has held its job, which has this id.
     Held(JobId),
+    /// The queue was restarted without the role of its job.
+    Role(Role),
     /// These jobs have to end first.
     Jobs(Vec<JobId>),
     /// An attempt failed. The next one begins at this time, in milliseconds since 1970.
@@ -39,6 +43,9 @@ impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Why::Held(job) => write!(f, "is held until `tepui jobs release {job}`"),
+            Why::Role(role) => {
+                write!(f, "waits until the queue is started with --roles={role} again")
+            }
             Why::Jobs(jobs) => {
                 let jobs: Vec<String> = jobs.iter().map(ToString::to_string).collect();
                 match jobs.as_slice() {
@@ -74,6 +81,7 @@ impl<O: Origin> Queue<O> {
         match &job.runs.get(id.place as usize)?.state {
             RunState::Active(_) | RunState::Over(_) => return None,
             _ if job.spec.held => return Some(Why::Held(job.id)),
+            _ if !self.settings.serves(&job.spec) => return job.spec.role.clone().map(Why::Role),
             RunState::Retrying(until_ms) => {
                 let failure = self.failures.get(&id).cloned();
                 return Some(failure.map_or(Why::Retry(*until_ms), Why::Failed));

@@ -77,7 +77,7 @@ async fn status(handle: &FrameworkHandle<Queue>) -> Page {
 }
 
 async fn list(handle: &FrameworkHandle<Queue>, query: Query) -> Page {
-    let page = handle.ask(move |queue, _| queue.list(&query)).await?;
+    let page = handle.ask(move |queue, calls| queue.list_for(&query, calls)).await?;
     let jobs: Vec<Value> = page.jobs.iter().map(json_of_job).collect();
     Ok(ok("list", json!({"jobs": jobs, "more": page.next.is_some(), "next": page.next})))
 }
@@ -96,7 +96,7 @@ async fn submit(handle: &FrameworkHandle<Queue>, body: &Value) -> Page {
 }
 
 async fn find(handle: &FrameworkHandle<Queue>, target: Target) -> Result<JobView, Refusal> {
-    let job = handle.ask(move |queue, _| queue.show(target)).await?;
+    let job = handle.ask(move |queue, calls| queue.show_for(target, 0, calls)).await?;
     job.ok_or_else(|| Refusal::not_found(no_such(target)))
 }
 
@@ -108,8 +108,11 @@ async fn show(handle: &FrameworkHandle<Queue>, target: Target) -> Page {
 
 async fn kill(handle: &FrameworkHandle<Queue>, target: Target) -> Page {
     let kill = move |queue: &mut Queue, calls: &mut Calls| {
+        if !queue.is_seen(target.job, calls) {
+            return Ok(None);
+        }
         calls.audit([queue.kill_action(target)]);
-        calls.check_owner(queue.user_of(target.job))?;
+        queue.check_owner(target.job, calls)?;
         Ok::<_, NotAllowed>(queue.kill_all(target, calls))
     };
     let killed = handle.ask(kill).await??;
@@ -122,7 +125,7 @@ async fn kill(handle: &FrameworkHandle<Queue>, target: Target) -> Page {
 async fn find_files(handle: &FrameworkHandle<Queue>, target: Target) -> Result<JobView, Refusal> {
     let check = move |queue: &mut Queue, calls: &mut Calls| {
         calls.audit([Action::access("read_output", target)]);
-        calls.check_user(queue.user_of(target.job))
+        queue.check_reader(target.job, calls)
     };
     let job = find(handle, target).await?;
     handle.ask(check).await??;
@@ -178,8 +181,8 @@ async fn download(handle: &FrameworkHandle<Queue>, target: Target, asked: &Asked
 }
 
 async fn apps(handle: &FrameworkHandle<Queue>) -> Page {
-    let apps = |queue: &mut Queue, _: &mut Calls| {
-        let apps = queue.apps().values().map(json_of_app);
+    let apps = |queue: &mut Queue, calls: &mut Calls| {
+        let apps = queue.seen_apps(calls).map(json_of_app);
         apps.collect::<Vec<Value>>()
     };
     Ok(ok("list-app", json!({"applicationList": handle.ask(apps).await?})))
@@ -187,7 +190,8 @@ async fn apps(handle: &FrameworkHandle<Queue>) -> Page {
 
 async fn app(handle: &FrameworkHandle<Queue>, id: &str) -> Page {
     let asked = id.to_owned();
-    let app = handle.ask(move |queue, _| queue.apps().get(&asked).cloned());
+    let app =
+        handle.ask(move |queue, calls| queue.seen_apps(calls).find(|app| app.id == asked).cloned());
     let app = app.await?.ok_or_else(|| no_app(id))?;
     Ok(ok("get-app", json!({"application": json_of_app(&app)})))
 }

@@ -202,6 +202,7 @@ pub(super) fn query_of(body: &Value) -> Result<Query, Refusal> {
         user: text("user"),
         app: text("appid"),
         failed,
+        role: None,
     })
 }
 

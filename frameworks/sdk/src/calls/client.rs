@@ -1,8 +1,10 @@
 //! Permissions of the client for whom a framework acts, and what the audit log records about its request.
 
+use api::access::{Object, Permission};
 use api::audit::{Action, Entry};
-use api::authority::{NotAllowed, Requester};
+use api::authority::{NotAllowed, Requester, Rights};
 use libproc::security::LocalUser;
+use types::Role;
 
 use super::Calls;
 
@@ -15,7 +17,36 @@ pub(crate) fn is_service() -> bool {
     matches!(LocalUser::own(), LocalUser::Known(uid) if uid < UID_MIN)
 }
 
+/// Returns whether a client may see what happens in a role. `None`: in the whole cluster.
+pub(super) fn sees(client: &Requester, role: Option<&Role>) -> bool {
+    client.sees_all() || client.sees(Permission::ViewRoles, &Object { role, ..Object::default() })
+}
+
 impl Calls {
+    /// Makes the following checks of the present client, and the audit log, apply to a role. `None`: the first role of the
+    /// framework, as at the beginning of each request.
+    pub fn act_in(&mut self, role: Option<&Role>) {
+        let role = role.or(self.role.as_ref()).cloned();
+        self.requester = std::mem::take(&mut self.requester).in_role(role);
+    }
+
+    /// Returns whether the present client may see the work of a role. `None`: the first role of the framework.
+    pub fn client_sees(&self, role: Option<&Role>) -> bool {
+        sees(&self.requester, role.or(self.role.as_ref()))
+    }
+
+    /// Returns the name and the grants of the present client. Call this before the checks of a request.
+    pub fn client_rights(&self) -> Rights {
+        let rights = self.requester.rights();
+        self.requester.objection(); // the client has not tried what it would be refused
+        rights
+    }
+
+    /// Returns the names and the groups of the present client. Empty: it has none, or may do everything.
+    pub fn client_names(&self) -> Vec<String> {
+        self.requester.known_names()
+    }
+
     /// Sets the client for whom the framework acts. Returns the previous one.
     pub(crate) fn speak_for(&mut self, requester: Requester) -> Requester {
         self.checked.set(false);

@@ -137,7 +137,7 @@ impl<F: Served> FrameworkHandle<F> {
     ) -> Result<R, Gone> {
         let (requester, request) = (self.requester.clone(), self.request.clone());
         let asked = self.framework.ask(move |framework: &mut F, calls: &mut Calls| {
-            let requester = calls.admit(requester)?;
+            let requester = calls.admit(requester, F::SERVES_ALL_ROLES)?;
             let before = calls.speak_for(requester);
             let calls_before = calls.so_far().len();
             let answer = what(framework, calls);
@@ -191,13 +191,18 @@ impl<F: Served> FrameworkHandle<F> {
     /// Asks the master why the [requests](crate::Framework::requests) of the framework wait. Returns a line for each name.
     /// Empty if the master does not answer in time, or has an earlier version.
     pub async fn explain_requests(&self) -> BTreeMap<String, String> {
+        let explained = self.explanations().await.into_iter();
+        explained.map(|it| (it.name, it.summary)).collect()
+    }
+
+    /// Like [`explain_requests`](FrameworkHandle::explain_requests), with the place in line and the booked start of each request.
+    pub async fn explanations(&self) -> Vec<api::explain::Explanation> {
         let Some((master, id)) = self.master().await else {
-            return BTreeMap::new();
+            return Vec::new();
         };
         let query = ExplainQuery { framework_id: Some(id), ..ExplainQuery::default() };
         let asked = self.node.ask_within(&master, Explain { query }, EXPLAIN).await;
-        let explained = asked.ok().and_then(Result::ok).unwrap_or_default().into_iter();
-        explained.map(|it| (it.name, it.summary)).collect()
+        asked.ok().and_then(Result::ok).unwrap_or_default()
     }
 
     /// Returns the master and the id of the framework. `None`: it is not subscribed, or the master has an earlier version.

@@ -80,6 +80,9 @@ pub trait Served: Framework + Sized {
     /// True if the framework names the actions of its clients with [`Calls::audit`]. Debug builds panic if one is missing.
     /// Otherwise the audit log contains the name of the message, or the method and path of the request.
     const NAMES_ACTIONS: bool = false;
+    /// True if the framework serves clients of all its roles, not only of the first one. It then has to hide the work of other
+    /// roles with [`Calls::client_sees`], and to check changes after [`Calls::act_in`].
+    const SERVES_ALL_ROLES: bool = false;
     /// Description of its pages, for a line of `/help`.
     const PAGES: &'static str = "";
 

@@ -15,7 +15,7 @@ use crate::guards;
 use crate::{flags, output};
 
 /// Options of all schedulers.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub(crate) struct StartFlags {
     /// IP address to listen on [default: the one on the way to the master]
     #[arg(long, value_name = "IP", value_parser = flags::value::<IpAddr>)]
@@ -27,7 +27,10 @@ pub(crate) struct StartFlags {
     #[arg(long)]
     gpus: bool,
     #[command(flatten)]
-    master: MasterFlag,
+    pub(crate) master: MasterFlag,
+    /// Further roles in which the scheduler runs tasks.
+    #[arg(skip)]
+    pub(crate) other_roles: Vec<Role>,
 }
 
 /// Name, port and state of a scheduler.
@@ -91,7 +94,13 @@ impl StartFlags {
         let reserves_for = kept.reserves_for.filter(|_| self.role.is_any());
         let more = reserves_for.and_then(|role| Role::new(role).ok());
         let mut info = FrameworkInfo {
-            roles: info.roles.iter().cloned().chain(more).collect(),
+            roles: info
+                .roles
+                .iter()
+                .cloned()
+                .chain(more)
+                .chain(self.other_roles.iter().cloned())
+                .collect(),
             checkpoint: true, // tasks continue while their agent restarts
             // Services are replaced, and jobs finish, before a draining agent kills them.
             labels: info.labels.with(DRAIN_LABEL, DRAIN_WAIT),

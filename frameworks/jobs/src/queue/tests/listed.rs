@@ -77,3 +77,50 @@ fn jobs_that_no_other_covers_are_listed_in_turns() {
     }
     assert_eq!(seen.len(), 300);
 }
+
+/// Returns the jobs whose runs the queue launches on an offer of 4 CPUs to a role.
+fn launched_on(
+    queue: &mut Queue,
+    calls: &mut Calls,
+    role: &str,
+    request: serde_json::Value,
+) -> Vec<u64> {
+    let mut offer = offer("n1", Resources::new().cpus(4.0).mem_mib(4_096));
+    (offer.role, offer.request) = (role.parse().unwrap(), serde_json::from_value(request).unwrap());
+    calls.take();
+    queue.on_offers(vec![offer], calls);
+    let calls = calls.take();
+    let runs = calls.iter().flat_map(Call::tasks).filter_map(|task| RunId::of_task(&task.task_id));
+    runs.map(|(run, _)| run.job.0).collect()
+}
+
+#[test]
+fn offer_for_several_runs_goes_to_the_user_of_its_request() {
+    let of = |user: &str, runs| Spec { user: user.to_owned(), ..array(runs, "true") };
+    let (mut queue, mut calls) = queue_with([of("ann", 9), of("bob", 2), of("bob", 9)]);
+    let accounts = sent(&queue).into_iter().map(|it| (it.account.unwrap(), it.count));
+    assert!(accounts.eq([("ann".to_owned(), 9), ("bob".to_owned(), 11)]));
+    let mut launched =
+        || launched_on(&mut queue, &mut calls, "*", json!({"request": "job 2", "count": 4}));
+    assert_eq!((launched(), launched()), (vec![2, 2, 3, 3], vec![3; 4]));
+}
+
+#[test]
+fn jobs_only_use_their_role_and_wait_if_the_queue_loses_it() {
+    let bio: types::Role = "bio".parse().unwrap();
+    let settings =
+        crate::queue::Settings { roles: [(bio.clone(), Vec::new())].into(), ..Default::default() };
+    let (mut queue, mut calls) =
+        (Queue::new(Limits::default()).with_settings(settings), Calls::default());
+    let specs = vec![array(9, "true"), Spec { role: Some(bio.clone()), ..array(9, "true") }];
+    queue.submit(specs, &mut calls).unwrap();
+    assert_eq!(launched_on(&mut queue, &mut calls, "bio", json!(null)), [2; 4]);
+    assert_eq!(launched_on(&mut queue, &mut calls, "*", json!(null)), [1; 4]);
+    assert!(sent(&queue).iter().any(|request| request.role == bio));
+    let queue = queue.with_settings(Default::default());
+    assert!(
+        sent(&queue).iter().all(|request| request.role.is_any()),
+        "the master would drop the list"
+    );
+    assert_eq!(queue.why(RunId { job: JobId(2), place: 8 }), Some(crate::queue::Why::Role(bio)));
+}

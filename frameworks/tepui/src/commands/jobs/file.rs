@@ -73,8 +73,9 @@ fn job(given: Value) -> Result<Spec> {
         let known = known.as_object().into_iter().flat_map(Map::keys);
         let resources = RESOURCES.iter().map(|(name, ..)| *name);
         let fields = known.map(String::as_str).chain(resources);
-        let mut fields: Vec<&str> =
-            fields.chain(["chdir", "held", "nodes", "options", "output", "urgency"]).collect();
+        let mut fields: Vec<&str> = fields
+            .chain(["chdir", "held", "nodes", "options", "output", "role", "urgency"])
+            .collect();
         fields.sort_unstable();
         fields.dedup();
         bail!("unknown field {field:?}; the fields of a job are {}", fields.join(", "));
@@ -88,7 +89,7 @@ fn spelled_out(mut fields: Map<String, Value>) -> Result<Map<String, Value>> {
         "urgency" => value == "normal",
         "nodes" => value == 0,
         "held" => value == false,
-        "chdir" | "output" => value.is_null(),
+        "chdir" | "output" | "role" => value.is_null(),
         "options" => *value == json!({}),
         _ => false,
     };

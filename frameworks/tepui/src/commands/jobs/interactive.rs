@@ -27,7 +27,7 @@ use crate::terminal_session::Printed;
 use crate::{command_words, exit, output};
 
 /// Command of the task. It waits for 60 s at most until the pipe is opened.
-const AWAIT_CODE: &str = r#"pipe=$MESOS_SANDBOX/.exit-code; mkfifo -m 600 "$pipe" || exit 125; (sleep 60; : >"$pipe") & read code <"$pipe" || { echo "tepui: the command that submitted this interactive job has exited" >&2; exit 129; }; exit "$code""#;
+pub(super) const AWAIT_CODE: &str = r#"pipe=$MESOS_SANDBOX/.exit-code; mkfifo -m 600 "$pipe" || exit 125; (sleep 60; : >"$pipe") & read code <"$pipe" || { echo "tepui: the command that submitted this interactive job has exited" >&2; exit 129; }; exit "$code""#;
 /// Waits until the task has unpacked its files and created the pipe.
 const AWAIT_PIPE: &str =
     r#"until [ -p "$MESOS_SANDBOX/.exit-code" ]; do sleep 0.1 2>/dev/null || sleep 1; done"#;

@@ -3,14 +3,16 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use jobs::ids::{JobId, Target};
 use jobs::job::Outcome;
-use jobs::protocol::{Kill, List, Show};
-use jobs::view::{JobView, PAGE_MAX, Phase, Query, RunView};
+use jobs::protocol::{GetTerms, Kill, List, Show};
+use jobs::view::{JobView, PAGE_MAX, Phase, Query, RunView, Turn};
 use libproc::env::unix_ms;
+use types::{Role, TaskUsage};
 
 use super::client::{Client, JobsFlag};
+use super::interactive::AWAIT_CODE;
 use super::named::NamedJob;
 use crate::table::{self, StatusColor};
 use crate::{commands, exit, flags, format, hints, job_files, output};
@@ -31,6 +33,9 @@ pub(super) struct ListArgs {
     /// Show only jobs of this user
     #[arg(long)]
     user: Option<String>,
+    /// Show only jobs in this role
+    #[arg(long, short = 'A', visible_alias = "account", value_parser = flags::value::<Role>)]
+    role: Option<Role>,
     /// Show only jobs of this application
     #[arg(long)]
     app: Option<String>,
@@ -86,7 +91,12 @@ pub(super) struct WaitArgs {
 pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
     commands::alone(async {
         let client = Client::new(&args.jobs).await?;
+        if args.role.is_some() {
+            // An earlier queue would ignore the filter.
+            client.ask(GetTerms { role: None }).await.context("could not use --role")?;
+        }
         let mut query = Query {
+            role: args.role.clone(),
             before: args.before.map(JobId),
             limit: None,
             states: args.states.iter().filter_map(|state| state.phase()).collect(),
@@ -282,11 +292,14 @@ fn hint(job: &JobView, run: &RunView) -> Option<String> {
 }
 
 fn listed(jobs: &[JobView], now_ms: u64) -> String {
-    let headings = ["JOB", "NAME", "USER", "STATE", "RUNS", "OPEN", "FAILED", "SUBMITTED"];
+    let has_roles = jobs.iter().any(|job| job.spec.role.is_some());
+    let has_turns = jobs.iter().any(|job| job.turn.is_some());
+    let mut headings = vec!["JOB", "NAME", "USER", "STATE", "RUNS", "OPEN", "FAILED", "SUBMITTED"];
+    headings.extend(has_roles.then_some("ROLE").into_iter().chain(has_turns.then_some("START")));
     let mut table = table::new(&headings);
     for job in jobs {
         let submitted = format::ago(now_ms, job.submitted_ms);
-        table.add_row(vec![
+        let mut row = vec![
             job.id.to_string().into(),
             job.spec.title().into(),
             job.spec.user.as_str().into(),
@@ -295,17 +308,49 @@ fn listed(jobs: &[JobView], now_ms: u64) -> String {
             job.open.to_string().into(),
             job.failed.to_string().into(),
             submitted.into(),
-        ]);
+        ];
+        let role = job.spec.role.as_ref().map_or(format::NOTHING, Role::as_str);
+        row.extend(has_roles.then(|| role.into()));
+        row.extend(has_turns.then(|| start(job.turn.as_ref(), now_ms).into()));
+        table.add_row(row);
     }
     table::text(&table)
 }
 
+/// Returns when a waiting job starts, or its place in line.
+fn start(turn: Option<&Turn>, now_ms: u64) -> String {
+    match turn {
+        Some(Turn::StartsByMs(at_ms)) => match at_ms.saturating_sub(now_ms).div_ceil(60_000).max(1)
+        {
+            minutes @ ..60 => format!("within {minutes}m"),
+            minutes => format!("within {}h{:02}m", minutes / 60, minutes % 60),
+        },
+        Some(Turn::Booked) => "booked".to_owned(),
+        Some(Turn::Place(place)) => format!("place {place}"),
+        Some(Turn::After(job)) => format!("after job {job}"),
+        Some(_) | None => format::NOTHING.to_owned(),
+    }
+}
+
+fn cpu_time(usage: TaskUsage) -> String {
+    format!("{:.3} s", usage.cpu_ms as f64 / 1e3)
+}
+
+fn peak_memory(usage: TaskUsage) -> String {
+    format!("{} MB", usage.peak_memory_bytes.div_ceil(1 << 20))
+}
+
 fn shown(job: &JobView, now_ms: u64) -> String {
     let spec = &job.spec;
+    let line = spec.command.line();
+    let command = match job_files::typed(&line) {
+        AWAIT_CODE => "(interactive)",
+        typed => typed,
+    };
     let mut rows = vec![
         ("job", job.id.to_string()),
         ("name", spec.title()),
-        ("command", job_files::typed(&spec.command.line()).to_owned()),
+        ("command", command.to_owned()),
         ("user", spec.user.clone()),
         ("state", job_word(job)),
         ("needs", spec.task.need.to_string()),
@@ -315,6 +360,7 @@ fn shown(job: &JobView, now_ms: u64) -> String {
     let constraints = spec.task.own_constraints().map(ToString::to_string);
     let constraints: Vec<String> = constraints.collect();
     let more = [
+        ("role", spec.role.as_ref().map(Role::to_string)),
         ("key", spec.key.clone()),
         ("after", (!after.is_empty()).then(|| after.join(", "))),
         ("constraints", (!constraints.is_empty()).then(|| constraints.join(", "))),
@@ -339,6 +385,13 @@ fn shown(job: &JobView, now_ms: u64) -> String {
     }
     rows.push(("open", format!("{} of {}", job.open, job.runs)));
     rows.push(("failed", job.failed.to_string()));
+    let used: Vec<TaskUsage> = job.run.iter().filter_map(|run| run.usage).collect();
+    if let Some(most) = used.iter().map(|it| it.peak_memory_bytes).max() {
+        let all = TaskUsage::new(used.iter().map(|it| it.cpu_ms).sum(), most);
+        let runs = format!("{} of {} runs", used.len(), job.runs);
+        rows.push(("cpu time", format!("{} in {runs}", cpu_time(all))));
+        rows.push(("peak memory", format!("{} in the largest of them", peak_memory(all))));
+    }
     let mut table = table::new(&["RUN", "STATE", "CODE", "HOST", "TRIES", "REASON"]);
     for run in &job.run {
         let code = run.code.map_or_else(|| format::NOTHING.to_owned(), |code| code.to_string());
@@ -367,6 +420,8 @@ fn of_run(run: &RunView) -> Vec<(&'static str, String)> {
         ("host", run.host.clone()),
         ("task", run.task_id.clone()),
         ("took", duration),
+        ("cpu time", run.usage.map(cpu_time)),
+        ("peak memory", run.usage.map(peak_memory)),
     ];
     rows.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
@@ -487,7 +542,14 @@ pub(super) mod tests {
             failed: failed.count() as u32,
             run: runs.iter().enumerate().map(run).collect(),
             outcome: Some(Outcome::Failed),
+            turn: None,
         }
+    }
+
+    #[test]
+    fn booked_start_is_rounded_up() {
+        let within = |at_ms| start(Some(&Turn::StartsByMs(at_ms)), 1_000);
+        assert_eq!([0, 62_000, 7_202_000].map(within), ["within 1m", "within 2m", "within 2h01m"]);
     }
 
     #[test]

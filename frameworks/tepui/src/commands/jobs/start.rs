@@ -4,13 +4,20 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
+use api::master::FrameworkState;
 use jobs::ids::QueueName;
 use jobs::protocol::JOBS_PORT;
 use jobs::queue::{Limits, Queue, Settings};
+use sdk::server::{LABEL, Served as _};
 use sdk::{KeptIn, TaskSpec};
+use types::Role;
 
+use crate::client::Client;
 use crate::schedulers::{Kept, StartFlags};
 use crate::{commands, exit, flags};
+
+/// Maximum time for which a queue without a name looks for others at its start.
+const LOOK: Duration = Duration::from_secs(1);
 
 /// Runs a job queue until SIGTERM or Ctrl-C.
 ///
@@ -30,6 +37,13 @@ pub(super) struct Args {
     /// ids of its tasks begin with NAME [default: none]
     #[arg(long, value_parser = flags::value::<QueueName>)]
     name: Option<QueueName>,
+    /// Further role that jobs can name, with the users and groups who may: physics=ann,bob. Without names, all may whom their
+    /// grants allow. Repeatable [default: jobs only have the role of --role]
+    #[arg(long, value_name = "ROLE[=USERS]", env = "TEPUI_JOBS_ROLES", value_delimiter = ';', value_parser = team)]
+    roles: Vec<(Role, Vec<String>)>,
+    /// Users and groups who may submit jobs with --urgent, or * for all [default: operators, and those who manage the role]
+    #[arg(long, value_name = "USERS", env = "TEPUI_JOBS_ALLOW_URGENT", value_delimiter = ',')]
+    allow_urgent: Vec<String>,
     /// Port to listen on; 0 for any free port
     #[arg(long, default_value_t = JOBS_PORT, value_parser = flags::value::<u16>)]
     port: u16,
@@ -61,6 +75,47 @@ fn time_limit(text: &str) -> Result<Duration, String> {
     checked.map(|()| limit).map_err(|error| error.to_string())
 }
 
+/// Parses a role with its members.
+fn team(text: &str) -> Result<(Role, Vec<String>), String> {
+    let (role, members) = text.split_once('=').unwrap_or((text, "*"));
+    if role.contains(',') {
+        return Err(
+            "expected one role: repeat the option for each, as in --roles=physics --roles=bio"
+                .to_owned(),
+        );
+    }
+    let role: Role = flags::value(role)?;
+    if role.is_any() {
+        return Err("`*` can only be the default role: set it with --role".to_owned());
+    }
+    let members: Vec<String> = members.split(',').map(|name| name.trim().to_owned()).collect();
+    if members.iter().any(|name| name.is_empty() || name.contains('=')) {
+        return Err("expected a role, or a role with names such as physics=ann,bob".to_owned());
+    }
+    Ok((role, members))
+}
+
+/// Returns the role of a queue without a name as the beginning of its task ids, if a queue of another role has no name either.
+/// Otherwise both would have a task `job-1-0-0`.
+async fn distinguishing_name(start: &StartFlags) -> Option<QueueName> {
+    if start.role.is_any() {
+        return None;
+    }
+    let listed = async { Client::new(&start.master).await.ok()?.frameworks().await.ok() };
+    let frameworks = tokio::time::timeout(LOOK, Box::pin(listed)).await.ok()??;
+    frameworks.iter().find(|it| {
+        (it.info.name.as_str(), it.info.labels.get(LABEL)) == ("jobs", Some(Queue::ID))
+            && it.state != FrameworkState::Completed
+            && it.info.roles.first() != Some(&start.role)
+    })?;
+    let name = start.role.as_str().replace(|c: char| !c.is_ascii_alphanumeric(), "-").parse().ok();
+    tracing::warn!(
+        prefix = name.as_ref().map(ToString::to_string),
+        "another queue has no name either: set --name, or serve both roles with one queue and --roles"
+    );
+    name
+}
+
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
     if args.max_timeout.is_some() && args.default_timeout > args.max_timeout {
         let why = "--default-timeout is above --max-timeout: choose a shorter one";
@@ -69,6 +124,21 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     let mut settings = Settings::default();
     (settings.name, settings.role) = (args.name.clone(), args.start.role.clone());
     (settings.default_timeout, settings.max_timeout) = (args.default_timeout, args.max_timeout);
+    for (role, members) in &args.roles {
+        if *role == settings.role {
+            let why = format!(
+                "--roles={role} is the default role, which is open to all: leave it out, or choose another --role"
+            );
+            return Err(exit::error(exit::USAGE, why));
+        }
+        settings.roles.entry(role.clone()).or_default().extend(members.iter().cloned());
+    }
+    settings.urgent.clone_from(&args.allow_urgent);
+    // Runs find a new leader in a list. A URL of ZooKeeper can contain a password.
+    let masters = args.start.master.text();
+    settings.masters = (masters.contains(',') && !masters.contains("://")).then_some(masters);
+    let mut start = args.start.clone();
+    start.other_roles = settings.roles.keys().cloned().collect();
     let name = args.name.as_ref();
     let name = name.map_or_else(|| "jobs".to_owned(), |name| format!("jobs-{name}"));
     let queue = Queue::new(Limits {
@@ -78,5 +148,10 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         ..Limits::default()
     });
     let kept = Kept { name: &name, port: args.port, state: &args.state, reserves_for: None };
-    commands::alone(args.start.serve(queue.with_settings(settings), kept, |_| {}))
+    commands::alone(async {
+        if settings.name.is_none() {
+            settings.name = distinguishing_name(&start).await;
+        }
+        start.serve(queue.with_settings(settings), kept, |_| {}).await
+    })
 }

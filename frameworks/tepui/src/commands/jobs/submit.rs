@@ -1,5 +1,6 @@
 //! `tepui jobs submit`: submits jobs to the queue.
 
+use std::collections::BTreeSet;
 use std::num::NonZero;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -7,13 +8,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use jobs::ids::JobId;
-use jobs::protocol::{Apps, Submit, TaskFormat};
+use jobs::protocol::{Apps, GetTerms, Submit, TaskFormat};
 use jobs::spec::{ARRAY_MAX, After, Array, Command, Indices, Spec};
 use sdk::uploads::Content;
+use types::Role;
 
 use super::client::{Client, JobsFlag};
 use super::file;
-use super::user::user_or_default;
+use super::user::{default_user, user_or_default};
 use crate::commands::script;
 use crate::job_files::JobFiles;
 use crate::task_flags::{TaskFlags, check_format};
@@ -79,7 +81,10 @@ pub(super) struct JobFlags {
     /// Application that the job belongs to
     #[arg(long, default_value = "default")]
     app: String,
-    /// User whose share of the cluster the job uses [default: you]
+    /// Role whose share of the cluster the job uses [default: TEPUI_ROLE if the queue has that role, or else its default one]
+    #[arg(long, short = 'A', visible_alias = "account", value_parser = flags::value::<Role>)]
+    role: Option<Role>,
+    /// User whose share of the role the job uses. Only operators and managers of the role can name others [default: you]
     #[arg(long, env = "USER")]
     user: Option<String>,
     /// Priority among the jobs of the user, from -20 (first) to 19 (last)
@@ -142,7 +147,10 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
             (vec![spec], upload)
         }
     };
-    specs.iter_mut().for_each(|spec| spec.held |= args.hold);
+    for spec in &mut specs {
+        spec.held |= args.hold;
+        spec.role = spec.role.take().or_else(|| args.job.role.clone());
+    }
     commands::alone(async {
         let client = Client::new(&args.jobs).await?;
         let ids = submit(&client, specs, upload).await?;
@@ -160,10 +168,16 @@ pub(super) async fn submit(
     mut jobs: Vec<Spec>,
     upload: Option<Content>,
 ) -> Result<Vec<JobId>> {
+    Box::pin(settle_roles(client, &mut jobs)).await?;
     let format = jobs.iter().map(Spec::format).max();
     check_format(format.unwrap_or(1), client.ask(TaskFormat {})).await?;
     if let Some(content) = &upload {
-        crate::schedulers::upload(client, content, <[_]>::first).await?;
+        let own = jobs.first().and_then(|job| job.role.as_ref());
+        // The queue refuses a job in a role that it does not have.
+        crate::schedulers::upload(client, content, |all| {
+            all.iter().find(|role| Some(*role) == own).or(all.first())
+        })
+        .await?;
     }
     if let Some(user) = client.submitter().await {
         let apps = client.ask(Apps {}).await?;
@@ -174,6 +188,34 @@ pub(super) async fn submit(
         }
     }
     Ok(client.ask(Submit { jobs }).await?)
+}
+
+/// Gives jobs without a role that of `TEPUI_ROLE`, and checks that the queue would not ignore a role or a user.
+async fn settle_roles(client: &Client, jobs: &mut [Spec]) -> Result<()> {
+    let preferred = std::env::var(crate::rights::ROLE).ok().filter(|role| !role.is_empty());
+    if let Some(role) = preferred.and_then(|role| Role::new(role).ok())
+        && client.ask(GetTerms { role: None }).await.is_ok_and(|terms| terms.roles.contains(&role))
+    {
+        for job in jobs.iter_mut() {
+            job.role.get_or_insert_with(|| role.clone());
+        }
+    }
+    let own = default_user();
+    let named = jobs.iter().filter(|job| job.role.is_some() || job.user != own);
+    for (role, user) in named.map(|job| (&job.role, &job.user)).collect::<BTreeSet<_>>() {
+        let terms = match client.ask(GetTerms { role: role.clone() }).await {
+            Ok(terms) => terms,
+            Err(error) if role.is_some() => return Err(error).context("could not use --role"),
+            Err(_) => continue, // an earlier queue accepts every user
+        };
+        if let Some(name) = terms.user.filter(|name| name != user && *user != own) {
+            bail!(
+                "you are {name}, and may not submit jobs for the user {user}: leave out --user, or ask an operator for the level \
+                 `manage` in the role of the job"
+            );
+        }
+    }
+    Ok(())
 }
 
 impl JobFlags {
@@ -230,6 +272,7 @@ impl JobFlags {
             name: self.name.clone().or(title),
             app: self.app.clone(),
             user: user_or_default(self.user.as_deref()),
+            role: self.role.clone(),
             task,
             priority: self.priority,
             tags: self.tags.clone(),

@@ -1,0 +1,188 @@
+//! One queue for several teams: the role and the account of a job, and who may see and change it.
+
+use api::access::Level;
+use api::authority::Rights;
+use sdk::{Calls, NotAllowed};
+use serde::{Deserialize, Serialize};
+use types::{Priority, Role};
+
+use super::{Queue, Refused, Settings};
+use crate::ids::JobId;
+use crate::spec::Spec;
+
+/// What a client may submit to a queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Terms {
+    /// The roles of the queue that the client may see, the default one first.
+    pub roles: Vec<Role>,
+    /// The user of its jobs in the role that it has asked about. `None`: it may name any.
+    pub user: Option<String>,
+}
+
+/// The client of a submission.
+pub(super) struct Submitter {
+    rights: Rights,
+    /// Its names and groups.
+    names: Vec<String>,
+}
+
+impl Submitter {
+    pub(super) fn of(calls: &Calls) -> Submitter {
+        Submitter { rights: calls.client_rights(), names: calls.client_names() }
+    }
+
+    fn has(&self, level: Level, role: &Role) -> bool {
+        let mut grants = self.rights.grants.iter();
+        self.rights.operator || grants.any(|it| it.level >= level && it.covers(Some(role)))
+    }
+
+    /// Returns whether a list names the client. Those who manage a role need no entry.
+    fn is_allowed(&self, list: &[String], role: &Role) -> bool {
+        let is_named = |name: &String| name == "*" || self.names.contains(name);
+        self.has(Level::Manage, role) || list.iter().any(is_named)
+    }
+
+    /// Returns the user of the client's jobs in a role. `None`: it may name any.
+    fn user(&self, role: &Role) -> Option<String> {
+        let name = self.rights.who.as_deref().unwrap_or("nobody");
+        (!self.has(Level::Manage, role)).then(|| name.replace('/', "-"))
+    }
+
+    /// Returns the role of a job that names none: the default one, or else the only one that the grants of the client allow.
+    fn default_role(&self, settings: &Settings) -> Result<Role, Refused> {
+        let granted = settings.roles.keys().filter(|role| self.has(Level::Run, role));
+        match &granted.cloned().collect::<Vec<Role>>()[..] {
+            _ if self.has(Level::Run, &settings.role) => Ok(settings.role.clone()),
+            [] => Ok(settings.role.clone()),
+            [role] => Ok(role.clone()),
+            several => Err(Refused::ChooseRole(several.to_vec())),
+        }
+    }
+
+    /// Decides the role and the user of a job, and checks that the client may use them and its urgency.
+    pub(super) fn settle(&self, spec: &mut Spec, settings: &Settings) -> Result<(), Refused> {
+        let role = spec.role.clone().map_or_else(|| self.default_role(settings), Ok)?;
+        let is_default = role == settings.role;
+        // Clients learn nothing about the roles of other teams.
+        let members = settings.roles.get(&role).filter(|_| self.has(Level::View, &role));
+        match members {
+            None if !is_default => return Err(Refused::NoSuchRole(role)),
+            Some(members) if !self.is_allowed(members, &role) => {
+                return Err(Refused::NotMember(role));
+            }
+            Some(_) | None => {}
+        }
+        if spec.task.urgency == Priority::High && !self.is_allowed(&settings.urgent, &role) {
+            return Err(Refused::Urgent(role));
+        }
+        if let Some(user) = self.user(&role) {
+            spec.user = user;
+        }
+        spec.role = (!is_default).then_some(role);
+        Ok(())
+    }
+}
+
+impl Queue {
+    /// Returns what the present client may submit in a role. `None`: in the role that it gets by default.
+    pub fn terms(&self, role: Option<Role>, calls: &Calls) -> Terms {
+        let (client, settings) = (Submitter::of(calls), &self.settings);
+        let role = role.or_else(|| client.default_role(settings).ok());
+        let all = std::iter::once(&settings.role).chain(settings.roles.keys());
+        Terms {
+            roles: all.filter(|role| calls.client_sees(Some(role))).cloned().collect(),
+            user: client.user(role.as_ref().unwrap_or(&settings.role)),
+        }
+    }
+
+    /// Returns whether a job exists for the present client.
+    pub(crate) fn is_seen(&self, id: JobId, calls: &Calls) -> bool {
+        self.jobs.get(&id).is_some_and(|job| calls.client_sees(job.spec.role.as_ref()))
+    }
+
+    /// Checks that the present client may end or change a job.
+    pub(crate) fn check_owner(&self, id: JobId, calls: &mut Calls) -> Result<(), NotAllowed> {
+        self.act_in_role_of(id, calls);
+        calls.check_owner(self.user_of(id))
+    }
+
+    /// Checks that the present client may read the files of a job.
+    pub(crate) fn check_reader(&self, id: JobId, calls: &mut Calls) -> Result<(), NotAllowed> {
+        self.act_in_role_of(id, calls);
+        calls.check_user(self.user_of(id))
+    }
+
+    fn act_in_role_of(&self, id: JobId, calls: &mut Calls) {
+        calls.act_in(self.jobs.get(&id).and_then(|job| job.spec.role.as_ref()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::access::Grant;
+
+    use super::*;
+    use crate::spec::Command;
+
+    fn role(name: &str) -> Role {
+        name.parse().unwrap()
+    }
+
+    fn client(name: &str, grants: &[(&str, Level)]) -> Submitter {
+        let grant = |(of, level): &(&str, Level)| Grant {
+            who: name.to_owned(),
+            role: role(of),
+            level: *level,
+            users: Default::default(),
+        };
+        let (who, grants) = (Some(name.to_owned()), grants.iter().map(grant).collect());
+        let rights = Rights { who, everything: false, operator: false, grants };
+        Submitter { rights, names: vec![name.to_owned()] }
+    }
+
+    /// Returns the role and the user that a job for the user `eve` gets.
+    fn settled(
+        client: &Submitter,
+        wanted: Option<&str>,
+        urgency: Priority,
+    ) -> Result<String, Refused> {
+        let roles =
+            [(role("physics"), vec!["ann".to_owned()]), (role("bio"), vec!["*".to_owned()])];
+        let settings =
+            Settings { roles: roles.into(), urgent: vec!["bob".to_owned()], ..Settings::default() };
+        let mut spec = Spec::new(Command::Shell("true".to_owned()));
+        (spec.user, spec.role, spec.task.urgency) = ("eve".to_owned(), wanted.map(role), urgency);
+        client.settle(&mut spec, &settings)?;
+        Ok(format!("{} {}", settings.role_of(&spec), spec.user))
+    }
+
+    #[test]
+    fn role_is_open_to_its_members_and_managers() {
+        let in_role = |client: &Submitter, role| settled(client, Some(role), Priority::Normal);
+        let [ann, bob] = ["ann", "bob"].map(|name| client(name, &[("*", Level::Run)]));
+        assert_eq!(in_role(&ann, "physics").unwrap(), "physics ann");
+        assert_eq!(in_role(&bob, "physics"), Err(Refused::NotMember(role("physics"))));
+        assert_eq!(in_role(&bob, "bio").unwrap(), "bio bob");
+        assert_eq!(in_role(&bob, "chem"), Err(Refused::NoSuchRole(role("chem"))));
+        let manager = client("max", &[("physics", Level::Manage)]);
+        assert_eq!(in_role(&manager, "physics").unwrap(), "physics eve");
+        assert_eq!(in_role(&manager, "bio"), Err(Refused::NoSuchRole(role("bio"))));
+    }
+
+    #[test]
+    fn default_role_follows_the_grants() {
+        let default = |grants: &[_]| settled(&client("ann", grants), None, Priority::Normal);
+        assert_eq!(default(&[("*", Level::Run)]).unwrap(), "* ann");
+        assert_eq!(default(&[("bio", Level::Run), ("physics", Level::View)]).unwrap(), "bio ann");
+        let both = Refused::ChooseRole(vec![role("bio"), role("physics")]);
+        assert_eq!(default(&[("bio", Level::Run), ("physics", Level::Run)]), Err(both));
+    }
+
+    #[test]
+    fn urgent_jobs_need_a_right() {
+        let urgent = |name, level| settled(&client(name, &[("bio", level)]), None, Priority::High);
+        assert_eq!(urgent("ann", Level::Run), Err(Refused::Urgent(role("bio"))));
+        assert!(urgent("bob", Level::Run).is_ok() && urgent("ann", Level::Manage).is_ok());
+    }
+}
