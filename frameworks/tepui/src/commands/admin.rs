@@ -154,7 +154,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
                     "role": role.as_str(), "guarantees": amounts(guarantee.iter()), "limits": amounts(limit.iter()),
                 });
                 let call = json!({"force": force, "quota_configs": [config]});
-                operator.call("UPDATE_QUOTA", call).await?;
+                operator.call("UPDATE_QUOTA", call).await.map_err(with_force_option)?;
                 let before = before.iter().find(|quota| quota.role == role.as_str());
                 match (is_removed, before) {
                     (false, _) => format!("the quota of {role} is set"),
@@ -343,6 +343,18 @@ fn weights_listed(weights: &[WeightView]) -> String {
         table.add_row(vec![role.clone(), decimal(weight)]);
     }
     table::text(&table)
+}
+
+/// Names the option `--force` in the refusal of a quota. The operator API has only the text of Apache Mesos, which names a field.
+fn with_force_option(error: client::Error) -> anyhow::Error {
+    let text = error.to_string();
+    let refusal = text.trim_end().strip_suffix(" (use 'force' flag to bypass this check)");
+    match refusal.map(|text| text.split_once("): ")) {
+        Some(Some((_, why))) => anyhow::anyhow!(
+            "the quota is not set: {why}. To set it anyway, add --force. Running tasks continue"
+        ),
+        Some(None) | None => error.into(),
+    }
 }
 
 #[cfg(test)]
