@@ -34,7 +34,8 @@ impl Submitter {
 
     fn has(&self, level: Level, role: &Role) -> bool {
         let mut grants = self.rights.grants.iter();
-        self.rights.operator || grants.any(|it| it.level >= level && it.covers(Some(role)))
+        self.rights.operator
+            || grants.any(|it| it.level >= level && (it.role.is_any() || role.is_within(&it.role)))
     }
 
     /// Returns whether a list names the client. Those who manage a role need no entry.

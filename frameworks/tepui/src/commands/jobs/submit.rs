@@ -206,7 +206,8 @@ async fn settle_roles(client: &Client, jobs: &mut [Spec]) -> Result<()> {
         let terms = match client.ask(GetTerms { role: role.clone() }).await {
             Ok(terms) => terms,
             Err(error) if role.is_some() => return Err(error).context("could not use --role"),
-            Err(_) => continue, // an earlier queue accepts every user
+            Err(error) if error.is_unsupported() => continue, // an earlier queue accepts every user
+            Err(error) => return Err(error.into()),
         };
         if let Some(name) = terms.user.filter(|name| name != user && *user != own) {
             bail!(
