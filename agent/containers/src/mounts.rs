@@ -12,7 +12,8 @@ mod volumes;
 
 use std::{
     collections::BTreeSet,
-    fs, io,
+    fs,
+    io::{self, Read as _},
     os::fd::{AsRawFd, OwnedFd},
     path::{Path, PathBuf},
 };
@@ -161,8 +162,8 @@ fn with_root(container: &Container, image: &Image, owner: &Owner) -> Result<(), 
     let machine = container.user_namespace.map(|_| SystemFiles::open());
     let machine = machine.transpose()?;
     let devices = device_files::Held::of(&container.devices)?;
-    // The old root now covers the new one: `.` refers to the old one and `/` to the new one.
-    pivot_root(".", ".").map_err(|errno| step("make the image the root", errno))?;
+    let old_root = make_point_for_old_root()?;
+    pivot_root(".", &old_root).map_err(|errno| step("make the image the root", errno))?;
     system_directories(container, machine.as_ref())?;
     groups.map_or(Ok(()), CgroupDirectories::mount)?;
     names.write()?;
@@ -170,14 +171,27 @@ fn with_root(container: &Container, image: &Image, owner: &Owner) -> Result<(), 
     let top = Path::new("/");
     bind(&sandbox, &make_point(top, Path::new(SANDBOX), true)?, false)?;
     mount_in_image(container, image, owner, &sources)?;
-    devices.run_hooks(container)?;
+    devices.run_hooks(container, &old_root)?;
     secrets::place(&container.secrets, owner, &|path| {
         make_point(top, &Path::new(SANDBOX).join(path), false)
     })?;
-    umount2(".", MntFlags::MNT_DETACH)
-        .and_then(|()| chdir("/"))
+    chdir("/")
+        .and_then(|()| umount2(&old_root, MntFlags::MNT_DETACH))
         .map_err(|errno| step("leave the files of the machine", errno))?;
+    let _ = fs::remove_dir(&old_root); // it is empty
     leave_chroot().map_err(|errno| step("leave the chroot of the agent", errno))
+}
+
+/// Creates the directory, relative to the root of the image, that has the files of the machine until all mounts are made. Its
+/// name is random, so that no link of the image leads there. On top of the root, a link with `..` would.
+fn make_point_for_old_root() -> Result<PathBuf, String> {
+    let make = || {
+        let mut random = [0; 16];
+        fs::File::open("/dev/urandom")?.read_exact(&mut random)?;
+        let name = PathBuf::from(format!(".{:x}", u128::from_ne_bytes(random)));
+        fs::create_dir(&name).map(|()| name)
+    };
+    make().map_err(|error| format!("could not make a directory in the image: {error}"))
 }
 
 /// Mounts the volumes and the directories in memory of a container whose root is its image. `sources` belong to the volumes.

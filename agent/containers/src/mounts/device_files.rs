@@ -81,8 +81,8 @@ impl Held<'_> {
     }
 
     /// Runs the hooks of a container with an image. They see the files of the machine, and those of
-    /// the container in a directory below.
-    pub(super) fn run_hooks(&self, container: &Container) -> Result<(), String> {
+    /// the container in a directory below. `old_root`: where the files of the machine are, relative to the image.
+    pub(super) fn run_hooks(&self, container: &Container, old_root: &Path) -> Result<(), String> {
         let Some(machine) = &self.machine else {
             return Ok(());
         };
@@ -103,7 +103,7 @@ impl Held<'_> {
         let mut hooks = self.edits.hooks.iter();
         let ran = write_bundle(bundle).and_then(|()| hooks.try_for_each(|hook| run(hook, bundle)));
         chdir(&bundle.join("rootfs"))
-            .and_then(|()| pivot_root(".", "."))
+            .and_then(|()| pivot_root(".", old_root))
             .map_err(|errno| step("return to the container", errno))?;
         ran
     }
