@@ -7,7 +7,7 @@ use devices::Edits;
 use networks::Network;
 use serde::{Deserialize, Serialize};
 
-use crate::{Cgroup, Image, Privileges, UserNamespace};
+use crate::{Cgroup, Image, MappedIds, Privileges, UserNamespace};
 
 /// The container in which a program is started.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -89,6 +89,10 @@ pub struct Container {
     /// User namespace, for containers of ordinary users. `None`: that of the machine.
     #[serde(default)]
     pub user_namespace: Option<UserNamespace>,
+    /// Ids for the users of the image, if root creates the container for [`Container::user`]. `None`: the program runs as
+    /// that user.
+    #[serde(default)]
+    pub mapped_ids: Option<MappedIds>,
     /// Host name. `None`: that of the machine.
     pub hostname: Option<String>,
     /// Image. `None`: the container sees the files of the machine.
@@ -140,7 +144,8 @@ impl Container {
     /// Returns the user that the image or the task names, unless the task runs as a user of the machine. `None`: the user
     /// of the process that starts the container.
     pub(crate) fn image_user(&self) -> Option<&String> {
-        let image = self.image.as_ref().filter(|_| self.user.is_none())?;
+        let image =
+            self.image.as_ref().filter(|_| self.user.is_none() || self.mapped_ids.is_some())?;
         self.changes.user.as_ref().or(image.user.as_ref())
     }
 
@@ -195,6 +200,9 @@ pub struct Namespaces {
 pub struct ImageChanges {
     /// User, in the syntax of [`Image::user`]. `None`: that of the image.
     pub user: Option<String>,
+    /// Whether the program runs as the user of the image, even if the task has a user of the machine.
+    #[serde(default)]
+    pub image_user: bool,
     /// Working directory. `None`: that of the image.
     pub directory: Option<PathBuf>,
     /// Parameters of the kernel, such as `net.core.somaxconn`, with their values.

@@ -20,7 +20,7 @@ use nix::{
 use rustix::process::{Signal as RawSignal, pidfd_send_signal};
 
 use crate::{
-    Cgroup, Container, TaskUmask,
+    Cgroup, Container, MappedNamespace, TaskUmask,
     init::Init,
     joining::Joining,
     room::{add_variables, before_execution, explain, group_members},
@@ -53,8 +53,14 @@ pub(crate) struct FirstProgram<'a> {
 impl FirstProgram<'_> {
     /// Executes the program in the container that this process has created. Returns only on failure, with the reason.
     /// `reason` receives the reason if a step before the execution fails.
-    pub(crate) fn execute(self, container: &Container, reason: &File) -> String {
+    pub(crate) fn execute(
+        self,
+        container: &Container,
+        mapped: Option<&MappedNamespace>,
+        reason: &File,
+    ) -> String {
         let FirstProgram { command, joining } = self;
+        let joining = joining.with_namespace(mapped);
         let reason = match reason.try_clone() {
             Ok(reason) => reason,
             Err(error) => return error.to_string(),

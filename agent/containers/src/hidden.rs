@@ -20,7 +20,7 @@ use std::{
 use nix::{
     sched::{CloneFlags, setns},
     sys::wait::waitpid,
-    unistd::ForkResult,
+    unistd::{ForkResult, geteuid},
 };
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 
@@ -157,7 +157,9 @@ impl AsFd for HiddenFiles {
 fn hide(process: &str, places: &[(PathBuf, (u64, u64))]) -> io::Result<()> {
     let open = |kind: &str| File::open(format!("/proc/{process}/ns/{kind}"));
     let (user, mount) = (open("user")?, open("mnt")?);
-    if user.metadata()?.ino() != File::open("/proc/self/ns/user")?.metadata()?.ino() {
+    // The mounts of root's containers do not belong to their user namespace.
+    let own = File::open("/proc/self/ns/user")?;
+    if !geteuid().is_root() && user.metadata()?.ino() != own.metadata()?.ino() {
         setns(user, CloneFlags::CLONE_NEWUSER)?;
     }
     setns(mount, CloneFlags::CLONE_NEWNS)?;

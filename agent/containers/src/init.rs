@@ -24,14 +24,17 @@ use nix::{
     sys::{
         prctl,
         signal::{SigHandler, Signal, signal},
-        wait::waitpid,
+        wait::{WaitStatus, waitpid},
     },
     unistd::{self, ForkResult, Pid, getppid, pause, pipe2, setpgid, setsid},
 };
 use rustix::process;
 
 use crate::container::SYSCTLS_OF_NETWORK;
-use crate::{Container, Namespaces, first_program::FirstProgram, mounts, rootless, user};
+use crate::{
+    Container, MappedIds, MappedNamespace, Namespaces, first_program::FirstProgram, mounts,
+    rootless, user,
+};
 
 /// Namespaces that several containers can share.
 const COMMON: CloneFlags = CloneFlags::CLONE_NEWNET.union(CloneFlags::CLONE_NEWUTS);
@@ -90,6 +93,7 @@ impl Init {
     ) -> Result<Init, String> {
         let system =
             |what: &'static str| move |error: io::Error| format!("could not {what}: {error}");
+        let mapped = container.mapped_ids.map(MappedIds::create_namespace).transpose()?;
         let (answer, question) =
             pipe2(OFlag::O_CLOEXEC).map_err(|errno| system("open a pipe")(errno.into()))?;
         // Must happen before the fork: a new process namespace has other ids.
@@ -107,7 +111,7 @@ impl Init {
         let runs_program = program.is_some();
         let forked = fork();
         if let Ok(ForkResult::Child) = forked {
-            let others = Existing { beside, network, sockets: None };
+            let others = Existing { beside, network, sockets: None, mapped };
             match &container.user_namespace {
                 Some(user) => rootless::hold_in(user, container, others, maker, question, program),
                 None => hold(container, others, maker, question, program),
@@ -206,12 +210,17 @@ pub(crate) fn hold(
         exit(1);
     }
     let _ = prctl::set_name(c"container");
-    let made = make(container, others);
+    let mapped = others.mapped.clone();
+    let mut made = make(container, others);
     if let (Ok(()), Some(program)) = (&made, program) {
         let _ = question.write_all(READY.as_bytes());
-        let why = program.execute(container, &question);
+        let why = program.execute(container, mapped.as_ref(), &question);
         let _ = question.write_all(why.as_bytes());
         exit(1);
+    }
+    if let (Ok(()), Some(mapped)) = (&made, mapped) {
+        made = mapped.enter(); // other processes find the namespace through this one
+        let _ = prctl::set_pdeathsig(Signal::SIGKILL); // the change of user has reset it
     }
     forget_children(); // after the hooks, whose exit status matters
     let _ = question.write_all(made.as_ref().err().map_or(READY, String::as_str).as_bytes());
@@ -234,10 +243,12 @@ pub(crate) struct Existing<'a> {
     network: Option<BorrowedFd<'a>>,
     /// Process that connects the network of the container, if that belongs to an ordinary user.
     pub(crate) sockets: Option<ServerLink>,
+    /// User namespace for [`Container::mapped_ids`].
+    mapped: Option<MappedNamespace>,
 }
 
 fn make(container: &Container, existing: Existing<'_>) -> Result<(), String> {
-    let Existing { beside, network, sockets } = existing;
+    let Existing { beside, network, sockets, mapped } = existing;
     let flags = container.namespace_flags() - CloneFlags::CLONE_NEWPID;
     let common = match &beside {
         Some(beside) => {
@@ -279,12 +290,16 @@ fn make(container: &Container, existing: Existing<'_>) -> Result<(), String> {
     }
     set_kernel_parameters(container)?;
     if container.namespaces.mount {
-        mounts::furnish(container)?;
-        if let Some(image) = &container.image {
-            make_directories(container.changes.directory.iter());
-            make_directories(image.directory.iter().chain(&image.volumes));
-        }
-        give_sandbox(container);
+        mounts::furnish(container, mapped.as_ref())?;
+        let complete = || {
+            if let Some(image) = &container.image {
+                make_directories(container.changes.directory.iter());
+                make_directories(image.directory.iter().chain(&image.volumes));
+            }
+            give_sandbox(container);
+            Ok(())
+        };
+        mapped.map_or_else(complete, |mapped| mapped.run(complete))?;
         if container.changes.read_only && container.image.is_some() {
             mounts::make_read_only()?;
         }
@@ -346,14 +361,14 @@ fn give_sandbox(container: &Container) {
         && let Ok(ids) = user::find_here(user)
     {
         // Errors are ignored, because programs may not need the sandbox.
-        match container.user_namespace {
-            None => drop(chown(mounts::SANDBOX, Some(ids.uid), Some(ids.gid))),
-            Some(_) => share_sandbox(ids.gid),
+        match container.user_namespace.is_some() || container.mapped_ids.is_some() {
+            false => drop(chown(mounts::SANDBOX, Some(ids.uid), Some(ids.gid))),
+            true => share_sandbox(ids.gid),
         }
     }
 }
 
-/// Lets a group write to the sandbox. It keeps its owner, since an agent without root could not read it otherwise.
+/// Lets a group write to the sandbox. It keeps its owner, who could not read it from outside otherwise.
 fn share_sandbox(gid: u32) {
     if chown(mounts::SANDBOX, None, Some(gid)).is_ok() {
         let _ = fs::set_permissions(mounts::SANDBOX, Permissions::from_mode(0o770));
@@ -370,6 +385,30 @@ pub(crate) fn fork() -> nix::Result<ForkResult> {
     // SAFETY: the child makes system calls, allocates memory, and reads and writes files. The C
     // library keeps its allocator usable after a fork, and no other lock is needed.
     unsafe { unistd::fork() }
+}
+
+/// Calls `work` in a child process, which can change its namespaces and its user.
+pub(crate) fn in_child(work: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+    let failed = |error: io::Error| format!("could not start a process: {error}");
+    let (mut answer, mut question) = io::pipe().map_err(failed)?;
+    let child = match fork().map_err(|errno| failed(errno.into()))? {
+        ForkResult::Parent { child } => child,
+        ForkResult::Child => {
+            let result = work();
+            if let Err(why) = &result {
+                let _ = question.write_all(why.as_bytes());
+            }
+            exit(i32::from(result.is_err()))
+        }
+    };
+    drop(question);
+    let mut why = String::new();
+    let read = answer.read_to_string(&mut why);
+    match (waitpid(child, None), read) {
+        (Ok(WaitStatus::Exited(_, 0)), Ok(_)) => Ok(()),
+        _ if why.is_empty() => Err("a process that prepares the container was killed".to_owned()),
+        _ => Err(why),
+    }
 }
 
 #[expect(unsafe_code, reason = "signal handlers can only be set with unsafe code")]

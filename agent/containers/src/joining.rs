@@ -5,7 +5,7 @@ use std::{
     ffi::CString,
     fs::File,
     io::{self, Read as _},
-    os::fd::BorrowedFd,
+    os::fd::{AsFd as _, AsRawFd as _, BorrowedFd},
     path::PathBuf,
 };
 
@@ -24,8 +24,9 @@ use nix::{
 };
 
 use crate::{
-    Cgroup, Container, Ids, Privileges, UserNamespace,
+    Cgroup, Container, Ids, MappedIds, MappedNamespace, Privileges, UserNamespace,
     init::{self, Init},
+    mapped_ids::enter_as_root,
     mounts::SANDBOX,
     rootless, user,
 };
@@ -40,6 +41,9 @@ pub(crate) struct Joining {
     /// Descriptor of the init process, and the namespaces to join.
     namespaces: Option<(i32, CloneFlags)>,
     user_namespace: Option<UserNamespace>,
+    mapped_ids: Option<MappedIds>,
+    /// Descriptor of the namespace with those ids, or of a process in it.
+    holder_of_ids: Option<i32>,
     directory: Option<PathBuf>,
     who: TargetUser,
     /// Additional groups, for the devices of the container.
@@ -66,6 +70,9 @@ impl TargetUser {
     /// The user does not exist on this machine.
     pub(crate) fn of(container: &Container) -> Result<TargetUser, String> {
         Ok(match (&container.user, &container.image) {
+            _ if container.mapped_ids.is_some() => {
+                TargetUser::Inside(container.image_user().map_or("0", String::as_str).to_owned())
+            }
             (None, None) if container.user_namespace.is_some() => TargetUser::Known(Ids {
                 uid: geteuid().as_raw(),
                 gid: getegid().as_raw(),
@@ -137,12 +144,19 @@ impl Joining {
             cgroup: container.cgroup.clone(),
             namespaces,
             user_namespace: container.user_namespace,
+            mapped_ids: container.mapped_ids,
+            holder_of_ids: init.map(init::number),
             directory: container.namespaces.mount.then_some(directory),
             who,
             groups: container.devices.groups.clone(),
             has_image: image.is_some(),
             privileges: container.privileges.clone(),
         })
+    }
+
+    /// Sets the user namespace for the first process, which has not entered it yet.
+    pub(crate) fn with_namespace(self, mapped: Option<&MappedNamespace>) -> Joining {
+        Joining { holder_of_ids: mapped.map(|it| it.as_fd().as_raw_fd()), ..self }
     }
 
     /// Returns the home directory of the user in the image. `None`: the container has no image.
@@ -177,6 +191,12 @@ impl Joining {
                 rootless::continue_in_child()?;
             }
         }
+        let ids = self.who.ids()?;
+        match (self.mapped_ids, &ids) {
+            (Some(mapped), ids) => self.enter_mapped(mapped, ids.as_ref())?,
+            (None, Some(Ids { uid, gid, .. })) => give_pipes(*uid, *gid),
+            (None, None) => {}
+        }
         if let Some(directory) = &self.directory {
             chdir(directory)
                 .map_err(|errno| step(&format!("start in {}", directory.display()), errno))?;
@@ -184,11 +204,11 @@ impl Joining {
         sigprocmask(SigmaskHow::SIG_SETMASK, Some(&SigSet::empty()), None)
             .map_err(|errno| step("unblock signals", errno))?;
         self.privileges.before_user()?;
-        let ids = self.who.ids()?;
-        if let Some(Ids { uid, gid, .. }) = &ids {
-            give_pipes(*uid, *gid);
-        }
-        if let (Some(user), Some(ids)) = (&self.user_namespace, &ids) {
+        if let (Some(_), Some(Ids { uid, gid, .. })) = (self.mapped_ids, &ids) {
+            setgid(Gid::from_raw(*gid))
+                .and_then(|()| setuid(Uid::from_raw(*uid)))
+                .map_err(|errno| step(&format!("become user {uid}"), errno))?;
+        } else if let (Some(user), Some(ids)) = (&self.user_namespace, &ids) {
             user.become_user(ids, self.who.is_of_machine())?;
         } else if let Some(Ids { uid, gid, groups }) = ids {
             become_user(uid, gid, &[groups, self.groups.clone()].concat())?;
@@ -199,6 +219,19 @@ impl Joining {
                 .map_err(|errno| step("join the groups for devices", errno))?;
         }
         self.privileges.after_user()
+    }
+
+    /// Becomes the root of a container with mapped ids, with the pipes and the groups of the user that follows. They are set
+    /// from outside, because the container has neither the owner of the pipes nor the groups for devices.
+    fn enter_mapped(&self, mapped: MappedIds, ids: Option<&Ids>) -> Result<(), String> {
+        let (Some(ids), Some(holder)) = (ids, self.holder_of_ids) else {
+            return Err("the users of an image require a container with that image".to_owned());
+        };
+        let (uid, gid) = mapped.on_machine(ids.uid, ids.gid)?;
+        give_pipes(uid, gid);
+        let own = ids.groups.iter().filter_map(|group| mapped.gid(*group));
+        let groups: Vec<u32> = own.chain(self.groups.iter().copied()).collect();
+        enter_as_root(borrowed(holder), &groups)
     }
 }
 
@@ -238,7 +271,7 @@ fn read_inside(init: u32, path: &str) -> io::Result<String> {
 }
 
 /// Looks up a user of the machine.
-fn known(name: &str) -> Result<TargetUser, String> {
+pub(crate) fn known(name: &str) -> Result<TargetUser, String> {
     let found = User::from_name(name)
         .map_err(|errno| format!("user {name:?}: {}", io::Error::from(errno)))?
         .ok_or_else(|| format!("user {name:?}: unknown"))?;
@@ -265,8 +298,8 @@ fn by_number(user: &str) -> Result<String, String> {
 
 #[expect(unsafe_code, reason = "a closure for a child process cannot borrow from its parent")]
 fn borrowed<'a>(descriptor: i32) -> BorrowedFd<'a> {
-    // SAFETY: `Room::spawn` borrows the init process until the child has executed its program, and nothing closes the
-    // standard input and output of the child.
+    // SAFETY: `Room::spawn` borrows the init process, and `FirstProgram::execute` the user namespace, until the program is
+    // executed, and nothing closes the standard input and output of the child.
     unsafe { BorrowedFd::borrow_raw(descriptor) }
 }
 

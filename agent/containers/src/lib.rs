@@ -13,6 +13,7 @@ mod hidden;
 mod image;
 mod init;
 mod joining;
+mod mapped_ids;
 mod mounts;
 mod network;
 mod output;
@@ -42,6 +43,7 @@ pub use health_check::{
 };
 pub use hidden::{HiddenFiles, is_mount_point};
 pub use image::{Image, Layers, Root, Rules};
+pub use mapped_ids::{MappedIds, MappedNamespace};
 pub use mounts::SANDBOX;
 pub use networks::SocketServer;
 pub use output::OutputCopies;

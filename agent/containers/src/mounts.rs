@@ -3,6 +3,7 @@
 mod cgroups;
 mod device_files;
 mod filling;
+mod mapped_image;
 mod names;
 mod order;
 mod overlay;
@@ -28,8 +29,9 @@ use nix::{
 };
 
 use crate::{
-    Container, Image, Volume,
+    Container, Image, MappedNamespace, Root, Volume,
     joining::TargetUser,
+    mapped_ids::NewFiles,
     rootless::{self, SystemFiles},
     secrets::{self, Owner},
 };
@@ -50,8 +52,12 @@ pub const SANDBOX: &str = "/mnt/mesos/sandbox";
 pub(crate) const QUIET: MsFlags =
     MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV).union(MsFlags::MS_NOEXEC);
 
-/// Creates the mounts of a container. The current process must have a new mount namespace.
-pub(crate) fn furnish(container: &Container) -> Result<(), String> {
+/// Creates the mounts of a container. The current process must have a new mount namespace. `mapped`: the user
+/// namespace that it enters afterwards.
+pub(crate) fn furnish(
+    container: &Container,
+    mapped: Option<&MappedNamespace>,
+) -> Result<(), String> {
     // Mounts in the container do not affect the machine; unmounts on the machine affect the
     // container.
     let slave = MsFlags::MS_REC | MsFlags::MS_SLAVE;
@@ -64,6 +70,7 @@ pub(crate) fn furnish(container: &Container) -> Result<(), String> {
     let owner = &Owner {
         user: TargetUser::of(container)?,
         namespace: container.user_namespace,
+        mapped: mapped.cloned(),
         // Servers in images start as root, and read their passwords as another user.
         shares: container.image.is_some(),
     };
@@ -142,13 +149,7 @@ fn with_root(container: &Container, image: &Image, owner: &Owner) -> Result<(), 
     let sandbox = hold(&container.sandbox)?;
     let names = NameFiles::of(container)?;
     let groups = container.cgroup.as_ref().map(CgroupDirectories::open);
-    match &root.layers {
-        Some(layers) => lay(layers, &root.directory, container.user_namespace.is_some())?,
-        None => {
-            let itself = MsFlags::MS_BIND | MsFlags::MS_REC;
-            attach(root.directory.to_str(), &root.directory, None, itself, None)?;
-        }
-    }
+    mount_root(root, owner)?;
     let step = |what: &str, errno: Errno| format!("could not {what}: {}", io::Error::from(errno));
     chdir(&root.directory).map_err(|errno| step("enter the image", errno))?;
     // Volumes must not contain hidden files, but the image itself lies in a hidden directory.
@@ -164,22 +165,38 @@ fn with_root(container: &Container, image: &Image, owner: &Owner) -> Result<(), 
     let devices = device_files::Held::of(&container.devices)?;
     let old_root = make_point_for_old_root()?;
     pivot_root(".", &old_root).map_err(|errno| step("make the image the root", errno))?;
+    let new_files = owner.mapped.as_ref().map(MappedNamespace::own_new_files).transpose()?;
     system_directories(container, machine.as_ref())?;
     groups.map_or(Ok(()), CgroupDirectories::mount)?;
     names.write()?;
     devices.mount()?;
-    let top = Path::new("/");
-    bind(&sandbox, &make_point(top, Path::new(SANDBOX), true)?, false)?;
+    new_files.iter().try_for_each(NewFiles::only_where_allowed)?;
+    bind(&sandbox, &owner.make_point(Path::new(SANDBOX), true)?, false)?;
     mount_in_image(container, image, owner, &sources)?;
     devices.run_hooks(container, &old_root)?;
     secrets::place(&container.secrets, owner, &|path| {
-        make_point(top, &Path::new(SANDBOX).join(path), false)
+        owner.make_point(&Path::new(SANDBOX).join(path), false)
     })?;
+    drop(new_files);
     chdir("/")
         .and_then(|()| umount2(&old_root, MntFlags::MNT_DETACH))
         .map_err(|errno| step("leave the files of the machine", errno))?;
     let _ = fs::remove_dir(&old_root); // it is empty
     leave_chroot().map_err(|errno| step("leave the chroot of the agent", errno))
+}
+
+/// Mounts the files of an image at their directory.
+fn mount_root(root: &Root, owner: &Owner) -> Result<(), String> {
+    let (at, mapped) = (&root.directory, owner.mapped.as_ref());
+    let layers = root.layers.as_ref();
+    let is_mapped =
+        layers.zip(mapped).is_some_and(|(layers, it)| mapped_image::lay_mapped(layers, at, it));
+    match layers {
+        Some(_) if is_mapped => {}
+        Some(layers) => lay(layers, at, owner.namespace.is_some())?,
+        None => attach(at.to_str(), at, None, MsFlags::MS_BIND | MsFlags::MS_REC, None)?,
+    }
+    mapped.map_or(Ok(()), |mapped| mapped_image::give_files(at, mapped.ids(), is_mapped))
 }
 
 /// Creates the directory, relative to the root of the image, that has the files of the machine until all mounts are made. Its
@@ -213,11 +230,11 @@ fn mount_in_image(
     for index in order {
         match volumes.get(index).zip(sources.get(index)) {
             Some((volume, source)) => {
-                show(container, volume, source, &point_in_image(volume, source)?)?;
+                show(container, volume, source, &point_in_image(owner, volume, source)?)?;
             }
             None => {
                 let tmpfs = &in_memory[index - volumes.len()];
-                mount_tmpfs(tmpfs, &make_point(Path::new("/"), &tmpfs.target, true)?)?;
+                mount_tmpfs(tmpfs, &owner.make_point(&tmpfs.target, true)?)?;
             }
         }
     }
@@ -225,10 +242,10 @@ fn mount_in_image(
 }
 
 /// Creates the target of a volume in a container whose root is its image.
-fn point_in_image(volume: &Volume, source: &Source) -> Result<PathBuf, String> {
+fn point_in_image(owner: &Owner, volume: &Volume, source: &Source) -> Result<PathBuf, String> {
     // `join` ignores the sandbox if the target is absolute.
     let target = Path::new(SANDBOX).join(&volume.target);
-    make_point(Path::new("/"), &target, is_directory(&source.0))
+    owner.make_point(&target, is_directory(&source.0))
 }
 
 /// Gives a new volume the owner and the files of the directory that it will cover.
@@ -244,17 +261,19 @@ fn fill_from_image(
     if !is_own {
         return Ok(());
     }
-    let Ok(target) = point_in_image(volume, source) else {
+    let Ok(target) = point_in_image(owner, volume, source) else {
         return Ok(()); // an outer volume may provide the target. Otherwise mounting reports the error
     };
     let is_declared = is_filled || image.volumes.contains(&target);
-    let filled = match container.user {
-        None => filling::fill(&path_of(&source.0), &target, is_declared),
-        // The task's own user already owns new volumes.
-        Some(_) if is_declared => filling::fill_as(owner.ids()?, &path_of(&source.0), &target),
-        Some(_) => Ok(()),
-    };
-    filled.map_err(|error| format!("could not fill {}: {error}", target.display()))
+    owner.as_root(|| {
+        let filled = match (&container.user, container.mapped_ids) {
+            (None, _) | (_, Some(_)) => filling::fill(&path_of(&source.0), &target, is_declared),
+            // The task's own user already owns new volumes.
+            _ if is_declared => filling::fill_as(owner.ids()?, &path_of(&source.0), &target),
+            _ => Ok(()),
+        };
+        filled.map_err(|error| format!("could not fill {}: {error}", target.display()))
+    })
 }
 
 /// Makes the image the root of the mount namespace if the agent runs in a chroot. There, `pivot_root` has only replaced

@@ -75,6 +75,14 @@ impl Capabilities {
         other.0 & !self.0 == 0
     }
 
+    /// Returns the name of a capability that is not a default one, and that only the root of the machine can use. `None`: all
+    /// of them also apply in a user namespace that owns no other namespaces.
+    pub fn first_of_machine(self) -> Option<String> {
+        let own = Capability::CAP_DAC_READ_SEARCH.bitmask() | Capability::CAP_SYS_PTRACE.bitmask();
+        let others = Capabilities(self.0 & !Capabilities::usual().0 & !own).set();
+        others.into_iter().min_by_key(Capability::index).map(|it| it.to_string())
+    }
+
     fn set(self) -> CapsHashSet {
         let all = caps::all().into_iter();
         all.filter(|one| one.bitmask() & self.0 != 0).collect()
@@ -132,6 +140,8 @@ mod tests {
         assert!(Capabilities::usual().contains(raw));
         let admin = Capabilities::named(["sys_admin"]).unwrap();
         assert!(!Capabilities::usual().contains(admin));
+        assert_eq!(admin.first_of_machine().as_deref(), Some("CAP_SYS_ADMIN"));
+        assert_eq!(Capabilities::named(["SYS_PTRACE", "CHOWN"]).unwrap().first_of_machine(), None);
         assert!(Capabilities::named(["EVERYTHING"]).unwrap_err().contains("EVERYTHING"));
     }
 }

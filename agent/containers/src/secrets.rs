@@ -10,7 +10,7 @@ use nix::unistd::{getegid, geteuid};
 
 use crate::joining::TargetUser;
 use crate::mounts::{QUIET, attach, bind, hold, make_point};
-use crate::{SecretFile, UserNamespace, read_text};
+use crate::{MappedNamespace, SecretFile, UserNamespace, read_text};
 
 /// Directory that is covered while the files are created. Every machine and container has it.
 const COVERED: &str = "/dev/shm";
@@ -23,6 +23,8 @@ const ON_MACHINE: &str = "/run/secrets";
 pub(crate) struct Owner {
     pub(crate) user: TargetUser,
     pub(crate) namespace: Option<UserNamespace>,
+    /// User namespace that the container enters last. `None`: it has none, or is in `namespace` already.
+    pub(crate) mapped: Option<MappedNamespace>,
     /// True if the other users of the container can read the files. Only its own processes see them.
     pub(crate) shares: bool,
 }
@@ -33,10 +35,28 @@ impl Owner {
         let Some(ids) = self.user.ids()? else {
             return Ok((geteuid().as_raw(), getegid().as_raw()));
         };
-        Ok(match &self.namespace {
-            Some(namespace) => namespace.owner(&ids, self.user.is_of_machine()),
-            None => (ids.uid, ids.gid),
-        })
+        match (&self.namespace, &self.mapped) {
+            (Some(namespace), _) => Ok(namespace.owner(&ids, self.user.is_of_machine())),
+            (None, Some(mapped)) => mapped.ids().on_machine(ids.uid, ids.gid),
+            (None, None) => Ok((ids.uid, ids.gid)),
+        }
+    }
+
+    /// Calls `work` with the rights of the root of the container. With mapped ids, that is done by a child process.
+    pub(crate) fn as_root(&self, work: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+        match &self.mapped {
+            Some(mapped) => mapped.run(work),
+            None => work(),
+        }
+    }
+
+    /// Creates the target of a mount in a container whose root is its image.
+    pub(crate) fn make_point(&self, path: &Path, directory: bool) -> Result<PathBuf, String> {
+        let make = || make_point(Path::new("/"), path, directory);
+        if let Some(mapped) = &self.mapped {
+            mapped.run(|| make().map(drop))?; // also in directories of the other users of the image
+        }
+        make()
     }
 }
 

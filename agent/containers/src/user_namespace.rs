@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Read as _, Write as _},
+    io::{self, Read as _},
     path::Path,
     process::Command,
 };
@@ -18,8 +18,8 @@ use nix::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Ids,
-    init::{exit, fork},
+    Ids, MappedIds,
+    init::{exit, fork, in_child},
     joining::become_user,
     mounts::QUIET,
     text::read_text,
@@ -36,6 +36,9 @@ pub struct UserNamespace {
     /// Ranges of user ids and group ids on the machine for the ids from 1 in the container. `None`:
     /// it has only root.
     pub others: Option<[IdRange; 2]>,
+    /// Numbers of user ids and group ids that follow those, from further ranges of the user.
+    #[serde(default)]
+    pub further: [u32; 2],
 }
 
 /// A range of ids.
@@ -63,15 +66,12 @@ impl UserNamespace {
 
     /// Returns the namespace with all ids that the current user may assign.
     fn with_others() -> UserNamespace {
-        let (uid, name) = (geteuid(), User::from_uid(geteuid()).ok().flatten());
-        let name = name.map_or(String::new(), |user| user.name);
-        let range = |file| {
-            let text = read_text(file).unwrap_or_default();
-            subordinate(&text, &name, uid.as_raw())
-        };
-        let [users, groups] = SUBORDINATES.map(range);
-        let others = users.zip(groups).map(|(users, groups)| [users, groups]);
-        UserNamespace { others: others.filter(|_| MAPPERS.into_iter().all(is_installed)) }
+        let [users, groups] = own_ranges();
+        let others = users.first().zip(groups.first()).map(|(users, groups)| [*users, *groups]);
+        UserNamespace {
+            others: others.filter(|_| MAPPERS.into_iter().all(is_installed)),
+            further: [users, groups].map(|all| all.iter().skip(1).map(|it| it.count).sum()),
+        }
     }
 
     /// Moves the calling process to a new user namespace, as its root. The process must have a
@@ -83,6 +83,10 @@ impl UserNamespace {
         let Some(others) = self.others else {
             return enter_as((0, 0)).map_err(|error| text(&error));
         };
+        let mut ranges = others.map(|first| vec![first]);
+        if self.further != [0; 2] {
+            ranges = own_ranges();
+        }
         let (me, own) = (getpid(), [geteuid().as_raw(), getegid().as_raw()]);
         let (wait, entered) = pipe2(OFlag::O_CLOEXEC).map_err(|errno| text(&errno.into()))?;
         // The ids can only be assigned by a process outside, and only after the namespace exists.
@@ -90,7 +94,7 @@ impl UserNamespace {
             ForkResult::Child => {
                 drop(entered);
                 let _ = File::from(wait).read(&mut [0]); // ends when the other end is closed
-                let assigned = assign(me, own, others);
+                let assigned = assign(me, own, ranges);
                 exit(i32::from(assigned.is_err()))
             }
             ForkResult::Parent { child } => {
@@ -125,7 +129,11 @@ impl UserNamespace {
     pub(crate) fn owner(&self, ids: &Ids, of_machine: bool) -> (u32, u32) {
         let Ids { uid, gid, .. } = *ids;
         match self.others {
-            Some([users, others]) if !of_machine && uid <= users.count && gid <= others.count => {
+            Some([users, groups])
+                if !of_machine
+                    && uid.saturating_sub(users.count) <= self.further[0]
+                    && gid.saturating_sub(groups.count) <= self.further[1] =>
+            {
                 (uid, gid)
             }
             _ => (0, 0),
@@ -137,25 +145,7 @@ impl UserNamespace {
     /// # Errors
     /// The namespace could not be created, or `work` failed.
     pub fn run(&self, work: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
-        let (answer, question) = pipe2(OFlag::O_CLOEXEC).map_err(|errno| text(&errno.into()))?;
-        match fork().map_err(|errno| text(&errno.into()))? {
-            ForkResult::Child => {
-                let result = self.enter().and_then(|()| work());
-                if let Err(why) = &result {
-                    let _ = File::from(question).write_all(why.as_bytes());
-                }
-                exit(i32::from(result.is_err()))
-            }
-            ForkResult::Parent { child } => {
-                drop(question);
-                let mut why = String::new();
-                let read = File::from(answer).read_to_string(&mut why);
-                match (waitpid(child, None), read) {
-                    (Ok(WaitStatus::Exited(_, 0)), Ok(_)) => Ok(()),
-                    _ => Err(why),
-                }
-            }
-        }
+        in_child(|| self.enter().and_then(|()| work()))
     }
 }
 
@@ -203,11 +193,17 @@ pub fn remove_files_of_containers(directory: &Path) -> io::Result<()> {
 }
 
 /// Assigns ids to the user namespace of `process`: `own` become root, and `others` follow.
-fn assign(process: Pid, own: [u32; 2], others: [IdRange; 2]) -> Result<(), ()> {
-    for ((program, own), IdRange { first, count }) in MAPPERS.into_iter().zip(own).zip(others) {
+fn assign(process: Pid, own: [u32; 2], others: [Vec<IdRange>; 2]) -> Result<(), ()> {
+    for ((program, own), ranges) in MAPPERS.into_iter().zip(own).zip(others) {
         let mut command = Command::new(program);
-        let ids = [0, own, 1, 1, first, count].map(|number| number.to_string());
-        let status = command.arg(process.to_string()).args(ids).status();
+        command.arg(process.to_string());
+        let mut inside = 0_u32;
+        for IdRange { first, count } in [IdRange { first: own, count: 1 }].into_iter().chain(ranges)
+        {
+            command.args([inside, first, count].map(|number| number.to_string()));
+            inside = inside.saturating_add(count);
+        }
+        let status = command.status();
         if !status.is_ok_and(|status| status.success()) {
             return Err(());
         }
@@ -215,8 +211,16 @@ fn assign(process: Pid, own: [u32; 2], others: [IdRange; 2]) -> Result<(), ()> {
     Ok(())
 }
 
-/// Returns the largest range of a user in the content of `/etc/subuid` or `/etc/subgid`.
-fn subordinate(text: &str, name: &str, uid: u32) -> Option<IdRange> {
+/// Returns the ranges of user ids and of group ids that the current user may assign.
+fn own_ranges() -> [Vec<IdRange>; 2] {
+    let (uid, user) = (geteuid(), User::from_uid(geteuid()).ok().flatten());
+    let name = user.map_or(String::new(), |user| user.name);
+    SUBORDINATES.map(|file| subordinate(&read_text(file).unwrap_or_default(), &name, uid.as_raw()))
+}
+
+/// Returns the ranges of a user in the content of `/etc/subuid` or `/etc/subgid`, until they have all ids of a usual image. The
+/// largest is the first, because earlier releases have used only that one for their files. The kernel refuses overlapping ones.
+fn subordinate(text: &str, name: &str, uid: u32) -> Vec<IdRange> {
     let ranges = text.lines().filter_map(|line| {
         let mut fields = line.trim().split(':');
         let user = fields.next()?;
@@ -224,7 +228,18 @@ fn subordinate(text: &str, name: &str, uid: u32) -> Option<IdRange> {
         let is_own = !name.is_empty() && user == name || user.parse() == Ok(uid);
         is_own.then_some(IdRange { first, count })
     });
-    ranges.filter(|range| range.count > 0).max_by_key(|range| range.count)
+    let mut ranges: Vec<IdRange> = ranges.filter(|range| range.count > 0).collect();
+    ranges.sort_by_key(|range| range.count);
+    let end = |range: &IdRange| range.first.saturating_add(range.count);
+    let (mut joined, mut count) = (Vec::new(), 0_u32);
+    for range in ranges.into_iter().rev() {
+        let is_apart = |other: &IdRange| end(other) <= range.first || end(&range) <= other.first;
+        if count < MappedIds::COUNT && joined.iter().all(is_apart) {
+            count = count.saturating_add(range.count);
+            joined.push(range);
+        }
+    }
+    joined
 }
 
 fn is_installed(program: &str) -> bool {
@@ -246,11 +261,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn largest_range_of_the_user_is_found_by_name_or_id() {
-        let text = "alice:1000:5\nbob:100000:65536\nalice:200000:65536\n1002:7:9\nbad\nbob:1:x\n";
-        let range = |first, count| Some(IdRange { first, count });
-        assert_eq!(subordinate(text, "alice", 1000), range(200_000, 65_536));
-        assert_eq!(subordinate(text, "carol", 1002), range(7, 9));
-        assert_eq!(subordinate(text, "", 1003), None);
+    fn ranges_of_the_user_are_found_by_name_or_id_and_joined() {
+        let text = "alice:1000:5\nbob:100000:65536\nalice:200000:65536\n1002:7:9\nbad\nbob:1:x\n\
+                    carol:5000:1000\ncarol:5500:900\ncarol:6000:70\n";
+        let range = |first, count| IdRange { first, count };
+        assert_eq!(subordinate(text, "alice", 1000), [range(200_000, 65_536)]);
+        assert_eq!(
+            subordinate(text, "carol", 1002),
+            [range(5000, 1000), range(6000, 70), range(7, 9)]
+        );
+        assert_eq!(subordinate(text, "", 1003), []);
     }
 }

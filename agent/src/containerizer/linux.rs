@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use containers::{
-    Alarms, Capabilities, Cgroup, Container, Inside, Limits, MemoryPressure, Namespaces,
+    Alarms, Capabilities, Cgroup, Container, Inside, Limits, MappedIds, MemoryPressure, Namespaces,
     Privileges, ProcessPlacement, Usage, UserNamespace,
 };
 use devices::{Access, Edits, Node, Number, Policy, Rule};
@@ -18,6 +18,7 @@ use types::Scalar;
 use super::NetworkOptions;
 use super::cluster_state;
 use super::cores::Cores;
+use super::id_ranges::IdRanges;
 use super::isolation::Isolator;
 use super::processes::{GENERATIONS, descendants, process_inside};
 use super::supported::{Unavailable, allowed_files, controllers, device_policy, supported};
@@ -256,13 +257,7 @@ impl Linux {
 
     fn container(&self, asked: &ContainerSpec<'_>) -> Result<Container, String> {
         let request = asked.request.cloned().unwrap_or_default();
-        if let (Some(user), Some(own)) = (&request.changes.user, asked.user) {
-            return Err(format!(
-                "the task runs as {own}, and cannot become the user {user} of the image: leave out -u, or `user` in a \
-                 Compose file, and give {own} the directories that it writes to as volumes, or temporary ones with \
-                 --tmpfs. Or, if you may run tasks as the user of the agent, add --run-as=root"
-            ));
-        }
+        let mapped_ids = self.ids_for_image(asked.user, &request)?;
         let mut namespaces = self.namespaces(&request);
         if asked.network.is_some() {
             (namespaces.net, namespaces.uts) = (true, true);
@@ -279,13 +274,16 @@ impl Linux {
             ..namespaces
         };
         let mut privileges = self.privileges(&request)?;
-        // Volumes can replace files that setuid programs trust, and images can contain such programs.
-        privileges.no_new |= self.options.on_request && asked.user.is_some();
+        // Volumes can replace files that setuid programs trust, and images can contain such programs. With mapped ids, they
+        // only switch between users of the container.
+        privileges.no_new |=
+            self.options.on_request && asked.user.is_some() && mapped_ids.is_none();
         let volumes = volumes(&request.volumes, asked.sandbox)?;
         Ok(Container {
             cgroup: self.cgroup(asked.container_id, &asked.demand, &asked.devices.allowed),
             namespaces,
             user_namespace: self.user_namespace,
+            mapped_ids,
             hostname,
             image: None,
             program_is_first: false,
@@ -302,6 +300,28 @@ impl Linux {
             hosts: asked.hosts.clone(),
             network: asked.network.cloned(),
         })
+    }
+
+    /// Returns the ids for the users of an image. `None`: the task does not request them, or runs as the user of the agent,
+    /// who is the root of containers anyway.
+    fn ids_for_image(
+        &self,
+        user: Option<&str>,
+        request: &ContainerRequest,
+    ) -> Result<Option<MappedIds>, String> {
+        let is_requested = request.changes.image_user || request.changes.user.is_some();
+        let Some(user) = user.filter(|_| is_requested && self.user_namespace.is_none()) else {
+            return Ok(None);
+        };
+        let mut capabilities =
+            request.bounding_capabilities.iter().chain(&request.effective_capabilities);
+        if let Some(name) = capabilities.find_map(|it| it.first_of_machine()) {
+            return Err(format!(
+                "the capability {name} has no effect in a container whose root is the user {user}: leave it out, or add \
+                 --run-as=root if you may run tasks as root"
+            ));
+        }
+        IdRanges::of(&self.work_dir).assign(user).map(Some)
     }
 
     /// Returns a container that only has control groups, and the names of services.
@@ -499,6 +519,10 @@ impl Containerizer for Linux {
 
     fn user_namespace(&self) -> Option<UserNamespace> {
         self.user_namespace
+    }
+
+    fn mapped_ids(&self, uid: u32) -> Option<MappedIds> {
+        IdRanges::of(&self.work_dir).find(uid)
     }
 
     fn allow_devices(&self, container_id: &str, allowed: &[Rule]) -> Result<(), String> {

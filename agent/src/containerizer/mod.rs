@@ -8,6 +8,7 @@
 mod cluster_state;
 mod cores;
 mod demand;
+mod id_ranges;
 mod isolation;
 mod linux;
 mod processes;
@@ -22,7 +23,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use containers::{Container, HostsFile, ProcessPlacement, Usage, UserNamespace, Volume};
+use containers::{Container, HostsFile, MappedIds, ProcessPlacement, Usage, UserNamespace, Volume};
 use devices::{Edits, Rule};
 use networks::{Names, Network};
 
@@ -164,6 +165,11 @@ pub trait Containerizer: fmt::Debug + Send + Sync {
 
     /// Returns the user namespace of containers. `None`: they share that of the machine.
     fn user_namespace(&self) -> Option<UserNamespace> {
+        None
+    }
+
+    /// Returns the ids that the users of images have in the containers of a user. `None`: the user has had no such container.
+    fn mapped_ids(&self, _uid: u32) -> Option<MappedIds> {
         None
     }
 

@@ -48,6 +48,7 @@ impl DockerOptions {
         });
         let changes = ImageChanges {
             user: options.user,
+            image_user: options.image_user,
             directory: options.directory,
             sysctls: options.sysctls,
             stop_signal: stop_signal.transpose()?,
@@ -95,6 +96,7 @@ mod tests {
             ("sysctl", "net.core.somaxconn=1024"),
             ("workdir", "/app"),
             ("user", "33:33"),
+            ("image-user", "true"),
             ("pull", "always"),
             ("read-only", "true"),
             ("tmpfs", "/run:size=1g,mode=700,exec,noatime"),
@@ -113,6 +115,7 @@ mod tests {
         assert_eq!(info.volumes[0].mode, VolumeMode::Ro);
         let expected = ImageChanges {
             user: Some("33:33".to_owned()),
+            image_user: true,
             directory: Some("/app".into()),
             sysctls: vec![("net.core.somaxconn".to_owned(), "1024".to_owned())],
             stop_signal: Some(2),

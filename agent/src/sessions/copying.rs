@@ -21,7 +21,7 @@ use archives::{
     Access, MissingDirectories, OutputFile, Packer, PieceReader, Settings, Shown, Tree, name_of,
     receive, untar,
 };
-use containers::{ProcessPlacement, Room, SANDBOX, TaskUmask};
+use containers::{MappedIds, ProcessPlacement, Room, SANDBOX, TaskUmask};
 use executor::ends::Ends;
 use nix::unistd::{Gid, Uid, geteuid, setgid, setgroups, setuid};
 use serde::{Deserialize, Serialize};
@@ -66,6 +66,9 @@ struct Request {
     base: PathBuf,
     /// Whether the process may only see its working directory.
     confined: bool,
+    /// Ids of the users of images, whose files the owner of a sandbox may copy too. `None`: only its own.
+    #[serde(default)]
+    mapped_ids: Option<MappedIds>,
 }
 
 /// Returns whether a process of the launcher copies files.
@@ -98,7 +101,8 @@ impl SandboxCopy {
             true => Path::new(SANDBOX),
             false => sandbox,
         };
-        Request { copy: self.copy, base: sandbox.join(self.below), confined: false }.program()
+        let base = sandbox.join(self.below);
+        Request { copy: self.copy, base, confined: false, mapped_ids: None }.program()
     }
 }
 
@@ -140,7 +144,9 @@ impl Agent {
         let sandbox = copy.sandbox.directory().to_owned();
         let record = Record::new(sandbox.clone(), false, owner);
         self.nested_beside(&name).add(name.clone(), record);
-        let request = Request { copy: copy.copy, base: copy.below, confined: true };
+        let found = fs::metadata(&sandbox).ok();
+        let mapped_ids = found.and_then(|found| self.options.containerizer.mapped_ids(found.uid()));
+        let request = Request { copy: copy.copy, base: copy.below, confined: true, mapped_ids };
         // The helper starts as root, because only root can confine itself. It then becomes the owner.
         let request = LaunchRequest {
             container_id: name.to_string(),
@@ -187,7 +193,8 @@ impl Request {
         }
         let base = match geteuid().is_root() {
             true => {
-                confine().map_err(|error| format!("could not enter the sandbox: {error}"))?;
+                confine(self.mapped_ids)
+                    .map_err(|error| format!("could not enter the sandbox: {error}"))?;
                 Path::new("/").join(&self.base)
             }
             // Only files that this user can read anyway are outside.
@@ -296,10 +303,15 @@ fn receive_input(to: &Path, missing: MissingDirectories) -> Result<(), String> {
 }
 
 /// Makes the working directory the root of this process, which becomes the owner of that directory.
-fn confine() -> io::Result<()> {
+fn confine(mapped_ids: Option<MappedIds>) -> io::Result<()> {
     let owner = fs::metadata(".")?;
+    // If the machine allows no user namespaces, no container has used these ids.
+    let mapped = mapped_ids.and_then(|ids| ids.create_namespace().ok());
     chroot(".")?;
     std::env::set_current_dir("/")?;
+    if let Some(mapped) = mapped {
+        return mapped.enter().map_err(io::Error::other);
+    }
     setgroups(&[])?;
     setgid(Gid::from_raw(owner.gid()))?;
     Ok(setuid(Uid::from_raw(owner.uid()))?)

@@ -156,6 +156,13 @@ impl Agent {
             ProcessPlacement::Inside(inside) => inside.container.user.clone(),
             ProcessPlacement::Here | ProcessPlacement::New(_) => task_context.user.clone(),
         };
+        // All users of such a container are those of its image, and have no more rights than the user of the task.
+        if let ProcessPlacement::Inside(inside) = &mut place
+            && inside.container.mapped_ids.is_some()
+            && let Some(user) = command.user.take()
+        {
+            inside.container.changes.user = Some(user);
+        }
         let of_image = command.user.take_if(|user| is_of_image(user, &place));
         command.user = command.user.map(name_of_user);
         let user = match &command.user {

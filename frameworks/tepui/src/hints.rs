@@ -42,30 +42,26 @@ pub(crate) fn warn_image_user(user: &str, master: Option<LocalUser>) {
     }
 }
 
-/// Prints as whom the own program of an image runs for a client with a token, with the remedies that its grants allow.
-pub(crate) fn warn_granted_user(may_be_root: bool) {
-    let root = match may_be_root {
-        true => ", or add --run-as=root",
-        false => "",
-    };
-    output::note(&format!(
-        "tepui: the program runs as the user of your grant, not as the user of its image: if it lacks permissions, give it \
-         the directories that it writes to with --volume, or temporary ones with --tmpfs{root}"
-    ));
+/// Prints as whom the own program of an image runs for a client with a token.
+pub(crate) fn warn_granted_user() {
+    output::note(&format!("tepui: {}", not_image_user("the user of your grant")));
 }
 
 fn image_user(user: &str, master: Option<LocalUser>, own: LocalUser) -> Option<String> {
-    let remedy = match master {
-        _ if user == "root" => return None,
-        // The agents of such a cluster run all tasks as this user, who is root in containers.
-        Some(master) if master == own => return None,
-        // A master only accepts root from the same machine if the client is root.
-        Some(_) => "run this command with sudo",
-        None => "add --run-as=root",
-    };
-    Some(format!(
-        "the program runs as {user}, not as the user of its image: if it lacks permissions, {remedy}"
-    ))
+    // The agents of the user's own cluster run all tasks as this user, who is root in containers.
+    (user != "root" && master != Some(own)).then(|| not_image_user(user))
+}
+
+/// Explains the failure of a program of an image that has run as `user` of the machine. `said` is the end of its output.
+pub(crate) fn denied(user: &str, said: &str) -> Option<String> {
+    let is_denied = said.contains("Permission denied") || said.contains("Operation not permitted");
+    (is_denied && user != "root").then(|| not_image_user(user))
+}
+
+fn not_image_user(user: &str) -> String {
+    format!(
+        "the program runs as {user}, not as the user of its image: if it lacks permissions, add --image-user"
+    )
 }
 
 /// Explains the failure of a command by a file that it does not have. `said` is the end of its standard error,
@@ -362,9 +358,9 @@ mod tests {
         let advice = |user: &str, master, own| image_user(user, master, own).unwrap_or_default();
         assert_eq!(advice("alice", Some(alice), alice), "");
         assert_eq!(advice("root", None, root), "");
-        assert!(advice("alice", Some(root), alice).ends_with("with sudo"));
-        assert!(advice("alice", Some(LocalUser::Known(999)), alice).ends_with("with sudo"));
-        assert!(advice("alice", None, alice).ends_with("--run-as=root"));
+        for master in [Some(root), Some(LocalUser::Known(999)), None] {
+            assert!(advice("alice", master, alice).ends_with("add --image-user"));
+        }
     }
 
     #[test]

@@ -48,11 +48,6 @@ impl ClientRights {
         }
     }
 
-    /// Returns whether the client may run tasks as root in a role. `None`: unknown.
-    pub(crate) fn may_be_root(&self, role: &Role) -> Option<bool> {
-        Some(self.0.as_ref()?.may_run_as(role, "root"))
-    }
-
     /// Returns whether a grant in a role lets the client run tasks as root, and as no other user.
     pub(crate) fn is_only_root(&self, role: &Role) -> bool {
         let Some(rights) = &self.0 else { return false };
@@ -98,13 +93,7 @@ mod tests {
     #[test]
     fn root_depends_on_the_grants_in_the_role() {
         let rights = rights(&[("a", &["root"]), ("b", &["root", "www"]), ("c", &["www"])]);
-        let root = |role: &str| {
-            let role = role.parse().unwrap();
-            (rights.may_be_root(&role).unwrap(), rights.is_only_root(&role))
-        };
-        assert_eq!(
-            [root("a"), root("b"), root("c")],
-            [(true, true), (true, false), (false, false)]
-        );
+        let is_only_root = ["a", "b", "c"].map(|role| rights.is_only_root(&role.parse().unwrap()));
+        assert_eq!(is_only_root, [true, false, false]);
     }
 }

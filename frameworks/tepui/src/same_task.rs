@@ -90,10 +90,10 @@ fn all_commands_start_the_same_task() {
                     --secret=/run/secrets/db=db --run-as=nobody -- --port 7000";
     let all = "--cpus=1 --mem=64 --image=redis -p 80 --run-as=nobody --stop-timeout=1m --container-user=33 --pull=always \
                -w /app --read-only --tmpfs=/b --tmpfs=/a:exec --shm-size=1g --ulimit=nofile=7 --add-host=db:10.0.0.7 \
-               --hostname=web --cap-add=NET_ADMIN --cap-drop=ALL --init --pull-secret=hub -- --port 7000";
+               --hostname=web --cap-add=NET_ADMIN --cap-drop=ALL --init --image-user --pull-secret=hub -- --port 7000";
     let last = task(COMMANDS[0], &all.split(' ').collect::<Vec<_>>()).unwrap();
     let container = mesos_api::convert::container_of_task(&last.opaque).unwrap();
-    assert_eq!(container.docker.unwrap().parameters.len(), 13);
+    assert_eq!(container.docker.unwrap().parameters.len(), 14);
     let secrets = mesos_api::convert::UsedSecrets::of_task(&last.opaque);
     assert_eq!(secrets.image.as_deref(), Some("hub"));
     assert_eq!(last.kill_policy.unwrap().grace_period.as_secs(), 60);

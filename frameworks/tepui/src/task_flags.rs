@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use api::secrets::SecretName;
 use clap::builder::NonEmptyStringValueParser;
+use mesos_api::ContainerOptions;
 use sdk::placement::Constraint;
 use sdk::{PublishedPort, TaskOptions, TaskSpec, Volume};
 use services::app::{DataVolume, DiskChoice};
@@ -124,7 +125,10 @@ pub(crate) struct TaskFlags {
     /// volume, else 3s]
     #[arg(long, value_name = "TIME", value_parser = flags::duration)]
     stop_timeout: Option<Duration>,
-    /// User of the image that runs the command, as a name or UID[:GID] [default: that of the image]
+    /// Run as the user of the image. The root of the container is the user of the task, and has no more rights on the machine
+    #[arg(long, requires = "image", help_heading = CONTAINER)]
+    pub(crate) image_user: bool,
+    /// User of the image that runs the command, as a name or UID[:GID]. Implies --image-user
     #[arg(long, value_name = "USER[:GROUP]", requires = "image", help_heading = CONTAINER)]
     pub(crate) container_user: Option<String>,
     /// When to pull the image: always, or only if it is missing on the agent
@@ -260,6 +264,7 @@ impl TaskFlags {
         let mut options = TaskOptions::default();
         for (name, values) in [
             ("user", self.container_user.as_slice()),
+            (ContainerOptions::IMAGE_USER, switch(self.image_user)),
             ("pull", self.pull.as_slice()),
             ("workdir", self.workdir.as_slice()),
             ("read-only", switch(self.read_only)),
@@ -278,6 +283,11 @@ impl TaskFlags {
         options.stop_timeout = self.stop_timeout;
         options.pull_secret.clone_from(&self.pull_secret);
         options
+    }
+
+    /// Returns whether the options say as whom the program of an image runs.
+    pub(crate) fn chooses_user(&self) -> bool {
+        self.run_as.is_some() || self.image_user || self.container_user.is_some()
     }
 
     /// Returns the maximum number of tasks on one agent. `None`: no limit.

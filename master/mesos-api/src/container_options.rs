@@ -37,6 +37,9 @@ pub struct ContainerOptions {
     pub pulls: bool,
     /// `USER` or `USER:GROUP` in the image. `None`: that of the image.
     pub user: Option<String>,
+    /// Whether the program runs as the user of the image, even if its task has a user of the machine. That user is then the
+    /// root of the container.
+    pub image_user: bool,
     /// Working directory. `None`: that of the image.
     pub directory: Option<PathBuf>,
     /// Parameters of the kernel, with their values.
@@ -96,8 +99,11 @@ pub enum BadContainerOption {
 
 impl ContainerOptions {
     /// The names of all options, for messages.
-    pub const NAMES: &str = "add-host, cap-add, cap-drop, hostname, init, pull, read-only, shm-size, stop-signal, sysctl, \
-                             tmpfs, ulimit, user, volume, volume-copy and workdir";
+    pub const NAMES: &str = "add-host, cap-add, cap-drop, hostname, image-user, init, pull, read-only, shm-size, stop-signal, \
+                             sysctl, tmpfs, ulimit, user, volume, volume-copy and workdir";
+
+    /// Name of the option for [`ContainerOptions::image_user`].
+    pub const IMAGE_USER: &str = "image-user";
 
     /// Parses options, each with its name and its value.
     ///
@@ -149,6 +155,7 @@ impl ContainerOptions {
                 Self::check_hostname(value).map_err(invalid)?;
                 self.info.hostname = Some(value.to_owned());
             }
+            Self::IMAGE_USER => self.image_user = is_on()?,
             "init" => self.init = is_on()?,
             "pull" if ["always", "missing"].contains(&value) => self.pulls = value == "always",
             "pull" => return Err(wrong("always or missing")),
@@ -323,6 +330,7 @@ mod tests {
             ("add-host", ":10.0.0.7"),
             ("add-host", "db:[10.0.0.7"),
             ("add-host", "db\0:10.0.0.7"),
+            ("image-user", "postgres"),
             ("init", "maybe"),
             ("read-only", "rw"),
             ("tmpfs", "/"),

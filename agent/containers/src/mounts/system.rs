@@ -26,6 +26,9 @@ pub(crate) const DEVICES: [(&str, u64, u64); 6] = [
     ("tty", 5, 0),
 ];
 
+/// Id of the group `tty`, which owns terminals.
+const TERMINAL_GROUP: u32 = 5;
+
 /// Parts of `/proc` through which root could change the machine.
 const OF_THE_MACHINE: [&str; 5] =
     ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
@@ -77,12 +80,14 @@ pub(super) fn system_directories(
         symlink(target, link).map_err(|error| format!("could not make {link}: {error}"))?;
     }
     let terminals = MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
-    let own = match container.user_namespace {
-        // The group of terminals may not exist there.
-        Some(UserNamespace { others: None }) => Some("newinstance,ptmxmode=0666,mode=0620"),
-        _ => Some("newinstance,ptmxmode=0666,mode=0620,gid=5"),
+    let group = match (container.user_namespace, container.mapped_ids) {
+        (Some(UserNamespace { others: None, .. }), _) => None, // the group does not exist there
+        (_, Some(mapped)) => mapped.gid(TERMINAL_GROUP),
+        (_, None) => Some(TERMINAL_GROUP),
     };
-    attach(Some("devpts"), &at("/dev/pts")?, Some("devpts"), terminals, own)?;
+    let group = group.map(|gid| format!(",gid={gid}")).unwrap_or_default();
+    let own = format!("newinstance,ptmxmode=0666,mode=0620{group}");
+    attach(Some("devpts"), &at("/dev/pts")?, Some("devpts"), terminals, Some(&own))?;
     at("/dev/shm")?;
     shared_memory(container)?;
     if !Path::new("/tmp").exists() {

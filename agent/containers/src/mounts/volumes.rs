@@ -6,10 +6,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use nix::mount::MsFlags;
+use nix::{
+    mount::MsFlags,
+    sys::stat::{FileStat, fstat, stat},
+    unistd::chdir,
+};
 
 use super::{QUIET, attach, bind, cover, hold, is_directory};
-use crate::{Container, Tmpfs, Volume};
+use crate::{
+    Container, Tmpfs, Volume,
+    init::in_child,
+    joining::{become_user, known},
+};
 
 /// Descriptor of a volume's source, and its path without symbolic links.
 pub(super) type Source = (OwnedFd, PathBuf);
@@ -27,8 +35,32 @@ pub(super) fn source_of(container: &Container, volume: &Volume) -> Result<Source
         return Err(missing_source(container, &volume.source));
     }
     let held = hold(&volume.source)?;
+    if let (Some(user), Some(_), false) = (&container.user, container.mapped_ids, volume.persistent)
+    {
+        check_reach(user, &container.sandbox, &volume.source, &held)?;
+    }
     let path = fs::canonicalize(&volume.source).unwrap_or_else(|_| volume.source.clone());
     Ok((held, path))
+}
+
+/// Checks that a user may pass all directories that lead to a source, which a mount would skip. Paths in the sandbox are checked
+/// from there.
+fn check_reach(user: &str, sandbox: &Path, source: &Path, held: &OwnedFd) -> Result<(), String> {
+    let ids = known(user)?.ids()?.unwrap_or_default();
+    let id = |found: FileStat| (found.st_dev, found.st_ino);
+    in_child(|| {
+        chdir(sandbox).map_err(|errno| format!("could not enter the sandbox: {errno}"))?;
+        become_user(ids.uid, ids.gid, &ids.groups)?;
+        let path = Path::new(".").join(source.strip_prefix(sandbox).unwrap_or(source));
+        match stat(&path).is_ok_and(|found| fstat(held).map(id) == Ok(id(found))) {
+            true => Ok(()),
+            false => Err(format!(
+                "could not mount {}: the user {user} may not enter a directory above it. Allow that with `chmod o+x`, or \
+                 use another directory",
+                source.display()
+            )),
+        }
+    })
 }
 
 /// Explains why a volume has no source. It is not created: that would let every task create directories as root.

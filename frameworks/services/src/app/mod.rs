@@ -11,6 +11,7 @@ mod disks;
 mod endings;
 mod external;
 mod fields;
+mod image_user;
 mod networks;
 mod pinning;
 pub(crate) mod publishing;

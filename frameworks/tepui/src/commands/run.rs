@@ -160,7 +160,7 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
     let mut info = FrameworkInfo::new(format!("run {}", work.name));
     let is_own_program =
         args.task.image.is_some() && (args.command.is_empty() || uses_entrypoint(&args));
-    let wants_image_user = is_own_program && args.task.run_as.is_none();
+    let wants_image_user = is_own_program && !args.task.chooses_user();
     // Agents with shared GPUs often have other GPUs too.
     if !args.task.gpus.is_zero() || !args.resources.is_empty() {
         info.capabilities.insert(FrameworkCapability::GpuResources);
@@ -179,9 +179,7 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
             Some(user) if wants_image_user => {
                 hints::warn_image_user(user, LocalUser::listening_at(client.leader()));
             }
-            None if wants_image_user && !rights.is_only_root(&role) => {
-                hints::warn_granted_user(rights.may_be_root(&role) == Some(true));
-            }
+            None if wants_image_user && !rights.is_only_root(&role) => hints::warn_granted_user(),
             _ => {}
         }
         let info = info.role(role);
@@ -298,7 +296,7 @@ impl Args {
     fn assign_user(&mut self, is_known: impl Fn(&str) -> bool) {
         let Some(user) = self.user.take() else { return };
         let task = &mut self.task;
-        if task.image.is_some() && (task.run_as.is_some() || !is_known(&user)) {
+        if task.image.is_some() && (task.run_as.is_some() || task.image_user || !is_known(&user)) {
             task.container_user = Some(user);
         } else {
             task.run_as.get_or_insert(user);
@@ -434,6 +432,7 @@ mod tests {
             ("run -upostgres", false),
             ("run -uwww --image=a", false),
             ("run -uwww --image=a --run-as=root", true),
+            ("run -uwww --image=a --image-user", true),
         ] {
             let mut args = Wrapped::parse_from(line.split(' ')).args;
             args.assign_user(|name| name == "www");

@@ -49,6 +49,46 @@ fn deploy_and_restore(terminal: &Terminal<'_>, item: &str) {
     terminal.sh("tepui status");
 }
 
+/// Checks that a member runs images as their users, with no more rights on the machines than the user `shop`.
+fn check_users_of_images(teams: &Teams, member: &Terminal<'_>) {
+    let owners = "stat -c %U /proc/1 /var/lib/postgresql/data/PG_VERSION";
+    assert_eq!(member.sh(&format!("tepui compose exec -T db {owners}")), "postgres\npostgres\n");
+    // Only a process in the same user namespace may signal the server.
+    assert_eq!(member.sh("tepui compose exec -T db sh -c 'kill -HUP 1 && id -u'"), "0\n");
+    assert_eq!(member.sh("tepui compose exec -T -u postgres db id -u"), "999\n");
+
+    let nginx = "--image=nginx --image-user --cpus=0.1 --volume=site:/site:16MB -p 8001:80";
+    member.sh(&format!("tepui services run --wait --health=/ {nginx} proxy"));
+    assert_eq!(member.sh("curl --silent --max-time 20 http://n1:8001/"), "of the image");
+    assert!(member.sh("tepui services logs proxy").contains("GET / HTTP"));
+
+    for number in 1..=3 {
+        let machine = teams.cluster.on(number);
+        machine.sh("mkdir -p /var/lib/own /var/lib/other/open; chown shop /var/lib/own; chmod 700 /var/lib/other");
+        machine.sh("echo private > /var/lib/own/of-root; chmod 600 /var/lib/own/of-root");
+    }
+    let run = |rest: &str| {
+        member.try_sh(&format!(
+            "tepui run --constraint=hostname:IS:n1 --image=unprivileged --image-user {rest}"
+        ))
+    };
+    let done =
+        run("--tmpfs=/var/run/app 'touch /var/cache/app/a /run/app/b $MESOS_SANDBOX/c && id -un'");
+    assert_eq!(done.stdout, "postgres\n", "{done:?}");
+    let done = run(
+        "-u 0 -v /var/lib/own:/own 'touch /own/made; cat /own/of-root || mount -t tmpfs none /own || echo no'",
+    );
+    assert_eq!(done.stdout, "no\n", "{done:?}");
+    assert_eq!(teams.operator().sh("stat -c %U /var/lib/own/made"), "shop\n");
+    for (mounts, why) in [
+        ("-v /var/lib/other/open:/open", "may not enter a directory above it"),
+        ("-v /var/lib:/machine --tmpfs=/machine/new", "Permission denied"),
+    ] {
+        let done = run(&format!("{mounts} true"));
+        assert!(done.code != Some(0) && done.stderr.contains(why), "{done:?}");
+    }
+}
+
 #[test]
 fn member_restores_a_dump_and_reads_it_through_the_published_port() {
     let Some(teams) = Teams::start("member") else {
@@ -56,6 +96,7 @@ fn member_restores_a_dump_and_reads_it_through_the_published_port() {
     };
     let member = teams.terminal(Identity::Token);
     deploy_and_restore(&member, "tea");
+    check_users_of_images(&teams, &member);
     member.sh("tepui compose down; tepui compose up");
     check_orders(&member, "tea");
 

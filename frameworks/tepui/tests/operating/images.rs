@@ -4,6 +4,8 @@
 //! | --- | --- |
 //! | `busybox` | a shell and its tools |
 //! | `postgres` | a server that starts like the usual image: as root it changes to a user of its own. Has a `VOLUME` |
+//! | `nginx` | a web server that starts as root, serves as a user of its own, and logs to `/dev/stdout` |
+//! | `unprivileged` | `busybox` with a `USER`, who owns `/var/cache/app`. `/var/run` is a link with `..`, as in Alpine |
 //! | `orders` | a web application that lists a table of the host `db`. Listens on the port in its variable `PORT` |
 
 use std::fs;
@@ -43,6 +45,10 @@ printf 'Content-Type: text/plain\r\n\r\n'
 PGPASSWORD=$(cat /run/secrets/password) psql -h db -U postgres -Atc 'select count(*), max(item) from orders' 2>&1
 "#;
 
+const NGINX: &str = "/usr/sbin/nginx";
+const NGINX_CONF: &str = "user postgres; daemon off; pid /tmp/pid; error_log /dev/stderr; events {}
+http { access_log /dev/stdout; server { listen 80; root /site; } }";
+
 fn base() -> Option<Layer> {
     let tools = Command::new(BUSYBOX).arg("--list").output().ok()?.stdout;
     let tools = String::from_utf8(tools).unwrap();
@@ -56,7 +62,7 @@ fn base() -> Option<Layer> {
     Some(layer)
 }
 
-/// Returns the pages of a registry with all images. `None`: busybox, PostgreSQL or nss_wrapper is not installed.
+/// Returns the pages of a registry with all images. `None`: busybox, nginx, PostgreSQL or nss_wrapper is not installed.
 pub(crate) fn registry() -> Option<Pages> {
     let installed = fs::read_dir("/usr/lib/postgresql").ok()?.flatten();
     let installed = installed.map(|entry| entry.path()).max()?;
@@ -65,7 +71,7 @@ pub(crate) fn registry() -> Option<Pages> {
     let wrapper = Path::new(&libraries).join("libnss_wrapper.so");
     let server = ["bin/postgres", "bin/initdb", "lib/plpgsql.so", "lib/dict_snowball.so"];
     let server = [&server.map(|file| installed.join(file))[..], &[wrapper]].concat();
-    if !server.iter().all(|file| file.exists()) {
+    if !server.iter().all(|file| file.exists()) || !Path::new(NGINX).exists() {
         return None;
     }
 
@@ -91,8 +97,19 @@ pub(crate) fn registry() -> Option<Pages> {
     let mut orders = Layer::new(&[]);
     orders.add("/site/cgi-bin/orders", 0o755, 0, LIST_ORDERS.as_bytes());
 
-    let [base, client, postgres, orders] =
-        [base()?, client, postgres, orders].map(|layer| Blob::of(layer.finish()));
+    let mut nginx = Layer::new(&[]);
+    with_libraries(&[NGINX.into()]).iter().for_each(|file| nginx.copy(file));
+    nginx.add("/etc/nginx/nginx.conf", 0o644, 0, NGINX_CONF.as_bytes());
+    nginx.add("/var/lib/nginx/", 0o755, 0, b"");
+    nginx.add("/site/index.html", 0o600, POSTGRES, b"of the image");
+    let mut unprivileged = Layer::new(&[]);
+    unprivileged.add("/var/cache/app/", 0o700, POSTGRES, b"");
+    unprivileged.add("/run/", 0o755, 0, b"");
+    unprivileged.add("/var/run", 0o777, 0, b"-> ../run");
+
+    let [base, client, postgres, orders, nginx, unprivileged] =
+        [base()?, client, postgres, orders, nginx, unprivileged]
+            .map(|layer| Blob::of(layer.finish()));
     let path = format!("PATH=/bin:{}/bin", installed.display());
     let mut pages = Pages::new();
     push(&mut pages, "busybox", &[&base], &json!({"Env": [path]}));
@@ -105,6 +122,9 @@ pub(crate) fn registry() -> Option<Pages> {
         "Env": [path, "PORT=3000"], "Cmd": ["sh", "-c", "exec httpd -f -p $PORT -h /site"],
     });
     push(&mut pages, "orders", &[&base, &client, &orders], &config);
+    push(&mut pages, "nginx", &[&base, &nginx], &json!({"Env": [path], "Cmd": [NGINX]}));
+    let config = json!({"Env": [path], "User": "postgres"});
+    push(&mut pages, "unprivileged", &[&base, &unprivileged], &config);
     Some(pages)
 }
 

@@ -65,7 +65,7 @@ impl Teams {
         let has_tools = cluster.on(4).try_sh("command -v nft && command -v curl");
         let Some(images) = images::registry().filter(|_| has_tools.code == Some(0)) else {
             test_rig::not_tried(&format!(
-                "{test} needs nft, curl, busybox-static, postgresql and libnss-wrapper"
+                "{test} needs nft, curl, busybox-static, nginx, postgresql and libnss-wrapper"
             ));
             return None;
         };

@@ -1,6 +1,7 @@
-//! The user of the machines as whom the services of a project run.
+//! The users as whom the services of a project run.
 //!
-//! Agents that run as root only start a container as the user of its image if its task runs as root.
+//! A task has a user of the machines. Its program runs as the user of the image, in a container whose root is that user of the
+//! machines. Only services with files from before that was possible keep running as the user of the machines itself.
 
 use std::collections::BTreeMap;
 
@@ -16,15 +17,20 @@ use crate::output;
 
 /// Label of an app whose user was chosen with --run-as.
 const RUN_AS: &str = "tepui.compose.run-as";
+/// Label with `true` if an app runs as the user of its image, or `false` if --image-user=false was chosen. Volumes keep it.
+const IMAGE_USER: &str = "tepui.compose.image-user";
 const ROOT: &str = "root";
 
-/// The option for the user.
+/// The options for the user.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(super) struct RunAsFlag {
-    /// User of the machines to run as. With root, containers run as the users of their images [default: the last choice for
-    /// this project, or else you]
+    /// User of the machines whose rights the containers have [default: the last choice for this project, or else you]
     #[arg(long, value_name = "NAME")]
     run_as: Option<String>,
+    /// Run as the users of the images. With false, as the user of the machines [default: the last choice, or else true, except
+    /// for services that have written files as the user of the machines]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    image_user: Option<bool>,
 }
 
 impl RunAsFlag {
@@ -51,7 +57,31 @@ impl RunAsFlag {
                 app.labels.insert(RUN_AS.to_owned(), user.clone());
                 app.user = Some(user);
             }
+            let present = state.views.iter().map(|it| &it.app).find(|it| it.id == app.id);
+            let label = present.and_then(|it| it.labels.get(IMAGE_USER));
+            let chosen = self.image_user.or(label.and_then(|it| it.parse().ok()));
+            if chosen.is_none() && has_files_of_submitter(app, present, state) {
+                continue;
+            }
+            let is_used = chosen.unwrap_or(true);
+            app.labels.insert(IMAGE_USER.to_owned(), is_used.to_string());
+            if is_used {
+                app.use_image_user();
+            }
         }
+    }
+}
+
+/// Returns whether a service has files that it wrote as the user of the machines, and that the user of its image may be unable
+/// to read. `present`: its stored definition.
+fn has_files_of_submitter(app: &App, present: Option<&App>, state: &State) -> bool {
+    let is_submitter = |user: &Option<String>| user.as_deref() != Some(ROOT);
+    match present {
+        Some(it) => is_submitter(&it.user) && !it.has_image_user() && it.writes_lasting_files(),
+        None => state.volumes.iter().any(|it| {
+            let has_image_user = it.labels.get(IMAGE_USER).is_some_and(|it| it == "true");
+            it.app == app.id && is_submitter(&it.user) && !has_image_user
+        }),
     }
 }
 
@@ -105,17 +135,18 @@ pub(super) fn check(
 /// Warns about services that do not run as the users of their images, unless that was chosen.
 pub(super) fn warn<'a>(views: impl Iterator<Item = &'a AppView>) {
     let mut services: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for view in views.filter(|view| !view.app.labels.contains_key(RUN_AS)) {
+    for view in
+        views.filter(|it| !it.app.has_image_user() && !it.app.labels.contains_key(IMAGE_USER))
+    {
         if let Some(user) = view.app.user.as_deref().filter(|user| *user != ROOT) {
             services.entry(user).or_default().push(name(view));
         }
     }
     for (user, services) in services {
         output::note(&format!(
-            "warning: {}: agents that run as root start these as {user}, not as the users of their images, and refuse `user`. \
-             --run-as=root changes that, if an operator lets you run tasks as root. Otherwise use images that work as any user: \
-             programs that look up its name, such as PostgreSQL, need the volume /etc/passwd:/etc/passwd:ro. --run-as={user} \
-             omits this warning",
+            "warning: {}: agents that run as root still start these as {user}, who has written their files. `tepui compose up \
+             --image-user` starts them as the users of their images, for whom those files belong to root. \
+             --image-user=false omits this warning",
             services.join(", ")
         ));
     }

@@ -182,7 +182,9 @@ fn shown(view: &AppView, now_ms: u64) -> String {
     let hint = failed.and_then(|failure| hints::later(&command(view), has_image, &failure.message));
     let waiting =
         (!view.waits.is_empty()).then(|| hints::waiting_for_gpus(&app.need(), "services"));
-    let hint = hint.or(waiting.flatten());
+    let as_submitter = app.user.as_deref().filter(|_| has_image && !app.has_image_user());
+    let denied = failed.zip(as_submitter).and_then(|(it, user)| hints::denied(user, &it.message));
+    let hint = denied.or(hint).or(waiting.flatten());
     let rows = [
         ("app", Some(app.id.to_string())),
         ("name in DNS", name),
