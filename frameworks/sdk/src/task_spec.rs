@@ -93,6 +93,8 @@ static ONE_PER_AGENT: LazyLock<Constraint> =
 static RUNS_IMAGES: LazyLock<Constraint> = LazyLock::new(Constraint::runs_images);
 static PUBLISHES_PORTS: LazyLock<Constraint> = LazyLock::new(Constraint::publishes_ports);
 static SUPPORTS_UPLOADS: LazyLock<Constraint> = LazyLock::new(Constraint::supports_uploads);
+static HAS_IMAGE_USERS: LazyLock<Constraint> =
+    LazyLock::new(|| Constraint::requires(types::Ability::ImageUser));
 static SUPPORTS_SECRETS: LazyLock<Constraint> =
     LazyLock::new(|| Constraint::for_secrets(["VARIABLE"]).swap_remove(0));
 
@@ -172,6 +174,13 @@ impl TaskSpec {
             (has_container, &RUNS_IMAGES),
             (is_bridged, &PUBLISHES_PORTS),
             (has_secrets, &SUPPORTS_SECRETS),
+            (
+                self.options
+                    .container
+                    .iter()
+                    .any(|it| it.0 == mesos_api::ContainerOptions::IMAGE_USER),
+                &HAS_IMAGE_USERS,
+            ),
         ];
         let needed = all.into_iter().filter(|(is_needed, _)| *is_needed);
         needed.map(|(_, constraint)| &**constraint)

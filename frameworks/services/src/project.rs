@@ -1,6 +1,6 @@
 //! The record of a Compose project, which outlives its apps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::images::ImageFacts;
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,8 @@ pub struct Project {
     pub name: String,
     /// Images that the apps run, or will run after the next `up`.
     pub images: BTreeMap<PathId, Pinned>,
+    /// Apps that have written files as a user of the machines, which the user of their image may be unable to read.
+    pub as_submitter: BTreeSet<PathId>,
 }
 
 /// The image of an app of a project.

@@ -22,11 +22,13 @@ impl App {
         }
     }
 
-    /// Returns whether instances write files that outlast them: in volumes, or in directories of the machines.
-    pub fn writes_lasting_files(&self) -> bool {
+    /// Returns whether instances write to volumes or directories of the machines as the user of their task, not as that of
+    /// their image. For root, that is the same.
+    pub fn writes_as_submitter(&self) -> bool {
         let mut volumes = self.container.iter().flat_map(|it| &it.volumes);
         let is_of_machine = |path: &String| path.starts_with('/');
-        self.keeps_data()
-            || volumes.any(|it| it.mode == "RW" && it.host_path.iter().any(is_of_machine))
+        let writes = self.keeps_data()
+            || volumes.any(|it| it.mode == "RW" && it.host_path.iter().any(is_of_machine));
+        writes && !self.has_image_user() && self.user.as_deref() != Some("root")
     }
 }

@@ -129,6 +129,11 @@ impl ServiceScheduler {
         let before = self.project(&group).filter(|it| it.name == name).cloned();
         let mut project = before.unwrap_or(Project { name, ..Project::default() });
         for app in draft.change.apps.values().flatten() {
+            match app.writes_as_submitter() {
+                _ if draft.request.only_pull => {}
+                true => drop(project.as_submitter.insert(app.id.clone())),
+                false => drop(project.as_submitter.remove(&app.id)),
+            }
             if let (Some(facts), Some(docker)) = (draft.images.get(&app.id), app.docker()) {
                 let (image, facts) = (docker.image.clone(), facts.clone());
                 // A pull names only the images of apps.

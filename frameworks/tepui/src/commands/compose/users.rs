@@ -58,16 +58,21 @@ impl RunAsFlag {
                 app.user = Some(user);
             }
             let present = state.views.iter().map(|it| &it.app).find(|it| it.id == app.id);
-            let label = present.and_then(|it| it.labels.get(IMAGE_USER));
-            let chosen = self.image_user.or(label.and_then(|it| it.parse().ok()));
-            if chosen.is_none() && has_files_of_submitter(app, present, state) {
-                continue;
-            }
-            let is_used = chosen.unwrap_or(true);
-            app.labels.insert(IMAGE_USER.to_owned(), is_used.to_string());
-            if is_used {
-                app.use_image_user();
-            }
+            self.choose_image_user(app, present, state);
+        }
+    }
+
+    /// Decides whether an app runs as the user of its image. `present`: its stored definition.
+    fn choose_image_user(&self, app: &mut App, present: Option<&App>, state: &State) {
+        let label = present.and_then(|it| it.labels.get(IMAGE_USER));
+        let chosen = self.image_user.or(label.and_then(|it| it.parse().ok()));
+        if chosen.is_none() && has_files_of_submitter(app, present, state) {
+            return;
+        }
+        let is_used = chosen.unwrap_or(true);
+        app.labels.insert(IMAGE_USER.to_owned(), is_used.to_string());
+        if is_used {
+            app.use_image_user();
         }
     }
 }
@@ -75,12 +80,16 @@ impl RunAsFlag {
 /// Returns whether a service has files that it wrote as the user of the machines, and that the user of its image may be unable
 /// to read. `present`: its stored definition.
 fn has_files_of_submitter(app: &App, present: Option<&App>, state: &State) -> bool {
-    let is_submitter = |user: &Option<String>| user.as_deref() != Some(ROOT);
+    let record = state.record.as_ref();
     match present {
-        Some(it) => is_submitter(&it.user) && !it.has_image_user() && it.writes_lasting_files(),
+        Some(present) => present.writes_as_submitter(),
+        None if record.is_some_and(|it| it.as_submitter.contains(&app.id)) => true,
+        None if record.is_some_and(|it| it.images.contains_key(&app.id)) => false,
+        // Earlier releases have left no record.
         None => state.volumes.iter().any(|it| {
-            let has_image_user = it.labels.get(IMAGE_USER).is_some_and(|it| it == "true");
-            it.app == app.id && is_submitter(&it.user) && !has_image_user
+            it.app == app.id
+                && it.user.as_deref() != Some(ROOT)
+                && !it.labels.contains_key(IMAGE_USER)
         }),
     }
 }
@@ -180,6 +189,32 @@ mod tests {
             volumes: vec![serde_json::from_value(volume).unwrap()],
         };
         check(&app, &state, &[], Some("tepui")).is_ok()
+    }
+
+    #[test]
+    fn service_with_files_of_its_submitter_keeps_that_user_until_it_is_told_otherwise() {
+        let app = |volumes| {
+            let container = json!({"type": "MESOS", "docker": {"image": "db"}, "volumes": volumes});
+            let app = json!({"id": "/shop/db", "user": "shop", "container": container});
+            read_app(app, &PathId::root()).unwrap()
+        };
+        let (plain, with_data) =
+            (app(json!([])), app(json!([{"containerPath": "/a", "hostPath": "/b", "mode": "RW"}])));
+        let next = |image_user, present: Option<&App>, state: &State| {
+            let mut app = with_data.clone();
+            RunAsFlag { run_as: None, image_user }.choose_image_user(&mut app, present, state);
+            app
+        };
+        let mut state = State::default();
+        assert!(next(None, None, &state).has_image_user());
+        assert!(next(None, Some(&plain), &state).has_image_user());
+        assert!(!next(None, Some(&with_data), &state).has_image_user());
+        for choice in [true, false] {
+            let chosen = next(Some(choice), Some(&with_data), &state);
+            assert_eq!(next(None, Some(&chosen), &state).has_image_user(), choice);
+        }
+        state.record.get_or_insert_default().as_submitter.insert(plain.id.clone());
+        assert!(!next(None, None, &state).has_image_user(), "also after `down`");
     }
 
     #[test]
