@@ -23,7 +23,8 @@ const FORBIDDING: [(&str, &str, &str); 3] = [
     (
         "/proc/sys/kernel/apparmor_restrict_unprivileged_userns",
         "1",
-        "run `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0` and restart the agent",
+        "install the package of tepui, which has an AppArmor profile for /usr/bin/tepui, and start the agent from there. Or lift \
+         the restriction for all programs until the next boot: `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0`",
     ),
 ];
 

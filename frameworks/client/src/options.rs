@@ -21,8 +21,10 @@ pub struct Options {
     pub security: SecurityFiles,
     /// File with an access token. `None`: the client is a node of the cluster.
     pub token_file: Option<PathBuf>,
-    /// The role whose scheduler is used if there are several. `None`: the only role in which the client may run tasks.
+    /// The role whose scheduler is used if there are several. `None`: that in which the client may run tasks, or else `*`.
     pub role: Option<String>,
+    /// Whether a scheduler of another role is refused, even if it is the only one.
+    pub requires_role: bool,
     on_note: Option<Arc<Listener>>,
 }
 
@@ -45,6 +47,7 @@ impl Options {
             security: SecurityFiles::from_env(),
             token_file: set(TOKEN_FILE).map(PathBuf::from),
             role: set("TEPUI_ROLE"),
+            requires_role: false,
             on_note: None,
         }
     }

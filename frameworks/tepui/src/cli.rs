@@ -13,10 +13,11 @@ use crate::commands::debug::redact::without_credentials;
 use crate::commands::{
     actors, admin, agent, agents, attach, bench, certs, changes, check, completions, compose, cp,
     cron, debug, demo, example, exec, explain, forwarder, frameworks, hadoop, hidden, java_library,
-    jobs, keygen, kill, log, logs, man, master, mpi, ps, run, secrets, services, simulate,
-    snapshot, status, teardown, top, up, uploads, volumes,
+    jobs, keygen, kill, log, logs, man, master, mpi, ps, run, schedulers, secrets, services, setup,
+    simulate, snapshot, status, teardown, top, up, uploads, volumes,
 };
 use crate::logging::LogFlags;
+use crate::machine_defaults::MachineDefaults;
 use crate::{exit, habits, misplaced, output, settings};
 
 /// Examples at the end of the help.
@@ -78,6 +79,10 @@ impl Cli {
             Ok(Some(note)) => output::note(&format!("tepui: {note}")),
             Ok(None) => {}
             Err(error) => error.exit(),
+        }
+        if let Some(defaults) = MachineDefaults::find(&command, &matches) {
+            matches =
+                defaults.apply(without_empty_variables(Cli::command())).get_matches_from(arguments);
         }
         let cli = Cli::from_arg_matches_mut(&mut matches);
         cli.unwrap_or_else(|error| error.format(&mut command).exit())
@@ -208,8 +213,10 @@ pub(crate) enum Command {
     #[command(alias = "info")]
     Status(status::Args),
     Top(top::Args),
+    Setup(setup::Args),
     Master(Box<master::Args>),
     Agent(Box<agent::Args>),
+    Schedulers(schedulers::Args),
     Log(Box<log::Args>),
     Snapshot(Box<snapshot::Args>),
     Jobs(Box<jobs::Args>),
@@ -245,6 +252,7 @@ impl Command {
         match self {
             Command::Master(_) => Some("tepui-master"),
             Command::Agent(_) => Some("tepui-agent"),
+            Command::Schedulers(_) => Some("tepui-schedulers"),
             Command::Log(args) if args.is_daemon() => Some("tepui-log"),
             Command::Jobs(args) if args.is_daemon() => Some("tepui-jobs"),
             Command::Services(args) if args.is_daemon() => Some("tepui-services"),
@@ -284,6 +292,8 @@ impl Command {
             Command::Top(args) => top::run(&args),
             Command::Master(args) => master::run(*args),
             Command::Agent(args) => agent::run(*args),
+            Command::Setup(args) => setup::run(&args),
+            Command::Schedulers(args) => schedulers::run(&args),
             Command::Log(args) => log::run(&args),
             Command::Snapshot(args) => snapshot::run(&args),
             Command::Jobs(args) => jobs::run(*args),

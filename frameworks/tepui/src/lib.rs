@@ -30,6 +30,7 @@ mod images;
 mod job_files;
 mod last_words;
 mod logging;
+mod machine_defaults;
 mod mesos;
 mod misplaced;
 mod output;

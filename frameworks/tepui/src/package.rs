@@ -37,7 +37,7 @@ fn variables(command: &clap::Command) -> BTreeSet<String> {
 #[test]
 fn every_unit_starts_a_daemon_with_valid_flags() {
     let units = units();
-    assert_eq!(units.len(), 5);
+    assert_eq!(units.len(), 6);
     for (name, unit) in units {
         let [line] = values(&unit, "ExecStart")[..] else {
             panic!("{name} starts one program");

@@ -11,6 +11,8 @@ use text_file::settings::{self, Content, Setting};
 
 /// The settings file of the units.
 pub(crate) const FILE: &str = "/etc/default/tepui";
+/// Variable with the masters that commands use.
+pub(crate) const MASTER: &str = "TEPUI_MASTER";
 /// Maximum size of a settings file, in bytes.
 const FILE_MAX: u64 = 1 << 20;
 

@@ -27,6 +27,8 @@ pub(super) struct Listed {
     pub(super) identity: Identity,
     /// Roles whose share its tasks use.
     pub(super) roles: Vec<Role>,
+    /// Whether `tepui schedulers` runs it.
+    pub(super) is_supervised: bool,
 }
 
 impl Listed {
@@ -43,6 +45,41 @@ impl Listed {
         let is_active = self.state == FrameworkState::Active;
         self.address.filter(|_| is_active && is_it)
     }
+}
+
+/// The roles whose schedulers a client looks for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Preference {
+    /// The user requires this role.
+    Required(Role),
+    /// The user has set this role for all commands.
+    Set(Role),
+    /// The client may run tasks in these roles. Empty: in none, or that is unknown.
+    Granted(Vec<Role>),
+}
+
+/// Returns the schedulers of the preferred roles, or all if those have none and another one may serve.
+pub(super) fn prefer(mut listed: Vec<Listed>, preference: &Preference) -> Vec<Listed> {
+    let is_left = |one: &Listed| one.state != FrameworkState::Completed;
+    // These start a scheduler for each team, so the one that is missing is about to register.
+    let is_supervised = listed.iter().any(|one| one.is_supervised && is_left(one));
+    let any = [Role::any()];
+    let (roles, is_required) = match preference {
+        Preference::Required(role) => (std::slice::from_ref(role), true),
+        Preference::Set(role) => (std::slice::from_ref(role), is_supervised),
+        Preference::Granted(roles) if roles.is_empty() => (&any[..], false),
+        Preference::Granted(roles) => (&roles[..], is_supervised),
+    };
+    let is_own =
+        |one: &Listed| is_left(one) && roles.contains(one.roles.first().unwrap_or(&any[0]));
+    // A queue can serve several roles.
+    let is_shared = |one: &Listed| is_left(one) && one.roles.iter().any(|it| roles.contains(it));
+    if listed.iter().any(is_own) {
+        listed.retain(is_own);
+    } else if is_required || listed.iter().any(is_shared) {
+        listed.retain(is_shared);
+    }
+    listed
 }
 
 /// The scheduler of one kind that belongs to a master.
@@ -113,7 +150,33 @@ mod tests {
             address: Some(SocketAddr::from(([127, 0, 0, 1], port))),
             identity,
             roles: Vec::new(),
+            is_supervised: false,
         }
+    }
+
+    #[test]
+    fn role_of_the_client_is_preferred_and_otherwise_that_of_all() {
+        let role = |name: &str| name.parse::<Role>().unwrap();
+        let preferred = |names: &[&str], is_supervised, preference| {
+            let one =
+                |name: &&str| Listed { roles: vec![role(name)], is_supervised, ..own("a", 1) };
+            let left = prefer(names.iter().map(one).collect(), &preference);
+            left.iter().map(|it| it.roles[0].to_string()).collect::<Vec<_>>().join(" ")
+        };
+        let granted =
+            |names: &[&str]| Preference::Granted(names.iter().map(|it| role(it)).collect());
+        let all = ["*", "ads", "shop"];
+        assert_eq!(preferred(&all, false, granted(&["shop"])), "shop");
+        assert_eq!(preferred(&all, false, granted(&["ads", "shop"])), "ads shop");
+        assert_eq!(preferred(&all, true, granted(&["*"])), "*");
+        assert_eq!(preferred(&all, true, granted(&[])), "*");
+        assert_eq!(preferred(&["shop"], false, granted(&["*"])), "shop");
+        assert_eq!(preferred(&["*"], true, granted(&["shop"])), "");
+        let queue =
+            Listed { roles: vec![role("*"), role("shop")], is_supervised: true, ..own("a", 1) };
+        assert_eq!(prefer(vec![queue], &granted(&["shop"])).len(), 1);
+        assert_eq!(preferred(&["*"], false, Preference::Set(role("shop"))), "*");
+        assert_eq!(preferred(&["*"], false, Preference::Required(role("shop"))), "");
     }
 
     fn own(name: &str, port: u16) -> Listed {

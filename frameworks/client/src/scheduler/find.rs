@@ -15,8 +15,8 @@ use sdk::server::{GetFramework, Identifying, Served, identity_of};
 use tokio::time::{sleep, timeout};
 use types::{FrameworkId, Role};
 
-use super::belonging::{Identity, Listed, Selection, select, with_roles};
-use super::standby;
+use super::belonging::{Identity, Listed, Preference, Selection, prefer, select, with_roles};
+use super::{SUPERVISED, standby};
 use crate::addresses::{look_up_one, parse, pid_at, resolve};
 use crate::cluster::{ClusterClient, DETECTION};
 use crate::error::ErrorKind::{Invalid, NoLeader, NotFound, Unreachable};
@@ -28,6 +28,8 @@ use crate::route::Route;
 const IDENTIFICATION: Duration = Duration::from_secs(2);
 /// Maximum time for a scheduler that has just been started to register.
 const REGISTRATION: Duration = Duration::from_secs(2);
+/// Maximum time for `tepui schedulers` to start the scheduler of a role that has just got its first grant.
+const SUPERVISED_START: Duration = Duration::from_secs(10);
 /// Maximum time for a registered scheduler to reconnect, such as after a failover of the master.
 const RECONNECTION: Duration = Duration::from_secs(20);
 /// Pause between two requests for the schedulers of a master.
@@ -179,8 +181,13 @@ impl Finder {
         // Address of a scheduler that is connected to the master, but does not answer here.
         let mut silent = None;
         loop {
-            let listed = match self.list(&cluster).await {
-                Ok(listed) if listed.len() > 1 => of_own_role(&cluster, listed).await,
+            let listed = self.list(&cluster).await;
+            let is_supervised = listed.iter().flatten().any(|it| it.is_supervised);
+            let has_choice = is_supervised || self.options.requires_role;
+            let listed = match listed {
+                Ok(listed) if has_choice || listed.len() > 1 => {
+                    preference(&cluster).await.map(|it| prefer(listed, &it))
+                }
                 other => other,
             };
             let patience = match listed {
@@ -193,7 +200,7 @@ impl Finder {
                         let all = all.into_iter().map(|address| with_roles(&listed, address));
                         let all = all.collect::<Vec<_>>().join(", ");
                         return Err(Missing::Scheduler(Invalid.error(format!(
-                            "the master at {name} has more than one {what}: choose one with --{id} ({all})"
+                            "the master at {name} has more than one {what}: choose one with TEPUI_ROLE or --{id} ({all})"
                         ))));
                     }
                     Selection::Disconnected => {
@@ -201,6 +208,7 @@ impl Finder {
                         silent = active.and_then(|one| one.address);
                         RECONNECTION
                     }
+                    Selection::Missing if is_supervised => SUPERVISED_START,
                     Selection::Missing => REGISTRATION,
                 },
                 // Another master may take over.
@@ -237,8 +245,12 @@ impl Finder {
             }
             None => ("", ""),
         };
+        let (of_role, option) = match &self.options.role {
+            Some(role) => (format!(" of the role {role}"), format!(" --role={role}")),
+            None => (String::new(), String::new()),
+        };
         NotFound.error(format!(
-            "no {what}{seen} is connected to the master at {name}: start one with `tepui {id} start`, or name one with --{id}{grant}"
+            "no {what}{of_role}{seen} is connected to the master at {name}: start one with `tepui {id} start{option}`, or name one with --{id}{grant}"
         ))
     }
 
@@ -261,12 +273,14 @@ impl Finder {
                 }
                 _ => Identity::Silent,
             };
+            let is_supervised = framework.info.labels.get(SUPERVISED).is_some();
             listed.extend(framework.info.id.map(|id| Listed {
                 id,
                 state: framework.state,
                 address,
                 identity,
                 roles: framework.info.roles,
+                is_supervised,
             }));
         }
         Ok(listed)
@@ -438,23 +452,14 @@ fn at_address(listed: Vec<Listed>, address: SocketAddr) -> Option<FrameworkId> {
     listed.into_iter().find(is_it).map(|one| one.id)
 }
 
-/// Returns the schedulers of the user's [role](Options::role), or all if that role has none.
-async fn of_own_role(cluster: &ClusterClient, mut listed: Vec<Listed>) -> Result<Vec<Listed>> {
-    let role: Role = match &cluster.options().role {
-        Some(role) => parse(role).map_err(|error| error.context("invalid TEPUI_ROLE"))?,
-        None => {
-            let access = cluster.access().await.ok().filter(|it| !it.has_acls);
-            let roles = access.and_then(|it| it.client).map(|rights| rights.roles());
-            match &roles.unwrap_or_default()[..] {
-                [role] if !role.is_any() => role.clone(),
-                _ => return Ok(listed),
-            }
-        }
+/// Returns the user's [role](Options::role), or else those of the client's grants.
+async fn preference(cluster: &ClusterClient) -> Result<Preference> {
+    let options = cluster.options();
+    let Some(role) = &options.role else {
+        let access = cluster.access().await.ok().filter(|it| !it.has_acls);
+        let roles = access.and_then(|it| it.client).map(|rights| rights.roles());
+        return Ok(Preference::Granted(roles.unwrap_or_default()));
     };
-    let is_own =
-        |one: &Listed| one.roles.first() == Some(&role) && one.state != FrameworkState::Completed;
-    if listed.iter().any(is_own) {
-        listed.retain(is_own);
-    }
-    Ok(listed)
+    let role: Role = parse(role).map_err(|error| error.context("invalid TEPUI_ROLE"))?;
+    Ok(if options.requires_role { Preference::Required(role) } else { Preference::Set(role) })
 }

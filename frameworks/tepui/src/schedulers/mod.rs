@@ -1,9 +1,10 @@
-//! Schedulers with clients: the options to start one, and those that name one.
+//! Schedulers with clients: the options to start one, those that name one, and which ones a cluster needs.
 
 mod naming;
 mod start;
 mod uploading;
+pub(crate) mod wanted;
 
-pub(crate) use naming::{SchedulerFlag, options};
+pub(crate) use naming::{RoleFlag, SchedulerFlag, options};
 pub(crate) use start::{Kept, StartFlags};
 pub(crate) use uploading::upload;

@@ -1,8 +1,19 @@
 //! The options and variables by which commands name a scheduler.
 
-use client::SchedulerOptions;
+use client::{Options, SchedulerOptions};
+use types::Role;
 
 use crate::client::MasterFlag;
+use crate::flags;
+
+/// The role of a scheduler.
+#[derive(Debug, Clone, Default, clap::Args)]
+#[group(id = "scheduler_role")]
+pub(crate) struct RoleFlag {
+    /// Role whose scheduler is used, unless an address names one [default: $TEPUI_ROLE, or the role of your grant, or `*`]
+    #[arg(long, value_parser = flags::value::<Role>)]
+    pub(crate) role: Option<Role>,
+}
 
 /// Options that name a scheduler.
 pub(crate) trait SchedulerFlag {
@@ -10,6 +21,10 @@ pub(crate) trait SchedulerFlag {
     fn address(&self) -> Option<&str>;
     /// Returns the master that the scheduler belongs to.
     fn master(&self) -> &MasterFlag;
+    /// Returns the role that the scheduler must have. `None`: the client chooses.
+    fn role(&self) -> Option<&Role> {
+        None
+    }
 }
 
 /// Returns the options for the client. `variable`: the one that can name the scheduler.
@@ -18,7 +33,13 @@ pub(crate) fn options(flag: &impl SchedulerFlag, variable: &str) -> SchedulerOpt
     let (of_scheduler, of_master) = (set(variable), set("TEPUI_MASTER"));
     let scheduler = (flag.address(), of_scheduler.as_deref());
     let master = (flag.master().master.as_deref(), of_master.as_deref());
-    SchedulerOptions::new(flag.master().into(), named(scheduler, master))
+    let mut options = Options::from(flag.master());
+    let mut address = named(scheduler, master);
+    if let Some(role) = flag.role() {
+        (options.role, options.requires_role) = (Some(role.to_string()), true);
+        address = address.filter(|address| Some(address) != of_scheduler.as_ref());
+    }
+    SchedulerOptions::new(options, address)
 }
 
 /// Returns the scheduler that the user has named. `None`: it is the one that belongs to the master.

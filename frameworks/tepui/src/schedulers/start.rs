@@ -26,6 +26,9 @@ pub(crate) struct StartFlags {
     /// Also use agents with GPUs. By default, masters offer these only to schedulers with this option
     #[arg(long)]
     gpus: bool,
+    /// Mark the scheduler as one that `tepui schedulers` runs
+    #[arg(long, hide = true)]
+    supervised: bool,
     #[command(flatten)]
     pub(crate) master: MasterFlag,
     /// Further roles in which the scheduler runs tasks.
@@ -106,6 +109,9 @@ impl StartFlags {
             labels: info.labels.with(DRAIN_LABEL, DRAIN_WAIT),
             ..info
         };
+        if self.supervised {
+            info.labels = info.labels.with(client::SUPERVISED, "yes");
+        }
         if self.gpus {
             info.capabilities.insert(FrameworkCapability::GpuResources);
         }

@@ -24,6 +24,7 @@ mod recovery;
 mod replacing_masters;
 mod schedulers;
 mod sending;
+mod setup;
 mod three_masters;
 mod troubleshooting;
 mod upgrade;

@@ -17,10 +17,12 @@ use crate::{images, manual};
 const REGISTRY_DELAY: Duration = Duration::from_millis(400);
 /// Address of the login provider on each master. Only addresses of the same machine may use plain HTTP.
 const PROVIDER: &str = "127.0.0.1:5556";
-/// Settings of `n1` to `n3`. The isolators need no control groups, which these machines do not have.
-const SETTINGS: &str = "MESOS_DOCKER_REGISTRY=http://10.0.0.4:5000\n\
-                        MESOS_ISOLATION=filesystem/linux,docker/runtime,namespaces/pid,namespaces/ipc\n\
-                        TEPUI_SECRETS_KEY_FILE=/etc/tepui/secrets.key\nTEPUI_OIDC=/etc/tepui/oidc.json\n";
+/// Settings for the images of the registry. The isolators need no control groups, which these machines do not have.
+pub(crate) const IMAGES: &str = "MESOS_DOCKER_REGISTRY=http://10.0.0.4:5000\n\
+                                 MESOS_ISOLATION=filesystem/linux,docker/runtime,namespaces/pid,namespaces/ipc\n";
+/// Further settings of `n1` to `n3`.
+const SETTINGS: &str =
+    "TEPUI_SECRETS_KEY_FILE=/etc/tepui/secrets.key\nTEPUI_OIDC=/etc/tepui/oidc.json\n";
 /// Users of all machines, with their ids. Tasks of the teams run as the first two, and `dev` types the commands.
 const USERS: [(&str, u32); 3] = [("shop", 4001), ("data", 4002), ("dev", 4003)];
 
@@ -80,7 +82,7 @@ impl Teams {
             fs::write(machine.path("/etc/tepui/oidc.json"), login::settings(PROVIDER)).unwrap();
             login::serve(cluster.listen(number, PROVIDER));
         }
-        cluster.configure(SETTINGS);
+        cluster.configure(&format!("{IMAGES}{SETTINGS}"));
         let teams = Teams { cluster };
         teams.add_team("shop", 1);
         teams.add_team("data", 2);

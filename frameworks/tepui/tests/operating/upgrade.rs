@@ -10,7 +10,7 @@ use crate::manual;
 const SETTINGS: &str = "TEPUI_SERVICES_STATE=masters";
 /// Stands in for apt: restarts the units that run, as the package does.
 const APT: &str = "#!/bin/sh
-systemctl try-restart tepui-master tepui-agent tepui-services tepui-jobs tepui-cron
+systemctl try-restart tepui-master tepui-agent tepui-schedulers tepui-services tepui-jobs tepui-cron
 ";
 /// Stores the running instances in the file `tasks`. Clients of a real cluster use DNS or a load balancer.
 const LOOK: &str = r#"

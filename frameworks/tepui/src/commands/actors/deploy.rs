@@ -27,7 +27,7 @@ use services::path::PathId;
 use services::protocol::{Apply, Foresee, Peers, Remove, Show};
 use services::scheduler::Impossibles;
 use services::view::AppView;
-use types::{Role, Scalar};
+use types::Scalar;
 
 use super::deployed::{Apps, Cluster, Member, counted};
 use super::left::EarlierVolumes;
@@ -93,9 +93,6 @@ pub(super) struct Args {
     /// Operating system user to run as. Cannot change later [default: you, or with an access token the user of your grant]
     #[arg(long, value_name = "USER")]
     run_as: Option<String>,
-    /// Role in which the program must run [default: that of the scheduler of services]
-    #[arg(long)]
-    role: Option<Role>,
     /// Number of copies of the store, each on another machine: 1, 3 or 5. Cannot change later [default: 3]
     #[arg(long, value_name = "COUNT", help_heading = "Store")]
     replicas: Option<u32>,
@@ -182,7 +179,9 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let executable = read_executable(&args.path)?;
     let backup = args.restore.as_deref().map(|file| backup::read(file, &name)).transpose()?;
     let cluster = Cluster::connect(&args.services).await?;
-    if let Some(role) = args.role.as_ref().filter(|role| **role != cluster.role) {
+    if let Some(role) =
+        crate::schedulers::SchedulerFlag::role(&args.services).filter(|role| **role != cluster.role)
+    {
         bail!(
             "the scheduler of services has the role {}, not {role}: name another one with --services, or start one with `tepui \
              services start --role={role}`",

@@ -127,7 +127,7 @@ fn units(args: &Args) -> Result<Vec<Unit>> {
     let find = |name: &String| {
         let missing = || {
             let text = format!(
-                "there is no unit {name}: use master, agent, services, jobs or cron, or give the \
+                "there is no unit {name}: use master, agent, schedulers, services, jobs or cron, or give the \
                  command line of the daemon after `--`"
             );
             exit::error(exit::USAGE, text)

@@ -13,9 +13,10 @@ use crate::cli::{Cli, command_path, without_variables};
 use crate::{early_options, mesos, settings};
 
 /// The units of the package, as installed. For machines without systemd.
-const PACKAGED: [(&str, &str); 5] = [
+const PACKAGED: [(&str, &str); 6] = [
     ("tepui-master", include_str!("../../../package/tepui-master.service")),
     ("tepui-agent", include_str!("../../../package/tepui-agent.service")),
+    ("tepui-schedulers", include_str!("../../../package/tepui-schedulers.service")),
     ("tepui-services", include_str!("../../../package/tepui-services.service")),
     ("tepui-jobs", include_str!("../../../package/tepui-jobs.service")),
     ("tepui-cron", include_str!("../../../package/tepui-cron.service")),

@@ -4,7 +4,7 @@ use client::{SchedulerClient, SchedulerOptions};
 use cron::timetable::Timetable;
 
 use crate::client::MasterFlag;
-use crate::schedulers::{self, SchedulerFlag};
+use crate::schedulers::{self, RoleFlag, SchedulerFlag};
 
 /// The address of the cron scheduler.
 #[derive(Debug, Clone, clap::Args)]
@@ -14,13 +14,19 @@ pub(super) struct CronFlag {
     #[arg(long, value_name = "ADDRESS", env = "TEPUI_CRON")]
     cron: Option<String>,
     #[command(flatten)]
+    role: RoleFlag,
+    #[command(flatten)]
     master: MasterFlag,
 }
 
 impl CronFlag {
     /// Returns the scheduler that the environment names, or the one that belongs to the master.
     pub(super) fn of(master: &MasterFlag) -> CronFlag {
-        CronFlag { cron: std::env::var("TEPUI_CRON").ok(), master: master.clone() }
+        CronFlag {
+            cron: std::env::var("TEPUI_CRON").ok(),
+            role: RoleFlag::default(),
+            master: master.clone(),
+        }
     }
 }
 
@@ -40,5 +46,9 @@ impl SchedulerFlag for CronFlag {
 
     fn master(&self) -> &MasterFlag {
         &self.master
+    }
+
+    fn role(&self) -> Option<&types::Role> {
+        self.role.role.as_ref()
     }
 }

@@ -29,6 +29,9 @@ pub(super) struct Args {
     /// Port to listen on; 0 for any free port
     #[arg(long, default_value_t = CRON_PORT, value_parser = flags::value::<u16>)]
     port: u16,
+    /// Name of the framework
+    #[arg(long, default_value = "cron")]
+    name: String,
     /// Number of ended runs to remember for each job
     #[arg(long, value_name = "COUNT", alias = "remember", default_value_t = Limits::default().remembered)]
     history_limit: usize,
@@ -50,6 +53,6 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         disable_after: args.disable_after_failures,
         ..Limits::default()
     });
-    let kept = Kept { name: "cron", port: args.port, state: &args.state, reserves_for: None };
+    let kept = Kept { name: &args.name, port: args.port, state: &args.state, reserves_for: None };
     commands::alone(args.start.serve(timetable, kept, |_| {}))
 }

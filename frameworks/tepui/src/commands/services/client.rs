@@ -4,7 +4,7 @@ use client::{SchedulerClient, SchedulerOptions};
 use services::scheduler::ServiceScheduler;
 
 use crate::client::MasterFlag;
-use crate::schedulers::{self, SchedulerFlag};
+use crate::schedulers::{self, RoleFlag, SchedulerFlag};
 
 /// The address of the services scheduler.
 #[derive(Debug, Clone, clap::Args)]
@@ -14,13 +14,19 @@ pub(in crate::commands) struct ServicesFlag {
     #[arg(long, value_name = "ADDRESS", env = "TEPUI_SERVICES")]
     services: Option<String>,
     #[command(flatten)]
+    role: RoleFlag,
+    #[command(flatten)]
     master: MasterFlag,
 }
 
 impl ServicesFlag {
     /// Returns the scheduler that the environment names, or the one that belongs to the master.
     pub(in crate::commands) fn of(master: &MasterFlag) -> ServicesFlag {
-        ServicesFlag { services: std::env::var("TEPUI_SERVICES").ok(), master: master.clone() }
+        ServicesFlag {
+            services: std::env::var("TEPUI_SERVICES").ok(),
+            role: RoleFlag::default(),
+            master: master.clone(),
+        }
     }
 }
 
@@ -40,5 +46,9 @@ impl SchedulerFlag for ServicesFlag {
 
     fn master(&self) -> &MasterFlag {
         &self.master
+    }
+
+    fn role(&self) -> Option<&types::Role> {
+        self.role.role.as_ref()
     }
 }

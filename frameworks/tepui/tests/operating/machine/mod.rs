@@ -15,7 +15,7 @@ const COMMAND_SECONDS: &str = "180";
 /// Maximum time for an expected state. Some are only reached after time limits of the daemons have passed.
 const SETTLED: Duration = Duration::from_secs(120);
 /// Programs that stand in for those of an installed system. They are beside this file.
-const PROGRAMS: [&str; 4] = ["boot", "journalctl", "sudo", "systemctl"];
+const PROGRAMS: [&str; 5] = ["boot", "journalctl", "ssh", "sudo", "systemctl"];
 /// Contains a link to each unit that starts with the machine.
 const ENABLED: &str = "/etc/systemd/system/multi-user.target.wants";
 /// User id of `tepui`, the user of masters.
@@ -58,7 +58,7 @@ impl Machine {
         copy.args(PROGRAMS.map(|name| programs.join(name)));
         assert!(copy.arg(directory.join("bin")).status().unwrap().success());
         let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("package");
-        for unit in ["master", "agent", "services", "jobs", "cron"] {
+        for unit in ["master", "agent", "schedulers", "services", "jobs", "cron"] {
             let unit = format!("tepui-{unit}.service");
             fs::copy(package.join(&unit), directory.join("units").join(&unit)).unwrap();
         }

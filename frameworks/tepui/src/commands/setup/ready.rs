@@ -1,0 +1,113 @@
+//! Asks the daemons of a machine before and after its setup.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
+use api::master::{AgentState, FrameworkState};
+use client::Options;
+use election::HostPort;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::join::CLUSTER_KEY;
+use super::settings::Member;
+use super::units::{AGENT, MASTER, SCHEDULERS};
+use crate::client::Client;
+
+/// Maximum time for the daemons to start, elect a leader and register.
+const START: Duration = Duration::from_secs(60);
+/// Maximum time for a master to accept a connection.
+const CONNECT: Duration = Duration::from_secs(2);
+/// Pause between two checks.
+const POLL: Duration = Duration::from_millis(100);
+
+async fn listens(address: SocketAddr) -> bool {
+    matches!(timeout(CONNECT, TcpStream::connect(address)).await, Ok(Ok(_)))
+}
+
+/// Checks that the cluster which the package has started on this machine has no tasks. They would end with its agent.
+pub(super) async fn check_idle(has_secret: bool) -> Result<()> {
+    let mut options = Options::default();
+    options.security.secrets.extend(has_secret.then(|| CLUSTER_KEY.into()));
+    let listed = async { Client::new(options).await?.tasks(None, false).await };
+    let why = match listed.await {
+        Ok(tasks) if tasks.is_empty() => return Ok(()),
+        Ok(tasks) => format!("`tepui ps` lists {}", tasks.len()),
+        Err(error) => format!("they cannot be listed ({error})"),
+    };
+    bail!(
+        "the agent gets a new address, which ends its tasks, and {why}. To end them all: `systemctl kill --kill-who=main \
+         --signal=USR1 {AGENT}`"
+    )
+}
+
+/// Waits until the machine is part of the cluster, or only waits for other masters. Returns which of these is the case.
+pub(super) async fn wait(member: &Member, masters: &[(HostPort, SocketAddr)]) -> Result<String> {
+    let until = Instant::now() + START;
+    while member.is_master && !listens((member.ip, api::MASTER_PORT).into()).await {
+        ensure!(Instant::now() < until, "the master does not start: {}", advice(MASTER));
+        sleep(POLL).await;
+    }
+    let mut absent = Vec::new();
+    for (host, address) in masters {
+        if !listens(*address).await {
+            absent.push(host.host.as_str());
+        }
+    }
+    let daemons = if member.is_master { "master, agent and schedulers" } else { "agent" };
+    let mut options = Options::default();
+    options.master = Some(member.masters.clone());
+    options.security.secrets = vec![CLUSTER_KEY.into()];
+    let waiting = || {
+        format!(
+            "started the {daemons}. A new cluster begins when all masters run, and {} cannot be reached yet: run `tepui setup \
+             FILE` there, with the file of `--masters`. If you have, open port {} in the firewalls",
+            absent.join(" and "),
+            api::MASTER_PORT
+        )
+    };
+    if absent.len() * 2 > masters.len() {
+        return Ok(waiting());
+    }
+    // A cluster that has begun needs only a majority.
+    let client =
+        match Client::patient(options, if absent.is_empty() { START } else { CONNECT }).await {
+            Ok(client) => client,
+            Err(_) if !absent.is_empty() => return Ok(waiting()),
+            Err(error) => {
+                bail!("{error}. All masters must be set up with the same file: {}", advice(MASTER))
+            }
+        };
+    while let Err(error) = check_registered(&client, member).await {
+        ensure!(Instant::now() < until, "{error:#}");
+        sleep(POLL).await;
+    }
+    Ok(format!("started the {daemons}: this machine is part of the cluster {}", member.masters))
+}
+
+/// Checks that the agent of this machine has registered, and on a master the schedulers too.
+async fn check_registered(client: &Client, member: &Member) -> Result<()> {
+    let agents = client.agents().await?;
+    let mut connected = agents
+        .iter()
+        .filter(|it| !matches!(it.state, AgentState::Disconnected | AgentState::Unreachable));
+    ensure!(
+        connected.any(|it| it.pid.upid().address().ip() == member.ip),
+        "the agent does not register: {}",
+        advice(AGENT)
+    );
+    if member.is_master {
+        let frameworks = client.frameworks().await?;
+        let active = frameworks.iter().filter(|it| it.state == FrameworkState::Active);
+        let kinds: Vec<&str> =
+            active.filter_map(|it| it.info.labels.get(sdk::server::LABEL)).collect();
+        let has_all = ["services", "jobs", "cron"].iter().all(|kind| kinds.contains(kind));
+        ensure!(has_all, "the schedulers do not register: {}", advice(SCHEDULERS));
+    }
+    Ok(())
+}
+
+fn advice(unit: &str) -> String {
+    format!("run `tepui check`, and see `journalctl -u {unit}`")
+}
