@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::claims::Refusal;
 use types::{Conversion, ExecutorInfo, Operation, OperationId, Resources, Role, TaskId, TaskInfo};
 
 use crate::cluster::{Agent, Framework};
 use crate::conversion::{self, ConversionError, Requested};
 use crate::need::of_operation;
 use crate::registry::Catalog;
-use crate::validation::{Conditions, TaskError, ValidationContext};
+use crate::validation::{Conditions, NamedVolumes, TaskError, ValidationContext};
 
 /// Result of an operation, or of one task in it.
 #[derive(Debug, PartialEq, Eq)]
@@ -47,7 +48,7 @@ pub(crate) enum GroupExecutor {
 /// Plans each operation on resources that were offered for a role. `ids` are those of the operations. Returns the steps, and
 /// the rest of `offered`.
 pub(crate) fn plan(
-    (framework, agent, uploads): (&Framework, &Agent, &Catalog),
+    (framework, agent, uploads, volumes): (&Framework, &Agent, &Catalog, &dyn NamedVolumes),
     (role, offered, conditions): (&Role, Resources, Conditions),
     operations: Vec<Operation>,
     ids: Vec<Option<OperationId>>,
@@ -60,6 +61,7 @@ pub(crate) fn plan(
         framework,
         agent,
         uploads,
+        volumes,
         role,
         left: offered,
         conditions,
@@ -116,6 +118,9 @@ fn convert(
         let requester = &context.framework.requester;
         requester.check_permission(need.permission, &need.object(), |_| Ok(()))?;
     }
+    if let Some(name) = context.volumes.destroyed_by(&context.agent.id, operation) {
+        return Err(ConversionError::Named(Box::new(Refusal::HasName { name: name.to_owned() })));
+    }
     let Some(rest) = context.left.checked_sub(&conversion.consumed) else {
         return Err(ConversionError::NotAvailable {
             operation: operation.name(),
@@ -130,7 +135,7 @@ fn convert(
 }
 
 fn launch(mut task: TaskInfo, context: &mut ValidationContext<'_>) -> Step {
-    let need = match context.validate(&task) {
+    let need = match context.resolve_volumes(&mut task).and_then(|()| context.validate(&task)) {
         Ok(need) => need,
         Err(fault) => {
             let task_id = task.task_id;
@@ -155,7 +160,11 @@ fn launch_group(
     context: &mut ValidationContext<'_>,
 ) -> Step {
     tasks.iter_mut().for_each(|task| task.executor = None);
-    let need = match context.validate_group(&executor, &tasks) {
+    let resolved = tasks.iter_mut().try_for_each(|task| {
+        let resolved = context.resolve_volumes(task);
+        resolved.map_err(|fault| TaskError::Member(task.task_id.clone(), Box::new(fault)))
+    });
+    let need = match resolved.and_then(|()| context.validate_group(&executor, &tasks)) {
         Ok(need) => need,
         Err(fault) => {
             let tasks = tasks.into_iter().map(|task| task.task_id).collect();
@@ -183,6 +192,22 @@ mod tests {
     use super::*;
     use api::master::FrameworkState;
     use types::{AgentId, AgentInfo, CommandInfo, ExecutorId, FrameworkInfo};
+
+    struct NoVolumes;
+
+    impl NamedVolumes for NoVolumes {
+        fn find(
+            &self,
+            _: &Role,
+            _: &types::VolumeMount,
+        ) -> Result<api::claims::NamedVolume, Refusal> {
+            Err(Refusal::NotYet)
+        }
+
+        fn name_of(&self, _: &AgentId, _: &types::Resource) -> Option<&str> {
+            None
+        }
+    }
 
     fn framework() -> Framework {
         let id = "f".parse().unwrap();
@@ -225,8 +250,12 @@ mod tests {
         let agent = agent();
         let role = Role::new(role).unwrap();
         let offered = (&role, agent.info.resources.clone(), Conditions::default());
-        let (steps, left) =
-            plan((&framework(), &agent, &Catalog::default()), offered, operations, Vec::new());
+        let (steps, left) = plan(
+            (&framework(), &agent, &Catalog::default(), &NoVolumes),
+            offered,
+            operations,
+            Vec::new(),
+        );
         let word = |step: Step| match step {
             Step::Launch { task, executor } => {
                 let with = if executor.is_some() { "+executor" } else { "" };
@@ -273,8 +302,12 @@ mod tests {
         let launch = Operation::Launch { tasks: vec![task("1", 1.0), low] };
         let lent = Conditions { is_lent: true, ..Conditions::default() };
         let offered = (&Role::any(), agent.info.resources.clone(), lent);
-        let (steps, _) =
-            plan((&framework(), &agent, &Catalog::default()), offered, vec![launch], Vec::new());
+        let (steps, _) = plan(
+            (&framework(), &agent, &Catalog::default(), &NoVolumes),
+            offered,
+            vec![launch],
+            Vec::new(),
+        );
         assert!(matches!(&steps[0], Step::Refuse { fault: TaskError::Lent, .. }));
         assert!(matches!(&steps[1], Step::Launch { .. }));
     }
@@ -291,8 +324,12 @@ mod tests {
             Conditions { time_limit: Some(Duration::from_secs(60)), ..Conditions::default() };
         let offered = (&Role::any(), agent.info.resources.clone(), conditions);
         let launch = vec![Operation::Launch { tasks }];
-        let (steps, _) =
-            plan((&framework(), &agent, &Catalog::default()), offered, launch, Vec::new());
+        let (steps, _) = plan(
+            (&framework(), &agent, &Catalog::default(), &NoVolumes),
+            offered,
+            launch,
+            Vec::new(),
+        );
         let launched = steps.iter().map(|it| matches!(it, Step::Launch { .. }));
         assert_eq!(launched.collect::<Vec<_>>(), [false, false, true]);
     }

@@ -3,7 +3,6 @@
 use types::{AgentId, Role};
 
 use crate::conversion::ConversionError;
-use crate::holdings::OverLimit;
 use crate::quota::QuotaError;
 use crate::registrar::RegistrarError;
 use crate::registry::{MachineFault, RegistryError};
@@ -48,9 +47,9 @@ pub(crate) enum ChangeError {
     /// Tasks use the resources, or the agent does not have them.
     #[error(transparent)]
     NotFree(ConversionError),
-    /// The reservation would take a role above the limit of its quota.
+    /// The reservation would take a role above the limit of its quota, or the volume has a name.
     #[error(transparent)]
-    OverLimit(OverLimit),
+    Refused(api::claims::Refusal),
     /// The agent could not change its reservations or volumes.
     #[error("the agent could not apply the operation: {0}")]
     NotConverted(String),

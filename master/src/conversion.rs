@@ -67,6 +67,9 @@ pub(crate) enum ConversionError {
     /// The framework lacks a permission.
     #[error(transparent)]
     NotAllowed(#[from] NotAllowed),
+    /// The volume has a name, and only a deletion by that name deletes it.
+    #[error(transparent)]
+    Named(Box<api::claims::Refusal>),
     /// The description of the agent would be too large.
     #[error("the agent has too many reservations and volumes: release some")]
     TooMany,

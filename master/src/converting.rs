@@ -225,6 +225,7 @@ impl Handler<ReportHoldings> for MasterProcess {
         if let Some(agent) = self.cluster.agent_mut(&agent_id) {
             agent.holdings = Arc::new(holdings);
         }
+        self.holdings_reported(&agent_id, ctx);
     }
 }
 

@@ -1,9 +1,10 @@
 //! Reservations and volumes for operators: lists them, and changes them.
 
-mod limits;
+pub(crate) mod limits;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::claims::Refusal;
 use api::master::{AgentHoldings, GetHoldings, GetHoldingsPage, GetLimitsLeft, HeldResources};
 use libproc::Soon;
 use libproc::prelude::*;
@@ -19,11 +20,10 @@ use crate::process::MasterProcess;
 use crate::queries::page;
 use crate::recovered::agent_of;
 use crate::snapshot::Snapshot;
-
-pub(crate) use limits::OverLimit;
+use crate::validation::NamedVolumes as _;
 
 /// Valid operations of an operator.
-struct Planned {
+pub(crate) struct Planned {
     steps: Vec<(Operation, Conversion)>,
     /// Offers that have to be rescinded before.
     offers: BTreeSet<OfferId>,
@@ -42,13 +42,26 @@ impl MasterProcess {
         done: Done,
         ctx: &Context<Self>,
     ) {
-        let planned = self.whole_snapshot().plan_conversions(agent_id, operations, principal);
-        let Planned { steps, offers, raised } = match planned {
-            Ok(planned) => planned,
-            Err(error) => return done.finish(Err(error)),
-        };
+        if let Some(name) = operations.iter().find_map(|it| self.destroyed_by(agent_id, it)) {
+            let name = name.to_owned();
+            return done.finish(Err(ChangeError::Refused(Refusal::HasName { name })));
+        }
+        match self.whole_snapshot().plan_conversions(agent_id, operations, principal) {
+            Ok(planned) => self.apply_conversions(agent_id, planned, Some(done), ctx),
+            Err(error) => done.finish(Err(error)),
+        }
+    }
+
+    /// Applies planned operations, and sends them to their agent. `done` is called when it has confirmed the last one.
+    pub(crate) fn apply_conversions(
+        &mut self,
+        agent_id: &AgentId,
+        Planned { steps, offers, raised }: Planned,
+        mut done: Option<Done>,
+        ctx: &Context<Self>,
+    ) {
         self.rescind(&offers, ctx);
-        let (last, mut done) = (steps.len().saturating_sub(1), Some(done));
+        let last = steps.len().saturating_sub(1);
         for (i, (operation, conversion)) in steps.into_iter().enumerate() {
             self.cluster.convert(agent_id, &conversion);
             let pending = PendingOperation {
@@ -75,7 +88,7 @@ impl MasterProcess {
 
 impl Snapshot {
     /// Checks the operations of an operator.
-    fn plan_conversions(
+    pub(crate) fn plan_conversions(
         &self,
         agent_id: &AgentId,
         operations: Vec<Operation>,
@@ -123,12 +136,12 @@ impl Snapshot {
         })?;
         let conversions: Vec<&Conversion> = steps.iter().map(|(_, it)| it).collect();
         let raised = limits::admit(&self.quotas, &conversions, |role| self.used_by(role));
-        let raised = raised.map_err(ChangeError::OverLimit)?;
+        let raised = raised.map_err(ChangeError::Refused)?;
         Ok(Planned { steps, offers, raised })
     }
 
     /// Returns what counts for the quota of a role, including its reservations on agents that a new master still awaits.
-    fn used_by(&self, role: &Role) -> ResourceQuantities {
+    pub(crate) fn used_by(&self, role: &Role) -> ResourceQuantities {
         let known = self.known_roles();
         let mut used = known.get(role).map(|it| it.consumed()).unwrap_or_default();
         for (_, record) in self.recovered.iter() {
@@ -212,7 +225,7 @@ impl Handler<GetHoldingsPage> for MasterProcess {
 
 impl ClusterState {
     /// Returns the tasks of an agent that have not ended.
-    fn live_tasks_on(&self, agent: &Agent) -> Vec<&Task> {
+    pub(crate) fn live_tasks_on(&self, agent: &Agent) -> Vec<&Task> {
         let of = |task: &api::agent::TaskOf| {
             let framework = self.framework(&task.framework_id)?;
             let task = framework.task(&task.task_id)?;

@@ -113,7 +113,7 @@ impl MasterProcess {
         };
         let before = (&role, offered.clone(), Conditions::of(offers.iter()));
         let (steps, left) =
-            plan((framework, agent, self.catalog()), before, operations, operation_ids);
+            plan((framework, agent, self.catalog(), &*self), before, operations, operation_ids);
         let launched = steps.iter().map(|step| match step {
             Step::Launch { .. } => 1,
             Step::LaunchGroup { tasks, .. } => tasks.len(),
@@ -241,7 +241,8 @@ impl MasterProcess {
     ) {
         for task_id in tasks {
             self.metrics.tasks_refused += 1;
-            let (state, source) = (TaskState::Error, Source::Master);
+            let state = if fault.is_temporary() { TaskState::Dropped } else { TaskState::Error };
+            let source = Source::Master;
             self.metrics.ended(framework_id, state, source, Some(reason));
             tracing::info!(framework = %framework_id, task = %task_id, %fault, "task refused");
             let status = TaskStatus::new(task_id, state, source, unix_ms())

@@ -173,6 +173,7 @@ impl MasterProcess {
         facts.listed_masters = self.options.masters.keys().copied().collect();
         facts.certificate_expires = ctx.node().security().certificate_expires();
         facts.uploads = self.uploads_without_copies(viewer);
+        facts.volumes = self.volumes_seen_by(viewer);
         (facts.master_started_ms, facts.now_ms) = (self.started_ms, unix_ms());
         Examination {
             facts,

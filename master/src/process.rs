@@ -19,6 +19,7 @@ use crate::audit::{Done, History, MachineEvents};
 use crate::awaited::AwaitedAgents;
 use crate::backlog::Backlog;
 use crate::change_error::ChangeError;
+use crate::claims::VolumeReports;
 use crate::cluster::{ClusterState, Framework, SnapshotMap};
 use crate::framework_metrics::EventCounts;
 use crate::held_offers::HeldOffers;
@@ -119,6 +120,8 @@ pub(crate) struct MasterProcess {
     pub(crate) task_names: BTreeSet<String>,
     /// Services with published ports.
     pub(crate) routing: Routing,
+    /// States of named volumes, and the clients that wait for a change.
+    pub(crate) volumes: VolumeReports,
     /// Transfers of uploads, and the files of all masters.
     pub(crate) uploading: Uploading,
     /// Number of agent registrations so far.
@@ -189,6 +192,7 @@ impl MasterProcess {
             sends_time_limits: false,
             task_names: BTreeSet::new(),
             routing: Routing::default(),
+            volumes: VolumeReports::default(),
             uploading: Uploading::new(Files::open(None), Masters::Listed(1), None),
             sessions: 0,
             reports: 0,
@@ -405,6 +409,7 @@ impl Actor for MasterProcess {
         self.survey_again(ctx);
         self.begin_routing(ctx);
         self.begin_uploads(ctx);
+        self.begin_volumes(ctx);
         tracing::info!(master = %self.info.id, address = %self.info.address, "master started");
     }
 

@@ -149,6 +149,7 @@ impl MasterProcess {
         ctx: &mut Context<Self>,
     ) {
         tracing::info!(agent = %id, %reason, "agent disconnected");
+        self.forget_disks(id, ctx);
         self.rescind_agent_offers(id, ctx);
         if let Some(agent) = self.cluster.agent_mut(id) {
             agent.connected = false;

@@ -16,8 +16,8 @@ use api::agent::{ChangeRoutes, SetRoutes, TaskOf};
 use api::master::{GetServices, ReportRoutes, SetServices};
 use api::services::{
     Backend, Changes, HeldRoutes, MachinePort, OtherMachines, PortOfMachines, PortReport,
-    PortState, Protocol, PublishedSummary, Routes, Scopes, Service, ServicePort, ServiceSummary,
-    Terms, scopes_digest,
+    PortState, PortUser, Protocol, PublishedSummary, Routes, Scopes, Service, ServicePort,
+    ServiceSummary, Terms, scopes_digest,
 };
 use libproc::env::Instant;
 use libproc::prelude::*;
@@ -471,14 +471,19 @@ impl MasterProcess {
         let ServiceRecord { service, refused, .. } = record;
         let published = service.info.ports.iter().filter_map(ServicePort::on_machines);
         let summary = |port: PortOfMachines| {
-            let obstacle =
-                refused.get(&port).and_then(|port| self.routing.services.obstacle(*port, record));
-            let name =
-                |other: Option<&Service>| other.map_or("a daemon", |it| &it.info.id).to_owned();
+            // A port that has become free is only published when the framework describes its services again.
+            let obstacle = refused.get(&port).map(|port| {
+                self.routing.services.obstacle(*port, record).unwrap_or((PortUser::Service, None))
+            });
+            let name = |user, other: Option<&Service>| match (user, other) {
+                (_, Some(other)) => other.info.id.clone(),
+                (PortUser::Service, None) => "another app".to_owned(),
+                (_, None) => "a daemon".to_owned(),
+            };
             let (machines, others) = self.machines_with(port, machines_max.unwrap_or(u32::MAX));
             PublishedSummary {
                 port,
-                taken_by: obstacle.map(|(_, other)| name(other)),
+                taken_by: obstacle.map(|(user, other)| name(user, other)),
                 used_by: obstacle.map(|(user, _)| user),
                 machines,
                 others,

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::authority::NotAllowed;
+use api::claims::{NamedVolume, Refusal, VolumeState};
 use api::uploads::UploadRefusal;
 use libproc::fits_in_a_message;
-use mesos_api::convert::UsedSecrets;
+use mesos_api::convert::{TaskMount, UsedSecrets};
+use types::{Ability, AgentId, Operation, Resource, VolumeMount};
 use types::{CommandInfo, Offer, PRIORITY_LABEL, Priority, TaskInfo, UploadDigest};
 use types::{ExecutorId, ExecutorInfo, InvalidInfo, MAX_TASK_DATA_BYTES, Resources, Role, TaskId};
 
@@ -84,6 +86,12 @@ pub(crate) enum TaskError {
     /// The role of the task does not have an upload.
     #[error(transparent)]
     Upload(UploadRefusal),
+    /// The description of a named volume is invalid.
+    #[error("{0}")]
+    Mount(String),
+    /// The task cannot mount a named volume.
+    #[error(transparent)]
+    Volume(Box<Refusal>),
     /// A different executor with this id is running.
     #[error("the executor {0} differs from the running one with this id")]
     OtherExecutor(ExecutorId),
@@ -101,6 +109,34 @@ impl TaskError {
             TaskError::Member(_, fault) => fault.is_unauthorized(),
             _ => false,
         }
+    }
+
+    /// Returns whether the same task may be valid in a moment: the agent has not reported its volumes yet.
+    pub(crate) fn is_temporary(&self) -> bool {
+        match self {
+            TaskError::Volume(refusal) => {
+                matches!(**refusal, Refusal::NotReady { state: VolumeState::Away, .. })
+            }
+            TaskError::Member(_, fault) => fault.is_temporary(),
+            _ => false,
+        }
+    }
+}
+
+/// The named volumes of the cluster.
+pub(crate) trait NamedVolumes {
+    /// Returns the volume that a task of a role gets for a mount.
+    fn find(&self, role: &Role, mount: &VolumeMount) -> Result<NamedVolume, Refusal>;
+
+    /// Returns the name of a persistent volume of an agent. `None`: it has none.
+    fn name_of(&self, agent_id: &AgentId, resource: &Resource) -> Option<&str>;
+
+    /// Returns the name of a volume that an operation would destroy. `None`: it destroys no named volume.
+    fn destroyed_by(&self, agent_id: &AgentId, operation: &Operation) -> Option<&str> {
+        let Operation::Destroy { volumes } = operation else {
+            return None;
+        };
+        volumes.iter().find_map(|volume| self.name_of(agent_id, volume))
     }
 }
 
@@ -125,11 +161,11 @@ impl Conditions {
 }
 
 /// Context in which a task is validated.
-#[derive(Debug)]
 pub(crate) struct ValidationContext<'a> {
     pub(crate) framework: &'a Framework,
     pub(crate) agent: &'a Agent,
     pub(crate) uploads: &'a Catalog,
+    pub(crate) volumes: &'a dyn NamedVolumes,
     /// Role of the offer.
     pub(crate) role: &'a Role,
     pub(crate) left: Resources,
@@ -235,6 +271,38 @@ impl ValidationContext<'_> {
             return Err(TaskError::GroupTooLarge { needed: resources, left: self.left.clone() });
         }
         Ok(Need { resources, executor })
+    }
+
+    /// Checks the named volumes of a task, and adds their roles and ids to it. So the agent mounts exactly these.
+    pub(crate) fn resolve_volumes(&self, task: &mut TaskInfo) -> Result<(), TaskError> {
+        let mut mounts = TaskMount::of_task(&task.opaque).map_err(TaskError::Mount)?;
+        if mounts.is_empty() {
+            return Ok(());
+        }
+        let user = task.command.as_ref().and_then(|command| command.user.as_deref());
+        let user = user.filter(|user| !user.is_empty()).or(self.framework.info.user.as_deref());
+        for one in &mut mounts {
+            let volume = self.volume_for(&one.mount, user.filter(|user| !user.is_empty()));
+            let volume = volume.map_err(|refusal| TaskError::Volume(Box::new(refusal)))?;
+            (one.role, one.mount.id) = (Some(volume.role), Some(volume.id));
+        }
+        let resolved = TaskMount::set_in(&task.opaque, &mounts);
+        task.opaque = resolved.map_err(|error| TaskError::Mount(error.to_string()))?;
+        Ok(())
+    }
+
+    fn volume_for(&self, mount: &VolumeMount, user: Option<&str>) -> Result<NamedVolume, Refusal> {
+        let volume = self.volumes.find(self.role, mount)?;
+        volume.check_user(user)?;
+        let (name, host) = (volume.name().to_owned(), volume.hostname.clone());
+        if volume.agent_id != self.agent.id && volume.state != VolumeState::Duplicate {
+            return Err(Refusal::Elsewhere { name, host });
+        }
+        volume.check_ready()?;
+        if !self.agent.info.abilities.has(Ability::NamedVolumes) {
+            return Err(Refusal::Unsupported { host: Some(host) });
+        }
+        Ok(volume)
     }
 
     /// Checks that the agent supports the secrets of a task.

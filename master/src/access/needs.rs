@@ -22,6 +22,29 @@ impl MasterProcess {
             Action::ChangeHoldings(_, operations) => {
                 operations.iter().flat_map(of_operation).collect()
             }
+            Action::Claim(claimed) if claimed.volumes.is_empty() => {
+                of_roles(Permission::RegisterFrameworks, [&claimed.role])
+            }
+            Action::Claim(claimed) => {
+                let role = Some(claimed.role.clone());
+                let as_user = claimed.user.iter().map(|user| Need {
+                    user: Some(user.clone()),
+                    ..Need::within(Permission::RunTasks, role.clone())
+                });
+                // A volume with a name can be deleted by the client that has named it.
+                let adopted = claimed.adopted.iter();
+                let adopted = adopted.map(|it| of_resource(Permission::DestroyVolumes, it));
+                let create = Need::within(Permission::CreateVolumes, role.clone());
+                [create].into_iter().chain(as_user).chain(adopted).collect()
+            }
+            Action::ChangeVolume(changed) => match changed.owner.clone() {
+                Some((user, principal)) => {
+                    let role = Some(changed.role.clone());
+                    vec![Need { permission: Permission::DestroyVolumes, role, user, principal }]
+                }
+                // Other teams are refused whether the volume exists or not.
+                None => of_roles(Permission::CreateVolumes, [&changed.role]),
+            },
             Action::SetQuotas(quotas) => of_roles(Permission::UpdateQuotas, quotas.keys()),
             Action::RemoveQuota(role) => of_roles(Permission::UpdateQuotas, [role]),
             Action::SetWeights(weights) => {

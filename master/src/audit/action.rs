@@ -3,8 +3,10 @@
 use api::access::AccessChange;
 use api::audit;
 use api::authority::{NotAllowed, Requester, owner_of};
+use api::claims::VolumeChange;
 use types::{AgentId, FrameworkId, Operation, Quota, Resources, Role, TaskId};
 
+use crate::claims::{ChangedVolume, Claimed};
 use crate::need::Need;
 use crate::process::MasterProcess;
 use crate::programs::Program;
@@ -27,6 +29,10 @@ pub(crate) enum Action {
     MarkAgentGone(AgentId),
     /// Changes the reservations and volumes of an agent.
     ChangeHoldings(AgentId, Vec<Operation>),
+    /// Claims ports and named volumes for a role.
+    Claim(Claimed),
+    /// Renames, resizes or deletes a named volume.
+    ChangeVolume(ChangedVolume),
     /// Sets quotas of roles.
     SetQuotas(Quotas),
     /// Removes the quota of a role.
@@ -123,6 +129,16 @@ impl MasterProcess {
             Action::CreateProgram(program)
             | Action::OpenProgram(program)
             | Action::RemoveProgram(program) => client.check_user(&program.user),
+            // The user of an unnamed volume is unknown.
+            Action::Claim(claimed) if !claimed.adopted.is_empty() => client.check_operator_user(),
+            Action::Claim(claimed) => match &claimed.user {
+                Some(user) if !claimed.volumes.is_empty() => client.check_owner(Some(user)),
+                Some(_) | None => Ok(()),
+            },
+            Action::ChangeVolume(changed) => match &changed.owner {
+                Some((user, _)) => client.check_owner(user.as_deref()),
+                None => Ok(()),
+            },
             Action::Upload(..) => Ok(()), // every client may start a framework
             Action::EndFramework(id) => self.check_framework(id, client),
             Action::KillTask(framework, task) => self.check_task(framework, task, client),
@@ -142,6 +158,10 @@ impl MasterProcess {
                 let what: Vec<String> = operations.iter().map(operation_text).collect();
                 self.on_agent("change_holdings", id).with(what.join(", "))
             }
+            Action::Claim(claimed) => {
+                audit::Action::work("claim_volumes", claimed.volumes.join(", "))
+            }
+            Action::ChangeVolume(changed) => volume_action(changed),
             Action::SetQuotas(quotas) => {
                 let roles: Vec<&str> = quotas.keys().map(Role::as_str).collect();
                 let action = audit::Action::change("set_quota", roles.join(", "));
@@ -234,6 +254,18 @@ impl MasterProcess {
             Some(name) => action.with(format!("of {name}")),
             None => action,
         }
+    }
+}
+
+fn volume_action(ChangedVolume { name, change, .. }: &ChangedVolume) -> audit::Action {
+    let action = |what| audit::Action::change(what, format!("{name:.255}"));
+    match change {
+        VolumeChange::Rename(new) => action("rename_volume").with(format!("to {new:.255}")),
+        VolumeChange::Abandon => action("abandon_volume"),
+        VolumeChange::Use { host } => action("use_volume").with(format!("on {host:.255}")),
+        VolumeChange::Resize(size) => action("resize_volume").with(format!("to {size} MiB")),
+        VolumeChange::Delete { .. } => action("delete_volume"),
+        _ => action("change_volume"),
     }
 }
 

@@ -18,11 +18,14 @@ const NAMES_BYTES_MAX: usize = 4_000;
 /// clients do not reach another team.
 const KEEP_MS: u64 = 60 * 60 * 1_000;
 
+/// Time in milliseconds for which a claimed port waits for its service.
+const CLAIM_MS: u64 = 2 * 60 * 1_000;
+
 /// A service, and the ports that it did not get. A removed service has a record without names and ports while it keeps ports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ServiceRecord {
     pub(crate) service: Service,
-    /// Published ports that a daemon or another service had before.
+    /// Published ports that a daemon or another service had when the framework last described the service.
     #[serde(default)]
     pub(crate) refused: BTreeSet<PortOfMachines>,
     #[serde(default)]
@@ -78,6 +81,8 @@ pub(crate) struct Services {
     last: u16,
     /// TCP ports of the cluster's daemons.
     daemons: BTreeMap<u16, PortUser>,
+    /// Ports that frameworks have claimed and do not publish yet, and until when, in milliseconds since 1970.
+    claimed: BTreeMap<PortOfMachines, (FrameworkId, Role, u64)>,
     /// Time of the last [`advance`](Services::advance), in milliseconds since 1970.
     now_ms: u64,
 }
@@ -139,6 +144,9 @@ impl Services {
         if let Some(holder) = self.holder(port) {
             return Some((PortUser::Service, Some(holder)));
         }
+        if self.claimed.get(&port).is_some_and(|(owner, ..)| *owner != of.service.framework_id) {
+            return Some((PortUser::Service, None));
+        }
         let keeper = self.records.values().find(|other| {
             other.kept.iter().any(|(kept, _)| *kept == port)
                 && other.scope.role != of.scope.role
@@ -171,7 +179,20 @@ impl Services {
                 owner: Some((id.clone(), role.clone())),
             }));
         }
+        claims.extend(self.claimed.iter().map(|(port, (id, role, _))| PortClaim {
+            port: *port,
+            user: PortUser::Service,
+            owner: Some((id.clone(), role.clone())),
+        }));
         claims
+    }
+
+    /// Keeps ports for a framework until it publishes them. No [claim](PortClaim::excludes) may exclude it from them.
+    pub(crate) fn claim(&mut self, (id, role): (&FrameworkId, &Role), ports: &[PortOfMachines]) {
+        let held: BTreeSet<PortOfMachines> = self.iter().flat_map(ServiceRecord::ports).collect();
+        for port in ports.iter().filter(|port| !held.contains(port)) {
+            self.claimed.insert(*port, (id.clone(), role.clone(), self.now_ms + CLAIM_MS));
+        }
     }
 
     /// Returns the ports that both a service and a daemon have.
@@ -190,6 +211,7 @@ impl Services {
         let is_over = |it: &ServiceRecord| it.kept.iter().any(|(_, until)| *until <= now_ms);
         let has_changed = daemons != self.daemons || self.records.values().any(is_over);
         (self.now_ms, self.daemons) = (now_ms, daemons);
+        self.claimed.retain(|_, (.., until_ms)| *until_ms > now_ms);
         if has_changed { self.replace(self.clone()) } else { ServiceChanges::default() }
     }
 
@@ -219,6 +241,7 @@ impl Services {
         for info in removals.into_iter().chain(services) {
             next.set_one(framework_id, role, info)?;
         }
+        next.retry_ports(framework_id);
         Ok(self.replace(next))
     }
 
@@ -227,17 +250,18 @@ impl Services {
         let mut next = self.clone();
         let records = &mut next.records;
         records.retain(|_, record| record.service.framework_id != *framework_id);
+        next.claimed.retain(|_, (owner, ..)| owner != framework_id);
         self.replace(next)
     }
 
-    /// Continues with `next`, after freeing and assigning its ports. Returns the differences.
+    /// Continues with `next`, after freeing its ports. Returns the differences.
     fn replace(&mut self, mut next: Services) -> ServiceChanges {
         let now_ms = next.now_ms;
         for record in next.records.values_mut() {
             record.kept.retain(|(_, until_ms)| *until_ms > now_ms);
         }
-        next.assign_free_ports();
         let held: BTreeSet<PortOfMachines> = next.iter().flat_map(ServiceRecord::ports).collect();
+        next.claimed.retain(|port, _| !held.contains(port));
         next.records.retain(|_, record| {
             record.kept.retain(|(port, _)| !held.contains(port));
             !record.service.info.is_empty() || !record.kept.is_empty()
@@ -305,13 +329,14 @@ impl Services {
         }
     }
 
-    /// Gives each free port to the first service that has requested it.
-    fn assign_free_ports(&mut self) {
+    /// Gives the services of a framework the ports that a later one in the same list has given up.
+    fn retry_ports(&mut self, framework_id: &FrameworkId) {
         let refused = |record: &ServiceRecord| {
             let number = record.service.number;
             record.refused.iter().map(move |port| (number, *port)).collect::<Vec<_>>()
         };
-        let refused: Vec<(u16, PortOfMachines)> = self.iter().flat_map(refused).collect();
+        let own = self.iter().filter(|record| record.service.framework_id == *framework_id);
+        let refused: Vec<(u16, PortOfMachines)> = own.flat_map(refused).collect();
         for (number, port) in refused {
             let record = self.records.get(&number);
             if record.is_some_and(|it| self.obstacle(port, it).is_none())
@@ -439,6 +464,8 @@ mod tests {
             same_role.set((&other, &role(&shop)), new, true).unwrap();
             assert_eq!(holder(&same_role).as_deref(), Some("/new"));
             services.advance(KEEP_MS, BTreeMap::new());
+            assert_eq!(holder(&services), None, "a refused service does not wait for the port");
+            services.set((&data, &role(&data)), vec![info("/dash", &[8000])], true).unwrap();
             assert_eq!(holder(&services).as_deref(), Some("/dash"));
         }
     }
@@ -497,13 +524,26 @@ mod tests {
         services.set((&two, &role(&two)), vec![datagrams], false).unwrap();
         assert_eq!(routed(&services), [1, 1, 1], "another protocol has its own ports");
         services.remove_framework(&one);
-        assert_eq!(holder(&services, 8000).as_deref(), Some("/b"));
-        assert_eq!(routed(&services), [2, 1]);
+        assert_eq!(holder(&services, 8000), None);
+    }
+
+    #[test]
+    fn claimed_port_waits_for_its_framework_for_a_while() {
+        let (mut services, one, two) = (Services::default(), framework("one"), framework("two"));
+        services.claim((&one, &role(&one)), &[tcp(1), tcp(2)]);
+        let gets = |services: &mut Services, id: &FrameworkId, port| {
+            services.set((id, &role(id)), vec![info("/a", &[port])], true).unwrap();
+            services.holder(tcp(port)).is_some_and(|it| it.framework_id == *id)
+        };
+        assert!(!gets(&mut services, &two, 1) && gets(&mut services, &one, 1));
+        assert!(!gets(&mut services, &two, 2));
+        services.advance(CLAIM_MS, BTreeMap::new());
+        assert!(gets(&mut services, &two, 2));
     }
 
     proptest! {
         #[test]
-        fn every_wanted_port_has_one_service_or_is_kept(
+        fn no_port_has_two_services_or_is_both_kept_and_published(
             steps in prop::collection::vec((0..3_u8, 0..4_u8, prop::collection::btree_set(1..6_u16, 0..4), any::<bool>()), 1..20),
         ) {
             let mut services = Services::default();
@@ -520,13 +560,15 @@ mod tests {
                 prop_assert_eq!(&stored, &services.records);
                 for port in 1..6 {
                     let wants = |it: &&ServiceRecord| {
-                        it.service.info.ports.iter().any(|it| it.published == Some(port))
+                        it.service.framework_id == framework_id
+                            && it.service.info.ports.iter().any(|it| it.published == Some(port))
                     };
                     let holders = services.iter().filter(|it| it.has(tcp(port))).count();
                     let wanted = services.iter().filter(wants).count();
                     let keeps = |it: &ServiceRecord| it.kept.iter().any(|(it, _)| *it == tcp(port));
                     let is_kept = services.records.values().any(keeps);
-                    prop_assert_eq!(holders, if is_kept { 0 } else { wanted.min(1) });
+                    prop_assert!(holders <= usize::from(!is_kept));
+                    prop_assert!(wanted == 0 || is_kept || holders == 1, "a free port is refused");
                 }
             }
         }

@@ -1,28 +1,12 @@
 //! Checks that reservations keep roles within the limits of their quotas. Pure.
 //!
-//! Frameworks reserve and use what they are offered, and the allocator applies the limits to offers. Requests of the operator API
+//! Frameworks reserve and use what they are offered, and the allocator applies the limits to offers. Claims and the operator API
 //! take free resources without an offer, so they are checked here. Volumes consist of reserved disk space.
 
-use types::{
-    Conversion, ResourceLimits, ResourceName, ResourceQuantities, Resources, Role, Scalar,
-};
+use api::claims::Refusal;
+use types::{Conversion, ResourceLimits, ResourceQuantities, Resources, Role};
 
 use crate::quota::Quotas;
-
-/// Error: a role would use more than its limit.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the role {role} has a limit of {name}:{limit}, of which its tasks, reservations and volumes use {name}:{used}, so it cannot \
-     get {name}:{more} more: release some (see `tepui admin reservations {role}`), or ask an operator to raise the limit with \
-     `tepui admin quota {role}`"
-)]
-pub(crate) struct OverLimit {
-    role: Role,
-    name: ResourceName,
-    limit: Scalar,
-    used: Scalar,
-    more: Scalar,
-}
 
 /// Returns the amounts that are reserved for a role and those below it.
 pub(super) fn reserved_for(role: &Role, resources: &Resources) -> ResourceQuantities {
@@ -54,11 +38,11 @@ pub(super) fn left(
 
 /// Checks conversions that are applied together, and returns the roles with a limit whose use they raise. `used` returns what
 /// counts for the quota of a role so far. A role above its limit may still release and rearrange what it has.
-pub(super) fn admit(
+pub(crate) fn admit(
     quotas: &Quotas,
     conversions: &[&Conversion],
     used: impl Fn(&Role) -> ResourceQuantities,
-) -> Result<Vec<Role>, OverLimit> {
+) -> Result<Vec<Role>, Refusal> {
     let mut raised = Vec::new();
     for (role, quota) in quotas {
         let (mut before, mut added) = (ResourceQuantities::new(), ResourceQuantities::new());
@@ -75,7 +59,7 @@ pub(super) fn admit(
             let used = used.get(name);
             if let Some(limit) = quota.limits.get(name).filter(|limit| used + more > *limit) {
                 let (role, name) = (role.clone(), name.clone());
-                return Err(OverLimit { role, name, limit, used, more });
+                return Err(Refusal::OverLimit { role, name, limit, used, more });
             }
         }
         raised.push(role.clone());

@@ -94,7 +94,7 @@ impl From<ChangeError> for ApiError {
             | ChangeError::Upload(_)
             | ChangeError::AgentRemoved
             | ChangeError::NotFree(_)
-            | ChangeError::OverLimit(_)
+            | ChangeError::Refused(_)
             | ChangeError::Overcommitted(_) => StatusCode::CONFLICT,
             ChangeError::NotConverted(_) => StatusCode::INTERNAL_SERVER_ERROR,
             ChangeError::AlreadyBecomesGone(_)

@@ -8,6 +8,7 @@ mod programs;
 mod record;
 mod restored;
 mod uploads;
+mod volumes;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,6 +29,7 @@ pub(crate) use record::{AgentRecord, FrameworkRecord, PREFIXES, Presence, Record
 pub use restored::with_history;
 pub use uploads::uploads_in;
 pub(crate) use uploads::{Catalog, CatalogChange, UploadKey, UploadRecord};
+pub(crate) use volumes::{VOLUMES, VolumeChanges, VolumeId, VolumeRecord, VolumeRecords};
 
 /// A change of the registry. It takes effect after it has been stored.
 #[derive(Debug, Clone, PartialEq)]
@@ -109,6 +111,8 @@ pub(crate) enum Operation {
     SetServices(ServiceChanges),
     /// Changes the records of uploads.
     ChangeUploads(CatalogChange),
+    /// Changes the records of named volumes.
+    SetVolumes(VolumeChanges),
     /// Adds changes to the history.
     AddChanges(Vec<Entry>),
     /// Sets the rules for what each client may do.
@@ -204,6 +208,7 @@ pub(crate) struct Registry {
     /// Services with published ports, by number.
     services: BTreeMap<u16, ServiceRecord>,
     uploads: Catalog,
+    volumes: VolumeRecords,
     changes: Changes,
     /// `None`: the rules were never changed.
     access: Option<AccessRecord>,
@@ -257,6 +262,7 @@ impl Registry {
                     registry.services.insert(record.service.number, record);
                 }
                 Record::Uploads(record) => registry.uploads.restore(record),
+                Record::Volume(record) => registry.volumes.insert(record),
                 Record::Change(change) => registry.changes.restore(change),
                 Record::Access(access) => registry.access = Some(access),
             }
@@ -323,6 +329,11 @@ impl Registry {
     /// Returns the uploads.
     pub(crate) fn uploads(&self) -> &Catalog {
         &self.uploads
+    }
+
+    /// Returns the named volumes.
+    pub(crate) fn volumes(&self) -> &VolumeRecords {
+        &self.volumes
     }
 
     /// Returns the newest changes of the cluster.
@@ -457,6 +468,7 @@ impl Registry {
                 }
             }
             Operation::ChangeUploads(change) => self.uploads.apply(change, &mut edits),
+            Operation::SetVolumes(changes) => self.volumes.apply(changes, &mut edits),
             Operation::AddChanges(entries) => self.changes.add(entries, &mut edits),
             Operation::SetAccess(access) => {
                 fits(&access)?;

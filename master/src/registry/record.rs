@@ -13,7 +13,7 @@ use types::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Quota, Role};
 use super::changes::ChangeRecord;
 use super::programs::{PROGRAMS, ProgramRecord};
 use super::uploads::{CatalogRecord, UPLOADS};
-use super::{Edit, Machines};
+use super::{Edit, Machines, VOLUMES, VolumeRecord};
 use crate::cluster::{self, Deactivation, ServiceRecord};
 
 /// Names of the records that exist once.
@@ -32,7 +32,7 @@ pub(crate) const SERVICES: &str = "services/";
 pub(super) const CHANGES: &str = "changes/";
 
 /// Prefixes of the names of all records.
-pub(crate) const PREFIXES: [&str; 11] = [
+pub(crate) const PREFIXES: [&str; 12] = [
     "agents/",
     "frameworks/",
     WEIGHTS,
@@ -44,6 +44,7 @@ pub(crate) const PREFIXES: [&str; 11] = [
     UPLOADS,
     CHANGES,
     ACCESS,
+    VOLUMES,
 ];
 
 /// A record of the registry.
@@ -69,6 +70,8 @@ pub(crate) enum Record {
     Change(ChangeRecord),
     /// Rules for what each client may do.
     Access(AccessRecord),
+    /// A named volume.
+    Volume(VolumeRecord),
 }
 
 /// Rules for what each client may do, and the key that signs access tokens.

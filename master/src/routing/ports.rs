@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use api::master::WatchPorts;
-use api::services::{TakenPorts, Terms};
+use api::services::{PortOfMachines, TakenPorts, Terms};
 use libproc::Answer;
 use libproc::env::{Instant, unix_ms};
 use libproc::prelude::*;
-use types::FrameworkId;
+use types::{FrameworkId, Role};
 
 use super::daemons::Daemons;
 use super::{Report, role_of};
@@ -104,7 +104,7 @@ impl MasterProcess {
     }
 
     /// Updates the ports of daemons, and frees those that roles have kept for long enough.
-    pub(super) fn review_ports(&mut self, ctx: &Context<Self>) {
+    pub(crate) fn review_ports(&mut self, ctx: &Context<Self>) {
         if self.steady_ms() >= self.routing.ports.collect_ms {
             self.collect_daemons(ctx);
         }
@@ -114,6 +114,19 @@ impl MasterProcess {
             return self.update_claims();
         }
         drop(self.store_services(changes, ctx));
+    }
+
+    /// Returns the ports that are in use.
+    pub(crate) fn taken_ports(&self) -> &[PortClaim] {
+        &self.routing.ports.claims
+    }
+
+    /// Keeps free ports for a framework until it publishes them.
+    pub(crate) fn claim_ports(&mut self, owner: (&FrameworkId, &Role), ports: &[PortOfMachines]) {
+        if !ports.is_empty() {
+            self.routing.services.claim(owner, ports);
+            self.update_claims();
+        }
     }
 
     /// Tells schedulers if the ports in use have changed.

@@ -1,9 +1,12 @@
 //! Tests of reservations and volumes: frameworks and operators change them, agents confirm the changes.
 
 use api::agent::{Convert, RunTask};
+use api::claims::{VolumeSource, Wanted, WantedVolume};
+use api::master::Claim;
 use api::master::{Accept, ConversionOutcome, Converted, Decline, GetFrameworkPage, GetHoldings};
 use api::master::{GetHoldingsPage, ReconcileOperation, ReconcileOperations, Reregister};
 use api::scheduler::{Offers, UpdateOperation};
+use mesos_api::convert::{Checks, TaskMount, describe};
 use types::{AgentId, AgentInfo, Filters, FrameworkId, FrameworkInfo, Offer, Operation};
 use types::{OperationId, OperationState, OperationStatus, Reservation, Resources, Role, TaskInfo};
 
@@ -122,6 +125,60 @@ fn framework_reserves_and_launches_with_one_call() {
         };
         scheduler.say(&world.master, decline);
         offered(&mut other, &"cpus:1;mem:512".parse().unwrap()).await;
+    });
+}
+
+#[test]
+fn named_volume_is_mounted_only_by_its_role_and_not_destroyed_by_a_framework() {
+    world(|world| async move {
+        let info = AgentInfo::new("host", 5051, "cpus:4;mem:1024;disk:2048".parse().unwrap());
+        let (mut agent, _) = world.agent_of("agent", info).await;
+        let (mut other, other_id) = world.scheduler("other").await;
+        let mut wanted = Wanted::new(Role::new("db").unwrap());
+        wanted.volumes.push(WantedVolume::new("data"));
+        wanted.dry_run = true;
+        let planned = other.ask(&world.master, Claim { wanted: wanted.clone() }).await.unwrap();
+        assert_eq!((planned[0].id.as_str(), planned[0].hostname.as_str()), ("", "host"));
+        let mut external = wanted.clone();
+        external.volumes[0].source = VolumeSource::Existing;
+        assert!(other.ask(&world.master, Claim { wanted: external }).await.is_err());
+        other.expect::<Offers>().await;
+        wanted.dry_run = false;
+        let volume = other.ask(&world.master, Claim { wanted }).await.unwrap().remove(0);
+        let mounting = |id: &str, offer: &Offer| {
+            let mount = types::VolumeMount::new("data", "/data");
+            let container = mesos_api::ContainerInfo {
+                kind: mesos_api::ContainerType::Mesos,
+                volumes: vec![(&mount).into()],
+                ..Default::default()
+            };
+            let opaque = describe(Checks::default(), Some(container)).unwrap();
+            TaskInfo { opaque, ..task(id, offer) }
+        };
+        let offer = other.pick::<Offers>().await.offers.remove(0);
+        let launch = Operation::Launch { tasks: vec![mounting("foreign", &offer)] };
+        world.operate(&other, &other_id, &offer, vec![launch]);
+        let refused = other.pick::<api::scheduler::Update>().await.status.message;
+        assert!(format!("{refused:?}").contains("the role services has no volume data"));
+        other.end().await;
+
+        let (mut owner, id) = world.scheduler_of("owner", of_role("owner")).await;
+        let offer = owner.pick::<Offers>().await.offers.remove(0);
+        let destroy = Operation::Destroy { volumes: offer.resources.persistent_volumes() };
+        let launch =
+            Operation::Launch { tasks: vec![mounting("a", &offer), mounting("b", &offer)] };
+        world.operate(&owner, &id, &offer, vec![destroy, launch]);
+        let (_, state, status) = told(&mut owner).await;
+        assert_eq!(state, OperationState::Error);
+        assert!(status.message.unwrap().contains("`tepui volumes data --destroy`"));
+        for _ in 0..2 {
+            let task = agent.pick::<RunTask>().await.task;
+            let mount = TaskMount::of_task(&task.opaque).unwrap().remove(0);
+            assert_eq!(
+                (mount.role, mount.mount.id),
+                (Some(volume.role.clone()), Some(volume.id.clone()))
+            );
+        }
     });
 }
 

@@ -213,7 +213,7 @@ fn machines_beyond_the_limit_are_only_counted() {
 }
 
 #[test]
-fn second_service_gets_the_port_when_the_first_one_ends() {
+fn second_service_gets_a_port_only_when_it_asks_after_the_first_has_ended() {
     world(|world| async move {
         let (first, one) = world.scheduler("first").await;
         let (second, two) = world.scheduler("second").await;
@@ -229,6 +229,8 @@ fn second_service_gets_the_port_when_the_first_one_ends() {
         first.say(&world.master, Teardown { framework_id });
         tokio::time::sleep(SECOND).await;
         assert!(summary(&world, &one).await.is_empty());
+        assert!(summary(&world, &two).await[0].ports[0].taken_by.is_some());
+        assert_eq!(second.ask(&world.master, services(&two, "/two", 8000)).await, Ok(()));
         assert_eq!(summary(&world, &two).await[0].ports[0].taken_by, None);
     });
 }

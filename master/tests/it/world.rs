@@ -196,7 +196,7 @@ stand_in!(SchedulerStand speaks Scheduling, hears
 
 stand_in!(AgentStand speaks Agenting, hears
     agent::Registered, agent::Reregistered, agent::Refused, agent::RunTask, agent::RunGroup,
-    agent::Drain, agent::KillTask, agent::Convert,
+    agent::Drain, agent::KillTask, agent::Convert, agent::LabelVolume,
     agent::AcknowledgeUpdate, agent::ShutdownFramework, agent::ShutdownExecutor,
     agent::TellAgain, agent::SetAccess, agent::SetRoutes, agent::ChangeRoutes, agent::ToExecutor, agent::Stop, agent::RegisterExecutor, agent::ExecutorUpdate, agent::ToFramework);
 

@@ -215,3 +215,23 @@ fn limit_of_a_role_applies_to_reservations_volumes_and_open_offers() {
         scheduler.expect::<Rescind>().await;
     });
 }
+
+#[test]
+fn operator_api_does_not_destroy_a_volume_that_has_got_a_name() {
+    use api::claims::{VolumeSource, Wanted, WantedVolume};
+    http(|world, address| async move {
+        let mut info = with_disk();
+        let data = serde_json::from_value::<mesos_api::Resource>(volume("data", 10.0)).unwrap();
+        info.resources += mesos_api::convert::resources_from(vec![data]).unwrap();
+        let (agent, agent_id) = world.agent_of("agent", info).await;
+        let (mut wanted, mut named) =
+            (Wanted::new("db".parse().unwrap()), WantedVolume::new("named"));
+        named.source = VolumeSource::Adopt { agent_id: agent_id.clone(), id: "data".to_owned() };
+        wanted.volumes.push(named);
+        agent.ask(&world.master, api::master::Claim { wanted }).await.unwrap();
+        let volumes = ("volumes", json!([volume("data", 10.0)]));
+        let answer = change(address, &agent_id, "DESTROY_VOLUMES", volumes).await;
+        assert_eq!(answer.status, 409);
+        assert!(answer.text().contains("`tepui volumes named --destroy`"), "{}", answer.text());
+    });
+}
