@@ -16,9 +16,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use containers::UserNamespace;
 use libproc::text::Chain;
+use serde::{Deserialize, Serialize};
 use types::{Holding, Resource, Resources, VolumeFiles};
 
 use crate::sandbox::{self, Sandbox, quota};
+
+pub(crate) use attach::is_mounted_by;
+
+/// Latest format of labels: 2 with a name, 1 without. Labels of a later format are not used.
+const LABEL_FORMAT: u32 = 2;
 
 /// Bytes in a thousandth of a MiB.
 const BYTES_PER_THOUSANDTH: u64 = (1 << 20) / 1000;
@@ -32,6 +38,16 @@ const VOLUMES: &str = "volumes";
 pub(crate) struct Volumes {
     work_dir: PathBuf,
     undeleted: Undeleted,
+}
+
+/// Content of the file that describes a volume.
+#[derive(Serialize, Deserialize)]
+struct Label {
+    /// 0: the label of an earlier version, which has the format 1.
+    #[serde(default)]
+    format: u32,
+    #[serde(flatten)]
+    holding: Holding,
 }
 
 /// Directories that could not be deleted, with the reasons. Shared with the threads that delete.
@@ -163,22 +179,26 @@ impl Volumes {
             fs::set_permissions(above, open)
                 .map_err(|source| VolumeError::Make { id: id.clone(), source })?;
         }
-        limit(volume, &directory);
+        limit(holding, &directory);
         Ok(Some(directory))
     }
 
-    /// Applies a new size to a volume that has files.
-    pub(crate) fn resized(&self, holding: &Holding) {
-        let Some(volume) = holding.volume() else {
-            return;
-        };
-        if let Some(directory) = self.directory(volume).filter(|it| it.is_dir()) {
-            limit(volume, &directory);
-            if let Err(error) = self.write_label(holding, volume) {
-                // An agent that has lost its records would find the former size.
-                tracing::warn!(?directory, %error, "could not write the label of a volume");
-            }
+    /// Applies a new size or name to a volume that has files.
+    pub(crate) fn update(&self, holding: &Holding) {
+        if let Some(directory) = self.relabel(holding) {
+            limit(holding, &directory);
         }
+    }
+
+    /// Writes the label of a volume again, and returns its directory. `None`: it has no files.
+    pub(crate) fn relabel(&self, holding: &Holding) -> Option<PathBuf> {
+        let volume = holding.volume()?;
+        let directory = self.directory(volume).filter(|it| it.is_dir())?;
+        if let Err(error) = self.write_label(holding, volume) {
+            // An agent that has lost its records would find the former label.
+            tracing::warn!(?directory, %error, "could not write the label of a volume");
+        }
+        Some(directory)
     }
 
     /// Describes a volume, for an agent that has lost its records.
@@ -190,7 +210,11 @@ impl Volumes {
             fs::create_dir_all(directory)?;
         }
         let made = Holding { files: VolumeFiles::Present(None), ..holding.clone() };
-        fs::write(label, serde_json::to_vec_pretty(&made)?)
+        let format = if made.label.is_some() { LABEL_FORMAT } else { 1 };
+        // A crash must not leave half a label.
+        let draft = label.with_extension("new");
+        fs::write(&draft, serde_json::to_vec_pretty(&Label { format, holding: made })?)?;
+        fs::rename(draft, label)
     }
 
     fn label(&self, volume: &Resource) -> Option<PathBuf> {
@@ -208,7 +232,17 @@ impl Volumes {
         let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
         let labels = entries(self.labels()).flat_map(|role| entries(role.path()));
         let read = |label: fs::DirEntry| {
-            let holding: Holding = serde_json::from_slice(&fs::read(label.path()).ok()?).ok()?;
+            let path =
+                Some(label.path()).filter(|it| it.extension().is_some_and(|it| it == "json"))?;
+            let Label { format, holding } = serde_json::from_slice(&fs::read(&path).ok()?).ok()?;
+            if format > LABEL_FORMAT {
+                tracing::error!(
+                    ?path,
+                    format,
+                    "ignoring the volume of a later version: upgrade the agent"
+                );
+                return None;
+            }
             let directory = self.directory(holding.volume()?)?;
             directory.is_dir().then_some(holding)
         };
@@ -305,10 +339,16 @@ fn place(directory: &Path, volume: &Resource) -> Option<PathBuf> {
 }
 
 /// Limits the size of the files in a volume, if the file system supports that.
-fn limit(volume: &Resource, directory: &Path) {
+fn limit(holding: &Holding, directory: &Path) {
+    let Some(volume) = holding.volume() else {
+        return;
+    };
+    let is_limited = holding.label.as_ref().is_none_or(|label| label.is_limited);
     let mib = volume.value.as_scalar().unwrap_or_default();
     let bytes = mib.thousandths().saturating_mul(BYTES_PER_THOUSANDTH);
-    if let Err(error) = quota::limit(directory, Some(bytes)) {
+    if let Err(error) = quota::limit(directory, is_limited.then_some(bytes))
+        && is_limited
+    {
         let volume = volume.persistence_id().unwrap_or_default();
         tracing::info!(volume, %error, "the file system does not limit the size of the volume");
     }

@@ -252,6 +252,21 @@ pub struct Volume {
     /// True for a persistent volume: a directory of the agent that is hidden from all other containers.
     #[serde(default)]
     pub persistent: bool,
+    /// Options of a named volume. `None`: the volume has no name.
+    #[serde(default)]
+    pub named: Option<NamedMount>,
+}
+
+/// Options for the mount of a named volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NamedMount {
+    /// Path in the volume to mount. `None`: the whole volume.
+    pub subpath: Option<PathBuf>,
+    /// True if an empty volume only gets the owner and the mode of the image's directory, and not its files.
+    pub no_copy: bool,
+    /// Directory in the sandbox whose files the whole volume gets if it is empty. `None`: the image provides them.
+    pub fill_from: Option<PathBuf>,
 }
 
 /// A file with a secret. Only the user of the container can read it, or all users in the container if that has an image. The

@@ -34,8 +34,8 @@ pub use cgroup::{
     MEMORY_BYTES_MIN, Memory, MemoryDetails, MemoryPressure, StallTimes, Usage, Version,
 };
 pub use container::{
-    Container, HostsFile, ImageChanges, Inside, Namespaces, ProcessPlacement, SecretFile, Tmpfs,
-    Volume,
+    Container, HostsFile, ImageChanges, Inside, NamedMount, Namespaces, ProcessPlacement,
+    SecretFile, Tmpfs, Volume,
 };
 pub use health_check::{
     CHECK_OF_IMAGE, HealthCheckTimes, IMAGE_CHECK_VARIABLE, ImageHealthCheck,

@@ -6,7 +6,8 @@ use api::agent::{Convert, LabelVolume};
 use api::master::{ConversionOutcome, Converted, ReportHoldings};
 use libproc::env;
 use libproc::prelude::*;
-use types::{Holding, Operation, VolumeFiles};
+use mesos_api::convert::TaskMount;
+use types::{FrameworkId, Holding, Operation, VolumeFiles};
 
 use crate::agent::Agent;
 use crate::agent_state::{NotConverted, NotRemoved};
@@ -15,24 +16,31 @@ use crate::volumes::Discarded;
 /// Maximum number of outcomes that are remembered.
 const OUTCOMES_MAX: usize = 256;
 
-/// Outcomes of the latest conversions, oldest first.
+/// The latest conversions, and the state of the report about their results.
 #[derive(Debug, Default)]
-pub(crate) struct Conversions(VecDeque<ConversionOutcome>);
+pub(crate) struct Conversions {
+    /// Oldest first.
+    outcomes: VecDeque<ConversionOutcome>,
+    /// True while a report of the holdings waits for its checkpoint.
+    is_reporting: bool,
+    /// True if the holdings have changed since that report was made.
+    is_outdated: bool,
+}
 
 impl Conversions {
     pub(crate) fn restored(outcomes: Vec<ConversionOutcome>) -> Conversions {
-        Conversions(outcomes.into())
+        Conversions { outcomes: outcomes.into(), ..Conversions::default() }
     }
 
     pub(crate) fn all(&self) -> Vec<ConversionOutcome> {
-        self.0.iter().cloned().collect()
+        self.outcomes.iter().cloned().collect()
     }
 
     fn remember(&mut self, outcome: ConversionOutcome) {
-        if self.0.len() >= OUTCOMES_MAX {
-            self.0.pop_front();
+        if self.outcomes.len() >= OUTCOMES_MAX {
+            self.outcomes.pop_front();
         }
-        self.0.push_back(outcome);
+        self.outcomes.push_back(outcome);
     }
 }
 
@@ -43,7 +51,7 @@ impl Handler<Convert> for Agent {
         if !self.obeys(ctx) {
             return;
         }
-        if let Some(known) = self.conversions.0.iter().find(|it| it.number == number) {
+        if let Some(known) = self.conversions.outcomes.iter().find(|it| it.number == number) {
             return self.tell_outcome(known.clone(), ctx);
         }
         if repeated {
@@ -57,9 +65,8 @@ impl Handler<Convert> for Agent {
             return self.tell_outcome(outcome, ctx);
         }
         let now_ms = env::unix_ms();
-        let mut discarded = Vec::new();
-        let converted = self.discard_volumes(&operation, number, &mut discarded);
-        let by = framework_id.as_ref();
+        let (mut discarded, by) = (Vec::new(), framework_id.as_ref());
+        let converted = self.discard_volumes(&operation, (number, by), &mut discarded);
         let converted = converted.and_then(|()| self.state.convert(&operation, by, now_ms));
         if converted.is_err() {
             discarded.drain(..).for_each(|volume| volume.restore());
@@ -70,7 +77,7 @@ impl Handler<Convert> for Agent {
                 tracing::info!(operation = name, "reservations or volumes changed");
                 if let Operation::Resize { volume, .. } = &operation {
                     let holding = self.state.holdings().iter().find(|it| it.is_volume(volume));
-                    holding.into_iter().for_each(|it| self.volumes.resized(it));
+                    holding.into_iter().for_each(|it| self.volumes.update(it));
                 }
             }
             Err(error) => tracing::warn!(operation = name, %error, "operation failed"),
@@ -103,8 +110,8 @@ impl Handler<LabelVolume> for Agent {
             return;
         }
         if let Some(holding) = self.state.label_volume(&role, &id, label) {
-            self.volumes.resized(holding);
-            self.once_written(ctx, |agent, ctx| agent.report_holdings(ctx));
+            self.volumes.update(holding);
+            self.report_holdings(ctx);
         }
     }
 }
@@ -114,13 +121,18 @@ impl Agent {
     fn discard_volumes(
         &self,
         operation: &Operation,
-        number: u64,
+        (number, by): (u64, Option<&FrameworkId>),
         discarded: &mut Vec<Discarded>,
     ) -> Result<(), NotConverted> {
         let Operation::Destroy { volumes } = operation else {
             return Ok(());
         };
         self.state.check_conversion(operation)?;
+        // The master may not know the name yet, if it has lost its registry.
+        let mut destroyed = self.state.holdings().iter().filter(|it| it.is_used_by(volumes));
+        if let Some(label) = destroyed.find_map(|it| it.label.as_ref()).filter(|_| by.is_some()) {
+            return Err(NotConverted::HasName(label.name.clone()));
+        }
         for volume in volumes {
             let moved = self.volumes.discard(volume, number);
             let moved = moved.map_err(|error| NotRemoved(error.to_string()))?;
@@ -167,14 +179,34 @@ impl Agent {
         });
     }
 
-    /// Reports all reservations and volumes to the master, if it has registered the agent.
-    pub(crate) fn report_holdings(&self, ctx: &Context<Self>) {
-        let Some(agent_id) = self.info.id.clone() else {
+    /// Counts a start for named volumes.
+    pub(super) fn named_volumes_started(&mut self, mounts: &[TaskMount], ctx: &mut Context<Self>) {
+        if mounts.is_empty() {
             return;
-        };
-        if self.registration.is_registered() {
-            let holdings = self.state.holdings().to_vec();
-            ctx.tell(&self.options.master, ReportHoldings { agent_id, holdings });
         }
+        for holding in self.state.count_start(mounts, env::unix_ms()) {
+            self.volumes.relabel(holding);
+        }
+        self.report_holdings(ctx);
+    }
+
+    /// Reports all reservations and volumes to the master, if it has registered the agent. A report waits for its
+    /// checkpoint: after a crash, the disk would otherwise count fewer starts than the master, like an older copy.
+    pub(crate) fn report_holdings(&mut self, ctx: &mut Context<Self>) {
+        if std::mem::replace(&mut self.conversions.is_reporting, true) {
+            self.conversions.is_outdated = true;
+            return;
+        }
+        let holdings = self.state.holdings().to_vec();
+        self.once_written(ctx, move |agent, ctx| {
+            agent.conversions.is_reporting = false;
+            let agent_id = agent.info.id.clone().filter(|_| agent.registration.is_registered());
+            if let Some(agent_id) = agent_id {
+                ctx.tell(&agent.options.master, ReportHoldings { agent_id, holdings });
+            }
+            if std::mem::take(&mut agent.conversions.is_outdated) {
+                agent.report_holdings(ctx);
+            }
+        });
     }
 }

@@ -80,6 +80,7 @@ impl Agent {
             matches!(prepared.request.what, What::Task(_)).then_some(CommandOnly::Running);
         let sandbox = prepared.request.sandbox.clone();
         let volumes = executor.volumes();
+        let named = executor.settings.own().map(|it| it.named_volumes.clone()).unwrap_or_default();
         let mounts = self.options.containerizer.abilities().mounts;
         let contains = match &prepared.request.place {
             ProcessPlacement::New(container) => container.namespaces.mount == mounts,
@@ -99,6 +100,7 @@ impl Agent {
             activity.launch = Some(Box::new(prepared));
         }
         self.state.volumes_made(&volumes);
+        self.named_volumes_started(&named, ctx);
         tracing::info!(
             framework = %framework_id, executor = %executor_id, container = %container_id,
             "launching executor"

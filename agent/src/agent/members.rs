@@ -170,6 +170,10 @@ impl Agent {
             Ok(containers) => {
                 let all: Resources = tasks.iter().map(|task| &task.resources).sum();
                 self.state.volumes_made(&all);
+                for task in &tasks {
+                    let named = mesos_api::convert::TaskMount::of_task(&task.opaque);
+                    self.named_volumes_started(&named.unwrap_or_default(), ctx);
+                }
                 let activity = container_id.and_then(|id| self.state.activity(&id));
                 if let Some(activity) = activity {
                     activity.secrets.remove(&tasks);
@@ -222,7 +226,10 @@ impl Agent {
         let mut volumes = Vec::new();
         if let Some(task) = executor.tasks.get(task_id) {
             let (user, holdings) = (self.user_for(task.user.as_deref())?, self.state.holdings());
-            volumes = self.volumes.attach(holdings, &task.resources, user.as_deref(), None)?;
+            let (user, has_image) = (user.as_deref(), request.is_some_and(|it| it.image.is_some()));
+            volumes = self.volumes.attach(holdings, &task.resources, (user, has_image), None)?;
+            let named = request.map_or(&[][..], |it| &it.named_volumes);
+            volumes.extend(self.volumes.attach_named(holdings, named, (&task.role, user), None)?);
         }
         if request.is_none() && devices == ContainerDevices::default() && volumes.is_empty() {
             return Ok(None);

@@ -97,7 +97,12 @@ impl Agent {
         let has_mounts = self.options.containerizer.abilities().mounts;
         let (used, holdings) = (executor.volumes(), self.state.holdings());
         let links = (!has_mounts).then(|| sandbox.directory());
-        let volumes = self.volumes.attach(holdings, &used, user.as_deref(), links)?;
+        let has_image = settings.is_some_and(|it| it.image.is_some());
+        let mut volumes =
+            self.volumes.attach(holdings, &used, (user.as_deref(), has_image), links)?;
+        let named = settings.map_or(&[][..], |it| &it.named_volumes);
+        let whose = (&executor.role(), user.as_deref());
+        volumes.extend(self.volumes.attach_named(holdings, named, whose, links)?);
         let hosts = || self.names.new_hosts_file(framework_id, executor, &self.forwarding);
         let place = self.options.containerizer.place(&ContainerSpec {
             container_id: executor.container_id.as_str(),

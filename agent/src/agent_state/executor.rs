@@ -122,6 +122,12 @@ impl Executor {
         self.phase() != Phase::Gone && all.any(|resources| volume.is_used_by(resources))
     }
 
+    /// Returns whether its container mounts a named volume.
+    pub(super) fn mounts(&self, volume: &Holding) -> bool {
+        let mut mounts = self.settings.all().flat_map(|request| &request.named_volumes);
+        self.phase() != Phase::Gone && mounts.any(|it| crate::volumes::is_mounted_by(volume, it))
+    }
+
     /// Returns the role of its resources, which is that of its tasks.
     pub(crate) fn role(&self) -> Role {
         let first = self.tasks.values().map(Box::as_ref).chain(&self.ended).next();

@@ -1,5 +1,6 @@
 //! Reservations and volumes: the part of the agent's resources that frameworks and operators have changed.
 
+use mesos_api::convert::TaskMount;
 use types::{
     ContainerId, Conversion, FrameworkId, Holding, Operation, Resource, Resources, Scalar,
 };
@@ -7,6 +8,10 @@ use types::{Role, VolumeFiles, VolumeLabel};
 
 use super::{AgentState, RejectReason};
 use crate::checkpoints::Key;
+use crate::volumes::is_mounted_by;
+
+/// Label of the reservations for an instance of a service with data. It has one container at a time.
+const SLOT_LABEL: &str = "tepui.slot";
 
 /// Reason why the files of a volume could not be removed.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -24,6 +29,8 @@ pub(crate) enum NotConverted {
     NotFree { needed: Resources, free: Resources },
     #[error("the last container with the volume '{0}' has not ended yet")]
     VolumeInUse(String),
+    #[error("the volume has the name {0}, so only `tepui volumes {0} --destroy` deletes it")]
+    HasName(String),
     /// The new size of a volume is less than that of its files.
     #[error(
         "the files of the volume '{id}' have {used_mib} MiB: delete some, or choose a larger size"
@@ -67,6 +74,11 @@ impl AgentState {
         if let Some(id) = self.volume_in_use(&conversion.consumed, None) {
             return Err(NotConverted::VolumeInUse(id));
         }
+        if let Operation::Destroy { volumes } = operation
+            && let Some(name) = self.mounted_volume(volumes)
+        {
+            return Err(NotConverted::VolumeInUse(name));
+        }
         if let Operation::Resize { volume, size } = operation {
             self.check_size(volume, *size)?;
         }
@@ -102,13 +114,53 @@ impl AgentState {
         used?.volume()?.persistence_id().map(str::to_owned)
     }
 
-    /// Checks that no other container than `own` may use the volumes in these resources.
+    /// Returns the name of a volume in these resources that a container still mounts.
+    fn mounted_volume(&self, volumes: &Resources) -> Option<String> {
+        let mut named =
+            self.holdings.iter().filter(|it| it.label.is_some() && it.is_used_by(volumes));
+        let mounted = named.find(|volume| self.executors().any(|it| it.mounts(volume)))?;
+        Some(mounted.label.as_ref()?.name.clone())
+    }
+
+    /// Returns the name of a slot in these resources that another container than `own` may still use. Its named volumes can
+    /// have several containers, but two servers of one instance would damage their data.
+    fn slot_in_use(&self, resources: &Resources, own: Option<&ContainerId>) -> Option<String> {
+        let slot =
+            resources.iter().find_map(|it| it.reservations.last()?.labels.get(SLOT_LABEL))?;
+        let mut reserved = self.holdings.iter().filter(|it| it.is_used_by(resources));
+        let is_used = reserved.any(|holding| {
+            let mut others = self.executors().filter(|it| own != Some(&it.container_id));
+            others.any(|executor| executor.may_use(holding))
+        });
+        is_used.then(|| slot.to_owned())
+    }
+
+    /// Counts a start for the volumes of these mounts, and returns them.
+    pub(crate) fn count_start(&mut self, mounts: &[TaskMount], now_ms: u64) -> Vec<&Holding> {
+        let mut started = Vec::new();
+        for holding in &mut self.holdings {
+            let is_mounted = mounts.iter().any(|mount| is_mounted_by(holding, mount));
+            let Some(label) = holding.label.as_mut().filter(|_| is_mounted) else {
+                continue;
+            };
+            label.starts += 1;
+            holding.used_ms = Some(now_ms);
+            if !matches!(holding.files, VolumeFiles::Present(_)) {
+                holding.files = VolumeFiles::Present(None);
+            }
+            self.changed.insert(Key::Agent);
+            started.push(&*holding);
+        }
+        started
+    }
+
+    /// Checks that no other container than `own` may use the volumes or the slot in these resources.
     pub(super) fn check_volumes(
         &self,
         resources: &Resources,
         own: Option<&ContainerId>,
     ) -> Result<(), RejectReason> {
-        let used = self.volume_in_use(resources, own);
+        let used = self.volume_in_use(resources, own).or_else(|| self.slot_in_use(resources, own));
         used.map_or(Ok(()), |id| Err(RejectReason::VolumeInUse(id)))
     }
 
@@ -120,6 +172,7 @@ impl AgentState {
                 && holding.is_used_by(resources)
             {
                 holding.files = VolumeFiles::Present(None);
+                holding.label.iter_mut().for_each(|label| label.starts += 1);
                 self.changed.insert(Key::Agent);
             }
         }

@@ -80,7 +80,8 @@ impl ContainerSettings {
         request.is_some_and(|request| request.image.is_some())
     }
 
-    fn all(&self) -> impl Iterator<Item = &ContainerRequest> {
+    /// Returns the settings of the executor and of its tasks.
+    pub(super) fn all(&self) -> impl Iterator<Item = &ContainerRequest> {
         self.own().into_iter().chain(self.tasks.values())
     }
 }

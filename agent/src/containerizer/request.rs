@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use containers::{Capabilities, ImageChanges, Rules, Volume};
-use mesos_api::convert::UsedSecrets;
+use mesos_api::convert::{TaskMount, UsedSecrets};
 use networks::PublishedPort;
 
 use crate::launcher::Limit;
@@ -21,6 +21,8 @@ pub struct ContainerRequest {
     pub(crate) hostname: Option<String>,
     /// Files and directories of the machine that are mounted in the container. A relative source is a path in the sandbox.
     pub(crate) volumes: Vec<Volume>,
+    /// Named volumes, with the roles and ids that the master has set.
+    pub(crate) named_volumes: Vec<TaskMount>,
     /// Names of the secrets for variables, files and the registry.
     pub(crate) secrets: UsedSecrets,
     /// Limits of each process.

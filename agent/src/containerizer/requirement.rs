@@ -34,6 +34,7 @@ impl Requirement {
 fn of_request(request: &ContainerRequest) -> Requirement {
     let isolated = request.image.is_some()
         || !request.volumes.is_empty()
+        || !request.named_volumes.is_empty()
         || !request.secrets.files.is_empty()
         || request.hostname.is_some()
         || request.effective_capabilities.is_some()

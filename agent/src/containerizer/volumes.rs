@@ -43,6 +43,7 @@ mod tests {
             target: "data".into(),
             read_only: true,
             persistent: false,
+            named: None,
         };
         let found = volumes(&[volume("/etc"), volume("data")], sandbox.path()).unwrap();
         assert_eq!(found[0], volume("/etc"));

@@ -98,7 +98,12 @@ pub(super) fn is_whole(asked: &ContainerInfo) -> Result<(), FieldError> {
 }
 
 fn volumes(asked: &[Volume], setting: &Setting<'_>) -> Result<(), FieldError> {
-    let is_secret = |volume: &Volume| matches!(volume::requested(volume), Ok(None));
+    let is_secret = |volume: &Volume| {
+        volume
+            .source
+            .as_ref()
+            .is_some_and(|it| it.kind == Some(mesos_api::VolumeSourceType::Secret))
+    };
     if !setting.able.mounts && asked.iter().any(is_secret) {
         return refuse(format!(
             "files with secrets require Linux containers: {}, or use the secret as an environment \
@@ -106,7 +111,11 @@ fn volumes(asked: &[Volume], setting: &Setting<'_>) -> Result<(), FieldError> {
             remedy()
         ));
     }
-    if !asked.is_empty() && !setting.able.mounts {
+    let mut needs_mounts = false;
+    for one in asked {
+        needs_mounts |= !volume::named(one, setting).transpose()?.unwrap_or(false);
+    }
+    if needs_mounts && !setting.able.mounts {
         return refuse_without("filesystem/linux", setting);
     }
     asked.check(setting)?;

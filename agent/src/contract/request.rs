@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use containers::Rules;
-use mesos_api::convert::{UsedSecrets, container_of_executor, container_of_task};
+use mesos_api::convert::{TaskMount, UsedSecrets, container_of_executor, container_of_task};
 use mesos_api::{ContainerInfo, ContainerType, IpcMode, SecretType};
 use types::{ExecutorInfo, Opaque};
 
@@ -54,6 +54,7 @@ fn read(info: Option<ContainerInfo>, secrets: UsedSecrets) -> Option<ContainerRe
             .flatten()
             .find(|name| !name.is_empty()),
         volumes: volumes.filter_map(|it| volume::requested(it).ok()?).collect(),
+        named_volumes: info.volumes.iter().filter_map(|it| TaskMount::of(it)?.ok()).collect(),
         secrets,
         limits: limits.filter_map(|it| rlimits::limit(it).ok()).collect(),
         effective_capabilities: effective.or(linux.capability_info.as_ref()).map(set_of),

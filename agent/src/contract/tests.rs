@@ -103,7 +103,7 @@ fn invalid_fields() -> Vec<InvalidField> {
             volumes,
             volume(json!({"image": {"type": "DOCKER", "docker": {"name": "a"}}})),
         ),
-        ("VolumeSource", "kind", source, json!({"type": "DOCKER_VOLUME"})),
+        ("VolumeSource", "kind", source, json!({"type": "CSI_VOLUME"})),
         (
             "VolumeSource",
             "docker_volume",

@@ -3,6 +3,7 @@
 use std::path::{Component, Path, PathBuf};
 
 use containers::Volume;
+use mesos_api::convert::{TaskMount, VOLUME_DRIVER};
 use mesos_api::{self as v1, MountPropagationMode, SandboxPathType, VolumeMode, VolumeSourceType};
 
 use super::{ContainerOwner, FieldError, Setting, refuse, stored_secret};
@@ -17,8 +18,8 @@ decide! {
     }
 
     VolumeSource {
-        kind: checked by source_kind "only HOST_PATH, SANDBOX_PATH and SECRET";
-        docker_volume: refused "volume drivers are not supported";
+        kind: checked by source_kind "only HOST_PATH, SANDBOX_PATH, SECRET and DOCKER_VOLUME";
+        docker_volume: checked by driver "only named volumes, with the driver tepui; not for executors";
         host_path: within "see HostPath";
         sandbox_path: within "see SandboxPath";
         secret: checked by stored_secret "only REFERENCE, without a key";
@@ -43,13 +44,51 @@ decide! {
 fn source_kind(kind: &Option<VolumeSourceType>, _: &Setting<'_>) -> Result<(), FieldError> {
     match kind {
         Some(
-            VolumeSourceType::HostPath | VolumeSourceType::SandboxPath | VolumeSourceType::Secret,
+            VolumeSourceType::HostPath
+            | VolumeSourceType::SandboxPath
+            | VolumeSourceType::Secret
+            | VolumeSourceType::DockerVolume,
         ) => Ok(()),
         Some(other) => refuse(format!(
-            "volumes of type {other} are not supported: use HOST_PATH, SANDBOX_PATH or SECRET"
+            "volumes of type {other} are not supported: use HOST_PATH, SANDBOX_PATH, SECRET or DOCKER_VOLUME"
         )),
         None => refuse("the volume has no type"),
     }
+}
+
+fn driver(asked: &Option<v1::DockerVolume>, setting: &Setting<'_>) -> Result<(), FieldError> {
+    match asked {
+        Some(asked) if asked.driver.as_deref() != Some(VOLUME_DRIVER) => {
+            refuse(format!("only the volume driver {VOLUME_DRIVER} is supported"))
+        }
+        Some(_) if setting.whose == ContainerOwner::Executor => {
+            refuse("executors of frameworks cannot mount named volumes: use a persistent volume")
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Checks the mount of a named volume. Returns whether a link in the sandbox can take the place of the mount. `None`: the
+/// volume is of another type.
+pub(super) fn named(
+    volume: &v1::Volume,
+    setting: &Setting<'_>,
+) -> Option<Result<bool, FieldError>> {
+    let is_member = setting.whose == ContainerOwner::Member;
+    Some(match TaskMount::of(volume)? {
+        Err(why) => refuse(why),
+        Ok(TaskMount { role: None, .. }) if setting.whose != ContainerOwner::Executor => {
+            refuse("the master has an earlier version, without named volumes: upgrade it")
+        }
+        // Other tasks of the group could change the files while they are copied.
+        Ok(TaskMount { mount, .. }) if is_member && mount.fill_from.is_some() => {
+            refuse("tasks of a group cannot fill a volume from the sandbox")
+        }
+        Ok(TaskMount { mount, .. }) => {
+            let is_whole = mount.subpath.is_none() && mount.fill_from.is_none();
+            Ok(is_whole && !is_member && !mount.read_only && !mount.path.starts_with('/'))
+        }
+    })
 }
 
 fn propagation(mode: &Option<MountPropagationMode>, _: &Setting<'_>) -> Result<(), FieldError> {
@@ -74,7 +113,8 @@ fn sandbox_kind(kind: &Option<SandboxPathType>, setting: &Setting<'_>) -> Result
     }
 }
 
-/// Converts a volume. `None`: a file with a secret, which is mounted when the master has sent its content.
+/// Converts a volume. `None`: a named volume, or a file with a secret, which is mounted when the master has sent its
+/// content.
 ///
 /// # Errors
 /// The volume is not supported.
@@ -96,7 +136,9 @@ pub(super) fn requested(volume: &v1::Volume) -> Result<Option<Volume>, String> {
                 return error("must have a relative path in the sandbox");
             }
             (Some(VolumeSourceType::SandboxPath), _, Some(path)) => &path.path,
-            (Some(VolumeSourceType::Secret), _, _) => return Ok(None),
+            (Some(VolumeSourceType::Secret | VolumeSourceType::DockerVolume), _, _) => {
+                return Ok(None);
+            }
             (kind, _, _) => {
                 let kind = kind.map_or("unknown", VolumeSourceType::as_str);
                 return error(&format!("is of the kind {kind}, and has no source"));
@@ -109,7 +151,8 @@ pub(super) fn requested(volume: &v1::Volume) -> Result<Option<Volume>, String> {
     if leads_out(&source) {
         return error("has a path with '..'");
     }
-    Ok(Some(Volume { source, target, read_only: volume.mode == VolumeMode::Ro, persistent: false }))
+    let read_only = volume.mode == VolumeMode::Ro;
+    Ok(Some(Volume { source, target, read_only, persistent: false, named: None }))
 }
 
 fn leads_out(path: &Path) -> bool {

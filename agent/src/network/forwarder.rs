@@ -91,9 +91,15 @@ struct Opening {
     result: oneshot::Sender<Loaded>,
 }
 
+/// Format of the file with the routes.
+const ROUTES_FORMAT: u32 = 1;
+
 /// Content of the file with the latest routes.
 #[derive(Serialize, Deserialize)]
 struct Saved {
+    /// 0: the file of an earlier version, which has the format 1.
+    #[serde(default)]
+    format: u32,
     services: Vec<Service>,
     #[serde(rename = "places")]
     backends: Vec<Backend>,
@@ -110,6 +116,12 @@ impl Forwarding {
             return;
         };
         match serde_json::from_slice::<Saved>(&text) {
+            Ok(Saved { format, .. }) if format > ROUTES_FORMAT => {
+                tracing::warn!(
+                    format,
+                    "ignoring the routes of a later version: the master sends them again"
+                );
+            }
             Ok(saved) => {
                 self.routes = Routes::new(saved.services, saved.backends);
                 self.scopes = saved.scopes;
@@ -125,6 +137,7 @@ impl Forwarding {
     pub(crate) fn save(&mut self, work_dir: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         self.is_saving = false;
         let saved = Saved {
+            format: ROUTES_FORMAT,
             services: self.services().cloned().collect(),
             backends: self.routes.backends().iter().cloned().collect(),
             scopes: self.scopes.clone(),

@@ -5,15 +5,18 @@ use std::io::ErrorKind;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use containers::Volume;
+use containers::{NamedMount, Volume};
 use libproc::text::Chain;
-use types::{Holding, Resources, VolumeMode};
+use mesos_api::convert::TaskMount;
+use types::{Holding, Resources, Role, VolumeMode};
 
 use super::Volumes;
+use crate::sandbox::Sandbox;
 
 impl Volumes {
     /// Prepares the persistent volumes in `resources` for a task of `user`, and returns their mounts. If containers have no
-    /// mounts, `links` is a sandbox that no task uses yet, in which the volumes become links instead.
+    /// mounts, `links` is a sandbox that no task uses yet, in which the volumes become links instead. `has_image`: the
+    /// owner of a volume follows from the image. Otherwise it is the user of each task, as in Apache Mesos.
     ///
     /// # Errors
     /// The files of a volume are missing, or it cannot be made available at the requested path.
@@ -21,7 +24,7 @@ impl Volumes {
         &self,
         holdings: &[Holding],
         resources: &Resources,
-        user: Option<&str>,
+        (user, has_image): (Option<&str>, bool),
         links: Option<&Path>,
     ) -> Result<Vec<Volume>, String> {
         let mut mounts = Vec::new();
@@ -33,6 +36,9 @@ impl Volumes {
             let Some((source, info)) = source.zip(info) else {
                 continue; // valid volumes have both
             };
+            if !has_image && info.mode == VolumeMode::ReadWrite {
+                Sandbox::at(&source).make(user).map_err(|error| Chain(&error).to_string())?;
+            }
             let source = std::path::absolute(&source).unwrap_or(source);
             let target = PathBuf::from(&info.container_path);
             match links {
@@ -42,11 +48,58 @@ impl Volumes {
                     target,
                     read_only: info.mode == VolumeMode::ReadOnly,
                     persistent: true,
+                    named: None,
                 }),
             }
         }
         Ok(mounts)
     }
+
+    /// Prepares the named volumes of a task of `role`, as [`attach`](Volumes::attach) does with persistent ones.
+    ///
+    /// # Errors
+    /// A volume does not exist or belongs to another role, or its files are missing.
+    pub(crate) fn attach_named(
+        &self,
+        holdings: &[Holding],
+        requested: &[TaskMount],
+        (role, user): (&Role, Option<&str>),
+        links: Option<&Path>,
+    ) -> Result<Vec<Volume>, String> {
+        let mut mounts = Vec::new();
+        for one in requested {
+            let mount = &one.mount;
+            // A master of an earlier version has not checked role and user.
+            let is_allowed = |holding: &&Holding| {
+                one.role.as_ref().is_some_and(|owner| role.for_volumes().is_within(owner))
+                    && holding.label.as_ref().is_some_and(|label| label.allows(user))
+            };
+            let holding = holdings.iter().find(|it| is_mounted_by(it, one)).filter(is_allowed);
+            let unknown = || format!("the agent has no volume {} for this task", mount.name);
+            let prepared = self.prepare(holding.ok_or_else(unknown)?, user);
+            let source =
+                prepared.map_err(|error| Chain(&error).to_string())?.ok_or_else(unknown)?;
+            let source = std::path::absolute(&source).unwrap_or(source);
+            let target = PathBuf::from(&mount.path);
+            if let Some(sandbox) = links {
+                link(&source, sandbox, &target)?;
+                continue;
+            }
+            let mut named = NamedMount::default();
+            named.subpath = mount.subpath.as_ref().map(PathBuf::from);
+            named.fill_from = mount.fill_from.as_ref().map(PathBuf::from);
+            named.no_copy = mount.no_copy;
+            let (read_only, named) = (mount.read_only, Some(named));
+            mounts.push(Volume { source, target, read_only, persistent: true, named });
+        }
+        Ok(mounts)
+    }
+}
+
+/// Returns whether a holding is the named volume of a mount.
+pub(crate) fn is_mounted_by(holding: &Holding, mount: &TaskMount) -> bool {
+    let id = mount.role.as_ref().zip(mount.mount.id.as_deref());
+    id.is_some_and(|(role, id)| holding.has_id(role, id))
 }
 
 /// Creates a link to a volume in a new sandbox.

@@ -37,7 +37,8 @@ impl Volumes {
         for text in self.missing(holdings) {
             add("volume-missing", text);
         }
-        for text in holdings.iter().filter_map(|it| full(it.volume()?, &it.files)) {
+        let limited = holdings.iter().filter(|it| it.label.as_ref().is_none_or(|it| it.is_limited));
+        for text in limited.filter_map(|it| full(it.volume()?, &it.files)) {
             add("volume-full", text);
         }
         problems

@@ -1,19 +1,29 @@
-//! New volumes over directories of an image.
+//! The first content of volumes.
+//!
+//! Files are copied into a directory in the volume, and moved up when they are complete. So the next container repeats a copy
+//! that was interrupted, and never deletes a file that a program has written.
 
 use std::{
     fs::{self, File},
     io,
-    os::unix::fs::{MetadataExt as _, lchown, symlink},
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, lchown, symlink},
     path::Path,
 };
 
 use nix::{
     errno::Errno,
+    fcntl::OFlag,
     sys::wait::{WaitStatus, waitpid},
     unistd::{ForkResult, Gid, Uid, geteuid, setgid, setgroups, setuid},
 };
 
+use super::path_of;
 use crate::init::{exit, fork};
+
+/// Directory in a volume with an unfinished copy.
+const COPYING: &str = ".tepui-copying";
+/// Directory in a volume with the files of a complete copy that have not been moved up yet.
+const COPIED: &str = ".tepui-copied";
 
 /// Owner of copied files.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,6 +31,8 @@ enum Owners {
     OfImage,
     /// The user of this process. Files that it cannot read are left out.
     Caller,
+    /// This user and group.
+    Fixed(u32, u32),
 }
 
 /// Prepares an empty directory that is about to be mounted over a directory of the image, as other container engines
@@ -35,17 +47,69 @@ pub(super) fn fill(volume: &Path, covered: &Path, content: bool) -> io::Result<(
     if !about.is_dir() || !volume.is_dir() {
         return Ok(());
     }
+    if_empty(volume, || {
+        if content {
+            copy_aside(covered, volume, Owners::OfImage)?;
+        }
+        std::os::unix::fs::chown(volume, Some(about.uid()), Some(about.gid()))?;
+        fs::set_permissions(volume, about.permissions())
+    })
+}
+
+/// Copies a directory to an empty volume. The volume and its files belong to this user and group afterwards.
+///
+/// # Errors
+/// A file could not be read or written.
+pub(super) fn fill_for((uid, gid): (u32, u32), volume: &Path, files: &Path) -> io::Result<()> {
+    if_empty(volume, || {
+        copy_aside(files, volume, Owners::Fixed(uid, gid))?;
+        std::os::unix::fs::chown(volume, Some(uid), Some(gid))?;
+        fs::set_permissions(volume, fs::metadata(files)?.permissions())
+    })
+}
+
+/// Calls `fill` if a volume is empty, and moves up the files that it has copied with [`copy_aside`].
+fn if_empty(volume: &Path, fill: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     // Several containers can have the same volume. The others wait until it has all files.
     let lock = File::open(volume)?;
     lock.lock()?;
-    if fs::read_dir(volume)?.next().is_some() {
+    let (copying, copied) = (volume.join(COPYING), volume.join(COPIED));
+    if copying.symlink_metadata().is_ok_and(|found| found.is_dir()) {
+        fs::remove_dir_all(&copying)?;
+    }
+    if fs::read_dir(volume)?.next().is_none() {
+        fill()?;
+        if copying.exists() {
+            fs::rename(&copying, &copied)?;
+        }
+    }
+    let Ok(files) = open_directory(&copied) else {
+        return Ok(());
+    };
+    for entry in fs::read_dir(path_of(&files))? {
+        let entry = entry?;
+        let target = volume.join(entry.file_name());
+        if target.symlink_metadata().is_err() {
+            fs::rename(entry.path(), target)?;
+        }
+    }
+    fs::remove_dir_all(copied)
+}
+
+/// Opens a directory in a volume. Another container may have put a link in its place, which is refused.
+fn open_directory(path: &Path) -> io::Result<std::os::fd::OwnedFd> {
+    let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW;
+    Ok(File::options().read(true).custom_flags(flags.bits()).open(path)?.into())
+}
+
+/// Copies the files of a directory to [`COPYING`] in a volume.
+fn copy_aside(from: &Path, volume: &Path, owners: Owners) -> io::Result<()> {
+    if fs::read_dir(from)?.next().is_none() {
         return Ok(());
     }
-    if content {
-        copy(covered, volume, Owners::OfImage)?;
-    }
-    std::os::unix::fs::chown(volume, Some(about.uid()), Some(about.gid()))?;
-    fs::set_permissions(volume, about.permissions())
+    let copying = volume.join(COPYING);
+    fs::DirBuilder::new().mode(0o700).create(&copying)?;
+    copy(from, &path_of(&open_directory(&copying)?), owners)
 }
 
 /// Copies the files of a directory of the image to an empty volume, for a task with a user of its own. A child process does
@@ -58,18 +122,17 @@ pub(super) fn fill_as((uid, gid): (u32, u32), volume: &Path, covered: &Path) -> 
     if !has_files || !volume.is_dir() {
         return Ok(());
     }
-    let lock = File::open(volume)?; // as in `fill`
-    lock.lock()?;
-    if fs::read_dir(volume)?.next().is_some() {
-        return Ok(());
-    }
+    if_empty(volume, || copy_as((uid, gid), volume, covered))
+}
+
+fn copy_as((uid, gid): (u32, u32), volume: &Path, covered: &Path) -> io::Result<()> {
     let work = || {
         if geteuid().as_raw() != uid {
             setgroups(&[])?;
             setgid(Gid::from_raw(gid))?;
             setuid(Uid::from_raw(uid))?;
         }
-        unless_denied(copy(covered, volume, Owners::Caller))
+        unless_denied(copy_aside(covered, volume, Owners::Caller))
     };
     let child = match fork()? {
         ForkResult::Parent { child } => child,
@@ -101,7 +164,7 @@ fn copy(from: &Path, onto: &Path, owners: Owners) -> io::Result<()> {
         let entry = entry?;
         let copied = copy_entry(&entry.path(), &onto.join(entry.file_name()), owners);
         match owners {
-            Owners::OfImage => copied?,
+            Owners::OfImage | Owners::Fixed(..) => copied?,
             Owners::Caller => unless_denied(copied)?,
         }
     }
@@ -121,8 +184,10 @@ fn copy_entry(source: &Path, target: &Path, owners: Owners) -> io::Result<()> {
     } else {
         return Ok(()); // sockets and pipes of a program that ran while the image was built
     }
-    if owners == Owners::OfImage {
-        lchown(target, Some(about.uid()), Some(about.gid()))?;
+    match owners {
+        Owners::OfImage => lchown(target, Some(about.uid()), Some(about.gid()))?,
+        Owners::Fixed(uid, gid) => lchown(target, Some(uid), Some(gid))?,
+        Owners::Caller => {}
     }
     if about.is_symlink() {
         return Ok(());
@@ -155,6 +220,20 @@ mod tests {
         fs::write(other.join("mine"), "").unwrap();
         fill(&other, &image, true).unwrap();
         assert!(!other.join("a").exists());
+    }
+
+    #[test]
+    fn interrupted_copy_is_repeated_or_completed() {
+        for (left, expected) in [(COPYING, "of image"), (COPIED, "copied")] {
+            let (image, volume) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+            let (image, volume) = (image.path(), volume.path());
+            fs::write(image.join("file"), "of image").unwrap();
+            fs::create_dir(volume.join(left)).unwrap();
+            fs::write(volume.join(left).join("file"), "copied").unwrap();
+            fill(volume, image, true).unwrap();
+            assert_eq!(fs::read_to_string(volume.join("file")).unwrap(), expected);
+            assert_eq!(fs::read_dir(volume).unwrap().count(), 1, "{left}");
+        }
     }
 
     #[test]

@@ -166,6 +166,7 @@ mod tests {
             target: target.into(),
             read_only: false,
             persistent: false,
+            named: None,
         };
         let check = |is_directory, source, target| {
             check_kind(&volume(source, target), is_directory, Path::new(target))
