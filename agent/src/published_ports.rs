@@ -19,8 +19,6 @@ use types::{Readiness, Task, TaskState, parse_duration};
 /// Maximum time to wait for the connections of a task before it is ended, unless the task sets another one.
 const DRAIN_DEFAULT: Duration = Duration::from_secs(10);
 
-/// Port of name servers.
-const DNS_PORT: u16 = 53;
 const PROTOCOLS: [forwarder::Protocol; 2] = [forwarder::Protocol::Tcp, forwarder::Protocol::Udp];
 
 /// Addresses that stand for all addresses of a machine.
@@ -101,22 +99,6 @@ pub(crate) fn at_entry(range: ServiceRange, within: Option<&SocketServer>) -> [P
     })
 }
 
-/// Returns the ports that pass the DNS queries of containers to a name server that only the machine can reach.
-pub(crate) fn to_name_server(range: ServiceRange, server: IpAddr) -> [Published; 2] {
-    PROTOCOLS.map(|protocol| Published {
-        port: range.name_relay().port(),
-        protocol,
-        ips: vec![IpAddr::from(*range.name_relay().ip())],
-        to: Destination::Program(Program {
-            addresses: vec![SocketAddr::new(server, DNS_PORT)],
-            network: None,
-            clients: None,
-            proxy: false,
-        }),
-        within: None,
-    })
-}
-
 /// Returns whether the program in a container needs this UDP port itself. A socket of the forwarder in its network would
 /// keep it from binding the port.
 pub(crate) fn needs_udp_port<'a>(
@@ -151,6 +133,7 @@ pub(crate) fn published_by(network: &Network) -> Vec<Published> {
             addresses: vec![SocketAddr::new(address?, port.container_port)],
             network: network.sockets.clone(),
             clients: network.socket_server().cloned(),
+            own: own_address(network),
             proxy: false,
         };
         Some(Published {
@@ -260,6 +243,7 @@ impl ReadyTasks {
             instances.push(Instance {
                 id: instance_of(&of),
                 ready: task.state == TaskState::Running && readiness.is_ready(),
+                running: task.state == TaskState::Running,
                 ports: ports(task, network, ip),
                 others: network.and_then(others),
             });
@@ -301,8 +285,14 @@ fn others(network: &Network) -> Option<Program> {
         addresses: vec![SocketAddr::new(network.inner_address()?, 0)],
         network: network.sockets.clone(),
         clients: network.socket_server().cloned(),
+        own: own_address(network),
         proxy: false,
     })
+}
+
+/// Returns the address of the service in one of its containers.
+fn own_address(network: &Network) -> Option<Ipv4Addr> {
+    Some(network.own_service()?.address)
 }
 
 /// Returns the program of a task for each port that it serves.
@@ -336,6 +326,7 @@ fn ports(
             addresses,
             network: sockets.clone(),
             clients: clients.clone(),
+            own: network.and_then(own_address),
             proxy: has_proxy_header(&task.labels, port),
         };
         Some(((protocol, target), program))

@@ -1,6 +1,6 @@
 //! Networks of containers.
 
-use std::{fs::File, io};
+use std::{fs::File, io, net::IpAddr};
 
 use networks::SocketServer;
 use nix::sched::{CloneFlags, setns};
@@ -17,6 +17,18 @@ impl ProcessPlacement {
         };
         container.user_namespace?;
         container.network.as_ref()?.socket_server()
+    }
+
+    /// Returns the addresses at which a program in the container can listen by its names. Empty in the network of the machine.
+    pub fn own_addresses(&self) -> Vec<IpAddr> {
+        let network = match self {
+            ProcessPlacement::Here => None,
+            ProcessPlacement::New(container) => container.network.as_ref(),
+            ProcessPlacement::Inside(inside) => inside.container.network.as_ref(),
+        };
+        let Some(network) = network else { return Vec::new() };
+        let service = network.own_service().map(|own| IpAddr::from(own.address));
+        service.into_iter().chain(network.inner_address()).collect()
     }
 
     /// Moves the calling thread to the network of the container. Its sockets, and those of threads

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-use crate::{Program, Protocol, Unreachable};
+use crate::{BlockedPorts, ContainerNetwork, NamedService, Program, Protocol, Unreachable};
 
 /// Maximum size of a message in bytes. Sufficient for the instances of a hundred thousand tasks.
 const MESSAGE_MAX: u32 = 64 << 20;
@@ -75,6 +75,9 @@ pub struct Instance {
     pub id: Arc<str>,
     /// Whether it accepts connections.
     pub ready: bool,
+    /// Whether its program has started. It gets connections to the name of its service if no instance is ready.
+    #[serde(default)]
+    pub running: bool,
     /// Its program for each port that it serves.
     pub ports: BTreeMap<(Protocol, u16), Program>,
     /// Its program for ports that are not in `ports`: the requested port replaces that of the addresses. `None`: connections
@@ -115,6 +118,10 @@ pub enum Command {
     },
     /// Requests an [`Event::Pong`]. Earlier versions do not answer.
     Ping,
+    /// Replaces the names of all services.
+    SetNames(Vec<NamedService>),
+    /// Replaces the containers whose queries and connections the forwarder receives inside their networks.
+    SetContainers(Vec<ContainerNetwork>),
 }
 
 /// A report of a forwarder.
@@ -140,6 +147,8 @@ pub enum Event {
     /// Forwarders of other machines that have not answered for some time. Repeated every few seconds while there are any, and
     /// sent once more when there are none.
     Unreachable(Vec<Unreachable>),
+    /// Published ports that other machines cannot reach, after a change. `None`: there are none any more.
+    Blocked(Option<BlockedPorts>),
 }
 
 /// State of a published port.

@@ -192,7 +192,8 @@ pub(crate) async fn forward_to_services(
                     continue;
                 }
                 let (tunnel, queue) = mpsc::channel(QUEUE);
-                let backend = (target.clone(), Wanted { client, ..wanted });
+                let backend =
+                    (target.clone(), shared.next_attempt(Wanted { client, ..wanted }, last_ms));
                 let (socket, returned) = (socket.clone(), returned.clone());
                 tokio::spawn(run_tunnel(shared.clone(), backend, queue, socket, returned));
                 tunnels.insert(end, tunnel.clone());
@@ -312,7 +313,7 @@ pub(crate) fn tunnel_to(program: Program, open: Open) -> DuplexStream {
         let delivering = async {
             let mut from = BufReader::new(from);
             while let Some(datagram) = receive(&mut from).await? {
-                if open.accepts() {
+                if open.accepts(now_ms()) {
                     open.touch(now_ms(), false);
                     programs.deliver(datagram.client, &datagram.data).await;
                 } else {
@@ -385,25 +386,27 @@ impl Clients {
 
     /// Sends a datagram to the program.
     async fn deliver(&mut self, from: SocketAddr, data: &[u8]) {
-        let known = self.known.get(&from);
-        if known.is_none_or(|it| it.answering.is_finished()) {
-            self.known.retain(|_, it| !it.answering.is_finished());
-            if self.known.len() >= CLIENTS_MAX {
-                forget_idle(&mut self.known, |it| it.last_ms.load(Relaxed));
-            }
-            match self.admit(from).await {
-                Ok(client) => drop(self.known.insert(from, client)),
-                Err(error) => return tracing::debug!(%error, "could not forward a datagram"),
+        if let Some(client) = self.known.get(&from).filter(|it| !it.answering.is_finished()) {
+            client.last_ms.store(now_ms(), Relaxed);
+            match client.socket.send(data).await {
+                // The program may listen at another of its addresses.
+                Err(error) if error.kind() == ErrorKind::ConnectionRefused => {}
+                Ok(_) | Err(_) => return, // datagrams can be lost
             }
         }
-        if let Some(client) = self.known.get(&from) {
-            client.last_ms.store(now_ms(), Relaxed);
-            let _ = client.socket.send(data).await; // datagrams can be lost
+        self.known.retain(|client, it| *client != from && !it.answering.is_finished());
+        if self.known.len() >= CLIENTS_MAX {
+            forget_idle(&mut self.known, |it| it.last_ms.load(Relaxed));
+        }
+        match self.admit(from, data).await {
+            Ok(client) => drop(self.known.insert(from, client)),
+            Err(error) => tracing::debug!(%error, "could not forward a datagram"),
         }
     }
 
-    async fn admit(&self, from: SocketAddr) -> io::Result<Client> {
-        let socket = Arc::new(self.program.exchange_datagrams().await?);
+    /// Sends the first datagram of a client to the program.
+    async fn admit(&self, from: SocketAddr, data: &[u8]) -> io::Result<Client> {
+        let socket = Arc::new(self.program.send_first(from, data).await?);
         let last_ms = Arc::new(AtomicU64::new(now_ms()));
         let answers = self.answers.clone();
         let answering = answers.forward(from, socket.clone(), last_ms.clone());

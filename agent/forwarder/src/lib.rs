@@ -12,12 +12,16 @@
 //! Before an instance ends, its forwarder refuses new connections to it, and reports when the others have ended. HTTP/1
 //! connections move to another instance between two requests.
 //!
+//! The forwarder is also the name server of containers, through sockets in their networks: see [`ContainerNetwork`].
+//!
 //! The agent starts the process with [`Forwarder::start`]. When the agent ends, the process continues. The next agent
 //! starts another one, which takes over the listening sockets.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
 mod bound;
+mod callback;
+mod containers;
 mod control;
 mod datagrams;
 mod frames;
@@ -25,6 +29,7 @@ mod handover;
 mod http;
 mod instances;
 mod listeners;
+mod names;
 mod peers;
 mod process;
 mod programs;
@@ -40,9 +45,12 @@ mod watchdog;
 mod workers;
 
 pub use bound::Protocol;
+pub use callback::BlockedPorts;
+pub use containers::ContainerNetwork;
 pub use control::{
     Backend, Command, Destination, Event, Instance, Listening, PortState, Published,
 };
+pub use names::{Directory, NamedService, Viewer};
 pub use networks::{FORWARDER as COMMAND, Holder, holder};
 pub use process::Forwarder;
 pub use programs::Program;

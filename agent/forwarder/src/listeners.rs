@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use networks::{ConnectionTable, FORWARDER, Holder, SocketServer, holder_of};
 use rustix::io::Errno;
-use rustix::net::sockopt;
+use rustix::process::Pid;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -16,12 +16,16 @@ use tokio::task::JoinHandle;
 use crate::bound::{Bound, Protocol};
 use crate::datagrams::{forward_to_program, forward_to_services, redirected};
 use crate::handover::Sockets;
+use crate::process::OsProcess;
+use crate::request::Readiness;
 use crate::session::{Shared, Wanted};
 use crate::workers::Workers;
 use crate::{Destination, Listening, PortState, Published};
 
 /// Pause after which connections are accepted again, if there were no free file descriptors.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
+/// Maximum time for which the program that uses a port is remembered. Finding it takes a look at all open files of the machine.
+const HOLDER: Duration = Duration::from_secs(300);
 
 /// A port at one address of the machine, or of a container with its own network.
 type Endpoint = (Protocol, SocketAddr, Option<SocketServer>);
@@ -43,7 +47,7 @@ impl Drop for Open {
 #[derive(Debug)]
 pub(crate) struct Listeners {
     shared: Arc<Shared>,
-    workers: Workers,
+    acceptor: Acceptor,
     /// Sockets that are free for the next published ports: at first those of the predecessor.
     inherited: HashMap<Endpoint, Bound>,
     /// Socket for other forwarders.
@@ -53,17 +57,52 @@ pub(crate) struct Listeners {
     states: Vec<PortState>,
     /// Name of the cluster, which other forwarders on this machine have as an argument.
     cluster: String,
+    /// Other programs that use published ports, each with the time at which it was found.
+    holders: HashMap<(Protocol, SocketAddr), (Holder, Instant)>,
+}
+
+/// Accepts connections, and passes them to the threads.
+#[derive(Debug, Clone)]
+pub(crate) struct Acceptor {
+    pub(crate) workers: Workers,
     /// Receives whether file descriptors are missing.
-    full: mpsc::UnboundedSender<bool>,
+    pub(crate) full: mpsc::UnboundedSender<bool>,
+}
+
+impl Acceptor {
+    /// Accepts connections until the future is dropped. `thread`: number of the thread on which it runs.
+    pub(crate) async fn accept<F: Future<Output = ()> + Send + 'static>(
+        self,
+        thread: usize,
+        listener: tokio::net::TcpListener,
+        serve: impl FnOnce(TcpStream, SocketAddr) -> F + Clone + Send + 'static,
+    ) {
+        let mut is_full = false;
+        loop {
+            let accepted = listener.accept().await;
+            let lacks_files = accepted.as_ref().is_err_and(is_missing_file);
+            if lacks_files != is_full {
+                is_full = lacks_files;
+                let _ = self.full.send(is_full); // fails when the process ends
+            }
+            match accepted {
+                Ok((stream, client)) => {
+                    let serve = serve.clone();
+                    self.workers.serve(thread, stream, move |stream| serve(stream, client));
+                }
+                Err(_) if lacks_files => tokio::time::sleep(FULL_PAUSE).await,
+                Err(_) => {} // the client has disconnected
+            }
+        }
+    }
 }
 
 impl Listeners {
     pub(crate) fn new(
         shared: Arc<Shared>,
-        workers: Workers,
+        acceptor: Acceptor,
         inherited: Vec<Bound>,
         cluster: String,
-        full: mpsc::UnboundedSender<bool>,
     ) -> Listeners {
         let inherited = inherited.into_iter();
         let inherited = inherited.filter_map(|it| {
@@ -72,14 +111,14 @@ impl Listeners {
         });
         Listeners {
             shared,
-            workers,
+            acceptor,
             inherited: inherited.collect(),
             peers: None,
             wanted: Vec::new(),
             open: BTreeMap::new(),
             states: Vec::new(),
             cluster,
-            full,
+            holders: HashMap::new(),
         }
     }
 
@@ -143,6 +182,15 @@ impl Listeners {
 
     /// Opens ports that are not open yet. Returns the states of all ports if one has changed.
     pub(crate) fn try_missing(&mut self) -> Option<Vec<PortState>> {
+        self.holders.retain(|_, (holder, found)| {
+            let has_exited = match holder {
+                Holder::Known(pid, _) => {
+                    Pid::from_raw(*pid).is_none_or(|it| OsProcess(it).has_exited())
+                }
+                Holder::Unknown => false,
+            };
+            !has_exited && found.elapsed() < HOLDER
+        });
         let wanted = self.wanted.clone();
         let mut states = Vec::new();
         for published in wanted {
@@ -165,7 +213,7 @@ impl Listeners {
                         listening = Listening::Refused(error.to_string());
                     }
                     Err(error) => listening = self.explain(published.protocol, address, &error),
-                    Ok(()) => {}
+                    Ok(()) => drop(self.holders.remove(&(published.protocol, address))),
                 }
             }
             states.push(PortState { published, listening });
@@ -200,6 +248,10 @@ impl Listeners {
                     port,
                     client: address, // replaced by that of each client
                     server: address,
+                    readiness: match is_name(published) {
+                        true => Readiness::Preferred,
+                        false => Readiness::Required,
+                    },
                 };
                 match protocol {
                     Protocol::Tcp => self.accept(&socket, move |stream, client| {
@@ -220,13 +272,9 @@ impl Listeners {
                     forward_to_services(socket, shared, destination)
                 })
             }
-            Destination::AnyService => self.accept(&socket, move |stream, client| async move {
-                let Ok(requested) = sockopt::ip_original_dst(&stream) else {
-                    return; // the client has connected to this port itself
-                };
-                let wanted = Wanted::at_name(requested, Protocol::Tcp, client);
-                shared.serve_client(stream, wanted).await;
-            }),
+            Destination::AnyService => {
+                self.accept(&socket, move |stream, client| shared.serve_redirected(stream, client))
+            }
             Destination::Program(program) => match protocol {
                 Protocol::Tcp => {
                     let program = Arc::new(program);
@@ -279,7 +327,7 @@ impl Listeners {
                 serve(Arc::new(socket)).await;
             }
         };
-        let worker = self.workers.runtimes().next();
+        let worker = self.acceptor.workers.runtimes().next();
         let serving = worker.map(|worker| worker.spawn(serving));
         Ok(serving.into_iter().collect())
     }
@@ -291,31 +339,15 @@ impl Listeners {
         serve: impl FnOnce(TcpStream, SocketAddr) -> F + Clone + Send + 'static,
     ) -> io::Result<Vec<JoinHandle<()>>> {
         let mut accepting = Vec::new();
-        for (number, worker) in self.workers.runtimes().enumerate() {
+        for (number, worker) in self.acceptor.workers.runtimes().enumerate() {
             let Bound::Tcp(listener) = socket.try_clone()? else {
                 return Err(ErrorKind::InvalidInput.into());
             };
-            let (serve, full, workers) = (serve.clone(), self.full.clone(), self.workers.clone());
+            let (serve, acceptor) = (serve.clone(), self.acceptor.clone());
             accepting.push(worker.spawn(async move {
-                let Ok(listener) = tokio::net::TcpListener::from_std(listener) else {
-                    return; // no free file descriptors: other threads accept
-                };
-                let mut is_full = false;
-                loop {
-                    let accepted = listener.accept().await;
-                    let lacks_files = accepted.as_ref().is_err_and(is_missing_file);
-                    if lacks_files != is_full {
-                        is_full = lacks_files;
-                        let _ = full.send(is_full); // fails when the process ends
-                    }
-                    match accepted {
-                        Ok((stream, client)) => {
-                            let serve = serve.clone();
-                            workers.serve(number, stream, move |stream| serve(stream, client));
-                        }
-                        Err(_) if lacks_files => tokio::time::sleep(FULL_PAUSE).await,
-                        Err(_) => {} // the client has disconnected
-                    }
+                // Fails without free file descriptors: other threads accept.
+                if let Ok(listener) = tokio::net::TcpListener::from_std(listener) {
+                    acceptor.accept(number, listener, serve).await;
                 }
             }));
         }
@@ -339,11 +371,20 @@ impl Listeners {
         }
     }
 
-    fn explain(&self, protocol: Protocol, address: SocketAddr, error: &io::Error) -> Listening {
+    /// Returns the program that uses a port.
+    fn holder(&mut self, protocol: Protocol, address: SocketAddr) -> Option<Holder> {
+        if let Some((known, _)) = self.holders.get(&(protocol, address)) {
+            return Some(known.clone());
+        }
+        let holder = holder_of(protocol.into(), address.ip(), address.port())?;
+        self.holders.insert((protocol, address), (holder.clone(), Instant::now()));
+        Some(holder)
+    }
+
+    fn explain(&mut self, protocol: Protocol, address: SocketAddr, error: &io::Error) -> Listening {
         let is_own = |pid: i32| pid.cast_unsigned() == std::process::id();
-        let kind = protocol.into();
         match error.kind() {
-            ErrorKind::AddrInUse => match holder_of(kind, address.ip(), address.port()) {
+            ErrorKind::AddrInUse => match self.holder(protocol, address) {
                 Some(Holder::Known(pid, _)) if is_own(pid) => {
                     let ip = address.ip();
                     let overlaps = |other: IpAddr| {

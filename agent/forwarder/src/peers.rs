@@ -15,7 +15,7 @@ use tokio_rustls::{TlsConnector, TlsStream};
 use crate::frames::Framed;
 use crate::relay::{Link, Tls};
 use crate::request::{self, Answer, Connect};
-use crate::{PeerFailure, Protocol, socket_options};
+use crate::{PeerFailure, socket_options};
 
 /// Maximum time to connect to a machine or a program. After it, clients try another instance.
 pub(crate) const CONNECT: Duration = Duration::from_secs(1);
@@ -71,15 +71,8 @@ impl Peers {
     }
 
     /// Checks that a new connection to a forwarder works, with a request for an instance that does not exist.
-    pub(crate) async fn probe(&self, to: SocketAddr) -> Result<(), PeerFailure> {
-        let connect = Connect {
-            service: 0,
-            instance: String::new(),
-            protocol: Protocol::Tcp,
-            port: 0,
-            client: to,
-            server: to,
-        };
+    pub(crate) async fn probe(&self, from: SocketAddr, to: SocketAddr) -> Result<(), PeerFailure> {
+        let connect = Connect::probe(from, to);
         match timeout(ANSWER, self.ask(to, &connect)).await {
             Ok(Ok((Answer::Denied, _))) => Err(PeerFailure::Denied),
             Ok(Ok(_)) => Ok(()),

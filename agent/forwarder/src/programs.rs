@@ -26,6 +26,9 @@ pub struct Program {
     /// machine.
     #[serde(default)]
     pub clients: Option<SocketServer>,
+    /// Address of its service, which only sockets of `clients` reach. It is tried last, with the port of the others.
+    #[serde(default)]
+    pub own: Option<Ipv4Addr>,
     /// Whether connections begin with a header of the PROXY protocol.
     #[serde(default)]
     pub proxy: bool,
@@ -39,16 +42,34 @@ impl Program {
         program
     }
 
+    /// Returns its addresses in order, each with the server whose sockets reach it. `None`: those of the machine do.
+    fn places(&self) -> Vec<(SocketAddr, Option<&SocketServer>)> {
+        let usual = self.addresses.iter().map(|address| (*address, self.network.as_ref()));
+        let own = || {
+            let address = SocketAddr::from((self.own?, self.addresses.first()?.port()));
+            Some((address, Some(self.clients.as_ref()?)))
+        };
+        usual.chain(own()).collect()
+    }
+
+    /// Creates a socket that can have the address of a client, and returns it with this address. `None`: the program sees
+    /// another one.
+    async fn socket_of(&self, client: SocketAddr, kind: SocketKind) -> Option<(OwnedFd, Ipv4Addr)> {
+        match client.ip().to_canonical() {
+            // Programs often trust loopback addresses, so clients outside of the container do not get one.
+            IpAddr::V4(ip) if !ip.is_loopback() => {
+                Some((open(self.clients.as_ref()?, kind).await.ok()?, ip))
+            }
+            IpAddr::V4(_) | IpAddr::V6(_) => None,
+        }
+    }
+
     /// Connects to the first address that accepts the connection.
     pub(crate) async fn connect(&self, client: SocketAddr) -> io::Result<TcpStream> {
         let mut last = ErrorKind::AddrNotAvailable.into();
-        for address in &self.addresses {
-            // Programs often trust loopback addresses, so clients outside of the container do not get one.
-            if let (Some(server), IpAddr::V4(ip)) = (&self.clients, client.ip().to_canonical())
-                && !ip.is_loopback()
-                && let Ok(socket) = open(server, SocketKind::Client).await
-            {
-                match dial_as(socket, ip, *address).await {
+        for (address, network) in self.places() {
+            if let Some((socket, ip)) = self.socket_of(client, SocketKind::Client).await {
+                match dial_as(socket, ip, address).await {
                     Ok(stream) => return Ok(stream),
                     // Not tried again from the machine: a program that starts to listen now would see its address.
                     Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
@@ -58,9 +79,9 @@ impl Program {
                     Err(_) => {}
                 }
             }
-            let connected = match &self.network {
-                None => dial(*address).await,
-                Some(network) => dial_within(network, *address).await,
+            let connected = match network {
+                None => dial(address).await,
+                Some(network) => dial_within(network, address).await,
             };
             match connected {
                 Ok(stream) => return Ok(stream),
@@ -70,23 +91,36 @@ impl Program {
         Err(last)
     }
 
-    /// Creates a socket that exchanges datagrams with the first address.
-    pub(crate) async fn exchange_datagrams(&self) -> io::Result<UdpSocket> {
-        let address = self.addresses.first().ok_or(ErrorKind::AddrNotAvailable)?;
-        let socket = match &self.network {
-            Some(network) => std::net::UdpSocket::from(open(network, SocketKind::Udp).await?),
-            None => {
-                let any = match address.ip() {
-                    IpAddr::V4(_) => IpAddr::from([0; 4]),
-                    IpAddr::V6(_) => IpAddr::from([0; 16]),
-                };
-                std::net::UdpSocket::bind((any, 0))?
+    /// Sends the first datagram of a client to the first address that does not refuse it, and returns the socket for further
+    /// ones. Within a machine, the kernel reports a refusal at once.
+    pub(crate) async fn send_first(
+        &self,
+        client: SocketAddr,
+        data: &[u8],
+    ) -> io::Result<UdpSocket> {
+        let mut last = ErrorKind::AddrNotAvailable.into();
+        for (address, network) in self.places() {
+            let socket = match (self.socket_of(client, SocketKind::ClientDatagrams).await, network)
+            {
+                (Some((socket, ip)), _) => {
+                    rustix::net::bind(&socket, &SocketAddr::from((ip, 0)))?;
+                    std::net::UdpSocket::from(socket)
+                }
+                (None, Some(network)) => open(network, SocketKind::Udp).await?.into(),
+                (None, None) => std::net::UdpSocket::bind(match address {
+                    SocketAddr::V4(_) => (IpAddr::from([0; 4]), 0),
+                    SocketAddr::V6(_) => (IpAddr::from([0; 16]), 0),
+                })?,
+            };
+            socket.set_nonblocking(true)?;
+            socket.connect(address)?;
+            socket.send(data)?;
+            match socket.take_error()? {
+                None => return UdpSocket::from_std(socket),
+                Some(error) => last = error,
             }
-        };
-        socket.set_nonblocking(true)?;
-        let socket = UdpSocket::from_std(socket)?;
-        socket.connect(address).await?;
-        Ok(socket)
+        }
+        Err(last)
     }
 }
 

@@ -122,7 +122,7 @@ pub(crate) async fn probe_peers(shared: Arc<Shared>, report: impl Fn(Vec<Unreach
         for peer in due {
             let shared = shared.clone();
             probes.spawn(async move {
-                let result = shared.peers.probe(peer).await;
+                let result = shared.peers.probe(own.unwrap_or(peer), peer).await;
                 shared.reachability.lock().record(peer, result, now_ms());
             });
         }

@@ -36,6 +36,40 @@ pub(crate) struct Connect {
     pub(crate) client: SocketAddr,
     /// Address to which the client has connected.
     pub(crate) server: SocketAddr,
+    /// Whether the instance has to be ready. Earlier versions always require that.
+    #[serde(default)]
+    pub(crate) readiness: Readiness,
+    /// Ports of the requesting machine to which the other forwarder connects, instead of to an instance.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) call_back: Vec<u16>,
+}
+
+impl Connect {
+    /// Returns a request of one forwarder to another for an instance that does not exist.
+    pub(crate) fn probe(from: SocketAddr, to: SocketAddr) -> Connect {
+        Connect {
+            service: 0,
+            instance: String::new(),
+            protocol: Protocol::Tcp,
+            port: 0,
+            client: from,
+            server: to,
+            readiness: Readiness::Required,
+            call_back: Vec::new(),
+        }
+    }
+}
+
+/// Whether a client needs an instance that is ready.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Readiness {
+    /// The client uses a published port.
+    #[default]
+    Required,
+    /// The client uses a name. The members of a cluster often become ready only after they have reached each other.
+    Preferred,
+    /// The client uses a name, and no instance is ready: a running one suffices.
+    Waived,
 }
 
 /// The answer to a request. Data flows only after [`Answer::Connected`].
@@ -180,6 +214,8 @@ mod tests {
             port: 80,
             client: ([10, 0, 0, 1], 40_000).into(),
             server: ([10, 0, 0, 2], 8_000).into(),
+            readiness: Readiness::Waived,
+            call_back: Vec::new(),
         };
         let (mut one, mut other) = tokio::io::duplex(1 << 10);
         let asking = async {

@@ -15,14 +15,16 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
+use crate::callback::probe_ports;
+use crate::containers::Containers;
 use crate::control::{receive, send};
 use crate::handover::{await_successor, hand_over, make_directory, take_over};
-use crate::listeners::Listeners;
+use crate::listeners::{Acceptor, Listeners};
 use crate::reachability::probe_peers;
 use crate::relay::now_ms;
 use crate::session::Shared;
 use crate::workers::Workers;
-use crate::{Command, Event};
+use crate::{Command, Destination, Directory, Event, Listening, PortState, Protocol};
 
 /// Interval at which connections of draining instances are checked.
 const TICK: Duration = Duration::from_millis(20);
@@ -60,6 +62,7 @@ enum Input {
 struct Process {
     shared: Arc<Shared>,
     listeners: Listeners,
+    containers: Containers,
     workers: Workers,
     control: Option<OwnedWriteHalf>,
     /// Forwarder that still has connections of its own.
@@ -96,17 +99,20 @@ pub async fn run(options: Options, security: Security, control: UnixStream) -> i
     let workers = Workers::start()?;
     if let Some(worker) = workers.runtimes().next() {
         let inputs = inputs.clone();
-        worker.spawn(probe_peers(shared.clone(), move |peers| {
-            let _ = inputs.send(Input::Report(Event::Unreachable(peers))); // fails when the process ends
-        }));
+        let report = move |event| drop(inputs.send(Input::Report(event))); // fails when the process ends
+        let again = report.clone();
+        worker.spawn(probe_peers(shared.clone(), move |peers| report(Event::Unreachable(peers))));
+        worker.spawn(probe_ports(shared.clone(), move |ports| again(Event::Blocked(ports))));
     }
+    let acceptor = Acceptor { workers: workers.clone(), full };
     let mut listeners =
-        Listeners::new(shared.clone(), workers.clone(), sockets.published, options.cluster, full);
+        Listeners::new(shared.clone(), acceptor.clone(), sockets.published, options.cluster);
     let port = listeners.open_for_peers(options.listen, sockets.peers)?;
     let control = connect(control, inputs.clone(), Input::Command, || Input::Alone)?;
     let predecessor = predecessor
         .map(|it| connect(it, inputs.clone(), Input::Predecessor, || Input::PredecessorExited));
     let mut process = Process {
+        containers: Containers::new(shared.clone(), acceptor),
         shared,
         listeners,
         workers,
@@ -155,7 +161,10 @@ impl Process {
         match input {
             Input::Command(command) => {
                 if let Some(predecessor) = &mut self.predecessor
-                    && command != Command::Ping
+                    && !matches!(
+                        command,
+                        Command::Ping | Command::SetNames(_) | Command::SetContainers(_)
+                    )
                     && send(predecessor, &command).await.is_err()
                 {
                     self.predecessor = None;
@@ -181,7 +190,12 @@ impl Process {
 
     async fn execute(&mut self, command: Command, inputs: &UnboundedSender<Input>) {
         match command {
-            Command::SetPorts(_) if self.is_retired => {}
+            Command::SetPorts(_) | Command::SetContainers(_) if self.is_retired => {}
+            Command::SetContainers(containers) => self.containers.set(containers),
+            Command::SetNames(services) => {
+                let directory = Directory::new(services);
+                *self.shared.directory.write() = directory;
+            }
             Command::SetPorts(ports) => {
                 self.listeners.set(ports);
                 let states = self.listeners.states();
@@ -230,8 +244,11 @@ impl Process {
         }
     }
 
-    async fn report_ports(&mut self, changed: Option<Vec<crate::PortState>>) {
+    async fn report_ports(&mut self, changed: Option<Vec<PortState>>) {
         if let Some(states) = changed {
+            let own = *self.shared.own.lock();
+            let public = states.iter().filter(|state| own.is_some_and(|own| is_public(state, own)));
+            *self.shared.public_ports.lock() = public.map(|state| state.published.port).collect();
             self.report(Event::Ports(states)).await;
         }
     }
@@ -249,6 +266,7 @@ impl Process {
         stream.set_nonblocking(false)?;
         self.is_retired = true;
         self.shared.retired.send_replace(true);
+        self.containers.set(Vec::new());
         let sockets = self.listeners.give_up();
         if let Err(error) = hand_over(&stream, &sockets) {
             tracing::warn!(%error, "could not hand over the ports to the next forwarder");
@@ -265,6 +283,14 @@ impl Process {
         let is_alone = self.alone_since.is_some_and(|since| since.elapsed() >= patience);
         self.has_ended || if self.is_retired { is_unused } else { is_alone }
     }
+}
+
+/// Returns whether other machines should reach the port of a service on the machine whose forwarder has the address `own`.
+fn is_public(PortState { published, listening }: &PortState, own: SocketAddr) -> bool {
+    let mut ips = published.ips.iter();
+    matches!(published.to, Destination::Service { .. })
+        && (published.protocol, listening) == (Protocol::Tcp, &Listening::Here)
+        && ips.any(|ip| !ip.is_loopback() && (ip.is_unspecified() || *ip == own.ip()))
 }
 
 /// Receives messages from another process.

@@ -1,5 +1,6 @@
 //! Connections of clients: finds an instance for each, and another one if that ends.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::Arc;
@@ -7,20 +8,23 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use libproc::Security;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
+use rustix::net::sockopt;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
+use crate::callback::call_back;
 use crate::datagrams::tunnel_to;
 use crate::frames::Framed;
 use crate::instances::Instances;
+use crate::names::{Directory, MachineServers};
 use crate::peers::{Failure, Peers};
 use crate::reachability::Reachability;
 use crate::relay::{Link, Stop, Tls, Watch, next_data, now_ms, relay};
-use crate::request::{self, Answer, Connect};
+use crate::request::{self, Answer, Connect, Readiness};
 use crate::targets::{Chosen, Target, Targets};
 use crate::{Backend, Program, Protocol, proxy};
 
@@ -38,6 +42,14 @@ pub(crate) struct Shared {
     pub(crate) instances: Instances,
     pub(crate) peers: Peers,
     pub(crate) security: Security,
+    pub(crate) directory: RwLock<Directory>,
+    pub(crate) name_servers: MachineServers,
+    /// Open TCP ports of services that other machines should reach.
+    pub(crate) public_ports: Mutex<BTreeSet<u16>>,
+    /// Address from which another forwarder connects to these ports. `None`: no such probe runs.
+    pub(crate) probing_from: RwLock<Option<SocketAddr>>,
+    /// The forwarder that has probed this one last. Machines without instances are only known that way.
+    pub(crate) last_prober: Mutex<Option<SocketAddr>>,
     /// Results of the probes of other forwarders.
     pub(crate) reachability: Mutex<Reachability>,
     /// Address at which other forwarders reach this one. `None`: not known yet.
@@ -61,6 +73,8 @@ pub(crate) struct Wanted {
     pub(crate) client: SocketAddr,
     /// Address to which the client has connected.
     pub(crate) server: SocketAddr,
+    /// Whether the instance has to be ready.
+    pub(crate) readiness: Readiness,
 }
 
 impl Wanted {
@@ -72,6 +86,7 @@ impl Wanted {
             port: address.port(),
             client,
             server: address.into(),
+            readiness: Readiness::Preferred,
         }
     }
 }
@@ -94,6 +109,11 @@ impl Shared {
             instances: Instances::default(),
             peers: Peers::new(security.clone()),
             security,
+            directory: RwLock::default(),
+            name_servers: MachineServers::default(),
+            public_ports: Mutex::default(),
+            probing_from: RwLock::default(),
+            last_prober: Mutex::default(),
             reachability: Mutex::default(),
             own: Mutex::default(),
             retired: watch::Sender::new(false),
@@ -108,9 +128,30 @@ impl Shared {
 
     /// Serves a client that has connected to a published port.
     pub(crate) async fn serve_client(self: Arc<Shared>, stream: TcpStream, wanted: Wanted) {
+        if *self.probing_from.read() == Some(wanted.client) {
+            return;
+        }
         if let Some(server) = self.connect(wanted).await {
             self.forward(wanted, Link::Tcp(stream), server).await;
         }
+    }
+
+    /// Serves a client whose connection to the address of a service a firewall rule has redirected.
+    pub(crate) async fn serve_redirected(self: Arc<Shared>, stream: TcpStream, client: SocketAddr) {
+        // Fails if the client has connected to this port itself.
+        if let Ok(requested) = sockopt::ip_original_dst(&stream) {
+            self.serve_client(stream, Wanted::at_name(requested, Protocol::Tcp, client)).await;
+        }
+    }
+
+    /// Returns the request for the next attempt, which waives readiness if no instance has been ready since this time.
+    pub(crate) fn next_attempt(&self, wanted: Wanted, since_ms: u64) -> Wanted {
+        let readiness = match wanted.readiness {
+            Readiness::Required => Readiness::Required,
+            _ if self.targets.are_all_unready(wanted.service, since_ms) => Readiness::Waived,
+            Readiness::Preferred | Readiness::Waived => Readiness::Preferred,
+        };
+        Wanted { readiness, ..wanted }
     }
 
     /// Serves a client that has connected to a port of a program on this machine.
@@ -128,14 +169,15 @@ impl Shared {
         }
     }
 
-    /// Connects to an instance that is ready. `None`: there was none in time.
+    /// Connects to an instance. `None`: none has accepted the connection in time.
     async fn connect(&self, wanted: Wanted) -> Option<Server> {
         let deadline = Instant::now() + WAIT;
         let mut changes = self.targets.subscribe();
+        let mut attempt = self.next_attempt(wanted, now_ms());
         loop {
-            let random = fastrand::u64(..);
-            for target in self.targets.candidates(wanted.service, now_ms(), random) {
-                if let Some(server) = self.connect_to(&target, wanted).await {
+            let (began_ms, random) = (now_ms(), fastrand::u64(..));
+            for target in self.targets.candidates(wanted.service, began_ms, random) {
+                if let Some(server) = self.connect_to(&target, attempt).await {
                     return Some(server);
                 }
             }
@@ -143,6 +185,11 @@ impl Shared {
                 let Wanted { service, client, .. } = wanted;
                 tracing::debug!(service, %client, "no instance is ready");
                 return None;
+            }
+            let previous = std::mem::replace(&mut attempt, self.next_attempt(wanted, began_ms));
+            if (previous.readiness, attempt.readiness) == (Readiness::Preferred, Readiness::Waived)
+            {
+                continue;
             }
             tokio::select! {
                 _ = changes.changed() => {}
@@ -172,6 +219,8 @@ impl Shared {
             port: wanted.port,
             client: wanted.client,
             server: wanted.server,
+            readiness: wanted.readiness,
+            call_back: Vec::new(),
         };
         let forwarder = backend.forwarder;
         let is_own = *self.own.lock() == Some(forwarder);
@@ -193,7 +242,7 @@ impl Shared {
                 if *answer == Answer::Denied {
                     self.reachability.lock().suspect(*forwarder);
                 }
-                target.avoid_after_refusal(now_ms());
+                target.avoid_after_refusal(*answer == Answer::Refused, now_ms());
             }
             Failure::Unreachable(error) => {
                 tracing::warn!(%forwarder, %error, "could not reach the forwarder of another machine: new connections \
@@ -207,7 +256,7 @@ impl Shared {
     /// Connects to an instance on this machine.
     async fn connect_here(&self, connect: &Connect) -> Result<Server, Answer> {
         let port = (connect.protocol, connect.port);
-        let admitted = self.instances.admit(&connect.instance, port, now_ms());
+        let admitted = self.instances.admit(&connect.instance, port, connect.readiness, now_ms());
         let (open, program) = admitted?;
         let (link, open) = match connect.protocol {
             Protocol::Tcp => {
@@ -254,11 +303,20 @@ impl Shared {
 
     /// Serves another forwarder, whose clients want to reach instances on this machine.
     pub(crate) async fn serve_peer(self: Arc<Shared>, mut stream: TcpStream) {
+        let from = stream.peer_addr().ok().map(|from| from.ip().to_canonical());
+        // Behind address translation, the connections of a probe would go to another machine.
+        let calls_back = |it: &Connect| !it.call_back.is_empty() && Some(it.client.ip()) == from;
         if let Some(config) = self.security.tls_server() {
             let accepted = timeout(REQUEST, TlsAcceptor::from(config).accept(stream)).await;
             let Ok(Ok(stream)) = accepted else { return };
             let mut stream = Box::new(TlsStream::from(stream));
             while let Some(connect) = self.next_request(&mut stream).await {
+                if calls_back(&connect) {
+                    if request::answer(&mut stream, Answer::Connected).await.is_ok() {
+                        Box::pin(call_back(Link::Tls(Framed::new(stream)), &connect)).await;
+                    }
+                    return;
+                }
                 let Some((wanted, server)) = self.answer(&mut stream, &connect).await else {
                     continue;
                 };
@@ -280,7 +338,11 @@ impl Shared {
         let Ok(Ok(connect)) = timeout(REQUEST, request).await else {
             return;
         };
-        if let Some((wanted, server)) = self.answer(&mut stream, &connect).await {
+        if calls_back(&connect) {
+            if request::answer(&mut stream, Answer::Connected).await.is_ok() {
+                Box::pin(call_back(Link::Tcp(stream), &connect)).await;
+            }
+        } else if let Some((wanted, server)) = self.answer(&mut stream, &connect).await {
             self.forward(wanted, Link::Tcp(stream), server).await;
         }
     }
@@ -300,6 +362,9 @@ impl Shared {
         stream: &mut S,
         connect: &Connect,
     ) -> Option<(Wanted, Server)> {
+        if connect.instance.is_empty() {
+            *self.last_prober.lock() = Some(connect.client);
+        }
         let connected = self.connect_here(connect).await;
         let answer = connected.as_ref().err().copied();
         let told = request::answer(stream, answer.unwrap_or(Answer::Connected)).await;
@@ -310,6 +375,7 @@ impl Shared {
             port: connect.port,
             client: connect.client,
             server: connect.server,
+            readiness: connect.readiness,
         };
         Some((wanted, connected.ok()?))
     }

@@ -25,6 +25,8 @@ pub(crate) struct Target {
     open: AtomicUsize,
     /// Time until which others are tried first.
     avoided_until_ms: AtomicU64,
+    /// Time until which it counts as not ready.
+    unready_until_ms: AtomicU64,
 }
 
 /// A connection to an instance. It counts until it is dropped.
@@ -33,7 +35,12 @@ pub(crate) struct Chosen(Arc<Target>);
 
 impl Target {
     fn new(backend: Backend) -> Arc<Target> {
-        Arc::new(Target { backend, open: AtomicUsize::new(0), avoided_until_ms: AtomicU64::new(0) })
+        Arc::new(Target {
+            backend,
+            open: AtomicUsize::new(0),
+            avoided_until_ms: AtomicU64::new(0),
+            unready_until_ms: AtomicU64::new(0),
+        })
     }
 
     /// Counts a connection to the instance.
@@ -42,9 +49,13 @@ impl Target {
         Chosen(self.clone())
     }
 
-    /// Lets connections try other instances first for a moment, because this one has refused one.
-    pub(crate) fn avoid_after_refusal(&self, now_ms: u64) {
+    /// Lets connections try other instances first for a moment, because this one has refused one. `is_ready`: its program
+    /// has refused it, and not its forwarder.
+    pub(crate) fn avoid_after_refusal(&self, is_ready: bool, now_ms: u64) {
         self.avoided_until_ms.store(now_ms + REFUSED_MS, Relaxed);
+        if !is_ready {
+            self.unready_until_ms.store(now_ms + REFUSED_MS, Relaxed);
+        }
     }
 }
 
@@ -119,6 +130,12 @@ impl Targets {
         targets.map_or_else(Vec::new, |targets| order(targets, now_ms, random))
     }
 
+    /// Returns whether a service has instances, and each has been found not ready shortly before this time or since.
+    pub(crate) fn are_all_unready(&self, service: u16, since_ms: u64) -> bool {
+        let is_unready = |target: &Arc<Target>| target.unready_until_ms.load(Relaxed) > since_ms;
+        self.services.read().get(&service).is_some_and(|targets| targets.iter().all(is_unready))
+    }
+
     /// Returns the forwarders of all machines that have instances.
     pub(crate) fn forwarders(&self) -> BTreeSet<SocketAddr> {
         let mut forwarders = BTreeSet::new();
@@ -134,6 +151,7 @@ impl Targets {
             if target.backend.forwarder == forwarder {
                 let until_ms = now_ms + UNREACHABLE_MS;
                 target.avoided_until_ms.store(until_ms, Relaxed);
+                target.unready_until_ms.store(until_ms, Relaxed);
             }
         }
     }
@@ -197,12 +215,25 @@ mod tests {
         let targets = Targets::default();
         targets.set(vec![backend(1, "a", 1), backend(1, "b", 2), backend(1, "c", 2)]);
         let all = targets.candidates(1, 0, 0);
-        all[0].avoid_after_refusal(0);
+        all[0].avoid_after_refusal(true, 0);
         assert_eq!(names(&targets.candidates(1, 0, 0)), ["b", "c", "a"]);
         targets.unreachable(all[1].backend.forwarder, 0);
         assert_eq!(names(&targets.candidates(1, REFUSED_MS, 0))[0], "a");
         let later = targets.candidates(1, UNREACHABLE_MS, 1);
         assert_eq!(names(&later)[0], "b");
+    }
+
+    #[test]
+    fn service_is_unready_only_while_all_instances_are() {
+        let targets = Targets::default();
+        targets.set(vec![backend(1, "a", 1), backend(1, "b", 2)]);
+        let all = targets.candidates(1, 0, 0);
+        all[0].avoid_after_refusal(false, 0);
+        all[1].avoid_after_refusal(true, 0); // a client has tried a closed port
+        assert!(!targets.are_all_unready(1, 0));
+        targets.unreachable(all[1].backend.forwarder, 0);
+        assert!(targets.are_all_unready(1, REFUSED_MS - 1));
+        assert!(!targets.are_all_unready(1, REFUSED_MS) && !targets.are_all_unready(2, 0));
     }
 
     #[test]

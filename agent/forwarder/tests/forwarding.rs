@@ -86,6 +86,7 @@ impl Machine {
         let instance = |(id, ready, program): &(&str, bool, SocketAddr)| Instance {
             id: (*id).into(),
             ready: *ready,
+            running: true,
             ports: [Protocol::Tcp, Protocol::Udp]
                 .map(|protocol| ((protocol, TARGET), at(*program)))
                 .into(),
@@ -107,7 +108,7 @@ impl Machine {
 }
 
 fn at(address: SocketAddr) -> Program {
-    Program { addresses: vec![address], network: None, clients: None, proxy: false }
+    Program { addresses: vec![address], network: None, clients: None, own: None, proxy: false }
 }
 
 /// A program that answers HTTP requests with its name. Other data is sent back.
@@ -221,6 +222,7 @@ async fn program_receives_the_address_of_the_client() {
     far.forwarder.send(Command::SetInstances(vec![Instance {
         id: "a".into(),
         ready: true,
+        running: true,
         ports: [((Protocol::Tcp, TARGET), program)].into(),
         others: None,
     }]));

@@ -10,6 +10,7 @@ use nix::net::if_::if_nametoindex;
 use nix::sched::{CloneFlags, unshare};
 
 use crate::bridge::hardware_address;
+use crate::entries::Entries;
 use crate::netlink::{Netlink, Pair};
 use crate::sockets::ServerThread;
 use crate::{BridgePort, Network};
@@ -44,7 +45,7 @@ impl Network {
             Netlink::open().map_err(|error| format!("could not open netlink: {error}"))?;
         let bridge = self.bridge.as_ref().map(BridgePort::index).transpose()?;
         // A new thread, because the calling one has to stay in the network of the machine.
-        let namespace = thread::scope(|scope| {
+        let (namespace, entries) = thread::scope(|scope| {
             let created = scope.spawn(|| self.create_namespace(&machine, bridge));
             let created = created.join();
             created.unwrap_or_else(|_| Err("the thread that creates the network failed".to_owned()))
@@ -54,18 +55,24 @@ impl Network {
         }
         let sockets = self.inner.as_ref().map(|server| {
             let network = namespace.try_clone()?;
-            server.start(network)
+            server.start(network, entries)
         });
-        Ok(Connection {
-            namespace,
-            _ports: ports,
+        let sockets = match sockets.transpose() {
+            Err(error) if self.resolver.is_some() => {
+                return Err(format!("could not start the name server of the container: {error}"));
+            }
             // Without it, programs see the address of the machine instead of that of a client.
-            _sockets: sockets.and_then(Result::ok),
-        })
+            sockets => sockets.ok().flatten(),
+        };
+        Ok(Connection { namespace, _ports: ports, _sockets: sockets })
     }
 
     /// Moves the calling thread to a new network namespace with the interfaces of the container.
-    fn create_namespace(&self, machine: &Netlink, bridge: Option<u32>) -> Result<OwnedFd, String> {
+    fn create_namespace(
+        &self,
+        machine: &Netlink,
+        bridge: Option<u32>,
+    ) -> Result<(OwnedFd, Entries), String> {
         let step = |what: &str| {
             let what = what.to_owned();
             move |error: io::Error| format!("could not {what}: {error}")
@@ -79,7 +86,9 @@ impl Network {
             port.connect(machine, bridge, namespace.as_fd())
                 .map_err(step(&format!("connect to {}", port.names.bridge())))?;
         }
-        Ok(namespace)
+        let outward = self.bridge.as_ref().map(|port| port.address);
+        let entries = self.resolver.as_ref().map(|resolver| Entries::open(resolver, outward));
+        Ok((namespace, entries.transpose()?.unwrap_or_default()))
     }
 }
 

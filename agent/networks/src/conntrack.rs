@@ -119,29 +119,21 @@ mod tests {
     use std::net::{SocketAddr, UdpSocket};
     use std::time::Duration;
 
-    use nix::sched::{CloneFlags, unshare};
-
     use super::*;
-    use crate::services::lead_to_services_here;
-    use crate::{ServiceRange, is_installed, prepare_namespace};
+    use crate::ServiceRange;
+    use crate::entries::tests::in_container;
 
     #[test]
     fn datagrams_of_one_socket_keep_their_destinations() {
-        let test = || {
-            if !is_installed() || unshare(CloneFlags::CLONE_NEWNET).is_err() {
-                return eprintln!("NOT TRIED: needs root and nft");
-            }
-            prepare_namespace().unwrap();
-            lead_to_services_here().unwrap();
-            let range = ServiceRange::OF_CONTAINER;
-            let entry = UdpSocket::bind(range.entry()).unwrap();
+        in_container(|entries| {
+            let (range, entry) = (ServiceRange::OF_CONTAINER, entries.services.unwrap().datagrams);
             let client = UdpSocket::bind("0.0.0.0:0").unwrap();
             let patience = Some(Duration::from_secs(30));
             entry.set_read_timeout(patience).unwrap();
             client.set_read_timeout(patience).unwrap();
             let mut table = ConnectionTable::open(None).unwrap();
             for (service, port) in [(1, 8125), (300, 8125), (1, 53), (1, 8125)] {
-                let to = SocketAddrV4::new(range.address(service), port);
+                let to = SocketAddrV4::new(ServiceRange::ON_BRIDGE.address(service), port);
                 client.send_to(b"?", to).unwrap();
                 let (_, SocketAddr::V4(from)) = entry.recv_from(&mut [0]).unwrap() else {
                     panic!("the entry has an IPv4 address");
@@ -153,7 +145,6 @@ mod tests {
             let unknown = SocketAddrV4::new(Ipv4Addr::LOCALHOST, 9);
             let error = table.original_destination(unknown, range.entry());
             assert_eq!(error.unwrap_err().kind(), ErrorKind::NotFound);
-        };
-        std::thread::spawn(test).join().unwrap(); // only this thread changes its network
+        });
     }
 }

@@ -1,10 +1,11 @@
 //! Files that describe the network of a container.
 
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6};
 
-use crate::Network;
-use crate::pasta::NAME_SERVER;
+use nix::net::if_::if_nametoindex;
+
+use crate::{NAME_SERVER, Network, SEARCH_DOMAIN, pasta};
 
 /// Configuration of the resolver.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -14,7 +15,11 @@ const BEHIND_RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
 impl Network {
     /// Returns the names and contents of the files in `/etc` for a container with this host name.
     pub fn files(&self, hostname: &str) -> [(&'static str, String); 3] {
-        let own = self.inner_address().map(|address| format!("{address}\t{hostname}\n"));
+        // Programs announce the address of their host name, and other machines only reach that of the service.
+        let service = self.own_service();
+        let service = service.filter(|own| own.names.iter().any(|name| name == hostname));
+        let own = service.map(|own| own.address.into()).or_else(|| self.inner_address());
+        let own = own.map(|address| format!("{address}\t{hostname}\n"));
         let own = own.unwrap_or_else(|| format!("127.0.1.1\t{hostname}\n"));
         let hosts = format!("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost\n{own}");
         [
@@ -30,30 +35,53 @@ impl Network {
     }
 }
 
-/// Returns the content of `/etc/resolv.conf` for a container of an ordinary user. If only the machine can reach its name
+/// Returns the content of `/etc/resolv.conf` for a container of an ordinary user without a resolver. If only the machine can reach its name
 /// servers, `pasta` passes requests on to them.
 pub fn resolv_conf_of_user(conf: String) -> String {
     match servers(&conf).is_empty() {
-        true => format!("nameserver {NAME_SERVER}\n{conf}"),
+        true => format!("nameserver {}\n{conf}", pasta::NAME_SERVER),
         false => conf,
     }
 }
 
-/// Returns the content of `/etc/resolv.conf` for a container on the bridge, which has no IPv6. If it can reach none of the
-/// name servers, it asks `relay`, which leads to that of the machine. `None`: there is no relay.
-pub fn resolv_conf_on_bridge(conf: String, relay: impl FnOnce() -> Option<Ipv4Addr>) -> String {
-    if servers(&conf).iter().any(IpAddr::is_ipv4) {
-        return conf;
+/// Returns the content of `/etc/resolv.conf` for a container with a [`Resolver`](crate::Resolver). It keeps the search
+/// domains and options of `conf`.
+pub fn resolv_conf_with_services(conf: &str) -> String {
+    let (mut search, mut others) = (Vec::new(), String::new());
+    for line in conf.lines() {
+        let mut words = line.split_whitespace();
+        match words.next() {
+            // Resolvers use only the last of these lines.
+            Some("search" | "domain") => search = words.collect(),
+            Some("nameserver") | None => {}
+            Some(_) => others.extend([line, "\n"]),
+        }
     }
-    match relay() {
-        Some(relay) => format!("nameserver {relay}\n{conf}"),
-        None => conf,
-    }
+    search.retain(|domain| ![".", SEARCH_DOMAIN].contains(domain));
+    search.insert(0, SEARCH_DOMAIN);
+    format!("nameserver {}\nsearch {}\n{others}", NAME_SERVER.ip(), search.join(" "))
 }
 
-/// Returns the first name server of this machine that is not link-local. `None`: there is none.
-pub fn name_server_of_machine() -> Option<IpAddr> {
-    read(RESOLV_CONF).lines().find_map(listed)
+/// Returns the name servers that programs of this machine ask.
+pub fn name_servers_of_machine() -> Vec<SocketAddr> {
+    let mut servers = name_servers(&read(RESOLV_CONF));
+    if servers.is_empty() {
+        servers.push((Ipv4Addr::LOCALHOST, NAME_SERVER.port()).into()); // the default of resolvers
+    }
+    servers
+}
+
+/// Returns the name servers in the content of `/etc/resolv.conf`.
+pub fn name_servers(conf: &str) -> Vec<SocketAddr> {
+    let port = NAME_SERVER.port();
+    let address = |word: &str| match word.split_once('%') {
+        None => Some(SocketAddr::new(word.parse().ok()?, port)),
+        Some((ip, interface)) => {
+            let scope = interface.parse::<u32>().or_else(|_| if_nametoindex(interface)).ok()?;
+            Some(SocketAddrV6::new(ip.parse().ok()?, port, 0, scope).into())
+        }
+    };
+    conf.lines().filter_map(listed).filter_map(address).collect()
 }
 
 /// Returns the content of `/etc/resolv.conf` for containers: that of the machine, without name
@@ -74,20 +102,19 @@ fn servers(text: &str) -> Vec<IpAddr> {
     text.lines().filter_map(server).collect()
 }
 
-/// Returns the name server in a line, if containers can reach it.
+/// Returns the name server in a line, if containers can reach it. Link-local addresses belong to an interface of the machine.
 fn server(line: &str) -> Option<IpAddr> {
-    listed(line).filter(|ip| !ip.is_loopback() && !ip.is_unspecified())
+    match listed(line)?.parse::<IpAddr>().ok()? {
+        IpAddr::V6(ip) if ip.is_unicast_link_local() => None,
+        ip => (!ip.is_loopback() && !ip.is_unspecified()).then_some(ip),
+    }
 }
 
-/// Returns the name server in a line. Link-local IPv6 addresses are left out: they belong to an interface of the machine.
-fn listed(line: &str) -> Option<IpAddr> {
+/// Returns the address of the name server in a line.
+fn listed(line: &str) -> Option<&str> {
     let mut words = line.split_whitespace();
     words.next().filter(|word| *word == "nameserver")?;
-    let address: IpAddr = words.next()?.split(['#', ';']).next()?.parse().ok()?;
-    match address {
-        IpAddr::V6(ip) if ip.is_unicast_link_local() => None,
-        _ => Some(address),
-    }
+    words.next()?.split(['#', ';']).next()
 }
 
 fn reachable(text: &str) -> String {
@@ -114,21 +141,25 @@ mod tests {
     }
 
     #[test]
-    fn bridge_uses_the_relay_only_without_a_reachable_server() {
-        let relay = Ipv4Addr::new(198, 18, 255, 254);
-        let on_bridge = |server: &str| Network {
-            resolv_conf: resolv_conf_on_bridge(
-                reachable(&format!("nameserver {server}\nsearch lan\n")),
-                || Some(relay),
-            ),
-            ..Network::default()
-        };
-        for local in ["127.0.0.1", "::1", "0.0.0.0", "fe80::1%eth0", "fe80::1"] {
-            let conf = on_bridge(local).resolv_conf;
-            assert_eq!(conf, "nameserver 198.18.255.254\nsearch lan\n");
+    fn services_come_before_the_search_domains_of_the_machine() {
+        for (conf, expected) in [
+            ("", "tepui.internal\n"),
+            ("nameserver 10.0.0.2\nsearch .\noptions edns0", "tepui.internal\noptions edns0\n"),
+            ("domain old\n\nsearch\tcorp.example lan", "tepui.internal corp.example lan\n"),
+            ("search a\ndomain b", "tepui.internal b\n"),
+            ("nameserver 127.0.0.11\nsearch tepui.internal a", "tepui.internal a\n"),
+        ] {
+            let expected = format!("nameserver 127.0.0.11\nsearch {expected}");
+            assert_eq!(resolv_conf_with_services(conf), expected);
         }
-        assert!(on_bridge("2001:db8::1").has_name_server(relay));
-        assert!(!on_bridge("10.0.0.2").has_name_server(relay));
+    }
+
+    #[test]
+    fn forwarder_asks_servers_that_only_the_machine_reaches() {
+        let conf = "nameserver 127.0.0.53#stub\n# nameserver 10.0.0.1\nnameserver fe80::1%lo\n\
+                    nameserver fe80::1%missing0\nnameserver wrong\nnameserver ::1";
+        let servers: Vec<String> = name_servers(conf).iter().map(ToString::to_string).collect();
+        assert_eq!(servers, ["127.0.0.53:53", "[fe80::1%1]:53", "[::1]:53"]);
     }
 
     #[test]

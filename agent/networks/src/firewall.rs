@@ -1,6 +1,8 @@
 //! The firewall of a machine: which paths of containers it blocks, and the commands that open them. Agents never run these
 //! commands themselves.
 
+use serde::{Deserialize, Serialize};
+
 use crate::names::PREFIX;
 use crate::{Names, nft};
 
@@ -18,7 +20,7 @@ pub struct Blocked {
     pub inbound: bool,
     /// From containers to other machines. Passes the hook `forward`.
     pub outbound: bool,
-    /// From containers to the forwarder, for services and the name server of the machine. Passes the hook `input`.
+    /// From containers without a [`Resolver`](crate::Resolver) to the forwarder, for services. Passes the hook `input`.
     pub services: bool,
 }
 
@@ -44,6 +46,31 @@ impl Blocked {
         };
         let commands = ruleset.commands(self, &names.bridge()).join(" && ");
         format!("{problem}, probably because of the firewall. To allow that, run: {commands}")
+    }
+}
+
+/// A program that manages the firewall of a machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "self-explanatory")]
+pub enum Firewall {
+    Ufw,
+    Firewalld,
+}
+
+/// Returns a sentence that ends with the commands that open TCP ports of a machine, also after a reboot. `firewall` is `None`
+/// if it is unknown, as without root.
+pub fn advice_for_ports(ports: &[u16], firewall: Option<Firewall>) -> String {
+    let numbers: Vec<String> = ports.iter().map(ToString::to_string).collect();
+    let ufw = format!("ufw allow {}/tcp", numbers.join(","));
+    let added = format!("--add-port={}/tcp", numbers.join("/tcp --add-port="));
+    match firewall {
+        Some(Firewall::Ufw) => format!("To allow that, run: {ufw}"),
+        Some(Firewall::Firewalld) => {
+            format!("To allow that, run: firewall-cmd {added} && firewall-cmd --permanent {added}")
+        }
+        None => format!(
+            "Check the network, and allow that on this machine: `{ufw}`, or `firewall-cmd {added}` with and without --permanent"
+        ),
     }
 }
 
@@ -120,6 +147,12 @@ impl Ruleset {
     /// Returns whether the rules outside the tables of agents are the same.
     pub fn has_same_firewall(&self, other: &Ruleset) -> bool {
         self.chains == other.chains
+    }
+
+    /// Returns the program that manages these rules. `None`: it is unknown.
+    pub fn firewall(&self) -> Option<Firewall> {
+        let has_ufw = self.chains.iter().any(|chain| chain.name == UFW_CHAIN);
+        self.has_firewalld().then_some(Firewall::Firewalld).or(has_ufw.then_some(Firewall::Ufw))
     }
 
     fn has_firewalld(&self) -> bool {
@@ -225,6 +258,12 @@ mod tests {
             "firewall-cmd --permanent --zone=trusted --add-interface=br",
         ];
         assert_eq!(commands(&firewalld, ALL), expected);
+        let advice =
+            |listing: &str| advice_for_ports(&[80, 443], Ruleset::parse(listing).firewall());
+        assert!(advice(&ufw).ends_with("run: ufw allow 80,443/tcp"));
+        let permanent = "&& firewall-cmd --permanent --add-port=80/tcp --add-port=443/tcp";
+        assert!(advice(&firewalld).ends_with(permanent));
+        assert!(advice("").contains("ufw") && advice("").contains("firewall-cmd"));
     }
 
     #[test]

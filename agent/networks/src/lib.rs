@@ -6,6 +6,8 @@
 //!
 //! An ordinary user has no bridge. Each container then has a [`SocketServer`], through which the forwarder of the agent
 //! leads published ports to it, and the program `pasta` for its connections to other machines.
+//!
+//! In both cases, the way to the name server and to services lies inside the network of the container: see [`Resolver`].
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
@@ -13,6 +15,7 @@ mod bridge;
 pub mod cni;
 mod connection;
 mod conntrack;
+mod entries;
 mod files;
 mod firewall;
 mod holder;
@@ -33,8 +36,10 @@ mod subnet;
 pub use bridge::Bridge;
 pub use connection::{Connection, prepare_namespace};
 pub use conntrack::ConnectionTable;
-pub use files::{name_server_of_machine, resolv_conf, resolv_conf_of_user, resolv_conf_on_bridge};
-pub use firewall::{Blocked, Ruleset};
+pub use entries::{NAME_SERVER, OwnService, Resolver, SEARCH_DOMAIN};
+pub use files::{name_servers, name_servers_of_machine, resolv_conf};
+pub use files::{resolv_conf_of_user, resolv_conf_with_services};
+pub use firewall::{Blocked, Firewall, Ruleset, advice_for_ports};
 pub use holder::{FORWARDER, Holder, holder, holder_of};
 pub use hosts::{update_machine, update_services, with_services};
 pub use names::Names;
@@ -61,7 +66,7 @@ pub struct Network {
     #[serde(default)]
     pub sockets: Option<SocketServer>,
     /// Server that creates sockets in a network that the machine reaches without it, or that has no connection. It is used
-    /// for connections with the address of a client, and for health checks.
+    /// for the [`Resolver`], for connections with the address of a client, and for health checks.
     #[serde(default)]
     pub inner: Option<SocketServer>,
     /// Connection to a network that plugins provide. Without any connection, the container has only a
@@ -75,6 +80,10 @@ pub struct Network {
     /// Address that plugins have assigned. `None`: not known yet.
     #[serde(default)]
     pub assigned: Option<IpAddr>,
+    /// Name server of the container. `None`: it asks those in `resolv_conf` itself, and finds services in `/etc/hosts`, as
+    /// the containers of earlier agents do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resolver: Option<Resolver>,
 }
 
 /// Connection of a container to the bridge of the agent.
@@ -106,6 +115,11 @@ impl Network {
     pub fn inner_address(&self) -> Option<IpAddr> {
         let own = self.sockets.as_ref().map(|_| pasta::ADDRESS.into());
         own.or_else(|| self.address())
+    }
+
+    /// Returns the service whose address the container has. `None`: it has none.
+    pub fn own_service(&self) -> Option<&OwnService> {
+        self.resolver.as_ref()?.own.as_ref()
     }
 
     /// Returns the address at which the container reaches its machine. `None`: there is none.

@@ -150,6 +150,18 @@ impl Netlink {
         self.ask(libc::RTM_NEWROUTE, libc::NLM_F_CREATE, &header, &attributes)
     }
 
+    /// Adds a route to addresses that an interface reaches without a gateway.
+    pub(crate) fn add_route(&self, interface: &str, first: Ipv4Addr, bits: u8) -> nix::Result<()> {
+        let mut header = [0; 12]; // struct rtmsg, as for the default route
+        (header[0], header[1]) = (libc::AF_INET as u8, bits);
+        let kind = [libc::RT_TABLE_MAIN, libc::RTPROT_BOOT, libc::RT_SCOPE_LINK, libc::RTN_UNICAST];
+        header[4..8].copy_from_slice(&kind);
+        let attributes = Attributes::default()
+            .bytes(libc::RTA_DST, &first.octets())
+            .number(libc::RTA_OIF, if_nametoindex(interface)?);
+        self.ask(libc::RTM_NEWROUTE, libc::NLM_F_CREATE, &header, &attributes)
+    }
+
     /// Delivers packets with this mark to programs in the network, whatever their address is. `table`: number of a routing
     /// table that nothing else uses.
     pub(crate) fn deliver_marked(&self, mark: u32, table: u8) -> nix::Result<()> {

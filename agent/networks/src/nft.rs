@@ -20,7 +20,8 @@ pub fn is_installed() -> bool {
 /// `nft` is not installed, or the kernel refuses the rules. The text contains the reason.
 pub fn load_rules(commands: &str) -> Result<(), String> {
     let missing = || {
-        "the program nft is missing, which publishes ports: install the package nftables".to_owned()
+        "the program nft is missing, which connects containers: install the package nftables"
+            .to_owned()
     };
     let failed = |error| format!("could not run {PROGRAM}: {error}");
     let mut nft = Command::new(find(PROGRAM).ok_or_else(missing)?);

@@ -24,11 +24,11 @@ const UNUSED: [u8; 3] = [192, 0, 2];
 
 impl Bridge {
     /// Opens a connection on each path that crosses the firewall, with a container that only exists for this test. Takes
-    /// some seconds if a path fails.
+    /// some seconds if a path fails. `has_earlier_containers`: whether the path for [`Blocked::services`] is in use.
     ///
     /// # Errors
     /// The kernel refuses the interfaces or rules of the test. The text contains the reason.
-    pub fn test(&self) -> Result<Blocked, String> {
+    pub fn test(&self, has_earlier_containers: bool) -> Result<Blocked, String> {
         let address = self.subnet.last();
         let container = Network {
             bridge: Some(BridgePort { names: self.names.clone(), subnet: self.subnet, address }),
@@ -63,7 +63,7 @@ impl Bridge {
         };
         let ends = Ends { container: container.as_fd(), other: other.as_fd(), near, far };
         let connected = connect().map_err(failed);
-        let blocked = connected.and_then(|()| self.try_paths(&ends));
+        let blocked = connected.and_then(|()| self.try_paths(&ends, has_earlier_containers));
         // The kernel would delete both with their namespaces, but only after a moment.
         let _ = machine.delete(&port);
         let _ = machine.delete(&self.names.interface(address));
@@ -72,7 +72,7 @@ impl Bridge {
 
     /// Tries all paths at the same time. Addresses are translated as for real containers, because firewalls such as
     /// firewalld treat translated connections differently.
-    fn try_paths(&self, ends: &Ends<'_>) -> Result<Blocked, String> {
+    fn try_paths(&self, ends: &Ends<'_>, tries_services: bool) -> Result<Blocked, String> {
         let (near, gateway, address) = (ends.near, self.subnet.gateway(), self.subnet.last());
         let listen = |ip: Ipv4Addr| -> io::Result<(TcpListener, u16)> {
             let listener = TcpListener::bind((ip, 0))?;
@@ -94,13 +94,13 @@ impl Bridge {
 }}\n"
         ))?;
         let paths = [
-            (ends.other, SocketAddr::from((near, published))),
-            (ends.container, SocketAddr::from((far, remote))),
-            (ends.container, SocketAddr::from((gateway, entry))),
+            (ends.other, SocketAddr::from((near, published)), true),
+            (ends.container, SocketAddr::from((far, remote)), true),
+            (ends.container, SocketAddr::from((gateway, entry)), tries_services),
         ];
         let [inbound, outbound, services] = thread::scope(|scope| {
-            let attempts = paths.map(|(from, to)| {
-                scope.spawn(move || within(from, || Ok(connect_soon(&to).is_err())))
+            let attempts = paths.map(|(from, to, is_used)| {
+                scope.spawn(move || within(from, || Ok(is_used && connect_soon(&to).is_err())))
             });
             attempts.map(|attempt| attempt.join().unwrap_or_else(|_| Err(thread_failed())))
         });

@@ -7,7 +7,7 @@ use crate::{Names, Network, PublishedPort, ServiceRange, Subnet};
 /// Addresses of services on a machine. All connections to them arrive at the [entry](ServiceRange::entry) of `machine`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServiceRanges {
-    /// Addresses for containers on the bridge.
+    /// Addresses for containers on the bridge without a [`Resolver`](crate::Resolver), which earlier agents have started.
     pub bridge: ServiceRange,
     /// Addresses for programs in the network of the machine.
     pub machine: ServiceRange,
@@ -22,7 +22,6 @@ pub struct ServiceRanges {
 /// - Containers cannot reach services that listen on the loopback interface of the machine.
 /// - Connections to services of the cluster lead to the forwarder: see [`ServiceRange`]. This includes those of programs in
 ///   the network of the machine, because a container can have published the same port.
-/// - Queries to [`ServiceRange::name_server`] lead to the forwarder, which passes them to the name server of the machine.
 pub fn rules<'a>(
     names: &Names,
     subnet: Subnet,
@@ -63,13 +62,11 @@ pub fn rules<'a>(
     if let Some(ServiceRanges { bridge: of_bridge, machine }) = services {
         let entry = machine.entry();
         let (from_bridge, from_machine) = (of_bridge.rule(entry), machine.rule(entry));
-        let (name_server, relay) = (of_bridge.name_server(), machine.name_relay());
         let _ = write!(
             text,
             "  chain services {{
     type nat hook prerouting priority -101; policy accept;
     iifname \"{bridge}\" {from_bridge}
-    iifname \"{bridge}\" ip daddr {name_server} meta l4proto {{ tcp, udp }} th dport 53 dnat to {relay}
   }}
   chain services_of_machine {{
     type nat hook output priority -101; policy accept;

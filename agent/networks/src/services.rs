@@ -14,14 +14,14 @@ use std::os::unix::net::{SocketAddr, UnixListener};
 use serde::{Deserialize, Serialize};
 
 use crate::holder::listening_addresses;
-use crate::{Names, Subnet, load_rules};
+use crate::{Names, Subnet};
 
 /// Number that no service has. Its address is that of the entry.
 const ENTRY: u16 = u16::MAX - 1;
 /// Port of the entry. No program uses it.
 const ENTRY_PORT: u16 = 1;
-/// Port of the relay for DNS, at the address of the entry. Port 53 would conflict with name servers of the machine.
-const RELAY_PORT: u16 = 2;
+/// Port of the name server, at the address of the entry. Port 53 would conflict with a name server in the container.
+const NAMES_PORT: u16 = 2;
 /// Beginning of the name of the abstract socket that claims a range. The first address follows.
 const CLAIM: &str = "tepui/services/";
 /// Second bytes of the ranges that agents claim. Some systems use addresses with smaller ones, such as 127.0.1.1.
@@ -32,10 +32,11 @@ const CLAIMED: RangeInclusive<u8> = 32..=239;
 pub struct ServiceRange(Ipv4Addr);
 
 impl ServiceRange {
-    /// Range for containers that have a network to themselves.
+    /// Range on the loopback interface of a container. It has the entries of the container, and without `nft` the addresses
+    /// of services.
     pub const OF_CONTAINER: ServiceRange = ServiceRange(Ipv4Addr::new(127, 18, 0, 0));
 
-    /// Usual range for containers on the bridge of an agent. It is reserved for benchmarks, so company networks rarely use
+    /// Usual range for containers with a network of their own. It is reserved for benchmarks, so company networks rarely use
     /// it.
     pub const ON_BRIDGE: ServiceRange = ServiceRange(Ipv4Addr::new(198, 18, 0, 0));
 
@@ -75,7 +76,7 @@ impl ServiceRange {
         self.0.to_bits() >> 16 == address.to_bits() >> 16
     }
 
-    /// Returns the range with these addresses, for containers on the bridge of an agent. `None`: the subnet does not have
+    /// Returns the range with these addresses, for containers with a network of their own. `None`: the subnet does not have
     /// 65,536 addresses.
     pub fn of_subnet(subnet: Subnet) -> Option<ServiceRange> {
         let first = Ipv4Addr::from_bits(subnet.gateway().to_bits() - 1);
@@ -87,19 +88,19 @@ impl ServiceRange {
         Ipv4Addr::from_bits(self.0.to_bits() | u32::from(number))
     }
 
+    /// Returns the number of the service with an address. `None`: the address is outside of the range.
+    pub fn number_of(self, address: Ipv4Addr) -> Option<u16> {
+        self.contains(address).then_some(address.to_bits() as u16)
+    }
+
     /// Returns the address at which connections to services arrive.
     pub fn entry(self) -> SocketAddrV4 {
         SocketAddrV4::new(self.address(ENTRY), ENTRY_PORT)
     }
 
-    /// Returns the address that containers use as their name server if they cannot reach that of the machine.
-    pub fn name_server(self) -> Ipv4Addr {
-        self.address(ENTRY)
-    }
-
-    /// Returns the address at which the forwarder receives the DNS queries of containers.
-    pub fn name_relay(self) -> SocketAddrV4 {
-        SocketAddrV4::new(self.address(ENTRY), RELAY_PORT)
+    /// Returns the address at which DNS queries arrive.
+    pub(crate) fn name_entry(self) -> SocketAddrV4 {
+        SocketAddrV4::new(self.address(ENTRY), NAMES_PORT)
     }
 
     /// Returns the condition of a firewall rule that excludes the ranges of all agents for programs in the network of the
@@ -114,25 +115,6 @@ impl ServiceRange {
         let (first, own) = (self.0, self.address(ENTRY));
         format!("ip daddr {first}/16 ip daddr != {own} meta l4proto {{ tcp, udp }} dnat to {entry}")
     }
-}
-
-/// Lets programs in the network of the calling process connect to any port of a service. Only for a container that has the
-/// network to itself.
-pub(crate) fn lead_to_services_here() -> Result<(), String> {
-    load_rules(&rules_of_container())
-}
-
-fn rules_of_container() -> String {
-    let range = ServiceRange::OF_CONTAINER;
-    let rule = range.rule(range.entry());
-    format!(
-        "table ip services {{
-  chain output {{
-    type nat hook output priority -100; policy accept;
-    {rule}
-  }}
-}}\n"
-    )
 }
 
 #[cfg(test)]
@@ -163,11 +145,5 @@ mod tests {
         drop(second);
         assert!(ServiceRange::used().contains(&other));
         drop(listener);
-    }
-
-    #[test]
-    fn rules_spare_the_entry() {
-        let rule = "ip daddr 127.18.0.0/16 ip daddr != 127.18.255.254 meta l4proto { tcp, udp } dnat to 127.18.255.254:1\n";
-        assert!(rules_of_container().contains(rule));
     }
 }

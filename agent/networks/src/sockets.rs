@@ -13,7 +13,7 @@ use std::io::{
     self, BufRead as _, BufReader, ErrorKind, IoSlice, IoSliceMut, Read as _, Write as _,
 };
 use std::mem::MaybeUninit;
-use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{SocketAddr, TcpStream};
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -33,9 +33,9 @@ use rustix::net::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::entries::{Entries, Entry};
 use crate::netlink::Netlink;
-use crate::services::lead_to_services_here;
-use crate::{ConnectionTable, Network, ServiceRange, Subnet, pasta};
+use crate::{ConnectionTable, Network, Resolver, ServiceRange, Subnet, is_installed, pasta};
 
 /// Maximum time for a socket server to answer. It answers when the network of its container is connected.
 const ANSWER: Duration = Duration::from_secs(5);
@@ -49,7 +49,7 @@ const FAILED: char = '-';
 const END: char = '\0';
 
 /// Mark of packets that belong to a [`SocketKind::Client`].
-const CLIENTS: u32 = 0x7e901;
+pub(crate) const CLIENTS: u32 = 0x7e901;
 /// Number of the routing table for their answers.
 const CLIENTS_TABLE: u8 = 79;
 /// Settings of a network: whether answers have the mark of the connection, also if no program accepts it.
@@ -88,6 +88,12 @@ pub enum SocketKind {
     Client = b'c',
     /// UDP over IPv4.
     Udp = b'u',
+    /// UDP over IPv4, with any address: that of the sender of a datagram. Missing if answers would not reach it.
+    ClientDatagrams = b'C',
+    /// The socket at which DNS queries of the container arrive over TCP. It listens already. Missing without a [`Resolver`].
+    Names = b'n',
+    /// The socket at which they arrive over UDP. It is bound already.
+    NameDatagrams = b'N',
     /// The socket at which connections of the container to services arrive: see [`ServiceRange::entry`]. It listens
     /// already. Missing without `nft`.
     Services = b's',
@@ -104,6 +110,9 @@ impl SocketKind {
             SocketKind::TcpV6,
             SocketKind::Client,
             SocketKind::Udp,
+            SocketKind::ClientDatagrams,
+            SocketKind::Names,
+            SocketKind::NameDatagrams,
             SocketKind::Services,
             SocketKind::ServiceDatagrams,
             SocketKind::ConnectionTable,
@@ -112,24 +121,32 @@ impl SocketKind {
     }
 
     fn open(self, offer: &Offer) -> io::Result<OwnedFd> {
+        let Entries { services, names, returns_datagrams } = &offer.entries;
+        let connections = |entry: &Option<Entry>| -> io::Result<OwnedFd> {
+            entry.as_ref().ok_or(ErrorKind::NotFound)?.connections.as_fd().try_clone_to_owned()
+        };
+        let datagrams = |entry: &Option<Entry>| -> io::Result<OwnedFd> {
+            entry.as_ref().ok_or(ErrorKind::NotFound)?.datagrams.as_fd().try_clone_to_owned()
+        };
         let (family, kind) = match self {
             SocketKind::Tcp => (AddressFamily::INET, SocketType::STREAM),
-            SocketKind::Client if !offer.has_clients => return Err(ErrorKind::Unsupported.into()),
-            SocketKind::Client => (AddressFamily::INET, SocketType::STREAM),
             SocketKind::TcpV6 => (AddressFamily::INET6, SocketType::STREAM),
             SocketKind::Udp => (AddressFamily::INET, SocketType::DGRAM),
-            SocketKind::Services => {
-                let services = offer.services.as_ref().ok_or(ErrorKind::NotFound)?;
-                return services.connections.as_fd().try_clone_to_owned();
+            SocketKind::Client if offer.has_clients => (AddressFamily::INET, SocketType::STREAM),
+            SocketKind::ClientDatagrams if offer.has_clients && *returns_datagrams => {
+                (AddressFamily::INET, SocketType::DGRAM)
             }
-            SocketKind::ServiceDatagrams => {
-                let services = offer.services.as_ref().ok_or(ErrorKind::NotFound)?;
-                return services.datagrams.as_fd().try_clone_to_owned();
+            SocketKind::Client | SocketKind::ClientDatagrams => {
+                return Err(ErrorKind::Unsupported.into());
             }
+            SocketKind::Services => return connections(services),
+            SocketKind::ServiceDatagrams => return datagrams(services),
+            SocketKind::Names => return connections(names),
+            SocketKind::NameDatagrams => return datagrams(names),
             SocketKind::ConnectionTable => return ConnectionTable::socket(),
         };
         let socket = socket_with(family, kind, SocketFlags::CLOEXEC, None)?;
-        if self == SocketKind::Client {
+        if matches!(self, SocketKind::Client | SocketKind::ClientDatagrams) {
             setsockopt(&socket, IpTransparent, &true)?;
             setsockopt(&socket, Mark, &CLIENTS)?;
         }
@@ -137,25 +154,17 @@ impl SocketKind {
     }
 }
 
-/// Sockets at the [entry](ServiceRange::entry) of a container's network.
-#[derive(Debug)]
-struct Entry {
-    connections: TcpListener,
-    datagrams: UdpSocket,
-}
-
 /// What a socket server can create besides ordinary sockets.
 #[derive(Debug)]
 struct Offer {
-    /// Sockets for [`SocketKind::Services`] and [`SocketKind::ServiceDatagrams`].
-    services: Option<Entry>,
+    entries: Entries,
     /// Whether [`SocketKind::Client`] works.
     has_clients: bool,
 }
 
 impl Offer {
     /// Prepares the network of the calling thread.
-    fn new(services: Option<Entry>) -> Offer {
+    fn new(entries: Entries) -> Offer {
         let prepare = || {
             for setting in MARK_ANSWERS {
                 fs::write(setting, "1")?;
@@ -163,7 +172,7 @@ impl Offer {
             Netlink::open()?.deliver_marked(CLIENTS, CLIENTS_TABLE)?;
             io::Result::Ok(())
         };
-        Offer { services, has_clients: prepare().is_ok() }
+        Offer { entries, has_clients: prepare().is_ok() }
     }
 
     /// Answers requests for sockets until the listener is shut down.
@@ -197,7 +206,7 @@ impl SocketServer {
     /// Creates a socket in the network of the container.
     ///
     /// # Errors
-    /// The container has ended or is still starting.
+    /// The container has ended or is still starting. [`ErrorKind::UnexpectedEof`]: it has no such socket.
     pub fn socket(&self, kind: SocketKind) -> io::Result<OwnedFd> {
         let mut stream = with_short(&self.path, |path| UnixStream::connect(path))?;
         stream.set_read_timeout(Some(ANSWER))?;
@@ -233,7 +242,7 @@ impl SocketServer {
     ///
     /// # Errors
     /// The Unix socket or the thread cannot be created.
-    pub(crate) fn start(&self, network: OwnedFd) -> io::Result<ServerThread> {
+    pub(crate) fn start(&self, network: OwnedFd, entries: Entries) -> io::Result<ServerThread> {
         let listener = self.listen()?;
         let server = ServerThread(listener.try_clone()?);
         let thread = thread::Builder::new().name("sockets".to_owned());
@@ -241,7 +250,7 @@ impl SocketServer {
             // Signals are for the process, whose main thread handles them.
             let _ = SigSet::all().thread_block();
             if setns(network, CloneFlags::CLONE_NEWNET).is_ok() {
-                Offer::new(None).serve(&listener);
+                Offer::new(entries).serve(&listener);
             }
         })?;
         Ok(server)
@@ -263,30 +272,27 @@ impl SocketServer {
         network: &Network,
         reach: Reach,
     ) -> io::Result<Infallible> {
-        let prepared = self.prepare(link, reach, network.has_name_server(pasta::NAME_SERVER));
-        let services = match (&prepared, reach) {
-            (Ok(_), Reach::Others | Reach::OthersAndMachine) => open_services(),
-            (Ok(_), Reach::Itself) | (Err(_), _) => None,
-        };
+        let prepared = self.prepare(link, network, reach);
         let answer = match &prepared {
-            Ok((_, warning)) => format!("{READY}{warning}{END}"),
+            Ok((.., warning)) => format!("{READY}{warning}{END}"),
             Err(error) => format!("{FAILED}{error}{END}"),
         };
         let mut link = link;
         link.write_all(answer.as_bytes())?;
-        let (listener, _) = prepared?;
-        Offer::new(services).serve(&listener);
+        let (listener, entries, _) = prepared?;
+        Offer::new(entries).serve(&listener);
         Err(ErrorKind::UnexpectedEof.into())
     }
 
     /// Moves the calling process to the network of the container, once that exists. Returns a warning if it is not
-    /// connected to others.
+    /// connected to other machines or to services.
     fn prepare(
         &self,
         link: &UnixStream,
+        of_container: &Network,
         reach: Reach,
-        forwards_names: bool,
-    ) -> io::Result<(UnixListener, String)> {
+    ) -> io::Result<(UnixListener, Entries, String)> {
+        let forwards_names = of_container.has_name_server(pasta::NAME_SERVER);
         let listener = self.listen()?;
         let pid = sender(link)?;
         let own = ["user", "net"].map(|kind| File::open(format!("/proc/{pid}/ns/{kind}")));
@@ -299,11 +305,12 @@ impl SocketServer {
         };
         setns(user, CloneFlags::CLONE_NEWUSER)?; // only possible with a single thread
         setns(network, CloneFlags::CLONE_NEWNET)?;
-        let warning = match connected {
-            None => String::new(),
+        let mut warnings = Vec::new();
+        let outward = match connected {
+            None => return Ok((listener, Entries::default(), String::new())),
             Some(Ok(mut errors)) => {
                 thread::spawn(move || io::copy(&mut errors, &mut io::sink()));
-                String::new()
+                Some(pasta::ADDRESS)
             }
             Some(Err(why)) => {
                 // The address under which published ports lead to the container.
@@ -312,10 +319,26 @@ impl SocketServer {
                     pasta::ADDRESS,
                     Subnet::of(pasta::ADDRESS, 32),
                 )?;
-                format!("no connections to other machines from a network of its own: {why}")
+                warnings.push(format!(
+                    "no connections to other machines from a network of its own: {why}"
+                ));
+                None
             }
         };
-        Ok((listener, warning))
+        let entries = match &of_container.resolver {
+            Some(resolver) => Entries::open(resolver, outward).or_else(|why| {
+                // Without `nft`, the agent lets the forwarder listen on the listed ports of services.
+                warnings
+                    .extend(is_installed().then(|| format!("no connections to services: {why}")));
+                Entries::without_rules().map_err(io::Error::other)
+            })?,
+            None => {
+                let services = ServiceRange::OF_CONTAINER;
+                let resolver = Resolver { services, own: None, upstream: Vec::new() };
+                Entries { names: None, ..Entries::open(&resolver, outward).unwrap_or_default() }
+            }
+        };
+        Ok((listener, entries, warnings.join("; ")))
     }
 
     fn listen(&self) -> io::Result<UnixListener> {
@@ -362,16 +385,6 @@ impl ServerLink {
             )),
         }
     }
-}
-
-/// Opens the sockets at which connections and datagrams to services arrive. They wait there for the forwarder.
-fn open_services() -> Option<Entry> {
-    lead_to_services_here().ok()?;
-    let entry = ServiceRange::OF_CONTAINER.entry();
-    Some(Entry {
-        connections: TcpListener::bind(entry).ok()?,
-        datagrams: UdpSocket::bind(entry).ok()?,
-    })
 }
 
 /// Waits for the first process of the container, and returns its id.

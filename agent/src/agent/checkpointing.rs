@@ -12,7 +12,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use crate::agent::Agent;
 use crate::agent::converting::Conversions;
 use crate::checkpoints::{
-    AgentRecord, Change, FORMAT, FORMAT_WITH_DEVICES, FORMAT_WITHOUT_DEVICES,
+    AgentRecord, Change, FORMAT, FORMAT_WITH_DEVICES, FORMAT_WITH_HOLDINGS, FORMAT_WITHOUT_DEVICES,
 };
 use crate::checkpoints::{Key, Store, encode};
 
@@ -171,7 +171,8 @@ impl Agent {
             return None;
         }
         let format = match (holdings.is_empty(), self.state.has_lasting_devices()) {
-            (false, _) => FORMAT,
+            _ if self.state.has_lasting_resolvers() => FORMAT,
+            (false, _) => FORMAT_WITH_HOLDINGS,
             (true, true) => FORMAT_WITH_DEVICES,
             (true, false) => FORMAT_WITHOUT_DEVICES,
         };

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use crate::agent::Agent;
 use crate::network::containers::Loaded;
 use crate::network::forwarder::Action;
+use crate::network::names::with_name_server;
 
 /// Time for which changes of the routes are collected before they are written.
 const SAVE: Duration = Duration::from_secs(1);
@@ -36,7 +37,8 @@ impl Agent {
         let Some(options) = self.options.forwarder.as_ref().filter(|_| is_possible) else {
             return;
         };
-        if !self.forwarding.has_services() && self.wanted_ports().is_empty() {
+        let has_containers = with_name_server(&self.state).next().is_some();
+        if !has_containers && !self.forwarding.has_services() && self.wanted_ports().is_empty() {
             let report = self.forwarding.forget_failures();
             return self.carry_out(report, ctx);
         }
@@ -120,10 +122,11 @@ impl Agent {
         self.options.forwarder.iter().flat_map(wanted).collect()
     }
 
-    /// Lets the forwarder open and close ports after a change of services or containers.
+    /// Lets the forwarder open and close ports, and serve containers, after a change of services or containers.
     pub(crate) fn update_ports(&mut self, ctx: &mut Context<Self>) {
         self.start_forwarder_if_needed(ctx);
         self.forwarding.set_ports(self.wanted_ports());
+        self.forwarding.update_containers(&self.state);
     }
 
     /// Opens the published ports of a container that is being launched, and returns a receiver for the result. `None`: the
@@ -133,10 +136,10 @@ impl Agent {
         ports: Vec<Published>,
         ctx: &mut Context<Self>,
     ) -> Option<oneshot::Receiver<Loaded>> {
+        self.update_ports(ctx);
         if ports.is_empty() {
             return None;
         }
-        self.update_ports(ctx);
         let opened = self.forwarding.await_ports(ports.clone());
         ctx.after(OPEN, move |it, _| it.forwarding.ports_timed_out(&ports));
         Some(opened)

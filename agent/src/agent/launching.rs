@@ -33,10 +33,14 @@ impl Agent {
         };
         let container_id = executor.container_id.clone();
         let (host, state) = ((self.info.hostname.as_str(), self.at.ip()), &self.state);
-        let network = match self.networks.assign(executor, host, state, &self.names) {
+        let services = (&self.names, &self.forwarding);
+        let network = match self.networks.assign(executor, host, state, services) {
             Ok(network) => network,
             Err(text) => return self.not_launched(&container_id, text, ctx),
         };
+        if network.as_ref().is_some_and(|network| network.resolver.is_some()) {
+            self.agent_changed(); // the format of its checkpoints may have changed
+        }
         if network.is_some()
             && let Some(executor) = self.state.executor_mut(framework_id, executor_id)
         {

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use types::ContainerId;
 
 use crate::agent::Agent;
-use crate::network::containers::{DISCONNECT_RETRY, Loaded};
+use crate::network::containers::{DISCONNECT_RETRY, Loaded, has_earlier_containers};
 use crate::network::firewall::{self, Finding};
 use crate::published_ports::published_by;
 
@@ -26,36 +26,26 @@ impl Agent {
             return self.open_ports(published_by(network), ctx);
         }
         network.bridge.as_ref()?;
-        let needs_relay = self.names.needs_relay(network);
         let loaded = self.networks.await_rules(network);
         if loaded.is_some() {
             self.load_rules(ctx);
         }
-        self.update_ports(ctx); // for clients with IPv6, and connections to services
+        self.update_ports(ctx); // for clients with IPv6, and for the name server
         self.report_firewall(ctx);
-        let relay = needs_relay.then(|| self.open_ports(self.names.relay_ports(&self.state), ctx));
-        match (loaded, relay.flatten()) {
-            (Some(loaded), Some(opened)) => {
-                let (sender, both) = oneshot::channel();
-                let results = async {
-                    let loaded = loaded.await.unwrap_or(Ok(()));
-                    loaded.and(opened.await.unwrap_or(Ok(())))
-                };
-                ctx.defer(results, |_, result, _| drop(sender.send(result))); // the container may have ended
-                Some(both)
-            }
-            (loaded, opened) => loaded.or(opened),
-        }
+        loaded
     }
 
     /// Removes the connection of an ended container.
     pub(crate) fn disconnect(&mut self, ended: Option<Network>, ctx: &mut Context<Self>) {
         let Some(network) = ended else { return };
-        if !network.ports.is_empty() {
+        if network.resolver.is_some() {
+            self.agent_changed(); // the format of its checkpoints may have changed
+        }
+        if !network.ports.is_empty() || network.resolver.is_some() {
             self.update_ports(ctx);
-            if network.bridge.is_some() {
-                self.load_rules(ctx);
-            }
+        }
+        if !network.ports.is_empty() && network.bridge.is_some() {
+            self.load_rules(ctx);
         }
         if let Some(sockets) = network.socket_server() {
             sockets.remove();
@@ -129,7 +119,9 @@ impl Agent {
     fn check_firewall(&mut self, ctx: &mut Context<Self>) {
         let bridge = self.networks.used_bridge(&self.state);
         let bridge = bridge.filter(|_| self.stopping.is_none()).cloned();
-        let Some(checking) = bridge.and_then(|it| self.networks.firewall.check(it)) else {
+        let has_earlier = has_earlier_containers(&self.state);
+        let Some(checking) = bridge.and_then(|it| self.networks.firewall.check(it, has_earlier))
+        else {
             return self.check_firewall_later(ctx);
         };
         ctx.defer(checking, |agent, finding, ctx| {
@@ -154,8 +146,7 @@ impl Agent {
     pub(super) fn firewall_problem(&self) -> Option<AgentProblem> {
         let test = self.networks.firewall.failed_test()?;
         let bridge = self.networks.used_bridge(&self.state)?;
-        let needs_forwarder =
-            self.forwarding.has_services() || self.names.is_relay_used(&self.state);
+        let needs_forwarder = self.forwarding.has_services() && has_earlier_containers(&self.state);
         test.problem(bridge, needs_forwarder)
     }
 }

@@ -55,6 +55,15 @@ impl AgentState {
         })
     }
 
+    /// Returns whether a container that outlives the agent needs the forwarder as its name server.
+    pub(crate) fn has_lasting_resolvers(&self) -> bool {
+        self.containers.values().any(|container| {
+            let network = container.executor.network.as_ref();
+            network.is_some_and(|it| it.resolver.is_some())
+                && self.is_checkpointed(&container.framework_id)
+        })
+    }
+
     /// Assigns devices to tasks, and to their executor if it is new.
     ///
     /// # Errors

@@ -21,8 +21,9 @@ use self::file::FileStore;
 use self::slow::SlowStore;
 
 pub(crate) use self::records::{
-    AgentRecord, ExecutorRecord, FORMAT, FORMAT_WITH_DEVICES, FORMAT_WITHOUT_DEVICES,
-    FrameworkRecord, Key, Snapshot, StreamRecord, TaskRecord, Waiting, encode,
+    AgentRecord, ExecutorRecord, FORMAT, FORMAT_WITH_DEVICES, FORMAT_WITH_HOLDINGS,
+    FORMAT_WITHOUT_DEVICES, FrameworkRecord, Key, Snapshot, StreamRecord, TaskRecord, Waiting,
+    encode,
 };
 
 /// Name of the store in the work directory.

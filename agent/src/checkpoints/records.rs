@@ -27,7 +27,11 @@ use crate::life::{CommandOnly, Outcome, Phase};
 
 /// Version of the format. Later ones are refused, since an agent that was downgraded could
 /// misinterpret them.
-pub(crate) const FORMAT: u32 = 3;
+pub(crate) const FORMAT: u32 = 4;
+
+/// Format of checkpoints with reservations or volumes, and without containers that have a name server. Earlier versions would
+/// leave their lookups unanswered.
+pub(crate) const FORMAT_WITH_HOLDINGS: u32 = 3;
 
 /// Format of checkpoints with devices, and without reservations and volumes, which earlier versions
 /// would offer to everybody.

@@ -133,7 +133,10 @@ fn hostname(asked: &Option<String>, setting: &Setting<'_>) -> Result<(), FieldEr
             refuse("tasks of a group share one host name: set it for their executor")
         }
         Some(_) if !setting.able.hostname && setting.able.mounts && !geteuid().is_root() => {
-            refuse("requires an agent that runs as root")
+            match setting.whose {
+                ContainerOwner::Command => Ok(()), // no other container has to join its namespace
+                _ => refuse("the host name of an executor requires an agent that runs as root"),
+            }
         }
         Some(_) if !setting.able.hostname => refuse_without("namespaces/uts", setting),
         Some(_) | None => Ok(()),

@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use types::ContainerId;
 
 use super::firewall::{FirewallWatch, Tested};
+use super::forwarder::Forwarding;
 use super::names::{ServiceNames, service_of};
 use crate::Options;
 use crate::agent_state::{AgentState, Executor, RejectReason};
@@ -94,7 +95,7 @@ impl ContainerNetworks {
         executor: &Executor,
         (host, ip): (&str, IpAddr),
         state: &AgentState,
-        names: &ServiceNames,
+        (names, forwarding): (&ServiceNames, &Forwarding),
     ) -> Result<Option<Network>, String> {
         let container_id = executor.container_id.to_string();
         let requested = executor.settings.own();
@@ -112,7 +113,9 @@ impl ContainerNetworks {
             NetworkRequest::Named { name, .. } => name,
             NetworkRequest::Isolated | NetworkRequest::Bridge(_) => "bridge",
         };
-        let mut network = Network { resolv_conf: self.resolv_conf(name), ..Network::default() };
+        let configured = self.configured_dns(name);
+        let resolv_conf = configured.clone().unwrap_or_else(networks::resolv_conf);
+        let mut network = Network { resolv_conf, ..Network::default() };
         let server = names.socket_server(&container_id);
         let serves = service_of(executor).is_some();
         match request {
@@ -122,12 +125,16 @@ impl ContainerNetworks {
                 network.ports = ports;
                 if self.can_bridge {
                     network.bridge = Some(self.bridge_port(state)?);
-                    let relay = || names.relay();
-                    network.resolv_conf =
-                        networks::resolv_conf_on_bridge(network.resolv_conf, relay);
                 } else {
-                    network.resolv_conf = networks::resolv_conf_of_user(network.resolv_conf);
                     network.sockets = Some(server.clone());
+                }
+                network.resolver = names.resolver(executor, &network, forwarding);
+                if let Some(resolver) = &mut network.resolver {
+                    let upstream = networks::name_servers(&configured.unwrap_or_default());
+                    resolver.upstream = upstream.into_iter().map(|server| server.ip()).collect();
+                    network.resolv_conf = networks::resolv_conf_with_services(&network.resolv_conf);
+                } else if network.sockets.is_some() {
+                    network.resolv_conf = networks::resolv_conf_of_user(network.resolv_conf);
                 }
             }
             NetworkRequest::Named { name, ports, request } => {
@@ -145,20 +152,20 @@ impl ContainerNetworks {
             }
         }
         let needs_server = match self.can_bridge {
-            true => serves,                     // for connections with the address of a client
-            false => network.sockets.is_none(), // for health checks
+            true => serves || network.resolver.is_some(), // also for connections with the address of a client
+            false => network.sockets.is_none(),           // for health checks
         };
         network.inner = needs_server.then_some(server);
         Ok(Some(network))
     }
 
-    /// Returns the content of `/etc/resolv.conf` for containers in a network.
-    fn resolv_conf(&self, network: &str) -> String {
+    /// Returns the content of `/etc/resolv.conf` that the operator has set for a network. `None`: that of the machine applies.
+    fn configured_dns(&self, network: &str) -> Option<String> {
         let options = self.options.as_ref();
         let entries = options.map_or(&[][..], |options| &options.dns);
         let own = entries.iter().find(|it| it.network.as_deref() == Some(network));
         let entry = own.or_else(|| entries.iter().find(|it| it.network.is_none()));
-        entry.map_or_else(networks::resolv_conf, |entry| entry.resolv_conf.clone())
+        entry.map(|entry| entry.resolv_conf.clone())
     }
 
     /// Returns the bridge. `None`: no container uses it.
@@ -268,10 +275,10 @@ impl ContainerNetworks {
         self.outdated = false;
         self.loading = std::mem::take(&mut self.waiting);
         let untested = (!self.firewall.is_tested()).then(|| bridge.clone());
-        let refuses = !self.is_inherited;
+        let (refuses, has_earlier) = (!self.is_inherited, has_earlier_containers(state));
         Some(libproc::blocking(move || {
             networks::load_rules(&rules)?;
-            untested.map(|it| Tested::first(&it, refuses)).transpose()
+            untested.map(|it| Tested::first(&it, refuses, has_earlier)).transpose()
         }))
     }
 
@@ -353,6 +360,12 @@ impl ContainerNetworks {
             report(networks::remove(&bridge.names));
         }
     }
+}
+
+/// Returns whether containers on the bridge reach services through the machine, because they have no resolver.
+pub(crate) fn has_earlier_containers(state: &AgentState) -> bool {
+    let mut networks = state.living().filter_map(|it| it.network.as_ref());
+    networks.any(|network| network.bridge.is_some() && network.resolver.is_none())
 }
 
 /// Checks that no other container has published one of these ports.

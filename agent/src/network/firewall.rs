@@ -23,13 +23,18 @@ pub(crate) struct Tested {
 
 impl Tested {
     /// Tests a bridge for the first time, which blocks for some seconds if a path fails. `refuses` is false if containers of
-    /// the previous agent run already: they keep their rules, and the problem is only reported.
+    /// the previous agent run already: they keep their rules, and the problem is only reported. `has_earlier`: as for
+    /// [`Bridge::test`].
     ///
     /// # Errors
     /// Containers cannot use the bridge. The text contains the reason and the solution.
-    pub(super) fn first(bridge: &Bridge, refuses: bool) -> Result<Tested, String> {
+    pub(super) fn first(
+        bridge: &Bridge,
+        refuses: bool,
+        has_earlier: bool,
+    ) -> Result<Tested, String> {
         let ruleset = Ruleset::read().unwrap_or_default();
-        let blocked = bridge.test()?;
+        let blocked = bridge.test(has_earlier)?;
         match refuses && blocked.prevents_containers(&ruleset) {
             true => Err(blocked.explain(&bridge.names, &ruleset)),
             false => Ok(Tested { ruleset, blocked }),
@@ -68,7 +73,7 @@ pub(crate) enum Finding {
 }
 
 /// Compares the rules with those of the last test, and repeats the test if needed.
-fn check(bridge: &Bridge, last: &Tested, is_retest_due: bool) -> Finding {
+fn check(bridge: &Bridge, last: &Tested, is_retest_due: bool, has_earlier: bool) -> Finding {
     let Some(ruleset) = Ruleset::read() else {
         return Finding::Nothing;
     };
@@ -78,7 +83,7 @@ fn check(bridge: &Bridge, last: &Tested, is_retest_due: bool) -> Finding {
     if ruleset.has_same_firewall(&last.ruleset) && !(last.blocked.any() && is_retest_due) {
         return Finding::Nothing;
     }
-    match bridge.test() {
+    match bridge.test(has_earlier) {
         Ok(blocked) => Finding::Tested(Tested { ruleset, blocked }),
         Err(error) => {
             tracing::warn!(error, "could not test the firewall: trying again");
@@ -100,12 +105,13 @@ impl FirewallWatch {
     pub(crate) fn check(
         &mut self,
         bridge: Bridge,
+        has_earlier: bool,
     ) -> Option<impl Future<Output = Finding> + use<>> {
         let last = self.tested.clone()?;
         self.is_checking = true;
         self.intervals = self.intervals.wrapping_add(1);
         let is_due = self.intervals.is_multiple_of(RETEST_INTERVALS);
-        Some(libproc::blocking(move || check(&bridge, &last, is_due)))
+        Some(libproc::blocking(move || check(&bridge, &last, is_due, has_earlier)))
     }
 
     /// Records the result of a check, or the first test.

@@ -1,7 +1,7 @@
 //! Published ports of services and containers: tells the forwarder of this machine where connections lead, lets connections
 //! end before their task does, and replaces a forwarder that hangs.
 //!
-//! The forwarder is started when there is a service or a published port for the first time. It is a process of its own, which
+//! The forwarder is started when there is a service, a published port or a container with a network for the first time. It is a process of its own, which
 //! continues while the agent restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,31 +16,35 @@ use std::{fs, io};
 use api::agent::{ChangeRoutes, KillTask, SetRoutes, TaskOf};
 use api::master::{AgentProblem, ReportRoutes, UnreachablePeer};
 use api::services::{Backend, Changes, HeldRoutes, Routes, Scopes, Service};
-use forwarder::{Command, Event, Forwarder, Instance, Published};
-use forwarder::{PeerFailure, Unreachable, Verdict, Watchdog};
-use networks::ServiceRange;
+use forwarder::{BlockedPorts, Command, ContainerNetwork, Directory, Event, Forwarder, Instance};
+use forwarder::{NamedService, PeerFailure, Published, Unreachable, Verdict, Watchdog};
+use networks::{ServiceRange, advice_for_ports};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
-use types::{AgentId, Task, TaskState};
+use types::{AgentId, FrameworkId, Task, TaskState};
 
 use super::containers::{ContainerNetworks, Loaded};
-use super::names::ServiceNames;
+use super::names::{ServiceNames, with_name_server};
 use crate::ForwarderOptions;
 use crate::agent_state::{AgentState, Executor};
 use crate::published_ports::{
     PortOfMachine, ReadyTasks, at_entry, at_names, backend, drain_limit, instance_of,
     needs_udp_port, opened, published, published_by, report, serves,
 };
-use crate::service_names::{Viewer, lines};
+use crate::service_names::named;
 
 /// File in the work directory with the latest routes.
 const ROUTES: &str = "routes";
+/// Maximum number of blocked ports that a problem lists. The master shortens longer texts.
+const LISTED_MAX: usize = 4;
 
 /// The forwarder and what it was told.
 #[derive(Debug, Default)]
 pub(crate) struct Forwarding {
     /// `None`: it is not needed yet, or has exited.
     forwarder: Option<Forwarder>,
+    /// True once the running forwarder has the names of services. Before, it would answer that they do not exist.
+    is_ready: bool,
     /// Address for other forwarders. `None`: not known yet.
     address: Option<SocketAddr>,
     routes: Routes,
@@ -55,6 +59,8 @@ pub(crate) struct Forwarding {
     opening: Vec<Opening>,
     ready: ReadyTasks,
     instances: Vec<Instance>,
+    /// Containers for which the forwarder is the name server.
+    containers: Vec<ContainerNetwork>,
     /// Tasks that are ended when their connections have ended.
     ending: BTreeMap<Arc<str>, KillTask>,
     /// True while changed routes wait to be written.
@@ -66,6 +72,8 @@ pub(crate) struct Forwarding {
     is_watching: bool,
     /// Forwarders of other machines that it cannot reach.
     unreachable: Vec<Unreachable>,
+    /// `None`: other machines reach all published ports.
+    blocked: Option<BlockedPorts>,
 }
 
 /// What the agent has to do after a change of [`Forwarding`].
@@ -194,6 +202,19 @@ impl Forwarding {
         self.send(Command::SetBackends(backends.collect()));
         self.ports.clone_from(&ports);
         self.send(Command::SetPorts(ports));
+        self.send(Command::SetNames(self.named()));
+        self.is_ready = true;
+        self.containers.clear();
+        self.update_containers(state);
+    }
+
+    /// Tells the forwarder for which containers it is the name server, if that has changed.
+    pub(crate) fn update_containers(&mut self, state: &AgentState) {
+        let containers: Vec<ContainerNetwork> = with_name_server(state).collect();
+        if self.is_ready && containers != self.containers {
+            self.containers.clone_from(&containers);
+            self.send(Command::SetContainers(containers));
+        }
     }
 
     /// Handles all events of the forwarder but [`Event::Ready`].
@@ -214,17 +235,19 @@ impl Forwarding {
                 self.unreachable = peers;
                 Some(Action::ReportHealth) // also if unchanged: the master decides again which machines are down
             }
+            Event::Blocked(ports) => self.change_health(|it| it.blocked = ports),
             _ => None, // of a later version
         }
     }
 
     /// Records that the forwarder has exited, or could not be started.
     pub(crate) fn failed(&mut self) -> Vec<Action> {
-        self.forwarder = None;
+        (self.forwarder, self.is_ready) = (None, false);
         self.instances.clear();
         let report = self.change_health(|it| {
             it.watchdog.failed();
             it.unreachable.clear();
+            it.blocked = None;
         });
         let kills = std::mem::take(&mut self.ending).into_values();
         report.into_iter().chain(kills.map(Action::Kill)).collect()
@@ -257,7 +280,8 @@ impl Forwarding {
 
     /// Applies a change, which is reported if it adds or solves a problem.
     fn change_health(&mut self, change: impl FnOnce(&mut Self)) -> Option<Action> {
-        let health = |it: &Self| (it.watchdog.is_failing(), it.unreachable.len());
+        let health =
+            |it: &Self| (it.watchdog.is_failing(), it.unreachable.len(), it.blocked.clone());
         let before = health(self);
         change(self);
         (health(self) != before).then_some(Action::ReportHealth)
@@ -271,15 +295,13 @@ impl Forwarding {
         ));
         let failing = self.watchdog.is_failing().then_some((
             "forwarder",
-            "its forwarder hangs or exits, so published ports and the names of services do not work there. The agent starts \
+            "its forwarder hangs or exits, so published ports and the lookups of containers do not work there. The agent starts \
              it again; its log has the reason",
         ));
-        let all = full.into_iter().chain(failing);
-        all.map(|(code, text)| AgentProblem {
-            code: code.to_owned(),
-            text: text.to_owned(),
-            blocks_tasks: false,
-        })
+        let blocked = self.blocked.as_ref().map(|blocked| ("ports", explain(blocked)));
+        let all = full.into_iter().chain(failing).map(|(code, text)| (code, text.to_owned()));
+        let all = all.chain(blocked);
+        all.map(|(code, text)| AgentProblem { code: code.to_owned(), text, blocks_tasks: false })
     }
 
     /// Returns the forwarders that this machine cannot reach, for the master.
@@ -301,9 +323,18 @@ impl Forwarding {
         !self.routes.services().is_empty()
     }
 
-    /// Returns the lines of `/etc/hosts` for a task, or for the machine (`None`).
-    pub(super) fn hosts_lines(&self, viewer: Option<Viewer<'_>>, range: ServiceRange) -> String {
-        lines(self.services(), &self.scopes, viewer, range)
+    /// Returns the service of a framework with this id.
+    pub(super) fn service(&self, framework_id: &FrameworkId, id: &str) -> Option<&Service> {
+        self.services().find(|it| it.framework_id == *framework_id && it.info.id == id)
+    }
+
+    fn named(&self) -> Vec<NamedService> {
+        self.services().map(|service| named(service, &self.scopes)).collect()
+    }
+
+    /// Returns the names of all services, for files such as `/etc/hosts`.
+    pub(super) fn directory(&self) -> Directory {
+        Directory::new(self.named())
     }
 
     /// Returns the ports of this machine that the forwarder has to open.
@@ -318,7 +349,6 @@ impl Forwarding {
         ports.retain(|it| it.protocol != forwarder::Protocol::Tcp || !withheld.contains(&it.port));
         let containers = state.living().filter_map(Executor::publishing);
         ports.extend(containers.flat_map(published_by));
-        ports.extend(names.relay_ports(state));
         if !self.has_services() {
             return ports;
         }
@@ -342,9 +372,13 @@ impl Forwarding {
                 continue;
             };
             let range = ServiceRange::OF_CONTAINER;
-            if networks::is_installed() {
-                ports.extend(at_entry(range, Some(server)));
-                continue;
+            match &network.resolver {
+                Some(resolver) if resolver.services != range => continue, // see `update_containers`
+                None if networks::is_installed() => {
+                    ports.extend(at_entry(range, Some(server))); // an earlier agent has started it
+                    continue;
+                }
+                Some(_) | None => {}
             }
             let mut listed = at_names(self.services(), range, Some(server));
             listed.retain(|it| {
@@ -452,9 +486,13 @@ impl Forwarding {
         self.routes.apply(changes);
         scopes.retain(|number, _| self.routes.services().contains_key(number));
         let mut actions = vec![Action::UpdatePorts];
-        actions.extend((has_services || scopes != self.scopes).then_some(Action::UpdateNames));
+        let has_new_names = has_services || scopes != self.scopes;
+        actions.extend(has_new_names.then_some(Action::UpdateNames));
         actions.extend((!std::mem::replace(&mut self.is_saving, true)).then_some(Action::Save));
         self.scopes = scopes;
+        if has_new_names && self.is_ready {
+            self.send(Command::SetNames(self.named()));
+        }
         self.send(Command::ChangeBackends { added, removed });
         actions
     }
@@ -475,4 +513,17 @@ impl Forwarding {
         self.send(Command::Drain { instance: instance.clone(), limit });
         Some(Action::AwaitDrain(instance, limit))
     }
+}
+
+/// Describes published ports that other machines cannot reach, and how to open them.
+fn explain(BlockedPorts { ports, from, firewall }: &BlockedPorts) -> String {
+    let (listed, others) = ports.split_at(ports.len().min(LISTED_MAX));
+    let numbers: Vec<String> = listed.iter().map(ToString::to_string).collect();
+    let (noun, numbers) = (if ports.len() == 1 { "port" } else { "ports" }, numbers.join(", "));
+    let more =
+        if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    let advice = advice_for_ports(listed, *firewall);
+    format!(
+        "{from} cannot reach its published {noun} {numbers}{more}, probably because of the firewall. {advice}"
+    )
 }

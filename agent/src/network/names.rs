@@ -1,13 +1,13 @@
 //! Names of services: tells programs in containers, and on the machine if an operator wants that, at which addresses they
 //! find them.
 //!
-//! Each container has a file of its own for `/etc/hosts`, which the agent creates before the launch, and updates when
-//! services are added or removed.
+//! A container with a network of its own asks a name server, which the forwarder serves. Other containers have a file of their
+//! own for `/etc/hosts`, which the agent creates before the launch, and updates when services are added or removed.
 
-use std::cell::Cell;
+use std::cell::{Cell, LazyCell};
 use std::fs::{self, DirBuilder};
 use std::io::ErrorKind;
-use std::net::Ipv4Addr;
+use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
@@ -15,17 +15,16 @@ use std::sync::OnceLock;
 
 use api::services::{APP, SERVICE};
 use containers::{HostsFile, ProcessPlacement};
-use forwarder::Published;
-use networks::{Names, Network, ServiceRange, ServiceRanges, SocketServer};
-use networks::{update_machine, update_services};
+use forwarder::{ContainerNetwork, Viewer};
+use networks::{NAME_SERVER, Names, Network, OwnService, Resolver, ServiceRange, ServiceRanges};
+use networks::{SocketServer, update_machine, update_services};
 use types::{ContainerId, ExecutorKind, FrameworkId};
 
 use super::forwarder::Forwarding;
 use crate::Options;
 use crate::agent_state::{AgentState, Executor};
 use crate::containerizer::Requirement;
-use crate::published_ports::to_name_server;
-use crate::service_names::Viewer;
+use crate::service_names::viewer;
 
 /// Directory in the work directory for files of containers, which is hidden from tasks.
 const DIRECTORY: &str = "forwarder";
@@ -41,7 +40,7 @@ pub(crate) struct ServiceNames {
     directory: PathBuf,
     /// Identifies this agent when it claims `local`.
     agent: Names,
-    /// Addresses for containers on the bridge. `None`: the agent has no forwarder, so services have no addresses.
+    /// Addresses for containers with a network of their own. `None`: the agent has no forwarder, so services have no addresses.
     on_bridge: Option<ServiceRange>,
     /// Path of `--machine-names`. `None`: only containers get the names.
     machine_file: Option<PathBuf>,
@@ -82,35 +81,33 @@ impl ServiceNames {
         Some(ServiceRanges { bridge, machine })
     }
 
-    /// Returns the address at which containers on the bridge reach the name server of the machine. `None`: they cannot.
-    pub(super) fn relay(&self) -> Option<Ipv4Addr> {
-        let ranges = networks::name_server_of_machine().and_then(|_| self.service_ranges());
-        if ranges.is_none() {
-            tracing::warn!(
-                "a container can reach no name server of /etc/resolv.conf: set one with --default_container_dns"
-            );
+    /// Returns the resolver for the connected network of a new container, without other name servers. `None`: the container
+    /// gets a file for `/etc/hosts` instead.
+    pub(super) fn resolver(
+        &self,
+        executor: &Executor,
+        network: &Network,
+        forwarding: &Forwarding,
+    ) -> Option<Resolver> {
+        let (services, upstream) = (self.on_bridge?, Vec::new());
+        if network.bridge.is_none() && !networks::is_installed() {
+            // Without rules, the name server takes port 53 of the container.
+            let mut ports = network.ports.iter();
+            let is_free = ports.all(|port| port.container_port != NAME_SERVER.port());
+            let services = ServiceRange::OF_CONTAINER;
+            return is_free.then_some(Resolver { services, own: None, upstream });
         }
-        Some(ranges?.bridge.name_server())
-    }
-
-    /// Returns whether a container reaches its name server through the forwarder.
-    pub(crate) fn needs_relay(&self, network: &Network) -> bool {
-        let is_relay = |range: ServiceRange| network.has_name_server(range.name_server());
-        network.bridge.is_some() && self.on_bridge.is_some_and(is_relay)
-    }
-
-    /// Returns whether any container reaches its name server through the forwarder.
-    pub(crate) fn is_relay_used(&self, state: &AgentState) -> bool {
-        let mut networks = state.living().filter_map(|it| it.network.as_ref());
-        networks.any(|network| self.needs_relay(network))
-    }
-
-    /// Returns the ports that the forwarder opens for these containers.
-    pub(crate) fn relay_ports(&self, state: &AgentState) -> Vec<Published> {
-        let is_used = self.is_relay_used(state);
-        let server = is_used.then(networks::name_server_of_machine).flatten();
-        let ports = server.and_then(|it| Some(to_name_server(self.local_services()?, it)));
-        ports.map(Vec::from).unwrap_or_default()
+        let own = executor.info.framework_id.as_ref().zip(service_of(executor));
+        let own = own.and_then(|(framework_id, id)| forwarding.service(framework_id, id));
+        let own = own.map(|service| {
+            // Frameworks choose names, and a line break would add a line to `/etc/hosts`.
+            let names = service.info.names.iter().filter(|it| !it.contains(char::is_whitespace));
+            OwnService {
+                address: services.address(service.number),
+                names: names.cloned().collect(),
+            }
+        });
+        Some(Resolver { services, own, upstream })
     }
 
     /// Returns the server that creates sockets in the network of a container.
@@ -118,10 +115,11 @@ impl ServiceNames {
         SocketServer::at(self.directory.join(container_id))
     }
 
-    /// Returns the addresses of services for a container. `None`: it cannot reach them.
+    /// Returns the addresses of services in `/etc/hosts` of a container. `None`: it asks a name server, or cannot reach them.
     fn services_for(&self, network: Option<&Network>) -> Option<ServiceRange> {
         match network {
             None => self.local_services(),
+            Some(network) if network.resolver.is_some() => None,
             Some(network) if network.sockets.is_some() => Some(ServiceRange::OF_CONTAINER),
             Some(network) if network.bridge.is_some() => Some(self.service_ranges()?.bridge),
             Some(_) => None,
@@ -150,7 +148,9 @@ impl ServiceNames {
         if !is_wanted {
             return None;
         }
-        let services = self.service_lines(framework_id, executor, forwarding)?;
+        let range = self.services_for(executor.network.as_ref())?;
+        let services =
+            forwarding.directory().hosts_lines(Some(&viewer_of(framework_id, executor)), range);
         let path = self.hosts_path(&executor.container_id);
         Some(HostsFile { path, services })
     }
@@ -190,17 +190,6 @@ impl ServiceNames {
         let _ = fs::remove_file(self.hosts_path(container_id)); // most containers have none
     }
 
-    fn service_lines(
-        &self,
-        framework_id: &FrameworkId,
-        executor: &Executor,
-        forwarding: &Forwarding,
-    ) -> Option<String> {
-        let range = self.services_for(executor.network.as_ref())?;
-        let viewer = Viewer { framework_id, role: &executor.role(), app: app_of(executor) };
-        Some(forwarding.hosts_lines(Some(viewer), range))
-    }
-
     /// Returns a future that updates the files of all containers, and that of the machine, after a change of services. Call
     /// [`end_update`](Self::end_update) after it. `None`: there are no files, or an update is running.
     pub(crate) fn begin_update(
@@ -213,14 +202,16 @@ impl ServiceNames {
             self.is_outdated.set(true);
             return None;
         }
+        let directory = LazyCell::new(|| forwarding.directory());
         let of_machine = self.machine_file.clone().zip(self.local_services());
         let of_machine =
-            of_machine.map(|(path, own)| (path, forwarding.hosts_lines(None, own), Some(own)));
+            of_machine.map(|(path, own)| (path, directory.hosts_lines(None, own), Some(own)));
         let of_containers = state.living().filter_map(|executor| {
             let framework_id = executor.info.framework_id.as_ref()?;
             let path = self.hosts_path(&executor.container_id);
-            let lines = self.service_lines(framework_id, executor, forwarding)?;
-            Some((path, lines, None))
+            let range = self.services_for(executor.network.as_ref())?;
+            let viewer = viewer_of(framework_id, executor);
+            Some((path, directory.hosts_lines(Some(&viewer), range), None))
         });
         let files: Vec<(PathBuf, String, Option<ServiceRange>)> =
             of_machine.into_iter().chain(of_containers).collect();
@@ -289,6 +280,24 @@ impl ServiceNames {
                  with `# service of tepui`");
         }
     }
+}
+
+/// Returns the containers for which the forwarder is the name server.
+pub(crate) fn with_name_server(state: &AgentState) -> impl Iterator<Item = ContainerNetwork> {
+    state.living().filter_map(|executor| {
+        let network = executor.network.as_ref()?;
+        let Resolver { services, upstream, .. } = network.resolver.as_ref()?;
+        Some(ContainerNetwork {
+            server: network.socket_server()?.clone(),
+            services: *services,
+            viewer: viewer_of(executor.info.framework_id.as_ref()?, executor),
+            upstream: upstream.iter().map(|ip| SocketAddr::new(*ip, NAME_SERVER.port())).collect(),
+        })
+    })
+}
+
+fn viewer_of(framework_id: &FrameworkId, executor: &Executor) -> Viewer {
+    viewer(framework_id, &executor.role(), app_of(executor))
 }
 
 /// Returns the service of a command. `None`: it belongs to none.

@@ -88,6 +88,11 @@ impl NameFiles {
             let mut files = network.files(&hostname);
             if let Some((_, known)) = files.iter_mut().find(|(name, _)| *name == "hosts") {
                 add_hosts(known, &added);
+                if let Some(own) = network.own_service() {
+                    let line = format!("{}\t{}", own.address, own.names.join(" "));
+                    *known =
+                        String::from_utf8_lossy(&with_services(known.as_bytes(), &line)).into();
+                }
             }
             return files.into();
         }

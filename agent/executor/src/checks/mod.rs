@@ -297,6 +297,7 @@ fn connection(v6: bool, port: u32, beside: &CheckEnvironment) -> Option<Probe> {
     Some(Probe::Tcp {
         ip: loopback(v6),
         port: u16::try_from(port).ok()?,
+        has_header: beside.ports_with_header.contains(&port),
         place: Box::new(beside.place.clone()),
     })
 }

@@ -31,8 +31,9 @@ pub(super) enum Probe {
     /// Sends an HTTP request in the network of the task. Follows redirections and accepts any
     /// certificate. `ports_with_header`: ports of the task whose connections begin with a header of the PROXY protocol.
     Http { url: String, ports_with_header: Vec<u32>, place: Box<ProcessPlacement> },
-    /// Connects to a TCP port in the network of the task.
-    Tcp { ip: IpAddr, port: u16, place: Box<ProcessPlacement> },
+    /// Connects to a TCP port in the network of the task. `has_header`: connections to it begin with a header of the PROXY
+    /// protocol.
+    Tcp { ip: IpAddr, port: u16, has_header: bool, place: Box<ProcessPlacement> },
 }
 
 /// Environment of a command that checks a task.
@@ -99,21 +100,14 @@ impl Probe {
                 timeout(longest, run(*command, *beside)).await.map_err(late)?
             }
             Probe::Success => Ok(CheckResult::Exit(0)),
-            Probe::Tcp { ip, port, place } => {
-                let server = place.socket_server().cloned();
-                let connect = move || match server {
-                    Some(server) => server.connect((ip, port).into(), longest),
-                    None => TcpStream::connect_timeout(&(ip, port).into(), longest),
-                };
-                let connected = from_within(*place, connect).await?;
-                Ok(CheckResult::Connected(connected.is_ok()))
+            Probe::Tcp { ip, port, has_header, place } => {
+                let with_header = has_header.then_some(port.into()).into_iter().collect();
+                let connector = CheckConnector::new(&place, with_header, longest);
+                let connect = move || connector.open(&[(ip, port).into()]).is_ok();
+                Ok(CheckResult::Connected(from_within(*place, connect).await?))
             }
             Probe::Http { url, ports_with_header, place } => {
-                let connector = CheckConnector {
-                    server: place.socket_server().cloned(),
-                    ports_with_header,
-                    longest,
-                };
+                let connector = CheckConnector::new(&place, ports_with_header, longest);
                 from_within(*place, move || get(&url, connector)).await?
             }
         }
@@ -163,7 +157,7 @@ fn get(url: &str, connector: CheckConnector) -> Result<CheckResult, String> {
         .http_status_as_error(false)
         .tls_config(TlsConfig::builder().disable_verification(true).build())
         .build();
-    let agent = match connector.server.is_some() || !connector.ports_with_header.is_empty() {
+    let agent = match connector.is_needed() {
         true => {
             let connector = connector.chain(RustlsConnector::default());
             Agent::with_parts(config, connector, DefaultResolver::default())
@@ -185,20 +179,49 @@ struct CheckConnector {
     server: Option<SocketServer>,
     /// Ports of the task whose connections begin with a header of the PROXY protocol.
     ports_with_header: Vec<u32>,
+    /// Addresses of the task that are tried after the loopback address, because programs can listen at their name.
+    own: Vec<IpAddr>,
     longest: Duration,
 }
 
 impl CheckConnector {
+    fn new(place: &ProcessPlacement, ports_with_header: Vec<u32>, longest: Duration) -> Self {
+        let (server, own) = (place.socket_server().cloned(), place.own_addresses());
+        CheckConnector { server, ports_with_header, own, longest }
+    }
+
+    /// Returns whether ordinary connections do not suffice.
+    fn is_needed(&self) -> bool {
+        self.server.is_some() || !self.ports_with_header.is_empty() || !self.own.is_empty()
+    }
+
+    /// Connects to the first address that accepts, and sends the header if one is expected.
+    fn open(&self, addresses: &[SocketAddr]) -> Result<TcpStream, ureq::Error> {
+        let mut stream = self.stream(addresses)?;
+        stream.set_read_timeout(Some(self.longest))?;
+        stream.set_write_timeout(Some(self.longest))?;
+        if !self.ports_with_header.is_empty() && self.needs_header(&stream)? {
+            stream.write_all(LOCAL)?;
+        }
+        Ok(stream)
+    }
+
     /// Connects to the first address that accepts.
     fn stream(&self, addresses: &[SocketAddr]) -> Result<TcpStream, ureq::Error> {
         let mut refused = ureq::Error::HostNotFound;
-        for address in addresses {
+        let local = addresses.iter().find(|address| address.ip() == Ipv4Addr::LOCALHOST);
+        let own = self.own.iter().filter_map(|ip| Some(SocketAddr::new(*ip, local?.port())));
+        for address in addresses.iter().copied().chain(own) {
             let connected = match &self.server {
-                Some(server) => server.connect(*address, self.longest),
-                None => TcpStream::connect_timeout(address, self.longest),
+                Some(server) => server.connect(address, self.longest),
+                None => TcpStream::connect_timeout(&address, self.longest),
             };
             match connected {
                 Ok(stream) => return Ok(stream),
+                // The program listens there, but is overloaded.
+                Err(error) if error.kind() == io::ErrorKind::TimedOut && local.is_some() => {
+                    return Err(error.into());
+                }
                 Err(error) => refused = error.into(),
             }
         }
@@ -222,12 +245,7 @@ impl Connector for CheckConnector {
         details: &ConnectionDetails<'_>,
         _: Option<()>,
     ) -> Result<Option<CheckTransport>, ureq::Error> {
-        let mut stream = self.stream(&details.addrs)?;
-        stream.set_read_timeout(Some(self.longest))?;
-        stream.set_write_timeout(Some(self.longest))?;
-        if self.needs_header(&stream)? {
-            stream.write_all(LOCAL)?;
-        }
+        let stream = self.open(&details.addrs)?;
         let config = details.config;
         let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
         Ok(Some(CheckTransport { stream, buffers }))
@@ -282,6 +300,20 @@ mod tests {
         received
     }
 
+    #[tokio::test]
+    async fn check_of_a_port_sends_the_header_that_the_program_expects() {
+        for (has_header, expected) in [(true, &LOCAL[..]), (false, &[])] {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let port = listener.local_addr().unwrap().port();
+            let place = Box::new(ProcessPlacement::Here);
+            let probe = Probe::Tcp { ip: loopback(false), port, has_header, place };
+            assert_eq!(probe.look(Duration::from_secs(30)).await, Ok(CheckResult::Connected(true)));
+            let mut received = Vec::new();
+            listener.accept().unwrap().0.read_to_end(&mut received).unwrap();
+            assert_eq!(received, expected);
+        }
+    }
+
     #[test]
     fn header_is_only_for_ports_of_the_task_that_expect_it() {
         let listen = || TcpListener::bind("127.0.0.1:0").unwrap();
@@ -291,6 +323,7 @@ mod tests {
         let connector = CheckConnector {
             server: None,
             ports_with_header: vec![port(&first).into()],
+            own: Vec::new(),
             longest: Duration::from_secs(30),
         };
         let found = format!(

@@ -9,12 +9,13 @@ use api::services::{
 use types::parse_duration;
 
 use super::{App, Flaw, NeededPort};
+use crate::compose::{PROJECT, SERVICE};
 
 /// Label of a port: the port on which all machines listen, such as `8000`, or `127.0.0.1:8000` for programs on the same
 /// machine only.
 pub const PUBLISH: &str = "tepui.publish";
 /// Label of an app: names besides the last part of its id, separated by commas. With this label, even an empty one, other
-/// tasks find the app by name although it publishes no port.
+/// tasks find the app by name although it publishes no port. Names with dots count only within the group of the app.
 pub const NAMES: &str = "tepui.names";
 /// Label of an app with a network of its own: ports that other tasks reach at its names, separated by commas.
 pub const PORTS: &str = "tepui.ports";
@@ -89,7 +90,11 @@ impl App {
             return None;
         }
         let mut names: Vec<String> = Vec::new();
-        let others = words(others).filter(|name| name_error(name).is_none());
+        // The name that Docker Compose gives to the first container of a service.
+        let container = self.labels.get(PROJECT).zip(self.labels.get(SERVICE));
+        let container = container.map(|(project, service)| format!("{project}-{service}-1"));
+        let others = words(others).chain(container.as_deref());
+        let others = others.filter(|name| name_error(name).is_none());
         for name in self.id.names().next_back().into_iter().chain(others) {
             if !names.iter().any(|known| known == name) {
                 names.push(name.to_owned());
@@ -130,7 +135,15 @@ impl App {
             let error = "expected the maximum time for connections to end, such as 30s";
             flaws.push(Flaw::new(format!("/labels/{DRAIN}"), error));
         }
-        if let Some(error) = words(self.labels.get(NAMES)).find_map(name_error) {
+        let hides_internet = |name: &str| {
+            (name.contains('.') && self.id.parent().is_root()).then(|| {
+                format!("invalid name {name:?}: names with dots count only within a group. Move the app into one")
+            })
+        };
+        let mut names = words(self.labels.get(NAMES));
+        if let Some(error) =
+            names.find_map(|name| name_error(name).or_else(|| hides_internet(name)))
+        {
             flaws.push(Flaw::new(format!("/labels/{NAMES}"), error));
         }
         if self.labels.contains_key(PORTS) && !self.has_own_network() {
@@ -169,17 +182,18 @@ pub(crate) fn name_error(name: &str) -> Option<String> {
         ));
     }
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-    let is_name = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed);
+    let is_part = |part: &str| !part.is_empty() && part.bytes().all(is_allowed);
+    let is_name = name.len() <= NAME_BYTES_MAX && name.split('.').all(is_part);
     (!is_name).then(|| {
         format!(
-            "invalid name {name:?}: expected letters, digits, hyphens and underscores, up to {NAME_BYTES_MAX} bytes. \
-             Names with dots belong to the internet"
+            "invalid name {name:?}: expected letters, digits, hyphens, underscores and single dots between them, up to \
+             {NAME_BYTES_MAX} bytes"
         )
     })
 }
 
 /// Returns whether a task finds its own machine by this name.
-pub(crate) fn is_own_machine(name: &str) -> bool {
+fn is_own_machine(name: &str) -> bool {
     OWN_MACHINE.iter().any(|own| own.eq_ignore_ascii_case(name))
 }
 
@@ -247,13 +261,19 @@ mod tests {
         assert_eq!(aliases.ports, [unpublished(5432), unpublished(80)]);
         for (names, ports, why) in [
             ("a b", "", "invalid name \"a b\""),
-            ("api.github.com", "", "Names with dots belong to the internet"),
+            ("api..com", "", "single dots between them"),
             ("db,LocalHost", "", "each task's own machine"),
             ("", "http", "invalid port \"http\""),
         ] {
             let error = named(names, ports).unwrap_err();
             assert!(error.contains(why), "{error}");
         }
+        assert_eq!(named("xmpp.meet.jitsi", "").unwrap().unwrap().names, ["a", "xmpp.meet.jitsi"]);
+        let alone = json!({"id": "/a", "cmd": "x", "labels": {NAMES: "docs.rs"}});
+        let flaws = read_app(alone, &PathId::root()).unwrap_err().to_string();
+        assert!(flaws.contains("only within a group"), "{flaws}");
+        let of_project = service(json!({"labels": {NAMES: "", PROJECT: "my_shop", SERVICE: "a"}}));
+        assert_eq!(of_project.unwrap().unwrap().names, ["a", "my_shop-a-1"]);
         let shared = service(json!({"labels": {"tepui.ports": "80"}})).unwrap_err();
         assert!(shared.contains("container/bridge"), "{shared}");
     }

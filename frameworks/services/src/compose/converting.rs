@@ -7,8 +7,9 @@ use serde_json::{Value, json};
 
 use super::findings::{Findings, ignored};
 use super::loading::Files;
+use super::mentions::Mentions;
 use super::project::Project;
-use super::values::{Fields, text_of, texts};
+use super::values::text_of;
 use super::volumes::{NamedVolume, plain};
 pub(super) use crate::app::AwaitedState as Awaited;
 use crate::app::{App, Flaw, Flaws};
@@ -80,6 +81,7 @@ pub(super) struct Converter<'a> {
     pub(super) volumes: Vec<NamedVolume>,
     /// Id of each service of the project within the group.
     pub(super) ids: BTreeMap<String, String>,
+    pub(super) mentions: Mentions,
     /// For each service, the strictest condition that others await.
     pub(super) awaited: BTreeMap<String, Awaited>,
 }
@@ -111,6 +113,7 @@ impl Project {
             directories: BTreeSet::new(),
             volumes: Vec::new(),
             ids: BTreeMap::new(),
+            mentions: Mentions::of(self),
             awaited: BTreeMap::new(),
         };
         converter.name_services();
@@ -270,34 +273,6 @@ impl Converter<'_> {
             }
         }
     }
-
-    /// Returns the ports of a service that the texts of others name, such as `db:5432` in a URL.
-    pub(super) fn mentioned_ports(&self, names: &[String]) -> BTreeSet<u16> {
-        let mut ports = BTreeSet::new();
-        for service in self.project.all.values() {
-            let environment = service.get("environment").and_then(Value::as_object);
-            let values = environment.into_iter().flat_map(Fields::values).filter_map(text_of);
-            let words = ["command", "entrypoint"].into_iter();
-            let words = words.filter_map(|key| texts(service.get(key)?, "").ok()).flatten();
-            for text in values.chain(words) {
-                ports.extend(names.iter().flat_map(|name| ports_in(&text, name)));
-            }
-        }
-        ports
-    }
-}
-
-/// Returns the ports after a host name in a text.
-fn ports_in(text: &str, name: &str) -> Vec<u16> {
-    let is_name = |c: char| c.is_alphanumeric() || c == '-' || c == '_' || c == '.';
-    let port = |(place, _): (usize, &str)| {
-        let before = text[..place].chars().next_back();
-        let rest = text[place + name.len()..].strip_prefix(':')?;
-        let end = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
-        let port = rest[..end].parse().ok().filter(|port| *port > 0)?;
-        (!before.is_some_and(is_name)).then_some(port)
-    };
-    text.match_indices(name).filter_map(port).collect()
 }
 
 #[cfg(test)]
@@ -305,10 +280,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_and_ports_are_found_in_names_and_texts() {
+    fn ids_have_only_allowed_characters() {
         assert_eq!(id_of("My_DB"), "my-db");
         assert_eq!(id_of("_a.-b-"), "a.b");
-        let url = "postgres://u:p@db:5432/app,mydb:1,db.shop:2,db:x,(db:6)";
-        assert_eq!(ports_in(url, "db"), [5432, 6]);
     }
 }

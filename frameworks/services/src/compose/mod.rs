@@ -16,6 +16,7 @@ mod health;
 mod interpolation;
 mod keys;
 mod loading;
+mod mentions;
 mod merging;
 mod mounts;
 mod named;

@@ -10,7 +10,7 @@ use super::findings::ignored;
 use super::resources::set_resources;
 use super::values::{Fields, flag, mebibytes, seconds, text, text_of, texts, whole};
 use super::{PROJECT, SERVICE, VOLUMES, health, placement, ports};
-use crate::app::publishing::{is_own_machine, name_error, port, words};
+use crate::app::publishing::{name_error, port, words};
 use crate::app::{App, BRIDGED, Completes, Disabled, Flaw, HOST, NAMES, Network, PORTS, PUBLISH};
 use crate::app::{PortMapping, StartCondition, UnreachableStrategy};
 use crate::path::PathId;
@@ -54,15 +54,6 @@ impl<'a> Service<'a> {
     fn texts(&self, key: &str) -> Result<Vec<String>, Flaw> {
         Ok(self.read(&[key], texts)?.unwrap_or_default())
     }
-}
-
-/// Returns why other services cannot find a service by this name. `None`: they can find it.
-fn unfindable(name: &str) -> Option<&'static str> {
-    if is_own_machine(name) {
-        return Some("it is the name of each task's own machine: add an alias");
-    }
-    let has_dot = name.contains('.');
-    has_dot.then_some("names with dots belong to the internet: add an alias without a dot")
 }
 
 impl Converter<'_> {
@@ -220,11 +211,11 @@ impl Converter<'_> {
         let mut names = self.names(service)?;
         names.extend(own_names);
         let all = [&names[..], &[service.name.to_owned()]].concat();
-        if let Some((name, why)) = all.iter().find_map(|name| Some((name, unfindable(name)?))) {
-            let text = format!("other services do not find {name}, because {why}");
+        if let Some((name, why)) = all.iter().find_map(|name| Some((name, name_error(name)?))) {
+            let text = format!("other services do not find {name}: {why}");
             self.findings.warnings.push(Flaw::new(service.at("networks"), text));
         }
-        names.retain(|name| unfindable(name).is_none());
+        names.retain(|name| name_error(name).is_none());
         let mut exposed = BTreeSet::new();
         for text in words(labels.get(PORTS)) {
             let wrong = || {
@@ -245,7 +236,7 @@ impl Converter<'_> {
         let own = service.get("ports").and_then(Value::as_array);
         let own = own.into_iter().flatten().filter(|port| port["protocol"] != "udp");
         exposed.extend(own.filter_map(|port| Some(port["target"].as_u64()? as u16)));
-        exposed.extend(self.mentioned_ports(&all));
+        exposed.extend(all.iter().flat_map(|name| self.mentions.ports(name)));
         exposed.extend(service.read(&["image"], text)?.and_then(|it| ports::usual(&it)));
         let exposed: Vec<String> = exposed.iter().map(ToString::to_string).collect();
         labels.insert(NAMES.to_owned(), names.join(","));
@@ -259,19 +250,14 @@ impl Converter<'_> {
     fn names(&self, service: Service<'_>) -> Result<Vec<String>, Flaw> {
         let mut names = BTreeSet::from([service.name.to_owned()]);
         names.extend(service.read(&["container_name"], text)?);
+        names.extend(service.read(&["hostname"], text)?.filter(|name| name_error(name).is_none()));
         let networks = service.get("networks").and_then(Value::as_object);
         for (name, network) in networks.into_iter().flatten() {
             let aliases = network.get("aliases").unwrap_or(&Value::Null);
             names.extend(texts(aliases, &service.at(&format!("networks/{name}/aliases")))?);
         }
-        for other in self.project.all.values() {
-            let links = texts(other.get("links").unwrap_or(&Value::Null), "/links")?;
-            let alias = |link: &String| {
-                let (name, alias) = link.split_once(':')?;
-                (name == service.name).then(|| alias.to_owned())
-            };
-            names.extend(links.iter().filter_map(alias));
-        }
+        service.texts("links")?;
+        names.extend(self.mentions.aliases(service.name));
         names.remove(&self.ids[service.name]);
         Ok(names.into_iter().collect())
     }
@@ -358,6 +344,12 @@ impl Converter<'_> {
                     return Err(Flaw::new(at, text));
                 }
                 (Some(published), ip) if is_everywhere => {
+                    if let Some(ip) = ip.as_ref().filter(|ip| *ip != "127.0.0.1") {
+                        let text = format!(
+                            "machines listen on 127.0.0.1, not on {ip}. With `mode: host`, the machine of the instance listens there"
+                        );
+                        self.findings.warnings.push(Flaw::new(&at, text));
+                    }
                     let ip = ip.map(|ip| format!("{ip}:")).unwrap_or_default();
                     vec![(PUBLISH, format!("{ip}{published}")), (TARGET, target.clone())]
                 }

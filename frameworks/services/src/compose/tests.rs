@@ -230,13 +230,14 @@ fn project_without_a_name_is_refused() {
 }
 
 #[test]
-fn names_with_dots_are_left_to_the_internet() {
-    let networks = "{default: {aliases: [api.github.com, api]}}";
-    let text = format!("services: {{web: {{image: a, networks: {networks}}}}}");
+fn aliases_and_host_names_are_names_of_the_service() {
+    let networks = "{default: {aliases: [xmpp.meet.jitsi, api]}}";
+    let text = format!("services: {{web: {{image: a, hostname: broker, networks: {networks}}}}}");
     let converted = one(&text).unwrap();
-    assert_eq!(app(&converted, "web").labels["tepui.names"], "api");
-    let warnings = shown(&converted.warnings).join("\n");
-    assert!(warnings.contains("do not find api.github.com"), "{warnings}");
+    assert_eq!(app(&converted, "web").labels["tepui.names"], "api,broker,xmpp.meet.jitsi");
+    assert!(converted.warnings.is_empty());
+    let converted = one("services: {web: {image: a, ports: ['127.0.4.1:2375:80']}}").unwrap();
+    assert!(shown(&converted.warnings).join("\n").contains("not on 127.0.4.1"));
     // Labels add names and ports.
     let text = "services: {web: {image: a, container_name: localhost, expose: [80], \
                 labels: {tepui.names: 'shop, api', tepui.ports: '9000'}}}";

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use dns_message::{Asked, Query, Transport};
 use simple_dns::rdata::{RData, SOA, SRV};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord, TYPE};
 
-use super::message::{Asked, Query, Transport};
 use super::zone::Zone;
 
 /// Time to live of records, in seconds. Short, because instances start and end at any time.

@@ -13,11 +13,10 @@
 //! Only instances that are ready for requests are listed.
 
 mod answer;
-mod message;
 mod server;
 mod zone;
 
 pub use answer::answer;
-pub use message::Transport;
+pub use dns_message::Transport;
 pub use server::Server;
 pub use zone::{Endpoint, Zone, name_of};

@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dns_message::Transport;
 use sdk::Remote;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::{Semaphore, watch};
 
 use super::answer::answer;
-use super::message::Transport;
 use super::zone::Zone;
 use crate::scheduler::ServiceScheduler;
 

@@ -171,7 +171,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "PORT", env = "TEPUI_FORWARDER_PORT",
           default_value_t = api::FORWARDER_PORT, value_parser = flags::value::<u16>)]
     forwarder_port: u16,
-    /// Addresses of services for containers on the bridge: a range of 65536 that no other machine uses
+    /// Addresses of services for containers with a network: a range of 65536 that no other machine uses
     #[arg(long, value_name = "SUBNET", env = "TEPUI_SERVICE_SUBNET", default_value = "198.18.0.0/16",
           value_parser = service_subnet)]
     service_subnet: ServiceRange,

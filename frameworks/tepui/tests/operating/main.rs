@@ -19,6 +19,7 @@ mod address;
 mod compose;
 mod credentials;
 mod growing;
+mod names;
 mod publishing;
 mod recovery;
 mod replacing_masters;

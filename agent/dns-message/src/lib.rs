@@ -10,6 +10,8 @@ use simple_dns::{CLASS, Label, Name, Packet, PacketFlag, QCLASS, QTYPE, Question
 const HEADER_BYTES: usize = 12;
 /// Maximum length of a name, in bytes.
 const NAME_MAX: usize = 255;
+/// Maximum length of a part of a name, in bytes.
+const LABEL_MAX: usize = 63;
 /// Type of the record with the settings of EDNS (RFC 6891).
 const OPT: u16 = 41;
 /// Length of that record without options, in bytes.
@@ -17,7 +19,7 @@ const OPT_BYTES: usize = 11;
 /// Highest supported version of EDNS.
 const EDNS_VERSION: u8 = 0;
 /// Maximum size of an answer over UDP, in bytes. Larger datagrams are often dropped on the way.
-pub(super) const DATAGRAM_MAX: u16 = 1_232;
+const DATAGRAM_MAX: u16 = 1_232;
 /// Size of a datagram that every client accepts, in bytes.
 const DATAGRAM_MIN: u16 = 512;
 
@@ -35,7 +37,8 @@ pub enum Transport {
 
 /// A query with its header.
 #[derive(Debug)]
-pub(super) struct Query<'a> {
+pub struct Query<'a> {
+    /// Number that the answer repeats.
     pub id: u16,
     flags: u16,
     /// `None`: the query is malformed.
@@ -47,12 +50,15 @@ pub(super) struct Query<'a> {
 
 /// The question of a query.
 #[derive(Debug)]
-pub(super) struct Asked<'a> {
+pub struct Asked<'a> {
     /// Name, type and class as they were sent. The answer repeats them, because resolvers compare even the case of
     /// letters.
     sent: &'a [u8],
+    /// The name, with the case of its letters.
     pub name: Name<'a>,
+    /// Number of the type of records.
     pub kind: u16,
+    /// Number of their class.
     pub class: u16,
 }
 
@@ -61,13 +67,13 @@ pub(super) struct Asked<'a> {
 struct Edns {
     datagram_max: u16,
     version: u8,
-    /// True if the client also wants signatures. This zone has none, so the records are the same.
+    /// True if the client also wants signatures. These servers have none, so the records are the same.
     dnssec_ok: bool,
 }
 
 impl<'a> Query<'a> {
     /// Reads a message. `None`: it is not a query.
-    pub(super) fn read(message: &'a [u8]) -> Option<Query<'a>> {
+    pub fn read(message: &'a [u8]) -> Option<Query<'a>> {
         let (mut header, mut rest) = message.split_at_checked(HEADER_BYTES)?;
         let mut query = Query {
             id: header.get_u16(),
@@ -102,7 +108,7 @@ impl<'a> Query<'a> {
     }
 
     /// Returns why the query cannot be answered. `None`: it can.
-    pub(super) fn error(&self) -> Option<RCODE> {
+    pub fn error(&self) -> Option<RCODE> {
         if self.flags & OPCODE != 0 {
             Some(RCODE::NotImplemented)
         } else if self.is_malformed {
@@ -114,7 +120,7 @@ impl<'a> Query<'a> {
     }
 
     /// Returns an answer with these records, or with those that fit into it.
-    pub(super) fn reply(&self, transport: Transport, mut records: Packet<'a>) -> Option<Vec<u8>> {
+    pub fn reply(&self, transport: Transport, mut records: Packet<'a>) -> Option<Vec<u8>> {
         if let Some(asked) = &self.asked {
             let (kind, class) = (QTYPE::ANY, QCLASS::CLASS(CLASS::IN)); // replaced below
             let question = Question::new(asked.name.clone(), kind, class, false);
@@ -167,7 +173,9 @@ impl<'a> Asked<'a> {
             if length == 0 {
                 break;
             }
-            labels.push(Label::new(rest.split_off(..length)?).ok()?);
+            // `Label::new` would interpret backslashes.
+            let label = rest.split_off(..length).filter(|it| it.len() <= LABEL_MAX)?;
+            labels.push(Label::new_unchecked(label));
         }
         let name_bytes = start.len() - rest.len();
         let (kind, class) = (rest.try_get_u16().ok()?, rest.try_get_u16().ok()?);
