@@ -7,12 +7,14 @@
 use std::fmt::Write as _;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4, TcpListener, UdpSocket};
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
 use crate::netlink::Netlink;
+use crate::nft::load_rules_with;
 use crate::sockets::CLIENTS;
-use crate::{ServiceRange, Subnet, load_rules};
+use crate::{ServiceRange, Subnet};
 
 /// Address of the name server in containers. Configurations for Docker contain it, such as the `resolver` of nginx.
 pub const NAME_SERVER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(127, 0, 0, 11), 53);
@@ -28,6 +30,9 @@ pub struct Resolver {
     pub own: Option<OwnService>,
     /// Name servers for other names. Empty: those of the machine.
     pub upstream: Vec<IpAddr>,
+    /// The program `nft`, as the agent has found it. The process that creates a container has the `PATH` of the task.
+    /// `None`: it is not installed.
+    pub nft: Option<PathBuf>,
 }
 
 /// The address of a service in one of its instances, where it belongs to the loopback interface. So the program can listen at
@@ -76,6 +81,7 @@ impl Entries {
     /// `nft` is missing, or the kernel refuses. The text contains the reason.
     pub(crate) fn open(resolver: &Resolver, outward: Option<Ipv4Addr>) -> Result<Entries, String> {
         let rules = rules(resolver, outward);
+        let load_rules = |rules: &str| load_rules_with(resolver.nft.as_deref(), rules);
         // Kernels can lack marks of connections. Programs then do not see the senders of datagrams.
         let returns_datagrams =
             outward.is_some() && load_rules(&(rules.clone() + &rules_for_answers())).is_ok();
@@ -161,7 +167,7 @@ pub(crate) mod tests {
     use nix::sched::{CloneFlags, unshare};
 
     use super::*;
-    use crate::{is_installed, prepare_namespace};
+    use crate::{is_installed, nft_path, prepare_namespace};
 
     /// Runs a test in a new network that has only the loopback interface, with the entries of an instance of service 7.
     pub(crate) fn in_container(test: fn(Entries)) {
@@ -173,7 +179,13 @@ pub(crate) mod tests {
             let (ip, services) = (crate::pasta::ADDRESS, ServiceRange::ON_BRIDGE);
             Netlink::open().unwrap().set_address("lo", ip, Subnet::of(ip, 32)).unwrap();
             let own = Some(OwnService { address: services.address(7), names: Vec::new() });
-            test(Entries::open(&Resolver { services, own, upstream: Vec::new() }, None).unwrap());
+            test(
+                Entries::open(
+                    &Resolver { services, own, upstream: Vec::new(), nft: nft_path() },
+                    None,
+                )
+                .unwrap(),
+            );
         };
         std::thread::spawn(run).join().unwrap(); // only this thread changes its network
     }

@@ -43,7 +43,7 @@ pub use firewall::{Blocked, Firewall, Ruleset, advice_for_ports};
 pub use holder::{FORWARDER, Holder, holder, holder_of};
 pub use hosts::{update_machine, update_services, with_services};
 pub use names::Names;
-pub use nft::{is_installed, load_rules, remove};
+pub use nft::{is_installed, load_rules, nft_path, remove};
 pub use ports::{Protocol, PublishedPort};
 pub use routes::free_subnet;
 pub use rules::{ServiceRanges, rules};

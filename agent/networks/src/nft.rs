@@ -1,6 +1,7 @@
 //! Loads firewall rules with the program `nft`.
 
 use std::io::{ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::programs::find;
@@ -11,7 +12,12 @@ const PROGRAM: &str = "nft";
 
 /// Returns whether the program `nft` is installed.
 pub fn is_installed() -> bool {
-    find(PROGRAM).is_some()
+    nft_path().is_some()
+}
+
+/// Returns the path of the program `nft`, according to the `PATH` of this process. `None`: it is not installed.
+pub fn nft_path() -> Option<PathBuf> {
+    std::path::absolute(find(PROGRAM)?).ok()
 }
 
 /// Executes firewall commands in one transaction.
@@ -19,13 +25,18 @@ pub fn is_installed() -> bool {
 /// # Errors
 /// `nft` is not installed, or the kernel refuses the rules. The text contains the reason.
 pub fn load_rules(commands: &str) -> Result<(), String> {
+    load_rules_with(nft_path().as_deref(), commands)
+}
+
+/// Like [`load_rules`], for a process whose variables a task has set. They must not choose what runs as root.
+pub(crate) fn load_rules_with(program: Option<&Path>, commands: &str) -> Result<(), String> {
     let missing = || {
         "the program nft is missing, which connects containers: install the package nftables"
             .to_owned()
     };
     let failed = |error| format!("could not run {PROGRAM}: {error}");
-    let mut nft = Command::new(find(PROGRAM).ok_or_else(missing)?);
-    nft.args(["-f", "-"]).stdin(Stdio::piped());
+    let mut nft = Command::new(program.ok_or_else(missing)?);
+    nft.env_clear().current_dir("/").args(["-f", "-"]).stdin(Stdio::piped());
     let mut running = nft.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().map_err(failed)?;
     if let Some(mut input) = running.stdin.take() {
         match input.write_all(commands.as_bytes()) {

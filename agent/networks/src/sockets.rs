@@ -35,7 +35,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::entries::{Entries, Entry};
 use crate::netlink::Netlink;
-use crate::{ConnectionTable, Network, Resolver, ServiceRange, Subnet, is_installed, pasta};
+use crate::{ConnectionTable, Network, Resolver, ServiceRange, Subnet, nft_path, pasta};
 
 /// Maximum time for a socket server to answer. It answers when the network of its container is connected.
 const ANSWER: Duration = Duration::from_secs(5);
@@ -328,13 +328,15 @@ impl SocketServer {
         let entries = match &of_container.resolver {
             Some(resolver) => Entries::open(resolver, outward).or_else(|why| {
                 // Without `nft`, the agent lets the forwarder listen on the listed ports of services.
-                warnings
-                    .extend(is_installed().then(|| format!("no connections to services: {why}")));
+                warnings.extend(
+                    resolver.nft.is_some().then(|| format!("no connections to services: {why}")),
+                );
                 Entries::without_rules().map_err(io::Error::other)
             })?,
             None => {
                 let services = ServiceRange::OF_CONTAINER;
-                let resolver = Resolver { services, own: None, upstream: Vec::new() };
+                let resolver =
+                    Resolver { services, own: None, upstream: Vec::new(), nft: nft_path() };
                 Entries { names: None, ..Entries::open(&resolver, outward).unwrap_or_default() }
             }
         };

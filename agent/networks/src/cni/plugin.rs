@@ -46,7 +46,10 @@ impl Call<'_> {
             )
         };
         let paths = std::env::join_paths(&self.network.programs).map_err(|error| failed(&error))?;
+        // The calling process has the variables of the task, which must not choose what runs as root.
         let mut running = process::Command::new(program)
+            .env_clear()
+            .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
             .env(
                 "CNI_COMMAND",
                 match self.command {
