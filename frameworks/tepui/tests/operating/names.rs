@@ -98,6 +98,11 @@ fn containers_find_names_as_in_docker_with_and_without_root() {
     fs::write(root.path("apps.json"), json!({"id": "/shop", "apps": apps}).to_string()).unwrap();
     root.eventually("tepui services list", |_| true);
     root.sh("tepui services apply --wait apps.json");
+    // The agent runs `nft` as root for each container, but not the one in the `PATH` of the task.
+    root.sh(&format!(
+        "printf '#!/bin/sh\\n: > {FILES}/ran\\n' > {FILES}/nft; chmod +x {FILES}/nft
+         tepui run --constraint=hostname:IS:n1 -p 80 --env=PATH={FILES} true; test ! -e {FILES}/ran"
+    ));
     // Only forwarders and daemons may pass from now on.
     root.sh("ufw allow 5049:5051/tcp; ufw allow 8080/tcp; ufw allow 5514/udp; ufw --force enable");
 
