@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::claims::{NamedVolume, Refusal, Wanted};
 use api::master::AgentSummary;
 use api::services::{ServiceInfo, ServiceSummary};
 use sdk::{Calls, ExecutorMessage, FailedTask, Failure, Framework, Interrupt, Kept, Subscribed};
@@ -236,6 +237,25 @@ impl<F: Framework> Framework for Taped<F> {
 
     fn watches_agents(&self) -> Option<Duration> {
         self.framework.watches_agents()
+    }
+
+    fn watches_volumes(&self) -> bool {
+        self.framework.watches_volumes()
+    }
+
+    fn on_volumes(&mut self, volumes: Vec<NamedVolume>, calls: &mut Calls) {
+        self.framework.on_volumes(volumes, calls);
+        self.note_calls(calls);
+    }
+
+    fn on_claimed(
+        &mut self,
+        wanted: Wanted,
+        answer: Result<Vec<NamedVolume>, Refusal>,
+        calls: &mut Calls,
+    ) {
+        self.framework.on_claimed(wanted, answer, calls);
+        self.note_calls(calls);
     }
 
     fn on_agents(&mut self, agents: Vec<AgentSummary>, calls: &mut Calls) {

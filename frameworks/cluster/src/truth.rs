@@ -42,6 +42,8 @@ pub struct Running {
     pub host: String,
     /// Its allocated resources.
     pub resources: Resources,
+    /// The fields of its description that only agents read, such as its mounts.
+    pub opaque: types::Opaque,
 }
 
 impl Truth {
@@ -70,7 +72,8 @@ impl Truth {
                     ));
                 }
                 self.started += 1;
-                let running = Running { host: host.to_owned(), resources: task.resources.clone() };
+                let (resources, opaque) = (task.resources.clone(), task.opaque.clone());
+                let running = Running { host: host.to_owned(), resources, opaque };
                 self.running.insert(key, running);
                 self.check_roles(framework_id, task)?;
                 self.check_room(host)

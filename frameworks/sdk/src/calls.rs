@@ -13,6 +13,7 @@ use std::time::Duration;
 use api::access::Rules;
 use api::audit::{Action, Entry};
 use api::authority::Requester;
+use api::claims::Wanted;
 use api::master::Mastering;
 use libproc::security::LocalUser;
 use libproc::{Node, Pid};
@@ -70,6 +71,8 @@ pub struct Calls {
     explaining_master: Option<Pid<Mastering>>,
     /// True if the framework has requested a new list of agents in this turn.
     pub(crate) lists_agents: bool,
+    /// Claims of this turn.
+    pub(crate) claims: Vec<Wanted>,
 }
 
 /// A value that `Debug` prints as its type only.
@@ -113,6 +116,7 @@ impl Calls {
             framework_id: None,
             explaining_master: None,
             lists_agents: false,
+            claims: Vec::new(),
         }
     }
 
@@ -275,6 +279,11 @@ impl Calls {
     /// Requests the next call of [`on_agents`](crate::Framework::on_agents) now, instead of at the end of its interval.
     pub fn list_agents(&mut self) {
         self.lists_agents = true;
+    }
+
+    /// Requests named volumes from the master. [`on_claimed`](crate::Framework::on_claimed) receives the answer.
+    pub fn claim_volumes(&mut self, wanted: Wanted) {
+        self.claims.push(wanted);
     }
 }
 

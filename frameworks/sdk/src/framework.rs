@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::claims::{NamedVolume, Refusal, Wanted};
 use api::master::AgentSummary;
 use api::services::{ServiceInfo, ServiceSummary, TakenPorts};
 use api::work::WorkStatus;
@@ -148,6 +149,23 @@ pub trait Framework: Send + Unpin + 'static {
     /// Receives the amounts that the role can still get within its quota and those of the roles above it. Masters of
     /// earlier versions report no limits.
     fn on_limits(&mut self, _left: ResourceLimits, _calls: &mut Calls) {}
+
+    /// Returns whether [`on_volumes`](Framework::on_volumes) is called before each [`on_agents`](Framework::on_agents).
+    fn watches_volumes(&self) -> bool {
+        false
+    }
+
+    /// Receives the named volumes that the framework may see. Masters of earlier versions have none.
+    fn on_volumes(&mut self, _volumes: Vec<NamedVolume>, _calls: &mut Calls) {}
+
+    /// Receives the answer to [`Calls::claim_volumes`]. This is called once for each claim, also if the master does not answer.
+    fn on_claimed(
+        &mut self,
+        _wanted: Wanted,
+        _answer: Result<Vec<NamedVolume>, Refusal>,
+        _calls: &mut Calls,
+    ) {
+    }
 
     /// An agent or executor was lost. Its tasks have updates of their own.
     fn on_failure(&mut self, _failure: Failure, _calls: &mut Calls) {}

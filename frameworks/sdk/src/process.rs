@@ -2,6 +2,7 @@
 
 mod demanding;
 mod messages;
+mod volumes;
 
 use std::time::Duration;
 
@@ -275,6 +276,7 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         }
         self.publish(ctx);
         self.keep_uploads(ctx);
+        self.send_claims(ctx);
         if std::mem::take(&mut self.calls.lists_agents) {
             self.survey(ctx);
         }

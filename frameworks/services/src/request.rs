@@ -6,7 +6,7 @@ use api::images::{ImageFacts, ImageProblem};
 use serde::{Deserialize, Serialize};
 
 use crate::path::PathId;
-use crate::scheduler::{Deployed, Impossibles, Preview};
+use crate::scheduler::{Deployed, Impossibles, Preview, VolumeOptions};
 
 /// The answer of an agent about the name of an image.
 pub type Inspected = Result<ImageFacts, ImageProblem>;
@@ -36,6 +36,8 @@ pub struct Request {
     pub images: BTreeMap<String, Inspected>,
     /// Stores only the digests of the project, for its next change.
     pub only_pull: bool,
+    /// Rules for the named volumes of the project.
+    pub volumes: VolumeOptions,
 }
 
 impl Request {

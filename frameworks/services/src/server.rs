@@ -14,15 +14,15 @@ use crate::journal::Event;
 use crate::path::PathId;
 use crate::project::Project;
 use crate::protocol::{
-    Abandon, AbandonSlot, Apply, Deploy, Deployments, Events, Foresee, ForgetProject, List, Peers,
-    RIGHTS, ReattachVolume, Recreate, Rehearse, Remove, Restart, RestartAll, Resume, Revert,
-    RollBack, SERVICES, SERVICES_PORT, Scale, Serving, SetStopTimeout, Show, ShowProject, Stranded,
-    Undo, Vacating, Volumes,
+    Abandon, AbandonSlot, Apply, ClaimVolumes, Deploy, Deployments, Events, Foresee, ForgetProject,
+    List, Peers, RIGHTS, ReattachVolume, Recreate, Rehearse, Remove, Restart, RestartAll, Resume,
+    Revert, RollBack, SERVICES, SERVICES_PORT, Scale, Serving, SetStopTimeout, Show, ShowProject,
+    Stranded, Undo, Vacating, Volumes,
 };
 use crate::request::Applied;
 use crate::scheduler::{
-    AppVolume, Change, Deployed, Impossibles, Mode, Preview, Refused, ServiceScheduler, apply,
-    explain, lines, lines_of_apps,
+    AppVolume, Change, Deployed, Impossibles, Mode, Preview, Refused, ServiceScheduler, abandon,
+    apply, claim_for_tasks, explain, lines, lines_of_apps, reattach,
 };
 use crate::view::{AppView, DeploymentView};
 use crate::{group, marathon};
@@ -241,21 +241,41 @@ impl Answers<Remove> for ServiceScheduler {
     }
 }
 
-impl Answers<AbandonSlot> for ServiceScheduler {
-    fn answer(&mut self, message: AbandonSlot, calls: &mut Calls) -> TextResult<()> {
-        in_words(self.abandon_slot(&message.app, message.slot, calls))
+impl Handler<ClaimVolumes> for ApiServer<ServiceScheduler> {
+    type Result = Later<TextResult<Vec<api::claims::NamedVolume>>>;
+    fn handle(&mut self, message: ClaimVolumes, ctx: &mut Context<Self>) -> Self::Result {
+        let ClaimVolumes { json, options } = message;
+        self.later(ctx, move |handle| async move { claim_for_tasks(&handle, json, options).await })
     }
 }
 
-impl Answers<ReattachVolume> for ServiceScheduler {
-    fn answer(
-        &mut self,
-        message: ReattachVolume,
-        calls: &mut Calls,
-    ) -> TextResult<(String, String)> {
-        let (to, host) = (message.to.as_ref(), message.host.as_deref());
-        let home = in_words(self.reattach_to(&message.volume, to, host, calls))?;
-        Ok((home.name(), home.hostname))
+impl Handler<AbandonSlot> for ApiServer<ServiceScheduler> {
+    type Result = Later<TextResult<()>>;
+    fn handle(&mut self, message: AbandonSlot, ctx: &mut Context<Self>) -> Self::Result {
+        self.later(
+            ctx,
+            move |handle| async move { abandon(&handle, message.app, message.slot).await },
+        )
+    }
+}
+
+impl Handler<ReattachVolume> for ApiServer<ServiceScheduler> {
+    type Result = Later<TextResult<(String, String)>>;
+    fn handle(&mut self, message: ReattachVolume, ctx: &mut Context<Self>) -> Self::Result {
+        self.later(ctx, move |handle| async move {
+            let ReattachVolume { volume, to, host } = message;
+            if to.is_none()
+                && host.is_none()
+                && let Some(named) = reattach(&handle, volume.clone()).await?
+            {
+                return Ok(named);
+            }
+            let persistent = move |it: &mut ServiceScheduler, calls: &mut Calls| {
+                it.reattach_to(&volume, to.as_ref(), host.as_deref(), calls)
+            };
+            let home = in_words(handle.ask(persistent).await?)?;
+            Ok((home.name(), home.hostname))
+        })
     }
 }
 

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use api::master::{AGENTS_PAGE, AgentSummary, GetAgentPage, GetAgents, GetLimitsLeft, Wait};
+use api::master::{
+    AGENTS_PAGE, AgentSummary, GetAgentPage, GetAgents, GetLimitsLeft, GetVolumes, Wait,
+};
 use libproc::env::{self, Instant};
 use libproc::prelude::*;
 use types::{ResourceLimits, TaskRequest};
@@ -131,8 +133,32 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         });
     }
 
-    /// Requests the limits that the framework watches, and then passes them on with the agents.
+    /// Requests the volumes if the framework watches them, and then the limits.
     fn surveyed(
+        &mut self,
+        survey: Survey,
+        agents: Option<Vec<AgentSummary>>,
+        ctx: &mut Context<Self>,
+    ) {
+        let master =
+            self.line.pid().filter(|_| agents.is_some() && self.framework.watches_volumes());
+        let Some(master) = master.cloned() else {
+            return self.survey_limits(survey, agents, ctx);
+        };
+        let asked = ctx.ask_within(&master, GetVolumes { version: None }, survey.every);
+        ctx.defer(asked, move |this, list, ctx| {
+            let volumes = match list {
+                Ok(list) => list.volumes,
+                Err(AskError::NotAccepted) => Vec::new(),
+                Err(_) => return this.pass_agents(survey, None, ctx),
+            };
+            this.visit(|framework, calls| framework.on_volumes(volumes, calls), ctx);
+            this.survey_limits(survey, agents, ctx);
+        });
+    }
+
+    /// Requests the limits that the framework watches, and then passes them on with the agents.
+    fn survey_limits(
         &mut self,
         survey: Survey,
         agents: Option<Vec<AgentSummary>>,

@@ -70,6 +70,7 @@ impl App {
         for volume in volumes {
             app.add_directory(&volume.host_path, &volume.container_path, volume.read_only);
         }
+        options.volumes.into_iter().for_each(|mount| app.add_mount(mount));
         for (place, name) in secrets {
             app.add_secret(&place, &name);
         }
@@ -89,7 +90,7 @@ impl App {
         app.with_networks()
     }
 
-    /// Describes the first instance as a task. Leaves out ports, which follow the rules of Marathon, and persistent volumes.
+    /// Describes the first instance as a task. Leaves out ports, which follow the rules of Marathon, and persistent and named volumes.
     pub fn task_spec(&self) -> TaskSpec {
         let docker = self.docker();
         let bridge = self.is_bridged().then_some(BRIDGE);
@@ -134,6 +135,9 @@ impl App {
             options,
         };
         spec.require_agents_for(self.file_uris());
+        if self.has_named_volumes() {
+            spec.constraints.push(Constraint::requires(types::Ability::NamedVolumes));
+        }
         spec
     }
 

@@ -60,7 +60,7 @@ impl App {
     /// Returns the errors in the fields about the end of instances and about limits.
     pub(super) fn flaws_of_endings(&self) -> Vec<Flaw> {
         let mut flaws = Vec::new();
-        if self.completes.is_some() && self.keeps_data() {
+        if self.completes.is_some() && !self.data_volumes().is_empty() {
             let error = "an app with persistent volumes is always started again: remove this field, or the volumes";
             flaws.push(Flaw::new("/completes", error));
         }

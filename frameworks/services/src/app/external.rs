@@ -1,11 +1,14 @@
 //! Named volumes of an app. They belong to its role, so any number of apps and tasks can mount them.
 
 use serde::{Deserialize, Serialize};
+use types::{VolumeMount, check_volume_name};
 
-use super::{App, Flaw, Volume};
+use super::{App, DataVolume, Flaw, Volume};
 
 /// Part of a name that stands for the number of the instance.
 const INSTANCE: &str = "{instance}";
+/// Text between the former name of an abandoned volume and the time.
+const ABANDONED: &str = ".abandoned-";
 
 /// A named volume as an app mounts it: Marathon's `external`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,13 +59,15 @@ impl External {
         self.name.replace(INSTANCE, &instance.to_string())
     }
 
+    /// Returns the former name of an abandoned volume. `None`: this is not the name of one.
+    pub fn before_abandonment(name: &str) -> Option<&str> {
+        Some(name.rsplit_once(ABANDONED)?.0)
+    }
+
     /// Returns the name of an invalid field, with the reason.
-    fn flaw(&self) -> Option<(&'static str, String)> {
-        let name = self.name_for(super::check::INSTANCES_MAX);
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
-        if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(is_plain) {
-            let text = "expected a letter or digit, followed by letters, digits, `_`, `.` and `-`";
-            return Some(("name", text.to_owned()));
+    pub(crate) fn flaw(&self) -> Option<(&'static str, String)> {
+        if let Err(error) = check_volume_name(&self.name_for(super::check::INSTANCES_MAX)) {
+            return Some(("name", error.to_string()));
         }
         if self.size == Some(0) {
             return Some(("size", "expected 1 or more MiB".to_owned()));
@@ -77,6 +82,68 @@ impl App {
     /// Returns the mounts of named volumes.
     pub fn externals(&self) -> impl Iterator<Item = (&Volume, &External)> {
         self.volumes().iter().filter_map(|it| Some((it, it.external.as_ref()?)))
+    }
+
+    /// Returns whether instances mount named volumes.
+    pub fn has_named_volumes(&self) -> bool {
+        self.externals().next().is_some()
+    }
+
+    /// Returns the mounts of named volumes for the instance with this number.
+    pub fn named_mounts(&self, instance: u32) -> Vec<VolumeMount> {
+        let mount = |(volume, external): (&Volume, &External)| {
+            let mut mount = VolumeMount::new(external.name_for(instance), &volume.container_path);
+            mount.read_only = volume.mode == "RO";
+            mount.subpath.clone_from(&external.subpath);
+            mount.no_copy = external.no_copy;
+            // The archive of the upload has this top directory.
+            mount.fill_from = external.upload.as_ref().map(|_| format!("files.{}", external.name));
+            mount
+        };
+        self.externals().map(mount).collect()
+    }
+
+    /// Prepares the app for a single task, which gets a directory of its sandbox in place of each volume of an instance.
+    /// `is_all`: also in place of the volumes that instances share.
+    pub fn leave_volumes_of_instances(&mut self, is_all: bool) {
+        let Some(container) = &mut self.container else { return };
+        for (place, volume) in container.volumes.iter_mut().enumerate() {
+            let Some(left) = volume.external.take_if(|it| is_all || it.is_per_instance()) else {
+                continue;
+            };
+            volume.host_path = Some(format!("volume.own.{place}"));
+            if let Some(docker) = container.docker.as_mut().filter(|_| !left.no_copy) {
+                let (key, value) = ("volume-copy".to_owned(), volume.container_path.clone());
+                docker.parameters.push(super::Parameter { key, value });
+            }
+        }
+    }
+
+    /// Adds the mount of a task.
+    pub(super) fn add_mount(&mut self, mount: VolumeMount) {
+        let VolumeMount { name, path, read_only, subpath, no_copy, .. } = mount;
+        self.add_external(External { subpath, no_copy, ..External::named(name) }, &path, read_only);
+    }
+
+    /// Replaces the first mount of a named volume by a persistent volume for each instance, which is at least as large as `like`.
+    pub(crate) fn make_persistent(&mut self, name: &str, like: &DataVolume) {
+        let volumes = &mut self.container_mut().volumes;
+        let is_it = |it: &Volume| it.external.as_ref().is_some_and(|it| it.name == name);
+        let Some(mount) = volumes.iter().position(is_it).map(|place| volumes.remove(place)) else {
+            return;
+        };
+        let size_mib = like.size_mib.max(mount.external.and_then(|it| it.size).unwrap_or(0));
+        self.add_data(&DataVolume { path: mount.container_path, size_mib, ..like.clone() });
+        self.completes = self.completes.filter(|it| *it == super::Completes::Must);
+    }
+
+    /// Replaces a persistent volume by a named one.
+    pub(crate) fn make_external(&mut self, volume: &DataVolume, named: External) {
+        self.container_mut().volumes.retain(|it| match it.persistent {
+            Some(_) => it.container_path != volume.name,
+            None => it.host_path.as_ref() != Some(&volume.name),
+        });
+        self.add_external(named, &volume.path, false);
     }
 
     /// Mounts a named volume at `target`, and sets the strategies that apps with volumes need.
@@ -95,6 +162,9 @@ impl App {
             {
                 let text = "an external volume has no hostPath, secret or persistent";
                 return Some(Flaw::new(at("external"), text));
+            }
+            if let Err(error) = VolumeMount::new("a", &volume.container_path).validate() {
+                return Some(Flaw::new(at("containerPath"), error));
             }
             let (field, error) = external.flaw()?;
             Some(Flaw::new(at(&format!("external/{field}")), error))

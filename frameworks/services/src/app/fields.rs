@@ -101,8 +101,22 @@ const START_CONDITION: &[Field] = &[
     ("optional", Form::Flag),
 ];
 
-const NO_VOLUMES: &str = "external volumes are not supported: use a persistent one, or mount a directory of the agent \
-                          with hostPath";
+const EXTERNAL: &[Field] = &[
+    ("name", Form::Needed(&Form::Text)),
+    (
+        "provider",
+        Form::Needed(&Form::Only(
+            &["tepui"],
+            "only the provider tepui is supported: its volumes are directories that stay on one machine",
+        )),
+    ),
+    ("size", Form::Whole(1_000_000_000)),
+    ("subpath", Form::Text),
+    ("noCopy", Form::Flag),
+    ("mustExist", Form::Flag),
+    ("upload", Form::Text),
+    ("options", Form::Void("the provider tepui has no options: set size, subpath or noCopy")),
+];
 
 /// What happens to instances with persistent volumes whose agent is away.
 const RESIDENCY: &[Field] = &[
@@ -157,7 +171,7 @@ const VOLUME: &[Field] = &[
     ("hostPath", Form::Text),
     ("mode", Form::Word(&["RO", "RW"])),
     ("persistent", Form::Object(PERSISTENT)),
-    ("external", Form::Void(NO_VOLUMES)),
+    ("external", Form::Object(EXTERNAL)),
     ("secret", Form::Text),
 ];
 

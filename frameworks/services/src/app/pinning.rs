@@ -49,7 +49,7 @@ impl App {
 
     /// Returns the earliest format of the scheduler's state that can hold this definition.
     pub(crate) fn format(&self) -> u32 {
-        match self.pinned_digest().is_some() {
+        match self.pinned_digest().is_some() || self.has_named_volumes() {
             true => 2,
             false => 1,
         }

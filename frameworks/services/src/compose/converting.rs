@@ -10,7 +10,6 @@ use super::loading::Files;
 use super::mentions::Mentions;
 use super::project::Project;
 use super::values::text_of;
-use super::volumes::{NamedVolume, plain};
 pub(super) use crate::app::AwaitedState as Awaited;
 use crate::app::{App, Flaw, Flaws};
 use crate::path::PathId;
@@ -40,8 +39,6 @@ pub struct Converted {
     pub files: Vec<StoredFile>,
     /// Directories of this machine that services mount, and that have to be created.
     pub directories: Vec<PathBuf>,
-    /// Named volumes, once for each service that mounts them.
-    pub volumes: Vec<NamedVolume>,
     /// Keys without effect, and other warnings.
     pub warnings: Vec<Flaw>,
 }
@@ -78,7 +75,6 @@ pub(super) struct Converter<'a> {
     pub(super) findings: Findings,
     pub(super) stored: Vec<StoredFile>,
     pub(super) directories: BTreeSet<PathBuf>,
-    pub(super) volumes: Vec<NamedVolume>,
     /// Id of each service of the project within the group.
     pub(super) ids: BTreeMap<String, String>,
     pub(super) mentions: Mentions,
@@ -111,7 +107,6 @@ impl Project {
             findings,
             stored: Vec::new(),
             directories: BTreeSet::new(),
-            volumes: Vec::new(),
             ids: BTreeMap::new(),
             mentions: Mentions::of(self),
             awaited: BTreeMap::new(),
@@ -131,7 +126,6 @@ impl Project {
                 Err(flaw) => converter.findings.errors.push(flaw),
             }
         }
-        converter.check_volumes();
         if apps.is_empty() && converter.findings.errors.is_empty() {
             let error = match self.all.is_empty() {
                 true => "expected `services:` with their names",
@@ -145,7 +139,6 @@ impl Project {
                 apps,
                 files: converter.stored,
                 directories: converter.directories.into_iter().collect(),
-                volumes: converter.volumes,
                 warnings,
             }),
             false => Err(Flaws(errors)),
@@ -208,32 +201,6 @@ impl Converter<'_> {
                 *strictest = awaited.max(*strictest);
             }
         }
-    }
-
-    /// Refuses two keys for one volume, and two volumes that would be one directory.
-    fn check_volumes(&mut self) {
-        // Services that are not selected have their directories, too.
-        let declared = self.project.content.get("volumes");
-        let declared = declared.and_then(Value::as_object).into_iter().flatten();
-        let used = declared.filter(|(key, _)| self.users_of(key).next().is_some());
-        let used: Vec<&String> = used.map(|(key, _)| key).collect();
-        let mut errors = BTreeMap::new();
-        for volume in &self.volumes {
-            for other in used.iter().filter(|other| ***other != volume.key) {
-                let mut users = self.users_of(other);
-                let is_near = volume.directory.is_some() || users.any(|it| it == volume.service);
-                let error = if self.volume_name(other) == volume.name {
-                    format!("{other} has the name {}, too: use one key", volume.name)
-                } else if is_near && plain(other) == plain(&volume.key) {
-                    format!("{other} would be the same directory: rename one of them")
-                } else {
-                    continue;
-                };
-                errors.insert(format!("/volumes/{}", volume.key), error);
-            }
-        }
-        let errors = errors.into_iter().map(|(at, error)| Flaw::new(at, error));
-        self.findings.errors.extend(errors);
     }
 
     /// Warns if services could not reach each other in Docker, because they have no common network.

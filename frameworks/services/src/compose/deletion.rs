@@ -9,8 +9,9 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::PROJECT;
+use super::earlier::{key_of, last, plain, recorded};
 use super::project::Project;
-use super::volumes::{key_of, last, plain, recorded};
+use crate::app::External;
 use crate::path::PathId;
 
 /// The volumes of a project that are to be deleted.
@@ -36,16 +37,32 @@ impl<'a> Deletion<'a> {
             let users: Vec<&Value> = users.collect();
             users.is_empty() || users.iter().any(|it| project.is_active(it))
         };
-        let volumes = project.content.get("volumes").and_then(Value::as_object);
-        let volumes = volumes.into_iter().flatten();
-        let own = volumes.filter(|(_, volume)| volume["external"] != true);
-        let keys = own.map(|(key, _)| key).filter(is_active);
+        let keys = project.volume_keys().filter(|key| !project.is_external(key)).filter(is_active);
         let declared = keys.map(|key| (key.as_str(), project.volume_name(key)));
         let has_files = !project.directory.as_os_str().is_empty();
         Deletion { project, declared: (has_files && !is_all).then(|| declared.collect()) }
     }
 
-    /// Returns whether a persistent volume is deleted. `labels`: those of its app, or `None` if they are unknown. Then a
+    /// Returns why a named volume of the project is kept. `None`: it is deleted.
+    pub fn keeps(&self, name: &str) -> Option<&'static str> {
+        let project = self.project;
+        let mut external = project.volume_keys().filter(|key| project.is_external(key));
+        let mut active = project.all.iter().filter(|(_, it)| project.is_active(it));
+        if external.any(|key| project.volume_name(key) == name) {
+            Some("is external")
+        } else if project.is_volume_of_path(name) {
+            Some("stands for a directory of the project")
+        } else if External::before_abandonment(name).is_some() {
+            Some("was abandoned")
+        } else if self.covers("", Some(name)) || active.any(|it| project.is_own_volume(it.0, name))
+        {
+            None
+        } else {
+            Some("belongs to another file, profile or service")
+        }
+    }
+
+    /// Returns whether a persistent volume of an earlier release is deleted. `labels`: those of its app, or `None` if they are unknown. Then a
     /// service of the files must have this app and volume.
     pub fn covers_volume(
         &self,
@@ -96,6 +113,29 @@ mod tests {
             content: content.as_object().unwrap().clone(),
             profiles: profiles.iter().map(|it| (*it).to_owned()).collect(),
             ..Project::default()
+        }
+    }
+
+    #[test]
+    fn named_volumes_of_others_and_directories_are_kept() {
+        let mounts = json!([{"type": "volume", "source": "idle"}]);
+        let services = json!({"db": {}, "tool": {"profiles": ["p"], "volumes": mounts}});
+        let volumes = json!({"a": {}, "b": {"name": "x"}, "c": {"external": true}, "idle": {}});
+        let project = project(json!({"services": services, "volumes": volumes}), &[]);
+        for (name, expected) in [
+            ("shop_a", [true, true]),
+            ("x", [true, true]),
+            ("shop_db.2_data", [true, true]),
+            ("shop_b", [false, true]),
+            ("shop_idle", [false, true]),
+            ("shop_tool.1_data", [false, true]),
+            ("c", [false, false]),
+            ("shop_.postgres", [false, false]),
+            ("shop_a.abandoned-20270101-120000", [false, false]),
+            ("shop_db.1_data.abandoned-20270101-120000", [false, false]),
+        ] {
+            let deletes = |is_all| Deletion::new(&project, is_all).keeps(name).is_none();
+            assert_eq!([false, true].map(deletes), expected, "{name}");
         }
     }
 

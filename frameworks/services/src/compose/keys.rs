@@ -233,14 +233,7 @@ const MOUNT: &[Key] = &[
     ("target", Used),
     ("tmpfs", Decision::Fields(&[("size", Used), ("mode", Used)])),
     ("type", Used),
-    (
-        "volume",
-        Decision::Fields(&[
-            ("labels", METADATA),
-            ("nocopy", Ignored("an empty volume gets the files of the image")),
-            ("subpath", Refused("use a volume for each directory")),
-        ]),
-    ),
+    ("volume", Decision::Fields(&[("labels", METADATA), ("nocopy", Used), ("subpath", Used)])),
 ];
 
 const DEPLOY: &[Key] = &[
@@ -323,12 +316,7 @@ const NETWORK: &[Key] = &[
 const VOLUME: &[Key] = &[
     ("driver", Used),
     ("driver_opts", Used),
-    (
-        "external",
-        Refused(
-            "volumes of Docker are not available here: remove it to create a new one, and copy the files with `tepui cp`",
-        ),
-    ),
+    ("external", Used),
     ("labels", METADATA),
     ("name", Used),
 ];

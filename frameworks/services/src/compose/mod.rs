@@ -10,6 +10,7 @@ mod binds;
 mod canonical;
 mod converting;
 mod deletion;
+pub(crate) mod earlier;
 mod env_files;
 mod findings;
 mod health;
@@ -34,11 +35,13 @@ mod yaml;
 
 pub use converting::{Converted, StoredFile, Target};
 pub use deletion::Deletion;
+pub use earlier::{LeftDirectory, name_file};
 pub use health::{CHECK_VARIABLES, IMAGE_CHECK, OPTIONAL_IMAGE_CHECK};
 pub use loading::Files;
+pub use named::add_image_volumes;
 pub use project::{Project, Request, volumes_root};
 pub use stored_files::{is_stored_by, is_stored_in};
-pub use volumes::{Existing, NamedVolume, VolumeConflict};
+pub use volumes::SecondWriter;
 
 /// Label of an app with the name of its service in the Compose file.
 pub const SERVICE: &str = "com.docker.compose.service";

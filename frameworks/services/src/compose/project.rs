@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::interpolation::substitute;
 use super::loading::{Context, Files, Loader, Variables, read_text};
-use super::values::{Fields, flag, text_of, texts};
+use super::values::{Fields, flag, texts};
 use super::yaml;
 use crate::app::Flaw;
 
@@ -137,18 +137,10 @@ impl Project {
         Ok(Project { name: checked(name)?, variables, ..Project::default() })
     }
 
-    /// Returns the directory for volumes that several services have, if all agents run on this machine. `None`: the user
-    /// has no home directory.
+    /// Returns the directory in which earlier releases have stored volumes of several services. `None`: the user has no home
+    /// directory.
     pub fn volumes_directory(&self) -> Option<PathBuf> {
         Some(volumes_root(&self.variables)?.join(&self.name))
-    }
-
-    /// Returns the name that Docker gives to the volume with this key.
-    pub(super) fn volume_name(&self, key: &str) -> String {
-        let volumes = self.content.get("volumes");
-        let name = volumes.and_then(|it| it.get(key)?.get("name"));
-        let name = name.and_then(text_of).filter(|name| !name.is_empty());
-        name.unwrap_or_else(|| format!("{}_{key}", self.name))
     }
 
     /// Returns whether a service has no profiles, or one that the user has activated.

@@ -69,7 +69,7 @@ impl Converter<'_> {
         let mut env = self.project.environment(name, fields, self.files)?;
         let own_network = self.has_own_network(service)?;
         let published = self.published(service, own_network)?;
-        let mounts = self.mounts(service, instances)?;
+        let mounts = self.mounts(service)?;
         let health = service.get("healthcheck").and_then(Value::as_object);
         let health_at = service.at("healthcheck");
         let is_unchecked = health::is_disabled(health, &health_at)?;
@@ -96,7 +96,7 @@ impl Converter<'_> {
             args: Some(service.texts("command")?).filter(|words| !words.is_empty()),
             task_kill_grace_period_seconds: service.read(&["stop_grace_period"], seconds)?,
             backoff_seconds: delay.unwrap_or(mounts.app.backoff_seconds),
-            completes: self.completes(service, awaited, keeps_data)?,
+            completes: self.completes(service, awaited)?,
             ..mounts.app
         };
         app.set_variables(env);
@@ -374,7 +374,6 @@ impl Converter<'_> {
         &mut self,
         service: Service<'_>,
         awaited: Option<Awaited>,
-        keeps_data: bool,
     ) -> Result<Option<Completes>, Flaw> {
         let mode = service.read(&["deploy", "mode"], text)?;
         let is_job = match mode.as_deref() {
@@ -407,15 +406,10 @@ impl Converter<'_> {
             }
         };
         let must = is_job || awaited == Some(Awaited::Complete);
-        match (must, keeps_data) {
-            (true, true) => {
-                let text = "a service that others wait for to end has no named volumes: remove them, or the condition";
-                Err(Flaw::new(service.at("volumes"), text))
-            }
-            (true, false) => Ok(Some(Completes::Must)),
-            (false, false) if !is_restarted => Ok(Some(Completes::May)),
-            (false, _) => Ok(None),
-        }
+        Ok(match must {
+            true => Some(Completes::Must),
+            false => (!is_restarted).then_some(Completes::May),
+        })
     }
 
     /// Returns the options of `docker run` for a service.

@@ -185,8 +185,7 @@ fn services_keep_their_meaning() {
     assert_eq!(published, [8001]);
     assert_eq!(app(&converted, "migrate").completes, Some(Completes::Must));
     let db = app(&converted, "db");
-    assert_eq!(db.data_volumes()[0].size_mib, 20 << 10);
-    assert_eq!(db.completes, None);
+    assert_eq!(db.externals().next().unwrap().1.size, Some(20 << 10));
     assert_eq!(db.labels["tepui.ports"], "5432", "named in the URL of others");
     let unlimited = db.resource_limits.unwrap().mem;
     assert!(matches!(unlimited, Some(Limit::Unlimited(_))));
@@ -283,72 +282,69 @@ fn apps_do_not_depend_on_the_selected_services() {
 }
 
 #[test]
-fn volumes_of_several_services_are_directories_if_all_agents_are_here() {
-    let text = "services: {app: {image: a, volumes: ['code:/app', 'own:/own']}, \
-                web: {image: b, volumes: ['code:/srv:ro']}}\nvolumes: {code: , own: }";
+fn volumes_get_the_names_and_options_of_docker() {
+    let long = "{type: volume, source: v, target: /v, volume: {nocopy: true, subpath: ./a/b/}}";
+    for (mount, definition, expected) in [
+        ("'v:/v:ro'", "", json!({"name": "shop_v"})),
+        ("'v:/v'", "{name: x, driver_opts: {size: 1g}}", json!({"name": "x", "size": 1024})),
+        ("'v:/v'", "{external: true}", json!({"name": "v", "mustExist": true})),
+        ("'v:/v'", "{external: {name: x}}", json!({"name": "x", "mustExist": true})),
+        (long, "", json!({"name": "shop_v", "noCopy": true, "subpath": "a/b"})),
+        ("/var/db", "", json!({"name": "shop_web.{instance}_var_db"})),
+    ] {
+        let text = format!(
+            "services: {{web: {{image: a, volumes: [{mount}]}}}}\nvolumes: {{v: {definition}}}"
+        );
+        let converted = one(&text).unwrap();
+        assert_eq!(converted.warnings, []);
+        let mut volume = converted.group()["apps"][0]["container"]["volumes"][0].take();
+        assert_eq!(volume["mode"] == "RO", mount.contains(":ro"));
+        volume["external"].as_object_mut().unwrap().remove("provider").unwrap();
+        assert_eq!(volume["external"], expected);
+    }
+    for (mount, definition, expected) in [
+        (long.replace("./a", "../a"), "", "volume/subpath"),
+        (long.to_owned(), "{name: 'a b'}", "volumes/v/name"),
+        (long.to_owned(), "{external: maybe}", "volumes/v/external"),
+    ] {
+        let text = format!(
+            "services: {{web: {{image: a, volumes: [{mount}]}}}}\nvolumes: {{v: {definition}}}"
+        );
+        let error = one(&text).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn directories_of_earlier_releases_are_used_and_no_new_ones_are_made() {
+    let text = "services: {app: {image: a, volumes: ['code:/app', 'new:/new']}, \
+                web: {image: b, volumes: ['new:/srv:ro']}}\nvolumes: {code: , new: }";
+    let directory = "/home/me/.local/share/tepui/compose/shop/code";
     let mut files = Memory([(PathBuf::from("/shop/compose.yaml"), text.to_owned())].into());
+    files.0.insert(format!("{directory}/file").into(), String::new());
     let request = request("/shop", &[("HOME", "/home/me")]);
     let local = converted(&files, &request, true).unwrap();
-    let directory = "/home/me/.local/share/tepui/compose/shop/code";
-    assert_eq!(local.directories, [PathBuf::from(directory)]);
-    let homeless = converted(&files, &self::request("/shop", &[]), true).unwrap_err();
-    assert!(homeless.to_string().contains("set HOME"), "{homeless}");
-    let app = app(&local, "app");
-    assert_eq!(app.data_volumes()[0].name, "own");
-    let volumes = &local.group()["apps"][1]["container"]["volumes"];
-    let expected = json!([{"containerPath": "/srv", "hostPath": directory, "mode": "RO"}]);
-    assert_eq!(*volumes, expected);
-    let refused = converted(&files, &request, false).unwrap_err().to_string();
-    assert!(refused.contains("app uses the volume code, too"), "{refused}");
-
-    // The data stays where it is when the other service is removed from the file.
-    let alone = "services: {app: {image: a, volumes: ['code:/app']}}\nvolumes: {code: }";
-    files.0.insert("/shop/compose.yaml".into(), alone.to_owned());
-    files.0.insert(format!("{directory}/file").into(), String::new());
-    let local = converted(&files, &request, true).unwrap();
-    assert_eq!(local.group()["apps"][0]["container"]["volumes"][0]["hostPath"], directory);
+    let volumes = &local.group()["apps"][0]["container"]["volumes"];
+    assert_eq!(volumes[0]["hostPath"], directory);
+    assert_eq!(volumes[1]["external"]["name"], "shop_new");
+    assert!(local.directories.is_empty());
     let refused = converted(&files, &request, false).unwrap_err().to_string();
     assert!(refused.contains(directory), "{refused}");
+    files.0.insert(format!("{directory}.name").into(), "other".to_owned());
+    assert_eq!(app(&converted(&files, &request, true).unwrap(), "app").externals().count(), 2);
 }
 
 #[test]
-fn different_volumes_never_become_one_and_one_never_becomes_two() {
-    let convert = |[a, b]: [&str; 2], volumes: &str| {
+fn volume_without_a_name_is_part_of_the_container_inside_a_directory() {
+    for (outer, is_kept) in [("/srv:/app", false), ("/srv:/app/mod", true), ("v:/app", true)] {
         let text = format!(
-            "services: {{a: {{image: a, volumes: [{a}]}}, b: {{image: a, volumes: [{b}]}}}}\nvolumes: {volumes}"
+            "services: {{web: {{image: a, volumes: [/app/modules, '{outer}']}}}}\nvolumes: {{v: }}"
         );
-        let files = Memory([(PathBuf::from("/shop/compose.yaml"), text)].into());
-        converted(&files, &request("/shop", &[("HOME", "/home/me")]), true)
-    };
-    let (dot, line, similar) = ("'d.b:/x'", "'d_b:/y'", "{d.b: , d_b: }");
-    let both = format!("{dot}, {line}");
-    for (mounts, volumes, expected) in [
-        ([&*both, &*both], similar, "the same directory"),
-        ([&*both, dot], similar, "the same directory"),
-        ([&*both, ""], similar, "the same directory"),
-        ([dot, line], "{d.b: {name: x}, d_b: {name: x}}", "the name x"),
-        ([dot, line], "{d.b: {name: shop_d_b}, d_b: }", "one key"),
-    ] {
-        let refused = convert(mounts, volumes).unwrap_err().to_string();
-        assert!(refused.contains(expected), "{mounts:?}: {refused}");
-    }
-    let apart = convert([dot, line], "{d.b: {name: x}, d_b: }").unwrap();
-    assert_eq!(app(&apart, "a").labels[VOLUMES], r#"{"d.b":"x"}"#);
-    assert_eq!(app(&apart, "b").labels[VOLUMES], r#"{"d_b":"shop_d_b"}"#);
-}
-
-#[test]
-fn volume_without_a_name_is_mounted_where_the_image_is_hidden_or_read_only() {
-    for (keys, is_mounted) in [
-        ("volumes: [/app/modules, '/srv:/app']", true),
-        ("volumes: [/app/modules], read_only: true", true),
-        ("volumes: [/app/modules, '/srv:/app/mod']", false),
-    ] {
-        let converted = one(&format!("services: {{web: {{image: a, {keys}}}}}")).unwrap();
-        assert!(shown(&converted.warnings)[0].contains("/app/modules are lost"));
+        let converted = one(&text).unwrap();
         let volumes = app(&converted, "web").container.unwrap().volumes;
-        let found = volumes.iter().any(|it| it.container_path == "/app/modules");
-        assert_eq!(found, is_mounted, "{keys}");
+        let inner = volumes.iter().find(|it| it.container_path == "/app/modules").unwrap();
+        assert_eq!(inner.external.is_some(), is_kept, "{outer}");
+        assert_eq!(shown(&converted.warnings).concat().contains("at each start"), !is_kept);
     }
 }
 
@@ -403,9 +399,6 @@ fn unsupported_keys_are_refused_with_the_way_out() {
         let error = one(&format!("services: {{web: {service}}}")).unwrap_err().to_string();
         assert!(error.contains(expected), "{service}: {error}");
     }
-    let shared = "services: {a: {image: a, volumes: ['d:/d']}, b: {image: b, volumes: ['d:/d']}}\nvolumes: {d: }";
-    let error = one(shared).unwrap_err().to_string();
-    assert!(error.contains("a uses the volume d, too"), "{error}");
 }
 
 #[test]

@@ -55,6 +55,12 @@ impl From<Refused> for Refusal {
             | Refused::OtherVolumes(_)
             | Refused::RenamedVolume { .. }
             | Refused::NoVolumes(_)
+            | Refused::Volume(_)
+            | Refused::NoVolumeList
+            | Refused::SeveralVolumes { .. }
+            | Refused::LeftVolume { .. }
+            | Refused::SeparateVolumes(..)
+            | Refused::NowNamed(..)
             | Refused::MountsNoVolume(_)
             | Refused::LacksVolume { .. }
             | Refused::LargerVolume { .. }

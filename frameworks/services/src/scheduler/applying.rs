@@ -8,7 +8,8 @@ use sdk::Calls;
 use sdk::placement::Survey;
 use sdk::server::FrameworkHandle;
 
-use super::{ServiceScheduler, asking_agents, claiming};
+use super::{ServiceScheduler, asking_agents, claiming, named};
+use crate::app::App;
 use crate::request::{Applied, Request};
 
 /// Maximum time for the master to list its agents.
@@ -39,15 +40,25 @@ pub(crate) async fn apply(
     };
     let (mut draft, queries, agents) = handle.ask(begin).await??;
     asking_agents::inspect(handle.node(), queries, &agents, &mut draft).await;
+    if draft.group.is_some() || draft.change.apps.values().flatten().any(App::has_named_volumes) {
+        named::refresh_volumes(&handle).await?;
+    }
 
     let resolve = move |it: &mut ServiceScheduler, calls: &mut Calls| {
         it.resolve(&mut draft, calls)?;
-        Ok::<_, String>((it.candidates(&draft), it.claim_of_draft(&draft), draft))
+        Ok::<_, String>((it.candidates(&draft), it.claim_of_draft(&draft, calls)?, draft))
     };
     let (candidates, mut wanted, mut draft) = handle.ask(resolve).await??;
     asking_agents::check(handle.node(), &candidates, &mut draft).await?;
     wanted.dry_run = mode == Mode::Rehearse;
     draft.volumes = claiming::claim(&handle, wanted).await?;
+    if !draft.volumes.is_empty() {
+        let describe = move |it: &mut ServiceScheduler, _: &mut Calls| {
+            it.describe_volumes(&mut draft);
+            draft
+        };
+        draft = handle.ask(describe).await?;
+    }
 
     let mut applied = Applied::default();
     match mode {

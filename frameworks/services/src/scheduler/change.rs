@@ -93,6 +93,8 @@ impl ServiceScheduler {
             }
         };
         self.list_uploads_of(change.apps.keys());
+        self.unbind_unused(calls);
+        self.claim_unbound(calls);
         if change.force {
             self.retry(change.apps.keys(), calls);
         }
@@ -194,6 +196,7 @@ impl ServiceScheduler {
             (path.clone(), app.map(|app| self.keep_volume_sizes(app)))
         });
         apps.extend(earlier);
+        apps.values().flatten().try_for_each(|app| self.check_not_named(app))?;
         self.check(change, &apps)?;
         let graph = self.graph(&change.groups, &apps);
         let layers = graph::layers(&graph).map_err(Refused::Cycle)?;

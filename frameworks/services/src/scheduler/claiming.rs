@@ -6,6 +6,7 @@ use api::claims::{NamedVolume, Wanted};
 use api::master::Claim;
 use libproc::AskError;
 use libproc::env::Instant;
+use sdk::Calls;
 use sdk::server::FrameworkHandle;
 
 use super::ServiceScheduler;
@@ -18,13 +19,14 @@ const RETRY: Duration = Duration::from_millis(250);
 
 impl ServiceScheduler {
     /// Returns the claim of a draft.
-    pub(super) fn claim_of_draft(&self, draft: &Draft) -> Wanted {
-        let mut wanted = Wanted::new(self.role.clone());
-        wanted.framework_id.clone_from(&self.framework_id);
-        if !draft.request.only_pull {
-            wanted.ports = self.new_ports(draft.change.apps.values().flatten());
+    pub(super) fn claim_of_draft(&self, draft: &Draft, calls: &Calls) -> Result<Wanted, String> {
+        if draft.request.only_pull {
+            return Ok(Wanted::new(self.role.clone()));
         }
-        wanted
+        let wanted = self.wanted_volumes(&draft.change, &draft.request.volumes, calls);
+        let mut wanted = wanted.map_err(|refused| refused.to_string())?;
+        wanted.ports = self.new_ports(draft.change.apps.values().flatten());
+        Ok(wanted)
     }
 }
 

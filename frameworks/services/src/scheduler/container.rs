@@ -22,9 +22,10 @@ pub(super) fn describe(app: &App, ports: &[u16]) -> Option<ContainerInfo> {
         });
     };
     let volumes = container.volumes.iter();
-    // The others are secrets and resources of the task.
+    // The others are secrets, named volumes and resources of the task.
     let is_plain = |it: &&app::Volume| {
-        it.secret.is_none() && it.persistent.is_none() && !app.is_mount_of_data(it)
+        let is_own = it.secret.is_none() && it.persistent.is_none() && it.external.is_none();
+        is_own && !app.is_mount_of_data(it)
     };
     let volumes = volumes.filter(is_plain);
     let volumes = volumes.map(volume).collect();

@@ -93,6 +93,7 @@ impl ServiceScheduler {
         if draft.request.only_pull {
             return self.check_owners(draft.change.apps.keys(), calls).map_err(in_words);
         }
+        self.complete_volumes(draft);
         draft.preview = self.preview(&draft.change, calls).map_err(in_words)?;
         Ok(())
     }
@@ -113,7 +114,9 @@ impl ServiceScheduler {
                 calls.audit(draft.group.iter().map(|it| Action::change("pull_images", it)));
                 self.check_owners(draft.change.apps.keys(), calls).map(|()| None)
             }
-            false => self.change(std::mem::take(&mut draft.change), calls).map(Some),
+            false => self
+                .bind_for(draft, calls)
+                .and_then(|()| self.change(std::mem::take(&mut draft.change), calls).map(Some)),
         };
         self.projects.extend(before);
         let deployed = deployed.map_err(in_words)?;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Counters, ServiceScheduler};
 
-/// Latest format. 2: apps have digests of images.
+/// Latest format. 2: apps have digests of images, or named volumes.
 const LATEST: u32 = 2;
 /// Name of the variable.
 const COUNTERS: &str = "counters";

@@ -201,6 +201,9 @@ impl ServiceScheduler {
         batch.spec.urgency = app.urgency(batch.lasting);
         calls.store(variable::instance(id), &instance);
         let mut task = task::describe(app, id, &instance, &used).request(request_name(&app.id));
+        for mount in slot.into_iter().flat_map(|slot| self.named.mounts(app, slot)) {
+            task = task.mount(&mount);
+        }
         room.bytes += app.bytes();
         if let Some(peers) = self.peers_variable(app) {
             room.bytes += peers.len();

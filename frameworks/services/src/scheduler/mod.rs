@@ -16,14 +16,15 @@ mod asking_agents;
 mod audited;
 mod backoff;
 mod change;
-mod conditions;
 mod claiming;
+mod conditions;
 mod container;
 mod deploy;
 mod draft;
 mod format;
 mod graph;
 mod launch;
+mod named;
 mod orders;
 mod peers;
 mod pinning;
@@ -54,6 +55,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::claims::{NamedVolume, Refusal, Wanted};
 use api::master::AgentSummary;
 use api::services::{ServiceInfo, ServiceSummary};
 use sdk::attempt::take_back;
@@ -62,6 +64,7 @@ use sdk::work::Timers;
 use sdk::{Calls, FailedTask, Framework, Kept, NotPublished, Subscribed, TaskUpdate};
 use types::{AgentId, FrameworkId, Offer, Role, TaskId, TaskRequest, TaskState};
 
+use self::named::NamedVolumes;
 use self::publishing::PublishedApps;
 use self::removed::RemovedApps;
 use self::slots::Slots;
@@ -77,6 +80,8 @@ use crate::version::Version;
 
 pub(crate) use applying::{Mode, apply};
 pub use change::{APPS_MAX, Change, Deployed, Impossibles};
+pub use named::{VolumeOptions, claim_for};
+pub(crate) use named::{abandon, claim_for_tasks, reattach};
 pub use preview::{AppChange, GroupChange, Preview};
 pub use refused::Refused;
 pub use service::{Failure, Service};
@@ -123,6 +128,7 @@ pub struct ServiceScheduler {
     offered: LastOffers,
     /// Homes of instances with persistent volumes.
     slots: Slots,
+    named: NamedVolumes,
     /// Apps to reconcile at a later time.
     timers: Timers<PathId>,
     /// Apps whose ports all machines publish.
@@ -166,6 +172,7 @@ impl ServiceScheduler {
             reconcile_ms: 0,
             offered: LastOffers::default(),
             slots: Slots::default(),
+            named: NamedVolumes::default(),
             timers: Timers::default(),
             published: PublishedApps::default(),
             uploads: sdk::NeededUploads::default(),
@@ -327,9 +334,27 @@ impl Framework for ServiceScheduler {
         self.slots.limits_left = left;
     }
 
+    fn watches_volumes(&self) -> bool {
+        true
+    }
+
+    fn on_volumes(&mut self, volumes: Vec<NamedVolume>, calls: &mut Calls) {
+        self.see_volumes(volumes, calls);
+    }
+
+    fn on_claimed(
+        &mut self,
+        wanted: Wanted,
+        answer: Result<Vec<NamedVolume>, Refusal>,
+        calls: &mut Calls,
+    ) {
+        self.claimed(wanted, answer, calls);
+    }
+
     fn on_agents(&mut self, agents: Vec<AgentSummary>, calls: &mut Calls) {
         self.leave_drained(&agents, calls);
         self.see_homes(&agents, calls);
+        self.claim_unbound(calls);
         self.reconcile_absent(&agents, calls);
         self.reconcile_returned(&agents, calls);
         self.survey = Survey::of(agents);

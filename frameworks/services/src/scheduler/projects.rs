@@ -58,6 +58,7 @@ impl ServiceScheduler {
         calls.audit([Action::change("remove_project", group)]);
         calls.check_access()?;
         self.check_left_volumes(group, calls)?;
+        calls.list_agents(); // its volumes were just deleted
         if self.services_in(group).next().is_none() && self.projects.remove(group).is_some() {
             calls.expunge(variable::project(group));
         }

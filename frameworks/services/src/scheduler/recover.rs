@@ -65,6 +65,7 @@ impl ServiceScheduler {
             self.instances.insert(id, instance);
         }
         self.slots.restore(&mut kept)?;
+        self.named.restore(&mut kept)?;
         for (_, mut deployment) in kept.take_all::<Deployment>("deployment/")? {
             for step in &mut deployment.steps {
                 step.sort_by(|a, b| a.app.cmp(&b.app));

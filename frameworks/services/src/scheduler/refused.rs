@@ -109,6 +109,57 @@ pub enum Refused {
          `tepui services remove {0} --keep-volumes`: then the data waits until the volumes return to the definition"
     )]
     NoVolumes(PathId),
+    /// The master has refused a claim for named volumes, or a change of one.
+    #[error(transparent)]
+    Volume(#[from] Box<api::claims::Refusal>),
+    /// The scheduler does not know yet which volumes exist.
+    #[error(
+        "the scheduler waits for the master to list the volumes of its agents: see `tepui status`, and try again"
+    )]
+    NoVolumeList,
+    /// An earlier release has created several volumes that would get the same name.
+    #[error(
+        "{} data for the volume {name}{}: give each its own key and `name` in the file, or run `tepui compose stop`, and \
+         then `tepui services abandon INSTANCE` for each instance whose data is not needed. That keeps its files",
+        have(.slots),
+        .other.as_ref().map_or_else(String::new, |host| format!(", and another volume on {host} has this name"))
+    )]
+    SeveralVolumes {
+        /// The name.
+        name: String,
+        /// Names of the slots that have the volumes.
+        slots: Vec<String>,
+        /// Machine of the volume that has the name already. `None`: the name is free.
+        other: Option<String>,
+    },
+    /// A new named volume would take the place of one that an earlier release has created.
+    #[error(
+        "the new volume {name} would be empty, while {slot} has data at {path} in the volume with the key {key}: run `up` once \
+         with the former key and `name`, and rename the volume with `tepui volumes OLD --rename={name}`, or start without the \
+         data with `tepui compose up --new-volumes`"
+    )]
+    LeftVolume {
+        /// Name of the new volume.
+        name: String,
+        /// Key of the earlier volume.
+        key: String,
+        /// Name of the slot that has it.
+        slot: String,
+        /// Path in the container.
+        path: String,
+    },
+    /// A task cannot mount the volume with this key, because each instance of the app has its own.
+    #[error(
+        "each instance of {0} has a volume {1} of its own: run the command in one of them with `tepui compose exec`, or without \
+         volumes with --no-volumes"
+    )]
+    SeparateVolumes(PathId, String),
+    /// A persistent volume of the app would take the place of the named volume of its project.
+    #[error(
+        "{0} would start with an empty volume, while its project has data in the volume {1}: run `tepui compose up` of release \
+         0.1.5 or later"
+    )]
+    NowNamed(PathId, String),
     /// The app that would get volumes has no persistent ones in its definition.
     #[error("{0} has no persistent volumes: add them to its definition first")]
     MountsNoVolume(PathId),
@@ -217,6 +268,10 @@ fn others(slots: &[String]) -> String {
         [] => String::new(),
         slots => format!(": choose {}", slots.join(" or ")),
     }
+}
+
+fn have(slots: &[String]) -> String {
+    format!("{} {}", slots.join(" and "), if slots.len() == 1 { "has" } else { "have" })
 }
 
 fn list(ids: &[DeploymentId]) -> String {

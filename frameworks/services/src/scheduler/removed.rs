@@ -47,6 +47,11 @@ impl RemovedApps {
         Some(app)
     }
 
+    /// Returns the last definitions of all removed apps.
+    pub(super) fn apps(&self) -> impl Iterator<Item = &Arc<App>> {
+        self.by_time.values().rev().map(|(_, app)| app)
+    }
+
     /// Returns the app that was removed first, if there are too many and it was not removed by the change `now`. Skips apps
     /// for which `has_data` returns true.
     fn surplus(&self, now: Version, has_data: impl Fn(&PathId) -> bool) -> Option<PathId> {

@@ -200,6 +200,10 @@ pub(super) mod variable {
         format!("found/{}/{slot}", plain(path))
     }
 
+    pub(in crate::scheduler) fn volume(name: &str) -> String {
+        format!("volume/{name}")
+    }
+
     pub(in crate::scheduler) fn group(path: &PathId) -> String {
         format!("group/{}", plain(path))
     }

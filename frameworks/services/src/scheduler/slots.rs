@@ -1,11 +1,13 @@
 //! Apps with persistent volumes: each instance has a numbered slot, whose data stays on one machine.
 //!
 //! A slot starts when its last instance has ended, and only at its home: the agent with its volumes. The reservations and
-//! volumes of a home follow from what its agent offers, so a crash between two steps needs no repair.
+//! volumes of a home follow from what its agent offers, so a crash between two steps needs no repair. The home of a slot
+//! with named volumes is on their machine, and only reserves its CPUs and memory.
 
 mod choice;
 mod constraints;
 mod fitting;
+mod handover;
 mod home;
 mod listing;
 mod machines;
@@ -28,8 +30,10 @@ use sdk::{Calls, Kept};
 use types::{AgentId, Offer, Resource, ResourceLimits, Resources, Role, Scalar};
 
 use super::launch::{Batch, Room};
+use super::named::Unmountable;
 use super::service::variable;
 use super::{ServiceScheduler, task};
+use crate::app::{App, Completes};
 use crate::deployment::Definition;
 use crate::instance::{AgentDetails, Instance, InstanceId};
 use crate::path::PathId;
@@ -97,6 +101,8 @@ impl Slots {
     /// Fails if one cannot be decoded.
     pub(super) fn restore(&mut self, kept: &mut Kept) -> Result<(), state::Error> {
         self.homes.extend(kept.take_all::<Home>("slot/")?);
+        // The restore of a snapshot assumes data in all homes.
+        self.homes.values_mut().for_each(|home| home.has_data &= !home.volumes.is_empty());
         self.found.extend(kept.take_all::<Home>("found/")?);
         self.unseen_since_restore = kept.take::<bool>(RESTORED)?.map(|_| Vec::new());
         Ok(())
@@ -178,7 +184,7 @@ impl Slots {
 
     /// Notes that a task has run at the home of a slot.
     pub(super) fn ran(&mut self, app: &PathId, slot: u32, calls: &mut Calls) {
-        let home = self.home(app, slot).filter(|home| !home.has_data);
+        let home = self.home(app, slot).filter(|it| !it.has_data && !it.volumes.is_empty());
         if let Some(home) = home.cloned() {
             let has_data = true;
             self.put(Home { has_data, ..home }, calls);
@@ -203,10 +209,11 @@ impl ServiceScheduler {
         let occupant = |id: &InstanceId| {
             let instance = self.instances.get(id)?;
             let outdated = replaces && instance.config != definition.config;
+            let serves = instance.is_ready() && definition.app.completes != Some(Completes::Must);
             Some(Occupant {
                 id: *id,
                 slot: instance.slot,
-                ready: instance.is_ready() && !self.is_missing(instance),
+                ready: instance.complete || serves && !self.is_missing(instance),
                 outdated,
                 stuck: outdated && self.obstacle_after(instance, &definition.app).is_some(),
                 leaving: instance.leaving,
@@ -221,14 +228,16 @@ impl ServiceScheduler {
         self.slots.home(&instance.app, instance.slot?)
     }
 
-    /// Returns the persistent volumes of an instance: path in the container, and ID.
+    /// Returns the volumes of an instance: path in the container, and the name, or the ID of a persistent one.
     pub(crate) fn volumes_of(&self, instance: &Instance) -> Vec<(String, String)> {
         let volumes = self.home_of(instance).into_iter().flat_map(|home| {
             let volumes = self.mounted_by(instance);
             let volumes = volumes.unwrap_or_else(|| home.volumes.clone()).into_iter();
             volumes.map(|it| (it.path, home.volume_id(&it.name)))
         });
-        volumes.collect()
+        let app = self.services.get(&instance.app).and_then(|it| it.definition_of(instance));
+        let named = app.zip(instance.slot).map(|(app, slot)| app.named_mounts(slot));
+        volumes.chain(named.into_iter().flatten().map(|it| (it.path, it.name))).collect()
     }
 
     /// Starts the free slots of an app whose homes are offered.
@@ -251,7 +260,7 @@ impl ServiceScheduler {
             self.slots.started(&home, &rooms[room].offer, &start.used, calls.steady_ms());
             let known = self.slots.home(&path, slot);
             if known.is_some_and(|known| known.mark != home.mark) {
-                // The earlier home has never had a task.
+                // The earlier home has no data.
                 self.slots.part(&path, slot, Fate::Deleted, calls);
             }
             if self.slots.home(&path, slot) != Some(&home) {
@@ -276,7 +285,8 @@ impl ServiceScheduler {
         }
         let (known, role) = (self.slots.home(&batch.app.id, slot), self.slot_role());
         let is_home = |room: &Room| known.is_some_and(|it| it.agent_id == room.offer.agent_id);
-        let is_bound = known.is_some_and(|home| home.has_data);
+        let machine = self.machine_for(&batch.app, slot).ok()?;
+        let is_bound = machine.is_some();
         let needs = Needs { plain: &batch.spec.need, volumes: &batch.app.data_volumes() };
         // Resources that are guaranteed to other roles cannot be reserved.
         let is_lent = |room: &Room| {
@@ -285,7 +295,9 @@ impl ServiceScheduler {
         };
         let usable = rooms.iter().enumerate().filter(|(_, room)| {
             let is_open = !room.is_full() && !is_lent(room);
-            is_open && room.offer.role == role && (is_home(room) || !is_bound)
+            is_open
+                && room.offer.role == role
+                && machine.is_none_or(|it| *it == room.offer.agent_id)
         });
         let mut usable: Vec<_> = usable.collect();
         usable.sort_by_key(|(_, room)| (!is_home(room), batch.count_on(&room.offer.agent_id)));
@@ -301,7 +313,12 @@ impl ServiceScheduler {
                 None => {
                     let id = self.framework_id.as_ref().map_or("", |id| id.as_str());
                     let scheduler = format!("{role} {id}");
-                    let mark = self.slots.new_mark(&scheduler, &batch.app.id, slot, now_ms);
+                    let named = self.named.mounts(&batch.app, slot).pop().and_then(|it| it.id);
+                    let mark = match named.filter(|_| needs.volumes.is_empty()) {
+                        // A scheduler that has lost its state finds the same reservation again.
+                        Some(id) => self.slots.new_mark(&id, &batch.app.id, slot, 0),
+                        None => self.slots.new_mark(&scheduler, &batch.app.id, slot, now_ms),
+                    };
                     Home::new(&batch.app, slot, offer, mark)
                 }
             };
@@ -312,6 +329,27 @@ impl ServiceScheduler {
             };
             Some(Found { room: index, home, start, ports })
         })
+    }
+
+    /// Returns the machine with the data of a slot. `None`: it has none yet.
+    ///
+    /// # Errors
+    /// Fails if the slot cannot mount its named volumes.
+    fn machine_for(&self, app: &App, slot: u32) -> Result<Option<&AgentId>, Unmountable> {
+        let named = self.named.check(app, slot)?;
+        let Some(home) = self.slots.home(&app.id, slot).filter(|home| home.has_data) else {
+            return Ok(named);
+        };
+        match named.filter(|it| **it != home.agent_id) {
+            None => Ok(Some(&home.agent_id)),
+            Some(_) => Err(Unmountable::Elsewhere(home.hostname.clone())),
+        }
+    }
+
+    /// Returns the home of a slot if it is on the machine with its data.
+    fn home_with_data(&self, app: &App, slot: u32) -> Option<&Home> {
+        let home = self.slots.home(&app.id, slot)?;
+        (home.has_data || self.named.machine_of(app, slot) == Some(&home.agent_id)).then_some(home)
     }
 
     /// Returns the role for which resources of slots are reserved.

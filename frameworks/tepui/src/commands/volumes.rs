@@ -209,7 +209,7 @@ fn left_behind(agents: &[AgentHoldings], apps: &Apps) -> BTreeSet<String> {
         all.into_iter().map(move |volume| (volume, has_copies))
     });
     let unused = volumes.filter_map(|(volume, has_copies)| {
-        let AppVolume { id, app, .. } = volume;
+        let AppVolume { id, app, .. } = Some(volume).filter(|it| !it.is_named)?;
         let host = match has_copies {
             true => format!(" --host={}", volume.hostname),
             false => String::new(),

@@ -196,37 +196,35 @@ fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
     write("db", "orders");
     let cluster = start();
     let warnings = run(&cluster, "up", 0).stderr;
-    assert_contains!(warnings, "cache: its image has data in /data");
-    assert!(!warnings.contains("db: its image"), "{warnings}");
+    assert_contains!(warnings, "keeps /data in a volume for each instance");
+    assert_eq!(warnings.matches("for each instance").count(), 1, "{warnings}");
+    run(&cluster, "exec -T cache sh -c 'echo hit > /data/entry'", 0);
     run(&cluster, "exec -T db sh -c 'cat > /data/dump' < dump", 0);
     assert!(run(&cluster, "run -T cache cat < dump", 0).stdout == busybox);
     for words in ["up", "down -v", "stop", "restart", "ps", "exec db cat"] {
         let refused = run(&cluster, &format!("-p my-shop {words}"), 1).stderr;
         assert!(refused.contains("belongs to my_shop"), "{words}: {refused}");
     }
-    let warnings = run(&cluster, "stop cache", 0).stderr;
-    assert!(warnings.contains("loses the files in /data"), "{warnings}");
+    run(&cluster, "restart cache", 0);
+    assert_eq!(run(&cluster, "exec -T cache cat /data/entry", 0).text(), "hit\n");
     run(&cluster, "down", 0);
     assert!(stop(cluster).contains("volumes have data"));
 
     let cluster = start();
     run(&cluster, "-p my-shop down -v", 1);
-    write("postgres", "orders");
-    let refused = run(&cluster, "up", 1).stderr;
-    assert!(refused.contains("--to=/my-shop/postgres"), "{refused}");
     write("db", "tests");
-    assert!(run(&cluster, "up", 1).stderr.contains("`name: orders`"));
+    assert_contains!(run(&cluster, "up", 1).stderr, "tepui volumes orders --rename=tests");
     let other = "{name: my_shop, services: {db: {image: 'shop:1', stop_signal: SIGKILL}}}";
     fs::write(folder.path().join("other.yaml"), other).unwrap();
     run(&cluster, "-f other.yaml up", 0);
     let kept = run(&cluster, "-f other.yaml down -v", 0).stderr;
-    assert!(kept.contains("kept the volume my-shop_db.1.data"), "{kept}");
-    assert!(run(&cluster, "up", 1).stderr.contains("`name: orders`"));
+    assert!(kept.contains("kept the volume orders"), "{kept}");
     write("db", "orders");
     let refused = run(&cluster, "up --run-as=nobody", 1).stderr;
     assert!(refused.contains("--run-as=root"), "{refused}");
-    run(&cluster, "up db", 0);
-    assert!(run(&cluster, "exec -T db cat /data/dump", 0).stdout == busybox);
+    write("postgres", "orders");
+    run(&cluster, "up postgres", 0);
+    assert!(run(&cluster, "run -T postgres cat /data/dump", 0).stdout == busybox);
     let deleted = run(&cluster, "down -v", 0).text();
     assert!(deleted.contains("deleted the volume"), "{deleted}");
     stop(cluster);

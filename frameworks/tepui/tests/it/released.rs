@@ -11,10 +11,11 @@ use std::time::Duration;
 use nix::unistd::geteuid;
 use serde_json::{Value as Json, json};
 use test_rig::http::{Connection, Headers, Message, try_request, wait};
+use test_rig::images::{BUSYBOX, Layer, save};
 use test_rig::retry;
 
 use crate::daemons::stop;
-use crate::support::{Program, TestDir, exchange};
+use crate::support::{Program, TestDir, exchange, finish};
 
 const MASTERS: [u16; 3] = [5051, 5052, 5053];
 /// Maximum time for any step. Generous, because the machine may be busy.
@@ -42,7 +43,7 @@ fn released(name: &str, set: &str, test: impl FnOnce(&TestDir, &Path, &Json)) {
 fn start_alone(name: &str) {
     let unshare = || {
         let mut command = Command::new("unshare");
-        command.args(["--net", "--pid", "--fork", "--mount-proc"]);
+        command.args(["--net", "--uts", "--pid", "--fork", "--mount-proc"]);
         if !geteuid().is_root() {
             command.arg("--map-root-user");
         }
@@ -352,6 +353,68 @@ fn services_and_their_versions() {
         ids.sort();
         let expected = held["tasks"].as_array().unwrap().iter().map(Json::to_string);
         assert_eq!(ids, expected.collect::<Vec<_>>());
+    });
+}
+
+/// Makes this the machine on which the set `cluster` was stored, with its paths. Returns its folder there.
+fn as_released_machine(place: &TestDir) -> PathBuf {
+    let script = "hostname released && for path in /run /sys/class/net /sys/class/dmi; do \
+                  [ ! -d $path ] || mount -n -t tmpfs -o mode=755 none $path || exit; done && \
+                  mkdir /run/released && mount -n --bind \"$0\" /run/released";
+    assert!(Command::new("sh").args(["-c", script]).arg(place.path()).status().unwrap().success());
+    PathBuf::from("/run/released/cluster")
+}
+
+#[test]
+fn compose_project_keeps_its_volumes() {
+    if !geteuid().is_root() || !Path::new(BUSYBOX).exists() {
+        return test_rig::not_tried(&format!("this needs root and {BUSYBOX}"));
+    }
+    released("compose_project_keeps_its_volumes", "cluster", |place, _, _| {
+        let (folder, registry) = (as_released_machine(place), place.path().join("registry"));
+        let layer = Layer::busybox(&["cat", "httpd", "sh", "sleep"]).unwrap().finish();
+        save(&registry, "box", &json!({"Env": ["PATH=/bin"]}), &[&layer]);
+        std::fs::rename(registry.join("box:1.tar"), registry.join("box:latest.tar")).unwrap();
+        let tepui = |line: &str| {
+            let mut command = place.tepui(&line.split(' ').collect::<Vec<_>>());
+            command.current_dir(folder.join("my_shop")).env("HOME", folder.join("home"));
+            command.env_remove("XDG_DATA_HOME").env("TEPUI_MASTER", "127.0.0.1:5050");
+            command.env("TEPUI_SECRETS_KEY_FILE", folder.join("secrets.key"));
+            command
+        };
+        let agent = format!(
+            "agent --ip=127.0.0.1 --port=5061 --hostname=alpha --work-dir=/run/released/cluster/agent --min-free-disk=0% \
+             --master=127.0.0.1:5050 --resources=cpus:4;mem:2048;disk:20480;ports:[31000-31099] \
+             --registration-backoff-factor=100ms --docker-registry={} --docker-store-dir=/run/released/images",
+            registry.display()
+        );
+        let master = "master --ip=127.0.0.1 --port=5050 --work-dir=/run/released/cluster/master";
+        let services =
+            "services start --ip=127.0.0.1 --port=8080 --state=/run/released/cluster/services";
+        let _daemons = [master, &agent, services].map(|line| {
+            let program = Program::start(tepui(line));
+            program.line(|line| line.contains('@'));
+            program
+        });
+        let run = |line: &str| {
+            let done = finish(tepui(line));
+            assert_eq!(done.code, Some(0), "{line}: {}", done.stderr);
+            done
+        };
+        let files = "web_front cat /data/kept /uploads/kept";
+        let expected = "in a named volume\nin a volume of two services\n";
+        let read = || finish(tepui(&format!("compose exec -T {files}"))).text();
+        await_some("the earlier definitions run", || (read() == expected).then_some(()));
+        for command in ["up", "down", "up"] {
+            run(&format!("compose {command}"));
+        }
+        assert_eq!(read(), expected);
+        assert_eq!(run(&format!("compose run -T {files}")).text(), expected);
+        let deleted = run("compose down -v").text();
+        assert!(deleted.contains("deleted the volume my_shop_shop_data"), "{deleted}");
+        let volumes = run("volumes --json").json();
+        assert_eq!((&volumes[0]["app"], &volumes[1]), (&json!("/notes"), &Json::Null));
+        run("services remove --wait --keep-volumes notes");
     });
 }
 

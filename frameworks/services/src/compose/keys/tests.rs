@@ -5,16 +5,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use api::claims::NamedVolume;
 use sdk::Framework as _;
 use sdk::testing::{Played, Stage};
 use serde_json::{Value, json};
-use types::{Labels, Resources, Role, TaskId, TaskState};
+use types::{AgentId, Labels, Resources, Role, TaskId, TaskState, VolumeLabel};
 
 use super::super::{Converted, Files, Project, Request, Target, yaml};
 use super::{Decision, FILE};
 use crate::app::Flaws;
 use crate::group::read_any;
-use crate::scheduler::ServiceScheduler;
+use crate::scheduler::{ServiceScheduler, claim_for};
 
 /// Simulated seconds after each `up`.
 const SECONDS: u64 = 30;
@@ -102,6 +103,13 @@ fn behaviour(file: &Value) -> Result<Vec<String>, String> {
     for revision in ["1", "2"] {
         let mut converted = convert(file, revision).map_err(|flaws| flaws.to_string())?;
         let group = converted.group();
+        let wanted = claim_for(&Role::new("services").unwrap(), &Vec::from_iter(&converted.apps));
+        let granted = wanted.volumes.iter().map(|it| {
+            let machine = (AgentId::new("n1").unwrap(), "n1".to_owned());
+            NamedVolume::new(wanted.role.clone(), &it.name, machine, VolumeLabel::new(&it.name))
+        });
+        let granted: Vec<NamedVolume> = granted.collect();
+        seen.push(format!("{:?}", wanted.volumes));
         converted.apps.clear();
         converted.warnings.clear();
         seen.push(format!("{converted:?}")); // what `up` creates and claims beside the apps
@@ -110,6 +118,7 @@ fn behaviour(file: &Value) -> Result<Vec<String>, String> {
             let change = change.map_err(|flaws| flaws.to_string())?;
             let apps = change.apps.values().flatten();
             seen.extend(apps.map(|app| format!("{:?}", app.service())));
+            scheduler.bind_volumes(&granted, calls);
             match scheduler.change(change, calls) {
                 Err(refused) if revision == "1" => Err(format!("{refused:?}")),
                 Ok(_) | Err(_) => Ok(()), // a deployment that does not end prevents the update

@@ -17,9 +17,9 @@ fn is_decidable(constraint: &Constraint) -> bool {
 impl ServiceScheduler {
     /// Returns the slots of a definition whose machines violate one of its constraints.
     fn excluded(&self, app: &App) -> Vec<(&Home, Constraint)> {
-        let homes = (1..=app.instances).filter_map(|slot| self.slots.home(&app.id, slot));
+        let homes = (1..=app.instances).filter_map(|slot| self.home_with_data(app, slot));
         let (mut fleet, mut excluded) = (Fleet::default(), Vec::new());
-        for home in homes.filter(|home| home.has_data) {
+        for home in homes {
             let machine = self.slots.machines.get(&home.agent_id);
             let Some(offer) = machine.map(|it| as_offer(&it.place)) else {
                 continue;

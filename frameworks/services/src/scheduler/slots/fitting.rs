@@ -4,6 +4,7 @@ use sdk::Calls;
 
 use super::{Fate, Home};
 use crate::app::{App, DataVolume, DiskKind};
+use crate::compose::PROJECT;
 use crate::path::PathId;
 use crate::scheduler::{Refused, ServiceScheduler};
 
@@ -24,7 +25,10 @@ impl ServiceScheduler {
             return Ok(());
         }
         let volumes = app.data_volumes();
-        if volumes.is_empty() && self.slots.of_app(&app.id).next().is_some() {
+        // The claim of a project decides about its earlier volumes.
+        let is_claimed = app.has_named_volumes() && app.labels.contains_key(PROJECT);
+        let mut homes = self.slots.of_app(&app.id);
+        if volumes.is_empty() && !is_claimed && homes.any(|it| !it.volumes.is_empty()) {
             return Err(Refused::NoVolumes(app.id.clone()));
         }
         for home in self.slots.of_app(&app.id) {
@@ -106,18 +110,19 @@ impl ServiceScheduler {
     ) -> Result<(), Refused> {
         let homes = self.slots.homes.values();
         let left = homes.filter(|it| it.app.is_in(path) && self.service(&it.app).is_none());
-        for home in left.filter(|it| it.fate != Fate::Deleted) {
+        for home in left.filter(|it| it.fate != Fate::Deleted && !it.volumes.is_empty()) {
             let checked = calls.check_owner(home.user.as_deref());
             checked.map_err(|why| Refused::LeftByOther(home.app.clone(), why))?;
         }
         Ok(())
     }
 
-    /// Adapts an earlier definition of an app to its volumes, which may have been enlarged since.
+    /// Adapts an earlier definition of an app to its volumes, which may have been enlarged or named since.
     pub(crate) fn keep_volume_sizes(&self, mut app: App) -> App {
         let smallest = self.smallest_volumes(&app).into_iter();
         let smallest: Vec<DataVolume> = smallest.map(|(_, volume)| volume).collect();
         app.enlarge_volumes(&smallest);
+        self.follow_named(&mut app);
         app
     }
 

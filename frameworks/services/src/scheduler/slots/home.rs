@@ -37,6 +37,9 @@ pub struct Home {
     /// Name of the slot for which the volumes were made, if it belongs to another app. Their IDs begin with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
+    /// Former volumes of the slot that have got a name. They keep the label of its reservation.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub named: Vec<String>,
 }
 
 /// Whether a slot still uses its home.
@@ -93,6 +96,7 @@ impl Home {
             has_data: false,
             fate: Fate::Kept,
             origin: None,
+            named: Vec::new(),
         }
     }
 
@@ -111,6 +115,7 @@ impl Home {
             has_data: true,
             fate: Fate::Abandoned,
             origin: None,
+            named: Vec::new(),
         };
         home.volume_of(volume)?;
         let described = |it: &Resource| {
@@ -178,7 +183,10 @@ impl Home {
 
     /// Returns whether a resource is reserved for the slot, or is one of its volumes.
     pub(super) fn has(&self, resource: &Resource) -> bool {
-        label_of(resource) == Some(self.label().as_str()) || self.volume_of(resource).is_some()
+        match self.made_as(resource) {
+            Some(_) => self.volume_of(resource).is_some(),
+            None => label_of(resource) == Some(self.label().as_str()),
+        }
     }
 
     /// Returns whether the home has a volume of this name.
@@ -218,6 +226,11 @@ impl Home {
 
     /// Returns the name of the volume that a resource is. `None`: it is no volume of the slot.
     pub(super) fn volume_of<'a>(&self, resource: &'a Resource) -> Option<&'a str> {
+        self.made_as(resource).filter(|volume| self.named.iter().all(|it| it != volume))
+    }
+
+    /// Like [`volume_of`](Self::volume_of), also for volumes that have got a name.
+    fn made_as<'a>(&self, resource: &'a Resource) -> Option<&'a str> {
         let id = &resource.disk.as_ref()?.persistence.as_ref()?.id;
         let named = id.strip_suffix(&*self.mark)?.strip_suffix('-')?;
         named.strip_prefix(&*self.stem())?.strip_prefix('.')

@@ -109,11 +109,12 @@ impl<'a> Listing<'a> {
     }
 
     /// Returns the volumes of slots in a role that none of `known` has on their agent. Volumes of the same slot and agent
-    /// form one home.
+    /// form one home. `is_named`: whether a volume of an agent has a name, and so belongs to no slot.
     pub(super) fn unknown<'h>(
         &self,
         role: &Role,
         known: impl Iterator<Item = &'h Home>,
+        is_named: impl Fn(&AgentId, &Resource) -> bool,
     ) -> Vec<Home> {
         let mut by_mark: BTreeMap<&str, Vec<&Home>> = BTreeMap::new();
         for home in known {
@@ -123,7 +124,9 @@ impl<'a> Listing<'a> {
         for (mark, held) in &self.by_mark {
             let known = by_mark.remove(*mark).unwrap_or_default();
             let mut found: Vec<Home> = Vec::new();
-            for &(agent, volume) in held {
+            for &(agent, volume) in
+                held.iter().filter(|(it, volume)| !is_named(&it.agent_id, volume))
+            {
                 if !volume.is_persistent_volume() || volume.reservation_role() != Some(role) {
                     continue;
                 }

@@ -11,6 +11,7 @@ use super::{Home, Slots, is_connected, moves};
 use crate::app::App;
 use crate::instance::Instance;
 use crate::path::PathId;
+use crate::scheduler::named::Unmountable;
 use crate::scheduler::service::Service;
 use crate::scheduler::{ServiceScheduler, task};
 
@@ -23,6 +24,8 @@ pub(super) enum Obstacle {
     Undecided,
     /// The homes were restored from a snapshot, and the machine with this name has not reported its volumes since.
     Restored(String),
+    /// The slot cannot mount its named volumes.
+    Named(Unmountable),
     /// The master does not list the agent.
     NotRegistered,
     /// The agent is not active. Contains its state, and since when it has had that, by the steady clock.
@@ -80,8 +83,9 @@ impl ServiceScheduler {
     /// Returns the slots that do not run until their data returns, or a user abandons it.
     pub(crate) fn absent_slots(&self) -> Vec<AbsentSlot> {
         let homes = self.slots.homes.values();
+        let has_data = |home: &Home| home.has_data || home.volumes.is_empty(); // in named volumes
         let absent =
-            homes.filter(|home| home.has_data && self.is_in_use(home) && self.is_absent(home));
+            homes.filter(|home| has_data(home) && self.is_in_use(home) && self.is_absent(home));
         let described = absent.map(|home| AbsentSlot {
             app: home.app.clone(),
             slot: home.slot,
@@ -129,9 +133,10 @@ impl ServiceScheduler {
     /// Returns why a slot could not start with a definition. `ports`: those of its present instance.
     fn obstacle(&self, app: &App, slot: u32, ports: &[u16]) -> Option<Obstacle> {
         self.slots.doubt(&app.id, slot).or_else(|| {
-            let home = self.slots.home(&app.id, slot).filter(|it| it.has_data)?;
-            let machine = self.machine_obstacle(home);
-            machine.or_else(|| self.lack(home, app, ports))
+            let home = self.home_with_data(app, slot);
+            let machine = home.and_then(|home| self.machine_obstacle(home));
+            let named = || self.machine_for(app, slot).err().map(Obstacle::Named);
+            machine.or_else(named).or_else(|| self.lack(home?, app, ports))
         })
     }
 
@@ -185,6 +190,7 @@ impl ServiceScheduler {
                 "{}.{slot} waits for the agents to report their volumes",
                 path.joined("_")
             )),
+            Obstacle::Named(why) => Some(format!("{}.{slot} {why}", path.joined("_"))),
             obstacle => waits_for(self.slots.home(path, slot)?, &obstacle, calls.steady_ms()),
         }));
         let stuck = occupants.iter().filter(|it| it.stuck && !it.ending);
@@ -213,6 +219,7 @@ fn waits_for(home: &Home, obstacle: &Obstacle, now_ms: u64) -> Option<String> {
         Obstacle::NoListing | Obstacle::Undecided | Obstacle::Room(_) | Obstacle::Limit(..) => {
             return None;
         }
+        Obstacle::Named(why) => format!("{name} {why}"),
         Obstacle::Restored(away) => format!(
             "{name} waits for {away}, which may have newer data than the restored snapshot names. Start its agent, or continue \
              with the data on {host}: `tepui admin gone {away}`"
@@ -241,6 +248,7 @@ fn keeps_version(home: &Home, obstacle: &Obstacle) -> Option<String> {
     let (name, host) = (home.name(), &home.hostname);
     let until = match obstacle {
         Obstacle::NoListing | Obstacle::Undecided => return None,
+        Obstacle::Named(why) => return Some(format!("{name} keeps its former version, and {why}")),
         Obstacle::Restored(away) => {
             format!("is known to have the newest data: {away} is away since the restore")
         }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use types::{AgentId, Role};
 
 use super::{Fate, Home};
+use crate::app::App;
 use crate::path::PathId;
 use crate::scheduler::ServiceScheduler;
 
@@ -46,6 +47,9 @@ pub struct AppVolume {
     /// True if the definition of the app no longer has the volume. It is mounted again when it returns there.
     #[serde(default)]
     pub dropped: bool,
+    /// True if the volume has a name in its role. The app then only mounts it, and its removal never deletes it.
+    #[serde(default)]
+    pub is_named: bool,
 }
 
 /// The reason why no instance uses a volume.
@@ -62,7 +66,17 @@ pub enum Unused {
 }
 
 impl ServiceScheduler {
-    /// Returns the persistent volumes of all apps, without those that are being deleted.
+    /// Returns the last definition of the app of a home. Until that app exists, it is the one for which the volumes were made.
+    pub(super) fn last_app_of(&self, home: &Home) -> Option<&App> {
+        let wanted = self.service(&home.app).and_then(|it| it.wanted.as_ref());
+        let app = wanted.map(|it| &it.app).or(self.removed.last(&home.app)).or_else(|| {
+            let (name, _slot) = home.origin.as_ref()?.rsplit_once('.')?;
+            self.removed.last(&name.replace('_', "/").parse().ok()?)
+        });
+        app.map(|app| &**app)
+    }
+
+    /// Returns the named and persistent volumes of all apps, without those that are being deleted.
     pub(crate) fn volumes(&self) -> Vec<AppVolume> {
         let homes = self.slots.records();
         let homes = homes.filter(|(_, home)| home.fate != Fate::Deleted);
@@ -78,12 +92,7 @@ impl ServiceScheduler {
                 Fate::Abandoned | Fate::Deleted => Some(Unused::Abandoned),
             };
             let wanted = self.service(&home.app).and_then(|it| it.wanted.as_ref());
-            let app = wanted.map(|it| &it.app).or(self.removed.last(&home.app));
-            // Until its new app exists, a volume keeps the labels of the app that it was made for.
-            let app = app.or_else(|| {
-                let (name, _slot) = home.origin.as_ref()?.rsplit_once('.')?;
-                self.removed.last(&name.replace('_', "/").parse().ok()?)
-            });
+            let app = self.last_app_of(home);
             let mounted = wanted.filter(|_| home.fate == Fate::Kept);
             let mounted = mounted.map(|it| it.app.data_volumes());
             let volume = |name: &str| AppVolume {
@@ -99,11 +108,12 @@ impl ServiceScheduler {
                 agent_id: Some(home.agent_id.clone()),
                 hostname: home.hostname.clone(),
                 undecided,
+                is_named: self.is_named(home, name),
                 choice: choice.clone(),
             };
             let volumes = home.volumes.iter();
             volumes.map(|it| volume(&it.name)).collect::<Vec<_>>()
         };
-        homes.flat_map(of_home).collect()
+        self.named_volumes().into_iter().chain(homes.flat_map(of_home)).collect()
     }
 }

@@ -3,9 +3,10 @@
 //! The stored state can be older than the disks, and disks can be copied. So volumes that no home accounts for are stored as
 //! *found*, and their slot does not start until a user has chosen: see `choice.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use sdk::Calls;
+use types::{AgentId, Resource};
 
 use super::listing::{Listing, Presence};
 use super::{Fate, Home, Slots};
@@ -86,13 +87,8 @@ impl Slots {
         }
     }
 
-    /// Forgets homes that no longer exist. Those of apps that `exists` are kept, because their data is lost.
-    fn prune(
-        &mut self,
-        listing: &Listing<'_>,
-        exists: impl Fn(&PathId) -> bool,
-        calls: &mut Calls,
-    ) {
+    /// Forgets homes that no longer exist. `kept`: variables of those that their apps still need, even if their data is lost.
+    fn prune(&mut self, listing: &Listing<'_>, kept: &HashSet<String>, calls: &mut Calls) {
         let now_ms = calls.steady_ms();
         let (mut over, mut emptied, mut deleted_ms) = (Vec::new(), Vec::new(), BTreeMap::new());
         for (name, home) in self.records() {
@@ -105,7 +101,7 @@ impl Slots {
             };
             let is_over = match (listing.presence(home), home.fate) {
                 _ if is_recorded => true, // a snapshot was restored since it was found
-                (Presence::Nothing, Fate::Kept) => !exists(&home.app),
+                (Presence::Nothing, Fate::Kept) => !kept.contains(name),
                 (Presence::Nothing, Fate::Abandoned) => true,
                 (Presence::Nothing, Fate::Deleted) => {
                     let since_ms = self.deleted_ms.get(name).copied().unwrap_or(now_ms);
@@ -116,6 +112,7 @@ impl Slots {
                     emptied.push(name.clone());
                     false
                 }
+                (Presence::Unlisted, _) if home.volumes.is_empty() => !kept.contains(name),
                 // An operator has removed the machine with the copy.
                 (Presence::Unlisted, _) => {
                     original.is_some_and(|it| listing.presence(it) == Presence::Volumes)
@@ -140,12 +137,22 @@ impl ServiceScheduler {
     /// Compares the stored homes with those that agents have.
     pub(super) fn compare_homes(&mut self, listing: &Listing<'_>, calls: &mut Calls) {
         self.slots.follow(listing, calls);
-        let exists = |app: &PathId| self.services.contains_key(app);
-        self.slots.prune(listing, exists, calls);
+        let is_kept = |home: &Home| match home.volumes.is_empty() {
+            true => self.is_in_use(home),
+            false => self.services.contains_key(&home.app),
+        };
+        let kept = self.slots.homes.iter().filter(|(_, home)| is_kept(home));
+        let kept = kept.map(|(name, _)| name.clone()).collect();
+        self.slots.prune(listing, &kept, calls);
         let known = self.slots.records().map(|(_, home)| home);
-        for home in listing.unknown(&self.slot_role(), known) {
+        let is_named = |agent_id: &AgentId, volume: &Resource| {
+            let mut named = self.named.with_id(volume.persistence_id().unwrap_or_default()).iter();
+            named.any(|it| it.agent_id == *agent_id)
+        };
+        for home in listing.unknown(&self.slot_role(), known, is_named) {
             let base = variable::found(&home.app, home.slot);
             insert(&mut self.slots.found, &base, home, calls);
         }
+        self.hand_over_named(calls);
     }
 }

@@ -46,7 +46,12 @@ impl ServiceScheduler {
     pub(super) fn is_in_use(&self, home: &Home) -> bool {
         let service = self.services.get(&home.app);
         let wanted = service.and_then(|service| service.wanted.as_ref());
+        let is_complete = |id: &InstanceId| {
+            self.instances.get(id).is_some_and(|it| it.complete && it.slot == Some(home.slot))
+        };
+        let may_complete = service.filter(|_| home.volumes.is_empty());
         home.fate == Fate::Kept
+            && may_complete.is_none_or(|it| !it.members.iter().any(is_complete))
             && wanted.is_some_and(|it| it.app.keeps_data() && home.slot <= it.app.instances)
     }
 
@@ -87,7 +92,7 @@ impl ServiceScheduler {
         volumes: Option<LeftVolumes>,
         calls: &mut Calls,
     ) -> Result<Deployed, Refused> {
-        let homes = self.slots.homes.values();
+        let homes = self.slots.homes.values().filter(|it| !it.volumes.is_empty());
         let mut homes = homes.filter(|it| it.app.is_in(path) && it.fate == Fate::Kept);
         if volumes.is_none()
             && let Some(home) = homes.next()

@@ -26,14 +26,24 @@ impl ServiceScheduler {
             if self.slots.doubt(&app.id, slot).is_some() {
                 continue;
             }
+            let Ok(machine) = self.machine_for(app, slot) else {
+                continue;
+            };
             let home = self.slots.home(&app.id, slot);
+            let home = home.filter(|it| machine.is_none_or(|machine| *machine == it.agent_id));
             let is_made = |home: &&Home| {
                 let held = self.slots.held_by(home);
                 home.has_data || volumes.iter().all(|it| home.is_held(it, &held))
             };
-            match home.filter(is_made) {
-                Some(home) => requests.extend(self.request_home(home, &volumes, &request)),
-                None => new += 1,
+            match (home.filter(is_made), machine) {
+                (Some(home), _) => requests.extend(self.request_home(home, &volumes, &request)),
+                (None, Some(machine)) => {
+                    let name = format!("{} {slot}", request.name);
+                    let constraints = vec![at(machine)];
+                    let there = TaskRequest { name, constraints, count: 1, ..request.clone() };
+                    requests.extend(self.request_new(&volumes, &there));
+                }
+                (None, None) => new += 1,
             }
         }
         let request = TaskRequest { count: new, ..request };

@@ -169,6 +169,7 @@ mod tests {
             has_data: false,
             fate: Fate::Kept,
             origin: None,
+            named: Vec::new(),
         }
     }
 

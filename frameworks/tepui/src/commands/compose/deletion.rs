@@ -5,10 +5,12 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
-use services::compose::{Deletion, Project};
+use api::claims::{NamedVolume, VolumeState};
+use services::compose::{Deletion, Project, name_file};
 use services::path::PathId;
 use services::protocol::Remove;
 use services::scheduler::{AppVolume, LeftVolumes, Unused};
+use types::Role;
 
 use super::deployed::State;
 use super::project::target;
@@ -20,6 +22,10 @@ use crate::output;
 /// The volumes in the group of a project, divided into those to delete and those to keep.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
+    deleted_named: Vec<NamedVolume>,
+    /// Names of the named volumes to keep, each with the reason.
+    kept_named: Vec<(String, String)>,
+    /// Persistent volumes of apps, which earlier releases have created.
     deleted: Vec<AppVolume>,
     kept: Vec<AppVolume>,
     /// Directory of the project on this machine. `None`: it has none on this cluster.
@@ -39,7 +45,7 @@ impl Plan {
     /// # Errors
     /// Fails if only some volumes of an app would be deleted, or the machine of one is away.
     pub(super) async fn new(
-        master: &Master,
+        (master, role): (&Master, &Role),
         project: &Project,
         state: &State,
         is_all: bool,
@@ -54,7 +60,22 @@ impl Plan {
             deletion.covers_volume(&volume.id, &volume.app, labels)
         };
         let mut plan = Plan::default();
-        let inside = state.volumes.iter().filter(|it| it.app.is_in(&group));
+        let named = volumes::named(master, role).await?.into_iter();
+        for volume in named.filter(|it| it.label.project.as_ref() == Some(&project.name)) {
+            let mut mounts = state.volumes.iter().filter(|it| it.id == volume.id);
+            let other = mounts.find(|it| it.unused.is_none() && !it.app.is_in(&group));
+            let reason = other.map(|it| format!("{} mounts", it.app));
+            match deletion.keeps(volume.name()).map(str::to_owned).or(reason) {
+                Some(reason) => plan.kept_named.push((volume.name().to_owned(), reason)),
+                None if volume.state == VolumeState::Away => bail!(
+                    "nothing was changed: {} has the volume {}, and is away. Repeat this when it has returned, or leave out -v",
+                    volume.hostname,
+                    volume.name()
+                ),
+                None => plan.deleted_named.push(volume),
+            }
+        }
+        let inside = state.volumes.iter().filter(|it| it.app.is_in(&group) && !it.is_named);
         (plan.deleted, plan.kept) = inside.cloned().partition(is_covered);
         let apps = plan.apps();
         for kept in plan.kept.iter().filter(follows_app) {
@@ -93,6 +114,11 @@ impl Plan {
         self.kept.is_empty()
     }
 
+    /// Returns whether no volume of the project is kept.
+    pub(super) fn covers_project(&self) -> bool {
+        self.kept.is_empty() && self.kept_named.is_empty()
+    }
+
     /// Deletes the volumes after the group was removed, and prints what is deleted and what is kept.
     ///
     /// # Errors
@@ -107,10 +133,22 @@ impl Plan {
             let remove = Remove { path, force: true, volumes: Some(LeftVolumes::Deleted) };
             client.ask(remove).await?;
         }
+        let mut kept_named = self.kept_named.clone();
+        for volume in &self.deleted_named {
+            match volumes::delete(master, volume).await? {
+                true => output::line(&format!("deleted the volume {}", volume.name()))?,
+                false => kept_named.push((volume.name().to_owned(), "a task mounts".to_owned())),
+            }
+        }
+        for (name, reason) in &kept_named {
+            output::note(&format!(
+                "kept the volume {name}, which {reason}: `tepui volumes {name} --destroy` deletes it"
+            ));
+        }
         for path in &self.deleted_directories {
             agent::sandbox::remove(path)?;
             // Earlier versions have not written this file.
-            let _ = fs::remove_file(volumes::name_file(path));
+            let _ = fs::remove_file(name_file(path));
             output::line(&format!("deleted the volume {}", path.display()))?;
         }
         if let Some(directory) = &self.directory
@@ -138,7 +176,7 @@ impl Plan {
         }
         let group: PathId = project.group().parse()?;
         volumes::await_deletion(client, master, &group, &self.deleted).await?;
-        if self.kept.is_empty() && self.kept_directories.is_empty() {
+        if kept_named.is_empty() && self.kept.is_empty() && self.kept_directories.is_empty() {
             output::line(&format!("{group} has no volumes left"))?;
         }
         Ok(())

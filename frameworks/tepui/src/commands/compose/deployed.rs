@@ -35,7 +35,7 @@ impl State {
         let views = views(client, project, &[]).await?;
         let volumes = client.ask(Volumes {}).await?;
         let group: PathId = project.group().parse()?;
-        for volume in volumes.iter().filter(|it| it.app.is_in(&group)) {
+        for volume in volumes.iter().filter(|it| it.app.is_in(&group) && !it.is_named) {
             let owner = volume.labels.get(PROJECT);
             check_owner(project, &volume.app, owner.map(String::as_str))?;
         }

@@ -75,8 +75,9 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         let mut deletion = None;
         if args.volumes {
             let master = Master::new(args.scheduler.master()).await?;
-            let plan = Plan::new(&master, &project, &state, args.remove_orphans).await?;
-            deletion = Some((master, plan));
+            let role = deployed::role(&client, &master).await?;
+            let plan = Plan::new((&master, &role), &project, &state, args.remove_orphans).await?;
+            deletion = Some((master, role, plan));
         }
         let mut views = state.views;
         let apps = views.iter().map(|view| &view.app);
@@ -92,7 +93,7 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         // Errors are ignored here: the removal reports them, too.
         let _ = stop::end(&client, views, |_| Ok(())).await;
         let left = match &deletion {
-            Some((_, plan)) if plan.covers_group() => LeftVolumes::Deleted,
+            Some((.., plan)) if plan.covers_group() => LeftVolumes::Deleted,
             _ => LeftVolumes::Kept,
         };
         let remove = Remove { path: path.clone(), force: true, volumes: Some(left) };
@@ -108,10 +109,9 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
             }
             Err(error) => return Err(error.into()),
         }
-        if let Some((master, plan)) = deletion {
-            let role = deployed::role(&client, &master).await?;
+        if let Some((master, role, plan)) = deletion {
             secrets::remove(&master, &role, &project.name).await?;
-            let forgets = state.record.is_some() && plan.covers_group();
+            let forgets = state.record.is_some() && plan.covers_project();
             plan.finish(&client, &master, &project).await?;
             if forgets {
                 client.ask(ForgetProject { group: path }).await?;

@@ -91,7 +91,7 @@ async fn summaries(
 /// Returns the volumes of images that an app neither keeps nor declares as temporary.
 fn uncovered(app: &App, images: &[ImageSummary]) -> BTreeSet<PathBuf> {
     let volumes = app.container.iter().flat_map(|it| &it.volumes);
-    let mounted = volumes.filter(|it| it.host_path.is_some());
+    let mounted = volumes.filter(|it| it.host_path.is_some() || it.external.is_some());
     let mounted = mounted.map(|it| it.container_path.as_str());
     let parameters = app.docker().into_iter().flat_map(|it| &it.parameters);
     let temporary = parameters.filter(|it| it.key == "tmpfs");
@@ -160,7 +160,9 @@ pub(super) async fn warn_about_losses(
     let mut is_lost = false;
     for (view, images) in views.iter().zip(summaries(client, master, views).await?) {
         let (service, mut paths) = (name(view), uncovered(&view.app, &images));
-        paths.extend(anonymous(project, &service));
+        let is_kept =
+            |path: &Path| view.app.externals().any(|it| path == Path::new(&it.0.container_path));
+        paths.extend(anonymous(project, &service).into_iter().filter(|it| !is_kept(it)));
         if !paths.is_empty() && !view.tasks.is_empty() {
             is_lost = true;
             output::note(&format!(

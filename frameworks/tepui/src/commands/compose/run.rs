@@ -5,13 +5,17 @@ use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt as _;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
+use api::claims::NamedVolume;
+use api::master::Claim;
 use libproc::env;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rand::Rng as _;
-use sdk::Command;
+use sdk::{Command, TaskSpec};
 use services::app::App;
 use services::compose::Project;
+use services::protocol::ClaimVolumes;
+use services::scheduler::{VolumeOptions, claim_for};
 use types::{FrameworkCapability, FrameworkInfo, Role};
 
 use super::project::{ProjectFlags, target, warn};
@@ -20,7 +24,7 @@ use super::{deployed, images, secrets, up, volumes};
 use crate::client::{Client as Master, MASTER_LOST};
 use crate::commands;
 use crate::commands::run::FAILOVER;
-use crate::commands::services::{Client, ServicesFlag};
+use crate::commands::services::{Client, ServicesFlag, for_submitter};
 use crate::exit;
 use crate::run::attachments::{Attachments, holding};
 use crate::run::printer::Style;
@@ -29,7 +33,7 @@ use crate::run::session::CommandRun;
 use crate::schedulers::SchedulerFlag as _;
 use crate::variables::EnvFlags;
 
-/// Runs a command in a new container with the image, variables and files of a service, and exits with its exit code.
+/// Runs a command in a new container with the image, variables, files and named volumes of a service, and exits with its exit code.
 ///
 /// The services that it depends on are started first. The ports of the service are not published. The command gets
 /// standard input, which requires /bin/sh in the image, unless that input is /dev/null.
@@ -66,7 +70,7 @@ pub(super) struct Args {
     /// Do not start the services that it depends on
     #[arg(long)]
     no_deps: bool,
-    /// Run without the named volumes of the service, which only its own instances can use
+    /// Run without the named volumes of the service, on any machine
     #[arg(long)]
     no_volumes: bool,
     /// Has no effect: the command always gets standard input
@@ -102,21 +106,26 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
             ),
         };
         converted.store_in(&role);
-        // The command does not get the persistent ones.
-        converted.volumes.retain(|it| it.directory.is_some());
-        volumes::check(&project, &converted, &state, target)?;
         let mut apps = std::mem::take(&mut converted.apps);
         args.run_as.apply(&mut apps, &state, &project);
         images::use_deployed(&mut apps, &state);
         let app = apps.into_iter().next();
-        let app = app.context("the file has no such service")?;
+        let mut app = app.context("the file has no such service")?;
         app.validate()?;
+        app.leave_volumes_of_instances(args.no_volumes);
+        let apps = (&project, std::slice::from_ref(&app));
+        let allowed = volumes::Allowed { new_volumes: false, orphans: true };
+        let options = volumes::check((&master, &role), apps, (&state, target), allowed).await?;
         let attachments = args.attachments();
-        let work = work(&args, &app, &attachments)?;
+        let mut work = work(&args, &app, &attachments)?;
         let needs = unready_needs(&args, &project, &state);
         if !needs.is_empty() && !args.no_deps {
-            let options = (&args.scheduler, &args.run_as);
-            up::up_services(&client?, flags, needs, options).await?;
+            let client = client.as_ref().map_err(|error| anyhow!("{error:#}"))?;
+            up::up_services(client, flags, needs, (&args.scheduler, &args.run_as)).await?;
+        }
+        if app.has_named_volumes() {
+            let claimed = claim(client.as_ref().ok(), (&master, &role), &app, options).await?;
+            mount(&mut work.spec, &app, &claimed)?;
         }
         volumes::make_directories(&converted)?;
         secrets::store(&master, &converted.files).await?;
@@ -160,15 +169,41 @@ fn unready_needs(args: &Args, project: &Project, state: &deployed::State) -> Vec
     }
 }
 
+/// Claims the named volumes of a service. `client`: its scheduler, which knows the volumes of earlier releases.
+async fn claim(
+    client: Option<&Client>,
+    (master, role): (&Master, &Role),
+    app: &App,
+    options: VolumeOptions,
+) -> Result<Vec<NamedVolume>> {
+    let app = App { instances: 1, dependencies: Vec::new(), ..app.clone() };
+    if let Some(client) = client {
+        let json = for_submitter(client, app.to_json().to_string()).await;
+        return Ok(client.ask(ClaimVolumes { json, options }).await?);
+    }
+    let mut wanted = claim_for(role, &[&app]);
+    (wanted.user, wanted.retained) = (app.user.or_else(|| master.submitter()), options.retained);
+    Ok(master.ask(Claim { wanted }).await??)
+}
+
+/// Mounts the named volumes of a service in a task, and places it on their machine.
+fn mount(spec: &mut TaskSpec, app: &App, claimed: &[NamedVolume]) -> Result<()> {
+    for mut mount in app.named_mounts(1) {
+        let volume = claimed.iter().find(|it| it.name() == mount.name);
+        let volume =
+            volume.with_context(|| format!("the master has not granted {}", mount.name))?;
+        volume.check_ready()?;
+        if !spec.constraints.contains(&volume.constraint()) {
+            spec.constraints.push(volume.constraint());
+        }
+        mount.id = Some(volume.id.clone());
+        spec.options.volumes.push(mount);
+    }
+    Ok(())
+}
+
 /// Describes the task.
 fn work(args: &Args, app: &App, attachments: &Attachments) -> Result<RunSpec> {
-    if let (Some(volume), false) = (app.data_volumes().first(), args.no_volumes) {
-        let (service, name) = (&args.service, &volume.name);
-        bail!(
-            "only the instances of {service} can use its volume {name}: run the command in one of them with `tepui compose \
-             exec {service} COMMAND`, or without the volume with --no-volumes"
-        );
-    }
     let mut spec = app.task_spec();
     spec.env.extend(args.env.all()?);
     let own = app.entrypoint.clone().unwrap_or_default();
@@ -267,17 +302,5 @@ mod tests {
         assert_eq!(default.command, Command::Image(vec!["serve".to_owned()]));
         let other = work_of(&["--entrypoint=sh", "web"], app(json!([]))).unwrap();
         assert_eq!(other.command, Command::Argv(vec!["sh".to_owned()]));
-    }
-
-    #[test]
-    fn volumes_of_the_instances_are_not_replaced_by_empty_ones() {
-        let volumes = json!([
-            {"containerPath": "data", "persistent": {"size": 1}},
-            {"containerPath": "/data", "hostPath": "data"},
-        ]);
-        let refused = work_of(&["web", "env"], app(volumes.clone())).unwrap_err();
-        assert!(refused.to_string().contains("compose exec web"), "{refused}");
-        let work = work_of(&["--no-volumes", "web", "env"], app(volumes)).unwrap();
-        assert!(work.spec.volumes.is_empty());
     }
 }

@@ -72,6 +72,9 @@ pub(super) struct Args {
     /// Change the user of services, although the files in their volumes belong to the former one
     #[arg(long)]
     force: bool,
+    /// Create volumes that take the place of others with data, such as after a change of their key or name. That data is kept
+    #[arg(long)]
+    new_volumes: bool,
     /// End services that the file no longer contains
     #[arg(long)]
     remove_orphans: bool,
@@ -162,6 +165,7 @@ impl Args {
             waiting: WaitFlags::default(),
             run_as: RunAsFlag::default(),
             force: false,
+            new_volumes: false,
             remove_orphans: false,
             strict: false,
             dry_run: false,
@@ -227,25 +231,14 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let (project, mut converted) = flags.convert(&args.services, args.no_deps, target)?;
     warn(&converted, args.strict)?;
     let state = deployed::State::read(client, &project).await?;
-    let existing = volumes::check(&project, &converted, &state, target)?;
-    if !converted.files.is_empty() {
-        converted.store_in(&deployed::role(client, &master).await?);
-    }
+    let role = deployed::role(client, &master).await?;
+    converted.store_in(&role);
     let mut apps = std::mem::take(&mut converted.apps);
-    apps.iter_mut().for_each(|app| existing.keep_names(app));
     args.run_as.apply(&mut apps, &state, &project);
     for (name, instances) in &args.scale {
         let id = project.app_of(name);
         let app = apps.iter_mut().find(|app| app.id.as_str() == id);
         let app = app.with_context(|| format!("--scale={name}: there is no such service"))?;
-        let mut volumes = converted.volumes.iter();
-        let own = volumes.find(|it| it.service == *name && it.directory.is_none());
-        if let Some(volume) = own.filter(|_| *instances > 1) {
-            output::note(&format!(
-                "warning: --scale={name}: each instance has a volume {} of its own, instead of a common one",
-                volume.key
-            ));
-        }
         app.instances = *instances;
     }
     let ids: BTreeSet<String> = apps.iter().map(|app| app.id.to_string()).collect();
@@ -265,6 +258,9 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let mut request = Request::new(json, true, Impossibles::Refused); // the last `up` counts
     request.project = Some(project.name.clone());
     request.remove = orphans(&project, &state.views, args);
+    let allowed = volumes::Allowed { new_volumes: args.new_volumes, orphans: args.remove_orphans };
+    let checked = volumes::check((&master, &role), (&project, &apps), (&state, target), allowed);
+    request.volumes = checked.await?;
     request.existing = match (args.force_recreate, args.no_recreate) {
         (true, _) => Existing::Recreated,
         (_, true) => Existing::Kept,
@@ -278,11 +274,11 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
         bail!("nothing was changed: --strict allows no warnings");
     }
     let preview = &rehearsed.preview;
-    if !args.force && !converted.volumes.is_empty() {
+    if !args.force {
         let scheduler = deployed::scheduler(client, &master).await?;
         let default = scheduler.and_then(|it| it.user);
         for app in preview.apps.iter().filter_map(|it| it.after.as_ref()) {
-            users::check(app, &state, &converted.volumes, default.as_deref())?;
+            users::check(app, &state, &project, default.as_deref())?;
         }
     }
     if args.dry_run {
@@ -293,7 +289,8 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let is_replaced = |view: &&AppView| ended.contains(&view.app.id);
     let replaced: Vec<AppView> = state.views.iter().filter(is_replaced).cloned().collect();
     images::warn_about_losses(client, &master, &project, &replaced).await?;
-    volumes::warn_if_temporary(&master, &converted).await?;
+    volumes::warn_if_temporary(&master, preview.apps.iter().filter_map(|it| it.after.as_ref()))
+        .await?;
     volumes::make_directories(&converted)?;
     secrets::store(&master, &converted.files).await?;
     secrets::warn_about_missing(&master, &apps).await;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use services::app::App;
-use services::compose::{NamedVolume, Project, SERVICE};
-use services::scheduler::Unused;
+use services::compose::{Project, SERVICE};
+use services::scheduler::{AppVolume, Unused};
 use services::view::AppView;
 
 use super::deployed::State;
@@ -81,8 +81,15 @@ impl RunAsFlag {
 /// to read. `present`: its stored definition.
 fn has_files_of_submitter(app: &App, present: Option<&App>, state: &State) -> bool {
     let record = state.record.as_ref();
+    let mut written = state.volumes.iter().filter(|it| {
+        let is_submitter = it.user.as_deref() != Some(ROOT) && !it.labels.contains_key(IMAGE_USER);
+        is_submitter && it.app.parent() == app.id.parent()
+    });
+    // A renamed or added service gets the volume of another one. Before its claim, that only has a key.
+    let is_mounted = |it: &AppVolume| app.externals().any(|(_, own)| own.name.ends_with(&it.name));
     match present {
         Some(present) => present.writes_as_submitter(),
+        None if written.any(|it| it.app != app.id && is_mounted(it)) => true,
         None if record.is_some_and(|it| it.as_submitter.contains(&app.id)) => true,
         None if record.is_some_and(|it| it.images.contains_key(&app.id)) => false,
         // Earlier releases have left no record.
@@ -95,14 +102,14 @@ fn has_files_of_submitter(app: &App, present: Option<&App>, state: &State) -> bo
 }
 
 /// Checks that the new definition of an app runs as the user who has written its volumes. `default`: the user of the
-/// scheduler, if known. `named`: the volumes of the file.
+/// scheduler, if known.
 ///
 /// # Errors
 /// Fails if the user changes, so that the service may be unable to read its files.
 pub(super) fn check(
     app: &App,
     state: &State,
-    named: &[NamedVolume],
+    project: &Project,
     default: Option<&str>,
 ) -> Result<()> {
     let Some(service) = app.labels.get(SERVICE) else {
@@ -112,7 +119,12 @@ pub(super) fn check(
     let present = present.find(|it| it.id == app.id);
     let mounted = app.data_volumes();
     let volumes = state.volumes.iter().filter(|it| {
-        let is_mounted = it.name.is_empty() || mounted.iter().any(|own| own.name == it.name);
+        let is_mounted = match it.is_named {
+            true => app.externals().any(|(_, own)| own.name_for(1) == it.name),
+            // Its claim gives it a name.
+            false if app.has_named_volumes() => true,
+            false => it.name.is_empty() || mounted.iter().any(|own| own.name == it.name),
+        };
         // Without labels, the scheduler has an earlier version or has lost the app, and one of the users is unknown.
         let is_known = present.is_some() || !it.labels.is_empty();
         let is_used = app.keeps_data() && is_mounted && it.unused != Some(Unused::Abandoned);
@@ -120,8 +132,9 @@ pub(super) fn check(
     });
     let present_user = present.and_then(|it| it.user.as_deref());
     let persistent = volumes.map(|it| it.user.as_deref().or(present_user));
-    let directories = named.iter().filter(|it| it.service == *service);
-    let mut directories = directories.filter_map(|it| it.directory.as_ref()?.to_str());
+    let mounts = app.container.iter().flat_map(|it| &it.volumes);
+    let paths = mounts.filter_map(|it| it.host_path.as_deref());
+    let mut directories = paths.filter(|path| project.is_volume_directory(path));
     let has_directory = directories.any(|path| {
         let containers = present.iter().flat_map(|it| &it.container);
         let mut mounts = containers.flat_map(|it| &it.volumes);
@@ -188,7 +201,7 @@ mod tests {
             views: Vec::new(),
             volumes: vec![serde_json::from_value(volume).unwrap()],
         };
-        check(&app, &state, &[], Some("tepui")).is_ok()
+        check(&app, &state, &Project::default(), Some("tepui")).is_ok()
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The named volumes of a project: finds those that exist, creates their directories, and waits for their deletion.
+//! The named volumes of a project: compares them with those that exist, and waits for their deletion.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,13 +6,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use api::claims::{NamedVolume, Refusal, VolumeChange};
+use api::master::{ChangeVolume, GetVolumes};
 use libproc::env::Instant;
 use local::temporary;
-use services::compose::{Converted, Existing, Project, Target, volumes_root};
+use services::app::App;
+use services::compose::{Converted, Project, Target, name_file, volumes_root};
 use services::path::PathId;
 use services::protocol::Volumes;
-use services::scheduler::{AppVolume, Unused};
+use services::scheduler::{AppVolume, VolumeOptions};
 use services::view::AppView;
+use types::Role;
 
 use super::deployed::State;
 use super::project::variables;
@@ -24,13 +28,10 @@ use crate::output;
 const DELETION: Duration = Duration::from_secs(120);
 /// Time for which a deleted volume must not be listed. The master lists it again if its agent fails to delete it.
 const CONFIRMATION: Duration = Duration::from_secs(1);
+/// Maximum time for the master to learn that the ended instances of a project no longer mount a volume.
+const RELEASE: Duration = Duration::from_secs(3);
 /// Interval at which the deletion is checked.
 const LOOK: Duration = Duration::from_millis(200);
-
-/// Returns the file beside the directory of a volume that contains its name. No such directory has a dot in its own name.
-pub(super) fn name_file(directory: &Path) -> PathBuf {
-    directory.with_extension("name")
-}
 
 /// Returns the subdirectories of a directory, if it can be read.
 fn directories_in(directory: &Path) -> Vec<PathBuf> {
@@ -61,84 +62,118 @@ pub(in crate::commands) fn note_kept_directories() {
     }
 }
 
-/// Checks that each named volume gets the data that exists for it, and no other. Returns the volumes that exist.
+/// Returns the named volumes of a role. Masters of earlier releases have none.
 ///
 /// # Errors
-/// Fails with the first conflict.
-pub(super) fn check(
-    project: &Project,
-    converted: &Converted,
-    state: &State,
-    target: Target,
-) -> Result<Existing> {
-    let mut existing = Existing::default();
-    // A user has chosen to continue without the abandoned ones.
-    let volumes = state.volumes.iter();
-    for volume in volumes.filter(|it| it.unused != Some(Unused::Abandoned)) {
-        existing.add_volume(&volume.id, &volume.app, &volume.labels);
-    }
-    let containers = state.views.iter().flat_map(|it| &it.app.container);
-    for volume in containers.flat_map(|it| &it.volumes) {
-        if let Some(path) = &volume.host_path {
-            existing.add_mounted(path.into());
-        }
-    }
-    let own = project.volumes_directory().filter(|_| target.is_local);
-    let projects = own.as_deref().and_then(Path::parent).map(directories_in);
-    for (path, name) in projects.iter().flatten().flat_map(|it| directories_of(it)) {
-        existing.add_directory(path, name);
-    }
-    for volume in &converted.volumes {
-        existing.add_wanted(volume.clone());
-    }
-    for volume in &converted.volumes {
-        let checked = existing.check(&project.name, volume);
-        checked.context("nothing was changed")?;
-    }
-    Ok(existing)
+/// Fails if the master does not answer.
+pub(super) async fn named(master: &Master, role: &Role) -> Result<Vec<NamedVolume>> {
+    let mut volumes = match master.ask(GetVolumes { version: None }).await {
+        Err(error) if error.kind() == &client::ErrorKind::Unsupported => Vec::new(),
+        list => list?.volumes,
+    };
+    let role = role.for_volumes();
+    volumes.retain(|it| it.role == role);
+    Ok(volumes)
 }
 
-/// Creates the directories of this machine that services mount, and records the names of those that are volumes.
+/// What the user allows a command to do with the volumes of a project.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Allowed {
+    /// Create a volume in place of one with data.
+    pub(super) new_volumes: bool,
+    /// Use the volumes of services that the file does not contain: they are removed, or the command is a single task.
+    pub(super) orphans: bool,
+}
+
+/// Makes the checks of volumes that need the file or this machine. Returns what the scheduler needs for the others.
 ///
 /// # Errors
-/// Fails if a directory or file cannot be created.
+/// Fails if a service would start without its data, or beside its predecessor.
+pub(super) async fn check(
+    (master, role): (&Master, &Role),
+    (project, apps): (&Project, &[App]),
+    (state, target): (&State, Target),
+    allowed: Allowed,
+) -> Result<VolumeOptions> {
+    let existing = named(master, role).await?;
+    let names: BTreeSet<&str> = existing.iter().map(NamedVolume::name).collect();
+    let present: Vec<&App> = state.views.iter().map(|view| &view.app).collect();
+    if !allowed.new_volumes {
+        let own = project.volumes_directory().filter(|_| target.is_local);
+        let directories = own.as_deref().map(directories_of).unwrap_or_default();
+        // Volumes of earlier releases get their names with the claim.
+        let is_earlier = |name: &str| {
+            let mut earlier = state.volumes.iter().filter(|it| !it.is_named);
+            earlier
+                .any(|it| it.app.parent().as_str() == project.group() && name.ends_with(&it.name))
+        };
+        let exists = |name: &str| names.contains(name) || is_earlier(name);
+        let checked = project.check_directories((apps, &present), &directories, exists);
+        checked.context("nothing was changed")?;
+    }
+    if !allowed.orphans {
+        project.check_orphans(apps, &present).context("nothing was changed")?;
+    }
+    let mut options = project.volume_options(names.into_iter());
+    options.allows_new = allowed.new_volumes;
+    Ok(options)
+}
+
+/// Creates the directories of this machine that services mount.
+///
+/// # Errors
+/// Fails if one cannot be created.
 pub(super) fn make_directories(converted: &Converted) -> Result<()> {
     for directory in &converted.directories {
         let made = fs::create_dir_all(directory);
         made.with_context(|| format!("could not create {}", directory.display()))?;
     }
-    for volume in &converted.volumes {
-        let Some(file) = volume.directory.as_deref().map(name_file) else {
-            continue;
-        };
-        if fs::read_to_string(&file).ok().as_ref() != Some(&volume.name) {
-            let written = fs::write(&file, &volume.name);
-            written.with_context(|| format!("could not write {}", file.display()))?;
-        }
-    }
     Ok(())
 }
 
-/// Warns if the volumes of a project end with the cluster.
+/// Warns if the named volumes of apps end with the cluster.
 ///
 /// # Errors
 /// Fails if the master does not answer.
-pub(super) async fn warn_if_temporary(master: &Master, converted: &Converted) -> Result<()> {
-    let persistent = converted.volumes.iter().filter(|it| it.directory.is_none());
-    let keys: BTreeSet<&str> = persistent.map(|it| it.key.as_str()).collect();
-    if keys.is_empty() {
+pub(super) async fn warn_if_temporary(
+    master: &Master,
+    apps: impl Iterator<Item = &App>,
+) -> Result<()> {
+    let volumes = apps.flat_map(App::externals);
+    let names: BTreeSet<String> = volumes.map(|(_, it)| it.name_for(1)).collect();
+    if names.is_empty() {
         return Ok(());
     }
     let agents = master.agents().await?;
     let mut addresses = agents.iter().map(|it| it.pid.upid().address());
     if addresses.any(temporary::is_marked) {
-        for key in keys {
+        for name in names {
             output::note(&format!(
-                "warning: the volume {key} is deleted when this temporary cluster ends: start `tepui up` with --work-dir to keep it"
+                "warning: the volume {name} is deleted when this temporary cluster ends: start `tepui up` with --work-dir to keep it"
             ));
         }
     }
     Ok(())
+}
+
+/// Deletes a named volume of its project, and waits until its files are deleted. Returns false if a task still mounts it.
+///
+/// # Errors
+/// Fails if the master or the agent could not delete it.
+pub(super) async fn delete(master: &Master, volume: &NamedVolume) -> Result<bool> {
+    let since = Instant::now();
+    loop {
+        let (role, name) = (volume.role.clone(), volume.name().to_owned());
+        let change = VolumeChange::Delete { project: volume.label.project.clone() };
+        match master.ask_within(ChangeVolume { role, name, change }, DELETION).await? {
+            Ok(_) | Err(Refusal::Unknown { .. }) => return Ok(true),
+            Err(Refusal::InUse { .. }) if since.elapsed() > RELEASE => return Ok(false),
+            Err(Refusal::InUse { .. }) => {}
+            Err(refusal) if refusal.is_temporary() && since.elapsed() < DELETION => {}
+            Err(refusal) => bail!("the volume {} is not deleted: {refusal}", volume.name()),
+        }
+        tokio::time::sleep(LOOK).await;
+    }
 }
 
 /// Checks that the instances with volumes can end, so that these can be deleted.

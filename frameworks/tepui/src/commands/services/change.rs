@@ -148,7 +148,7 @@ Examples:
   tepui services reattach shop_db.1.data-6b2ce011 --to=shop/postgres  # the app has another id now
 ")]
 pub(super) struct ReattachArgs {
-    /// Id of the volume
+    /// Id of the volume, or the name of an abandoned named volume
     #[arg(value_name = "VOLUME")]
     volume: String,
     /// App whose instance with the same number gets the volume. It need not exist yet [default: the app that had it]
@@ -222,7 +222,7 @@ pub(super) fn scale(args: &ScaleArgs) -> Result<ExitCode> {
         if instances > 1
             && let Ok(view) = client.ask(Show { app: app.clone() }).await
         {
-            let port = view.published.first().filter(|_| view.app.keeps_data());
+            let port = view.published.first().filter(|_| !view.app.data_volumes().is_empty());
             if let Some(port) = port {
                 published::note_separate_data(&view.app.id, instances, port.port.number);
             }
@@ -268,6 +268,16 @@ pub(super) fn remove(args: &RemoveArgs) -> Result<ExitCode> {
             if !output::confirm(&question)? {
                 bail!("nothing was removed: --keep-volumes keeps the data for a later app");
             }
+        }
+        let mut named = Vec::new();
+        if args.delete_volumes {
+            named = client.ask(Volumes {}).await?;
+            named.retain(|it| it.is_named && args.paths.iter().any(|path| it.app.is_in(path)));
+        }
+        for name in named.iter().map(|it| &it.name).collect::<BTreeSet<_>>() {
+            output::note(&format!(
+                "warning: the named volume {name} belongs to the role, and is kept: `tepui volumes {name} --destroy` deletes it"
+            ));
         }
         for path in args.paths.iter().cloned() {
             let force = args.change.force;

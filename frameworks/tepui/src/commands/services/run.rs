@@ -77,7 +77,7 @@ pub(super) fn run(args: Args) -> Result<ExitCode> {
     let (app, upload) = app_with_upload(&args)?;
     if let Some(content) = &upload {
         // A scheduler in the role `*` has a second role, for instances with persistent volumes.
-        let has_data = args.task.data_volumes().next().is_some();
+        let has_data = app.keeps_data();
         commands::alone(async {
             let client = Client::new(&args.change.services).await?;
             let sent = crate::schedulers::upload(&client, content, |roles| {

@@ -1,0 +1,282 @@
+//! The named volumes that apps mount. The master has their records. The scheduler only stores which volume each name stood
+//! for when it was claimed, so that an app never changes to other data by itself.
+
+mod abandoning;
+mod requesting;
+mod wanted;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use api::claims::{NamedVolume, Refusal, Wanted};
+use sdk::{Calls, Kept};
+use types::{AgentId, VolumeMount};
+
+use super::service::variable;
+use super::{AppVolume, ServiceScheduler, Unused};
+use crate::app::App;
+use crate::path::PathId;
+
+pub(crate) use abandoning::{abandon, reattach};
+pub(crate) use requesting::claim_for_tasks;
+pub(super) use requesting::refresh_volumes;
+pub use wanted::{VolumeOptions, claim_for};
+
+/// The named volumes of the scheduler's role.
+#[derive(Debug, Default)]
+pub(super) struct NamedVolumes {
+    /// ID of the volume for each name that an app mounts.
+    bound: BTreeMap<String, String>,
+    /// The volumes as the master has listed them, by their IDs. Copies of a disk have the same ID.
+    listed: HashMap<String, Vec<NamedVolume>>,
+    /// True while a claim in the background waits for its answer.
+    is_claiming: bool,
+    /// Reasons why the last claims in the background have failed, by the names of their volumes.
+    refused: BTreeMap<String, Refusal>,
+    /// Apps whose volumes were claimed in the background since the last list.
+    tried: HashSet<PathId>,
+}
+
+/// The reason why an instance cannot mount its named volumes.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Unmountable {
+    #[error("waits for the master to grant the volume {0}")]
+    Unclaimed(String),
+    #[error("waits: {0}")]
+    Refused(Box<Refusal>),
+    #[error(
+        "waits, because its volumes are on different machines: {0} is on {1}, and {2} is on {3}"
+    )]
+    Apart(String, String, String, String),
+    #[error("waits, because its named volumes are not on {0}, which has its persistent ones")]
+    Elsewhere(String),
+}
+
+impl From<Refusal> for Unmountable {
+    fn from(refusal: Refusal) -> Unmountable {
+        Unmountable::Refused(Box::new(refusal))
+    }
+}
+
+/// Returns the names of the volumes that the instances of an app mount.
+fn names_of(app: &App) -> impl Iterator<Item = String> {
+    app.externals().flat_map(|(_, volume)| {
+        let instances = if volume.is_per_instance() { app.instances } else { 1 };
+        (1..=instances).map(|slot| volume.name_for(slot))
+    })
+}
+
+impl NamedVolumes {
+    /// Reads the volumes that an earlier scheduler has stored.
+    ///
+    /// # Errors
+    /// Fails if one cannot be decoded.
+    pub(super) fn restore(&mut self, kept: &mut Kept) -> Result<(), state::Error> {
+        let stored = kept.take_all::<(String, String)>("volume/")?;
+        self.bound = stored.into_iter().map(|(_, pair)| pair).collect();
+        Ok(())
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &NamedVolume> {
+        self.listed.values().flatten()
+    }
+
+    /// Returns the volumes with an ID. There are several if their disk was copied.
+    pub(super) fn with_id(&self, id: &str) -> &[NamedVolume] {
+        self.listed.get(id).map_or(&[], Vec::as_slice)
+    }
+
+    /// Notes a volume from an answer of the master, which is newer than its last list.
+    fn insert(&mut self, volume: NamedVolume) {
+        let copies = self.listed.entry(volume.id.clone()).or_default();
+        copies.retain(|it| it.agent_id != volume.agent_id);
+        copies.push(volume);
+    }
+
+    /// Returns the volume that apps get for a name.
+    fn bound_to(&self, name: &str) -> Result<&NamedVolume, Unmountable> {
+        let Some(id) = self.bound.get(name) else {
+            let refused = self.refused.get(name).cloned();
+            return Err(refused.map_or_else(|| Unmountable::Unclaimed(name.to_owned()), Into::into));
+        };
+        let found = self.with_id(id).iter().find(|it| !it.label.is_abandoned);
+        found.ok_or_else(|| Refusal::Replaced { name: name.to_owned() }.into())
+    }
+
+    /// Returns the machine with the named volumes of an instance, even if it is away. `None`: it has none, or not all of them.
+    pub(super) fn machine_of(&self, app: &App, slot: u32) -> Option<&AgentId> {
+        let (_, first) = app.externals().next()?;
+        Some(&self.bound_to(&first.name_for(slot)).ok()?.agent_id)
+    }
+
+    /// Checks that an instance can mount its named volumes. Returns their machine. `None`: it has none.
+    pub(super) fn check(&self, app: &App, slot: u32) -> Result<Option<&AgentId>, Unmountable> {
+        let mut first: Option<&NamedVolume> = None;
+        for (_, external) in app.externals() {
+            let volume = self.bound_to(&external.name_for(slot))?;
+            volume.check_ready()?;
+            let first = *first.get_or_insert(volume);
+            if first.agent_id != volume.agent_id {
+                let [(one, here), (other, there)] =
+                    [first, volume].map(|it| (it.name().to_owned(), it.hostname.clone()));
+                return Err(Unmountable::Apart(one, here, other, there));
+            }
+        }
+        Ok(first.map(|it| &it.agent_id))
+    }
+
+    /// Returns the mounts of an instance, with the IDs of their volumes.
+    pub(super) fn mounts(&self, app: &App, slot: u32) -> Vec<VolumeMount> {
+        let mut mounts = app.named_mounts(slot);
+        for mount in &mut mounts {
+            mount.id = self.bound.get(&mount.name).cloned();
+        }
+        mounts
+    }
+}
+
+impl ServiceScheduler {
+    /// Returns the definitions that are stored, and those that deployments still run.
+    fn definitions(&self) -> impl Iterator<Item = &App> {
+        self.services.values().flat_map(|service| {
+            let wanted = service.wanted.as_ref();
+            let aimed = self.aim(&service.path).map(|(_, definition)| definition);
+            let aimed = aimed.filter(|it| wanted.is_none_or(|wanted| wanted.version != it.version));
+            wanted.into_iter().chain(aimed).map(|it| &*it.app)
+        })
+    }
+
+    /// Returns the named volumes that apps mount, or that removed apps have mounted, once for each app.
+    pub(super) fn named_volumes(&self) -> Vec<AppVolume> {
+        let role = self.slot_role();
+        let own = self.named.all().filter(|it| it.role == role);
+        let by_name: HashMap<&str, &NamedVolume> = own.map(|it| (it.name(), it)).collect();
+        let stored = self.services.values().filter_map(|it| it.wanted.as_ref());
+        let apps = stored.map(|it| (&it.app, None));
+        let apps = apps.chain(self.removed.apps().map(|app| (app, Some(Unused::Removed))));
+        let mut all = Vec::new();
+        for (app, unused) in apps {
+            let first = app.externals().map(|(_, it)| it.name_for(1));
+            for name in first.chain(names_of(app)).collect::<BTreeSet<String>>() {
+                let bound = self.named.bound_to(&name).ok();
+                all.extend(bound.or(by_name.get(name.as_str()).copied()).map(|volume| AppVolume {
+                    id: volume.id.clone(),
+                    app: app.id.clone(),
+                    user: app.user.clone(),
+                    size_mib: Some(volume.size.units()),
+                    unused,
+                    labels: app.labels.clone(),
+                    name: volume.name().to_owned(),
+                    agent_id: Some(volume.agent_id.clone()),
+                    hostname: volume.hostname.clone(),
+                    undecided: false,
+                    choice: String::new(),
+                    role: Some(volume.role.clone()),
+                    dropped: false,
+                    is_named: true,
+                }));
+            }
+        }
+        all
+    }
+
+    /// Takes the list of the master. Refused claims are repeated after the list of agents, which follows.
+    pub(super) fn see_volumes(&mut self, volumes: Vec<NamedVolume>, calls: &mut Calls) {
+        self.list_volumes(volumes);
+        self.named.tried.clear();
+        self.unbind_unused(calls);
+    }
+
+    fn list_volumes(&mut self, volumes: Vec<NamedVolume>) {
+        let role = self.slot_role();
+        self.named.listed.clear();
+        for volume in volumes.into_iter().filter(|it| role.is_within(&it.role)) {
+            self.named.insert(volume);
+        }
+    }
+
+    /// Forgets the volumes that no app mounts. The next app with such a name gets the volume that has it then.
+    pub(super) fn unbind_unused(&mut self, calls: &mut Calls) {
+        if self.named.bound.is_empty() && self.named.refused.is_empty() {
+            return;
+        }
+        let used: HashSet<String> = self.definitions().flat_map(names_of).collect();
+        self.named.refused.retain(|name, _| used.contains(name));
+        for (name, _) in self.named.bound.extract_if(.., |name, _| !used.contains(name)) {
+            calls.expunge(variable::volume(&name));
+        }
+    }
+
+    /// Stores which volumes the master has granted. Instances that mount another volume by one of their names end.
+    pub(crate) fn bind_volumes(&mut self, claimed: &[NamedVolume], calls: &mut Calls) {
+        let mut replaced = BTreeSet::new();
+        for volume in claimed {
+            let (name, id) = (volume.name().to_owned(), &volume.id);
+            self.named.insert(volume.clone());
+            self.named.refused.remove(&name);
+            let before = self.named.bound.insert(name.clone(), id.clone());
+            if before.as_ref() != Some(id) {
+                self.require_format(2, calls);
+                calls.store(variable::volume(&name), &(&name, id));
+                calls.list_agents(); // a list that is on its way lacks the volume
+                replaced.extend(before.map(|_| name));
+            }
+        }
+        self.end_mounters(&replaced, calls);
+    }
+
+    /// Claims the volumes of an app that was stored or scaled without a claim, and of the apps that share them.
+    pub(super) fn claim_unbound(&mut self, calls: &mut Calls) {
+        if self.named.is_claiming || !self.slots.knows_disks {
+            return;
+        }
+        let unbound = |app: &App| -> Vec<String> {
+            names_of(app).filter(|name| !self.named.bound.contains_key(name)).collect()
+        };
+        let open = self.definitions().map(|app| (app, unbound(app)));
+        let mut open: Vec<(&App, Vec<String>)> = open.filter(|it| !it.1.is_empty()).collect();
+        let Some(first) = open.iter().position(|it| !self.named.tried.contains(&it.0.id)) else {
+            return;
+        };
+        let (first, names) = open.swap_remove(first);
+        let (mut apps, mut names) = (vec![first.clone()], BTreeSet::from_iter(names));
+        while let Some(next) = open.iter().position(|it| it.1.iter().any(|it| names.contains(it))) {
+            let (app, more) = open.swap_remove(next);
+            apps.push(app.clone());
+            names.extend(more);
+        }
+        // The volumes that a project leaves behind were considered when these apps were accepted.
+        let options = VolumeOptions { allows_new: true, ..VolumeOptions::default() };
+        let wanted = self.claim_of(&apps.iter().collect::<Vec<_>>(), &[], &options);
+        self.named.tried.extend(apps.into_iter().map(|app| app.id));
+        match wanted {
+            Ok(wanted) => {
+                self.named.is_claiming = true;
+                calls.claim_volumes(wanted);
+            }
+            Err(refused) => {
+                let refusal = Refusal::Failed(refused.to_string());
+                self.named.refused.extend(names.into_iter().map(|name| (name, refusal.clone())));
+                self.claim_unbound(calls);
+            }
+        }
+    }
+
+    /// Takes the answer to a claim in the background.
+    pub(super) fn claimed(
+        &mut self,
+        wanted: Wanted,
+        answer: Result<Vec<NamedVolume>, Refusal>,
+        calls: &mut Calls,
+    ) {
+        self.named.is_claiming = false;
+        let names = wanted.volumes.into_iter().map(|it| it.name);
+        match answer {
+            Ok(mut granted) => {
+                granted.retain(|it| !self.named.bound.contains_key(it.name()));
+                self.bind_volumes(&granted, calls);
+            }
+            Err(refusal) => self.named.refused.extend(names.map(|name| (name, refusal.clone()))),
+        }
+        self.claim_unbound(calls);
+    }
+}

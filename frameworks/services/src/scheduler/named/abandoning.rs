@@ -1,0 +1,213 @@
+//! Users let services continue without their named volumes, and return to them later.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api::claims::{NamedVolume, Refusal, VolumeChange};
+use api::master::ChangeVolume;
+use sdk::Calls;
+use sdk::server::{Action, FrameworkHandle};
+
+use super::{names_of, refresh_volumes};
+use crate::app::External;
+use crate::instance::{Instance, InstanceId};
+use crate::path::PathId;
+use crate::scheduler::service::variable;
+use crate::scheduler::{Refused, ServiceScheduler};
+
+/// Maximum time for the master to change a volume.
+const CHANGE: Duration = Duration::from_secs(10);
+
+type Handle = FrameworkHandle<ServiceScheduler>;
+
+/// An abandoned volume that gets its name back.
+#[derive(Debug, Clone)]
+struct Return {
+    name: String,
+    abandoned: NamedVolume,
+    /// The volume that has the name. `None`: the name is free.
+    present: Option<NamedVolume>,
+}
+
+async fn change(
+    handle: &Handle,
+    volume: &NamedVolume,
+    change: VolumeChange,
+) -> Result<NamedVolume, String> {
+    let message =
+        ChangeVolume { role: volume.role.clone(), name: volume.name().to_owned(), change };
+    let master = handle.master().await;
+    let (master, _) = master.ok_or("the scheduler is not connected to a master: try again")?;
+    let answer = handle.node().ask_within(&master, message, CHANGE).await;
+    let answer =
+        answer.map_err(|error| format!("the master has not answered ({error}): try again"))?;
+    answer.map_err(|refusal| refusal.to_string())
+}
+
+/// Starts a slot without its data, on any machine. Other apps that mount its named volumes get the new ones, too.
+///
+/// # Errors
+/// Fails if the slot has no data, an instance with its volumes runs, or the master refuses.
+pub(crate) async fn abandon(handle: &Handle, app: PathId, slot: u32) -> Result<(), String> {
+    refresh_volumes(handle).await?;
+    let path = app.clone();
+    let names = handle.ask(move |it, calls| it.to_abandon(&path, slot, calls)).await?;
+    let names = names.map_err(|refused| refused.to_string())?;
+    let mut abandoned = Vec::new();
+    for volume in names.iter().filter_map(|(_, volume)| volume.as_ref()) {
+        abandoned.push(change(handle, volume, VolumeChange::Abandon).await?);
+    }
+    let names: BTreeSet<String> = names.into_iter().map(|(name, _)| name).collect();
+    let done = handle.ask(move |it, calls| {
+        match it.abandon_slot(&app, slot, calls) {
+            Err(Refused::NoSuchSlot { .. }) if !names.is_empty() => {} // it has never started
+            done => done?,
+        }
+        abandoned.into_iter().for_each(|volume| it.named.insert(volume));
+        it.end_mounters(&names, calls);
+        for name in names {
+            it.named.bound.remove(&name);
+            calls.expunge(variable::volume(&name));
+        }
+        it.named.tried.clear();
+        it.claim_unbound(calls);
+        Ok(())
+    });
+    done.await?.map_err(|refused: Refused| refused.to_string())
+}
+
+/// Gives an abandoned volume its name back, and the apps that mount it their other volumes on its machine. Returns the name
+/// and the machine. `None`: no abandoned volume has this name.
+///
+/// # Errors
+/// Fails if the apps could not start with the volume, or the master refuses.
+pub(crate) async fn reattach(
+    handle: &Handle,
+    volume: String,
+) -> Result<Option<(String, String)>, String> {
+    refresh_volumes(handle).await?;
+    let name = volume.clone();
+    let returns = handle.ask(move |it, calls| it.to_reattach(&name, calls)).await?;
+    let returns = returns.map_err(|refused| refused.to_string())?;
+    let (mut abandoned, mut returned) = (Vec::new(), Vec::new());
+    for it in &returns {
+        if let Some(present) = &it.present {
+            abandoned.push(change(handle, present, VolumeChange::Abandon).await?);
+        }
+        returned.push(change(handle, &it.abandoned, VolumeChange::Rename(it.name.clone())).await?);
+    }
+    let Some(first) = returns.into_iter().next() else {
+        return Ok(None);
+    };
+    let done = handle.ask(move |it, calls| {
+        calls.audit([Action::change("reattach_volume", volume)]);
+        calls.check_access()?;
+        abandoned.into_iter().for_each(|volume| it.named.insert(volume));
+        it.bind_volumes(&returned, calls);
+        Ok(())
+    });
+    done.await?.map_err(|refused: Refused| refused.to_string())?;
+    Ok(Some((first.name, first.abandoned.hostname)))
+}
+
+impl ServiceScheduler {
+    /// Returns the instances that mount one of these volumes.
+    fn mounters(&self, names: &BTreeSet<String>) -> impl Iterator<Item = (&InstanceId, &Instance)> {
+        self.instances.iter().filter(|(_, instance)| {
+            let app = self.services.get(&instance.app).and_then(|it| it.definition_of(instance));
+            let Some((app, slot)) = app.zip(instance.slot).filter(|_| !instance.complete) else {
+                return false;
+            };
+            app.externals().any(|(_, it)| names.contains(&it.name_for(slot)))
+        })
+    }
+
+    /// Ends the instances that mount one of these volumes. Those whose machine is away leave their slots at once.
+    pub(super) fn end_mounters(&mut self, names: &BTreeSet<String>, calls: &mut Calls) {
+        if names.is_empty() {
+            return;
+        }
+        let is_away = |it: &Instance| it.unseen_ms.is_some() || self.is_missing(it);
+        let ended = self.mounters(names).map(|(id, it)| (*id, is_away(it)));
+        let ended: Vec<(InstanceId, bool)> = ended.collect();
+        for (id, _) in ended.iter().filter(|(_, is_away)| *is_away) {
+            if let Some(instance) = self.instances.get_mut(id) {
+                instance.slot = None;
+                calls.store(variable::instance(*id), &*instance);
+            }
+        }
+        self.end_instances(&ended.into_iter().map(|(id, _)| id).collect::<Vec<_>>(), calls);
+    }
+
+    /// Checks that the client may change all apps that mount one of these volumes.
+    pub(super) fn check_mounters(
+        &self,
+        names: &BTreeSet<String>,
+        calls: &Calls,
+    ) -> Result<(), Refused> {
+        let apps = self.definitions().filter(|app| names_of(app).any(|it| names.contains(&it)));
+        self.check_owners(apps.map(|app| &app.id), calls)
+    }
+
+    /// Returns the names that a slot mounts, each with its volume, unless that was abandoned or deleted.
+    fn to_abandon(
+        &self,
+        app: &PathId,
+        slot: u32,
+        calls: &Calls,
+    ) -> Result<Vec<(String, Option<NamedVolume>)>, Refused> {
+        let wanted = self.wanted(app).ok().filter(|it| (1..=it.instances.max(1)).contains(&slot));
+        let names = wanted.iter().flat_map(|app| app.externals()).map(|(_, it)| it.name_for(slot));
+        let names: BTreeSet<String> = names.collect();
+        self.check_mounters(&names, calls)?;
+        let mut running = self.mounters(&names).map(|(_, it)| it);
+        if let Some(it) = running.find(|it| it.unseen_ms.is_none() && !self.is_missing(it)) {
+            let name = format!("{}.{}", it.app.joined("_"), it.slot.unwrap_or(slot));
+            return Err(Refused::SlotInUse(name, it.place.hostname.clone()));
+        }
+        let with_volume = |name: &String| (name.clone(), self.named.bound_to(name).ok().cloned());
+        Ok(names.iter().map(with_volume).collect())
+    }
+
+    /// Returns the volumes that get their names back together with this one, which is the first.
+    fn to_reattach(&self, volume: &str, calls: &Calls) -> Result<Vec<Return>, Refused> {
+        let role = self.slot_role();
+        let own = || self.named.all().filter(|it| it.role == role);
+        let found = own().find(|it| it.label.is_abandoned && it.name() == volume);
+        let Some((found, name)) = found.zip(External::before_abandonment(volume)) else {
+            return Ok(Vec::new());
+        };
+        found.check_ready().map_err(Box::new)?;
+        calls.check_owner(found.label.user.as_deref())?;
+        let slots = self.definitions().flat_map(|app| (1..=app.instances).map(move |it| (app, it)));
+        let mounts = slots.map(|(app, slot)| app.externals().map(move |(_, it)| it.name_for(slot)));
+        let mounts: Vec<Vec<String>> = mounts.map(Iterator::collect).collect();
+        let (mut returns, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut open = vec![name.to_owned()];
+        while let Some(next) = open.pop() {
+            if !seen.insert(next.clone()) {
+                continue;
+            }
+            let present = own().find(|it| it.name() == next).cloned();
+            let is_there = |it: &NamedVolume| it.agent_id == found.agent_id;
+            let abandoned = match &present {
+                _ if next == name => found,
+                Some(present) if !is_there(present) => {
+                    let is_its = |it: &str| External::before_abandonment(it) == Some(next.as_str());
+                    let there = own().filter(|it| is_there(it) && is_its(it.name()));
+                    there.max_by_key(|it| it.name()).ok_or_else(|| {
+                        let [one, other] =
+                            [found, present].map(|it| (it.name().to_owned(), it.hostname.clone()));
+                        let services = vec!["the services".to_owned()];
+                        Box::new(Refusal::Apart { services, one, other })
+                    })?
+                }
+                Some(_) | None => continue,
+            };
+            open.extend(mounts.iter().filter(|it| it.contains(&next)).flatten().cloned());
+            returns.push(Return { name: next, abandoned: abandoned.clone(), present });
+        }
+        self.check_mounters(&seen, calls)?;
+        Ok(returns)
+    }
+}

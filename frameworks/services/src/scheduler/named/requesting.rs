@@ -1,0 +1,158 @@
+//! The steps for named volumes on the path of a request, before and after its claim.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use api::claims::{NamedVolume, Wanted};
+use api::master::GetVolumes;
+use libproc::env::Instant;
+use sdk::Calls;
+use sdk::server::FrameworkHandle;
+
+use super::{VolumeOptions, names_of};
+use crate::app::{App, External};
+use crate::compose::add_image_volumes;
+use crate::group;
+use crate::request::{Existing, Note};
+use crate::scheduler::draft::Draft;
+use crate::scheduler::{Refused, ServiceScheduler, claiming};
+
+/// Maximum time for the master to list its volumes, and for a scheduler that has just started to get the list of agents.
+const LIST: Duration = Duration::from_secs(8);
+/// Interval at which the latter is checked.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// Updates the list of volumes, which users may have changed just before a request. Has no effect without a master.
+pub(in crate::scheduler) async fn refresh_volumes(
+    handle: &FrameworkHandle<ServiceScheduler>,
+) -> Result<(), String> {
+    let Some((master, _)) = handle.master().await else {
+        return Ok(());
+    };
+    let since = Instant::now();
+    while !handle.ask(|it, _| it.slots.knows_disks).await? && since.elapsed() < LIST {
+        tokio::time::sleep(LOOK).await;
+    }
+    if let Ok(list) = handle.node().ask_within(&master, GetVolumes { version: None }, LIST).await {
+        handle.ask(move |it, _| it.list_volumes(list.volumes)).await?;
+    }
+    Ok(())
+}
+
+/// Claims the named volumes of apps that are not stored, for tasks of the client.
+///
+/// # Errors
+/// Fails if the apps are invalid, or the volumes are refused.
+pub(crate) async fn claim_for_tasks(
+    handle: &FrameworkHandle<ServiceScheduler>,
+    json: String,
+    options: VolumeOptions,
+) -> Result<Vec<NamedVolume>, String> {
+    refresh_volumes(handle).await?;
+    let wanted = handle.ask(move |it, calls| -> Result<Wanted, Refused> {
+        calls.check_access()?;
+        let mut change = group::read_any(it, &json)?;
+        for app in change.apps.values_mut().flatten() {
+            calls.claim(&mut app.user)?;
+            if let Some(key) = it.keep_separate_volumes(&mut app.clone()).pop() {
+                return Err(Refused::SeparateVolumes(app.id.clone(), key));
+            }
+        }
+        it.wanted_volumes(&change, &options, calls)
+    });
+    let wanted = wanted.await?.map_err(|refused| refused.to_string())?;
+    claiming::claim(handle, wanted).await
+}
+
+impl ServiceScheduler {
+    /// Adds the volumes of their images to the apps of a project, and keeps those of earlier releases that cannot get one name.
+    pub(in crate::scheduler) fn complete_volumes(&self, draft: &mut Draft) {
+        for app in draft.change.apps.values_mut().flatten().filter(|_| draft.group.is_some()) {
+            let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref());
+            if stored.is_some() && draft.request.existing == Existing::Kept {
+                continue;
+            }
+            let last = stored.map(|it| &it.app).or(self.removed.last(&app.id));
+            let facts = draft
+                .images
+                .get(&app.id)
+                .filter(|it| !it.digest.is_empty() || !it.volumes.is_empty());
+            let paths = facts.map(|it| it.volumes.clone()).unwrap_or_else(|| {
+                // The image is unknown at the moment.
+                let own = last.iter().flat_map(|it| it.externals());
+                let own = own.filter(|(_, it)| it.is_per_instance());
+                own.map(|(it, _)| it.container_path.clone()).collect()
+            });
+            add_image_volumes(app, &paths);
+            for key in self.keep_separate_volumes(app) {
+                let text =
+                    format!("each instance has a volume {key} of its own, instead of a common one");
+                draft.notes.push(Note::warning(&app.id, text));
+            }
+        }
+    }
+
+    /// Describes the machines of the volumes that the apps of a draft get for the first time.
+    pub(in crate::scheduler) fn describe_volumes(&self, draft: &mut Draft) {
+        let hosts = draft.volumes.iter().map(|it| (it.name(), it.hostname.as_str()));
+        let hosts: HashMap<&str, &str> = hosts.collect();
+        let has_choice = self.survey.resources().nth(1).is_some();
+        for app in draft.change.apps.values().flatten() {
+            let stored = self.service(&app.id).and_then(|it| it.wanted.as_ref());
+            let before = stored.iter().flat_map(|it| it.app.externals());
+            let before: Vec<&String> = before.map(|(_, it)| &it.name).collect();
+            let is_new = |it: &External| !before.contains(&&it.name);
+            if !app.externals().any(|(_, it)| is_new(it)) {
+                continue;
+            }
+            let mut machines: Vec<&str> =
+                names_of(app).filter_map(|name| hosts.get(name.as_str()).copied()).collect();
+            machines.sort_unstable();
+            machines.dedup();
+            let machines = machines.join(", ");
+            let own = app.externals().filter(|(_, it)| it.is_per_instance() && is_new(it));
+            let own: Vec<&str> = own.map(|(it, _)| it.container_path.as_str()).collect();
+            let text = match own.join(" and ") {
+                _ if machines.is_empty() => continue,
+                paths if !paths.is_empty() => format!(
+                    "keeps {paths} in a volume for each instance, which ties it to {machines}: `tmpfs` avoids this, if the files \
+                     need not last"
+                ),
+                _ if has_choice => format!("runs on {machines}, which has {}", shared_names(app)),
+                _ => continue,
+            };
+            draft.notes.push(Note::info(&app.id, text));
+        }
+    }
+
+    /// Stores the volumes of a change together with it.
+    ///
+    /// # Errors
+    /// Fails if the change is refused now. Then nothing is stored.
+    pub(in crate::scheduler) fn bind_for(
+        &mut self,
+        draft: &Draft,
+        calls: &mut Calls,
+    ) -> Result<(), Refused> {
+        let is_replaced =
+            |it: &NamedVolume| self.named.bound.get(it.name()).is_some_and(|id| *id != it.id);
+        let replaced = draft.volumes.iter().filter(|it| is_replaced(it));
+        self.check_mounters(&replaced.map(|it| it.name().to_owned()).collect(), calls)?;
+        if draft.volumes.iter().any(|it| self.named.bound.get(it.name()) != Some(&it.id)) {
+            let plan = self.prepare(&draft.change, calls)?;
+            self.check_locks(plan.all(), draft.change.force)?;
+        }
+        self.bind_volumes(&draft.volumes, calls);
+        Ok(())
+    }
+}
+
+/// Names the volumes that all instances of an app mount.
+fn shared_names(app: &App) -> String {
+    let shared = app.externals().filter(|(_, it)| !it.is_per_instance());
+    let mut names: Vec<&str> = shared.map(|(_, it)| it.name.as_str()).collect();
+    names.sort_unstable();
+    names.dedup();
+    let noun = if names.len() == 1 { "volume" } else { "volumes" };
+    format!("its {noun} {}", names.join(", "))
+}

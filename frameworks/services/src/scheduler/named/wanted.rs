@@ -1,0 +1,155 @@
+//! The claim for the named volumes of apps.
+
+use std::collections::{BTreeMap, HashSet};
+
+use api::claims::{Mounter, NamedVolume, VolumeSource, Wanted, WantedVolume};
+use sdk::Calls;
+use types::{Constraint, Role, Scalar};
+
+use super::names_of;
+use crate::app::App;
+use crate::compose::PROJECT;
+use crate::path::PathId;
+use crate::scheduler::{Change, Refused, ServiceScheduler};
+
+/// What a client knows about the volumes of a project besides its apps.
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct VolumeOptions {
+    /// Allows a new volume at a path at which the project leaves one with data behind.
+    pub allows_new: bool,
+    /// Names of volumes that other services of the project mount, which may not exist on the cluster.
+    pub retained: Vec<String>,
+    /// Sets of volumes that have to be on one machine, because these other services mount them.
+    pub connected: Vec<Vec<String>>,
+}
+
+/// Returns the claim for the named volumes of apps in a role. New volumes belong to the project and the user of the first app.
+pub fn claim_for(role: &Role, apps: &[&App]) -> Wanted {
+    let mut wanted = Wanted::new(role.clone());
+    let mut volumes: BTreeMap<String, WantedVolume> = BTreeMap::new();
+    for app in apps.iter().filter(|app| app.has_named_volumes()) {
+        if volumes.is_empty() {
+            (wanted.project, wanted.user) = (app.labels.get(PROJECT).cloned(), app.user.clone());
+        }
+        let spec = app.task_spec();
+        for slot in 1..=app.instances.max(1) {
+            let mut mounter = Mounter::new(app.id.to_string());
+            mounter.constraints = spec.constraints().cloned().collect();
+            mounter.need = spec.need.clone();
+            for (mount, external) in app.externals() {
+                let name = external.name_for(slot);
+                let volume =
+                    volumes.entry(name.clone()).or_insert_with(|| WantedVolume::new(&name));
+                if external.must_exist {
+                    volume.source = VolumeSource::Existing;
+                }
+                volume.size = volume.size.max(external.size.map(Scalar::from_units));
+                volume.origin = volume.origin.take().or_else(|| external.upload.clone());
+                if !volume.paths.contains(&mount.container_path) {
+                    volume.paths.push(mount.container_path.clone());
+                }
+                mounter.volumes.push(name);
+            }
+            wanted.mounters.push(mounter);
+        }
+    }
+    wanted.volumes = volumes.into_values().collect();
+    wanted
+}
+
+impl ServiceScheduler {
+    /// Returns the claim for the named volumes of a change. `options`: those of the client.
+    ///
+    /// # Errors
+    /// Fails if the client may not use the volumes that an earlier release has created, or an app would start without them.
+    pub(crate) fn wanted_volumes(
+        &self,
+        change: &Change,
+        options: &VolumeOptions,
+        calls: &Calls,
+    ) -> Result<Wanted, Refused> {
+        let apps = change.apps.values().flatten().filter(|app| app.has_named_volumes());
+        let mut apps: Vec<App> = apps.cloned().collect();
+        if !apps.is_empty() && !self.slots.knows_disks {
+            return Err(Refused::NoVolumeList);
+        }
+        for app in apps.iter_mut().filter(|app| self.runs_otherwise(app)) {
+            calls.claim(&mut app.user)?;
+        }
+        let changed: Vec<&PathId> = change.apps.keys().collect();
+        let wanted = self.claim_of(&apps.iter().collect::<Vec<_>>(), &changed, options)?;
+        self.check_adopter(&wanted, calls)?;
+        Ok(wanted)
+    }
+
+    /// Returns the claim for apps. `changed`: the apps whose stored definitions are replaced or removed.
+    pub(super) fn claim_of(
+        &self,
+        apps: &[&App],
+        changed: &[&PathId],
+        options: &VolumeOptions,
+    ) -> Result<Wanted, Refused> {
+        let mut wanted = claim_for(&self.role, apps);
+        wanted.framework_id.clone_from(&self.framework_id);
+        wanted.allows_new_volumes = options.allows_new;
+        if wanted.volumes.is_empty() {
+            return Ok(wanted);
+        }
+        // An app that had a volume does not get an empty one because that was deleted or renamed.
+        let is_new_allowed = options.allows_new && !changed.is_empty();
+        let listed: HashSet<&str> = self.named.all().map(NamedVolume::name).collect();
+        let had = |it: &&mut WantedVolume| {
+            self.named.bound.contains_key(&it.name) && !listed.contains(it.name.as_str())
+        };
+        for volume in wanted.volumes.iter_mut().filter(had).filter(|_| !is_new_allowed) {
+            volume.source = VolumeSource::Existing;
+        }
+        let slots = apps.iter().filter(|app| app.has_named_volumes());
+        let slots = slots.flat_map(|app| (1..=app.instances.max(1)).map(move |slot| (app, slot)));
+        for (mounter, (app, slot)) in wanted.mounters.iter_mut().zip(slots) {
+            let machine = self.machine_with_data(app, slot);
+            mounter.constraints.extend(machine.map(Constraint::on_agent));
+        }
+        self.adopt_earlier(apps, &mut wanted)?;
+        for names in &options.connected {
+            let existing = self.named.all().filter(|it| names.iter().any(|name| name == it.name()));
+            let existing: Vec<&NamedVolume> = existing.collect();
+            let is_new = |name: &&String| existing.iter().all(|it| it.name() != *name);
+            let claimed = wanted.volumes.iter().map(|it| &it.name).filter(|it| names.contains(it));
+            let mut mounter = Mounter::new("the other services of the file");
+            mounter.volumes = claimed.filter(is_new).cloned().collect();
+            mounter.constraints.extend(existing.first().map(|it| it.constraint()));
+            wanted.mounters.extend((!mounter.volumes.is_empty()).then_some(mounter));
+        }
+        let changed: HashSet<&PathId> = changed.iter().copied().collect();
+        let stored = self.services.values().filter(|it| !changed.contains(&it.path));
+        let stored: Vec<&App> = stored.filter_map(|it| Some(&*it.wanted.as_ref()?.app)).collect();
+        for (mount, external) in stored.iter().flat_map(|app| app.externals()) {
+            let same = wanted.volumes.iter_mut().find(|it| it.name == external.name);
+            if let Some(same) = same.filter(|it| !it.paths.contains(&mount.container_path)) {
+                same.paths.push(mount.container_path.clone());
+            }
+        }
+        wanted.retained = options.retained.clone();
+        wanted.retained.extend(stored.iter().flat_map(|app| names_of(app)));
+        // Instances beyond the present number keep their volumes.
+        let own = apps.iter().chain(&stored).flat_map(|app| app.externals());
+        let own: HashSet<&str> = own.map(|(_, it)| it.name.as_str()).collect();
+        let surplus =
+            listed.into_iter().filter(|name| patterns(name).any(|it| own.contains(it.as_str())));
+        wanted.retained.extend(surplus.map(str::to_owned));
+        Ok(wanted)
+    }
+}
+
+/// Returns the names with `{instance}` that can stand for this name.
+fn patterns(name: &str) -> impl Iterator<Item = String> {
+    let is_digit = |place: usize| name.as_bytes().get(place).is_some_and(u8::is_ascii_digit);
+    let starts = (0..name.len()).filter(move |it| is_digit(*it) && (*it == 0 || !is_digit(it - 1)));
+    starts.map(|start| {
+        let rest = name[start..].trim_start_matches(|c: char| c.is_ascii_digit());
+        format!("{}{{instance}}{rest}", &name[..start])
+    })
+}
