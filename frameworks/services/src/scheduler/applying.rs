@@ -49,7 +49,7 @@ pub(crate) async fn apply(
         Ok::<_, String>((it.candidates(&draft), it.claim_of_draft(&draft, calls)?, draft))
     };
     let (candidates, mut wanted, mut draft) = handle.ask(resolve).await??;
-    asking_agents::check(handle.node(), &candidates, &mut draft).await?;
+    asking_agents::check(&handle, candidates, &mut draft).await?;
     wanted.dry_run = mode == Mode::Rehearse;
     draft.volumes = claiming::claim(&handle, wanted).await?;
     if !draft.volumes.is_empty() {

@@ -1,6 +1,6 @@
 //! Asks agents about the images and the tasks of a draft. An agent that does not answer never prevents a change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::agent::{Agenting, CheckTasks, INSPECTION, InspectImage};
@@ -10,6 +10,7 @@ use futures_util::stream::iter;
 use libproc::env::Instant;
 use libproc::{AskError, Node, Pid, Upid};
 use sdk::placement::Need;
+use sdk::server::FrameworkHandle;
 use types::{AgentId, Attributes};
 
 use super::draft::Draft;
@@ -41,22 +42,23 @@ pub(super) type Agents = BTreeMap<AgentId, Pid<Agenting>>;
 /// The task of a changed app, and the agents that could get it.
 #[derive(Debug)]
 pub(super) struct Candidate {
-    app: PathId,
+    app: App,
     planned: PlannedTask,
-    bytes: usize,
     agents: Vec<AgentId>,
 }
 
 impl ServiceScheduler {
-    /// Returns the agents that could run an app, the connected ones first.
-    pub(super) fn agents_for(&self, app: &App) -> Vec<AgentId> {
+    /// Returns up to `limit` agents that could run an app, the connected ones first.
+    pub(super) fn agents_for(&self, app: &App, limit: usize) -> Vec<AgentId> {
         let spec = app.task_spec();
         let constraints: Vec<_> = spec.constraints().cloned().collect();
         let need =
             Need { resources: &spec.need, ports: self.ports_of(app), constraints: &constraints };
-        let agents = self.survey.suitable_agents(need).cloned();
-        let (connected, others): (Vec<_>, _) = agents.partition(|it| self.connected.contains(it));
-        [connected, others].concat()
+        let agents = |is_connected: bool| {
+            let suitable = self.survey.suitable_agents(need);
+            suitable.filter(move |it| self.connected.contains(*it) == is_connected)
+        };
+        agents(true).chain(agents(false)).take(limit).cloned().collect()
     }
 
     /// Returns the processes of agents that take tasks.
@@ -73,16 +75,16 @@ impl ServiceScheduler {
         agents
     }
 
-    /// Returns a task for each app of a draft that gets new instances.
+    /// Returns a task for each app of a draft that gets new instances, with its first agent.
     pub(super) fn candidates(&self, draft: &Draft) -> (Vec<Candidate>, Agents) {
         let changes = draft.preview.apps.iter();
         let changes =
             changes.filter(|it| matches!(it.kind, ActionKind::Start | ActionKind::Restart));
         let apps = changes.filter_map(|it| it.after.as_ref()).filter(|app| app.instances > 0);
         let candidate = |app: &App| {
-            let agents = self.agents_for(app);
+            let agents = self.agents_for(app, 1);
             let planned = planned(app, agents.first()?);
-            Some(Candidate { app: app.id.clone(), planned, bytes: app.bytes(), agents })
+            Some(Candidate { app: app.clone(), planned, agents })
         };
         let candidates: Vec<Candidate> = apps.filter_map(candidate).collect();
         let agents = self.processes(candidates.iter().flat_map(|it| &it.agents));
@@ -181,22 +183,33 @@ async fn inspect_one(node: &Node, query: &Query, agents: &Agents, since: Instant
 /// # Errors
 /// Returns a message about the apps that all their agents refuse, unless such apps may wait.
 pub(super) async fn check(
-    node: &Node,
-    (candidates, agents): &(Vec<Candidate>, Agents),
+    handle: &FrameworkHandle<ServiceScheduler>,
+    (mut candidates, agents): (Vec<Candidate>, Agents),
     draft: &mut Draft,
 ) -> Result<(), String> {
-    let first = candidates.iter().flat_map(|it| it.agents.first().map(|agent| (it, agent)));
-    let mut verdicts = ask(node, first.collect(), agents).await;
-    let is_refused = |it: &&Candidate| {
-        verdicts.get(&it.app).is_some_and(|all| all.iter().any(|one| one.refusal.is_some()))
-    };
-    let refused = candidates.iter().filter(is_refused);
-    let others = refused.flat_map(|it| it.agents.iter().skip(1).map(move |agent| (it, agent)));
-    for (app, more) in ask(node, others.collect(), agents).await {
-        verdicts.entry(app).or_default().extend(more);
+    let first = candidates.iter().flat_map(|it| it.agents.iter().map(move |agent| (it, agent)));
+    let mut verdicts = ask(handle.node(), first.collect(), &agents).await;
+    let refused = verdicts.iter().filter(|(_, all)| all.iter().any(|it| it.refusal.is_some()));
+    let refused: BTreeSet<PathId> = refused.map(|(app, _)| app.clone()).collect();
+    if !refused.is_empty() {
+        let widen = move |scheduler: &mut ServiceScheduler, _: &mut sdk::Calls| {
+            for it in candidates.iter_mut().filter(|it| refused.contains(&it.app.id)) {
+                let mut others = scheduler.agents_for(&it.app, usize::MAX);
+                others.retain(|other| !it.agents.contains(other));
+                it.agents.extend(others);
+            }
+            (scheduler.processes(candidates.iter().flat_map(|it| &it.agents)), candidates)
+        };
+        let agents;
+        (agents, candidates) = handle.ask(widen).await?;
+        let others = candidates.iter();
+        let others = others.flat_map(|it| it.agents.iter().skip(1).map(move |agent| (it, agent)));
+        for (app, more) in ask(handle.node(), others.collect(), &agents).await {
+            verdicts.entry(app).or_default().extend(more);
+        }
     }
     let mut errors = Vec::new();
-    for Candidate { app, agents, .. } in candidates {
+    for Candidate { app: App { id: app, .. }, agents, .. } in &candidates {
         let Some(verdicts) = verdicts.get(app) else { continue };
         let refusals: Vec<&String> = verdicts.iter().flat_map(|it| &it.refusal).collect();
         let warnings = verdicts.first().into_iter().flat_map(|it| &it.warnings);
@@ -225,7 +238,7 @@ async fn ask(
     let mut bytes: BTreeMap<&AgentId, usize> = BTreeMap::new();
     for (candidate, agent) in pairs {
         let sum = bytes.entry(agent).or_default();
-        *sum += candidate.bytes;
+        *sum += candidate.app.bytes();
         batches.entry((agent, *sum / MESSAGE_MAX)).or_default().push(candidate);
     }
     let since = Instant::now();
@@ -238,7 +251,7 @@ async fn ask(
     let answers: Vec<_> = answers.buffered(PARALLEL).collect().await;
     let mut verdicts: BTreeMap<PathId, Vec<Verdict>> = BTreeMap::new();
     for (candidate, verdict) in answers.into_iter().flatten().flatten() {
-        verdicts.entry(candidate.app.clone()).or_default().push(verdict);
+        verdicts.entry(candidate.app.id.clone()).or_default().push(verdict);
     }
     verdicts
 }

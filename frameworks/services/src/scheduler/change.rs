@@ -184,6 +184,7 @@ impl ServiceScheduler {
             }
         }
         for app in apps.values_mut().flatten() {
+            self.keep_digest(app);
             if self.runs_otherwise(app) {
                 calls.claim(&mut app.user)?;
             }

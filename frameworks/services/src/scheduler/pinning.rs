@@ -15,6 +15,9 @@ use crate::request::{Existing, Inspected, Note, Pull};
 /// Beginning of the names of images that a client has built. No registry has them.
 const BUILT: &str = "built.invalid/";
 
+/// Maximum number of agents in a question. Those of earlier versions cannot answer it.
+const CANDIDATES: usize = 32;
+
 /// A question to agents about an image.
 #[derive(Debug)]
 pub(super) struct Query {
@@ -86,6 +89,19 @@ impl ServiceScheduler {
         stored.has_image_of(app).then_some(&**stored)
     }
 
+    /// Gives an app with data its stored digest, if the client has sent none and asks for no pull. Clients of earlier releases
+    /// know no digests, and would start the data with whatever the tag refers to.
+    pub(super) fn keep_digest(&self, app: &mut App) {
+        let is_open = app.docker().is_some_and(|it| !it.force_pull_image);
+        if is_open
+            && app.pinned_digest().is_none()
+            && app.has_data()
+            && let Some(stored) = self.with_same_image(app)
+        {
+            app.pin_like(stored);
+        }
+    }
+
     /// Returns the image that an app has had under its present name, and whether the app has data.
     fn known(&self, app: &App, name: &str, draft: &Draft) -> (Option<ImageFacts>, bool) {
         let project = draft.group.as_ref().and_then(|group| self.project(group));
@@ -101,7 +117,12 @@ impl ServiceScheduler {
             Ok(facts) => Some(facts.clone()),
             Err(problem) => Some(problem.pulled.as_deref().cloned().unwrap_or_default()),
         };
-        let known = pinned.map(|it| it.facts.clone()).or_else(of_label).or_else(pulled);
+        let pinned = pinned.map(|it| it.facts.clone());
+        let (with_digest, without) = match pinned {
+            Some(facts) if facts.digest.is_empty() => (None, Some(facts)),
+            pinned => (pinned, None),
+        };
+        let known = with_digest.or_else(of_label).or_else(pulled).or(without);
         (known, had_data || app.has_data())
     }
 
@@ -118,7 +139,8 @@ impl ServiceScheduler {
             }
             let (known, has_data) = self.known(app, name, draft);
             // Data that a release without digests has left belongs to the image on its agent.
-            if known.is_none() && pull != Pull::Always && has_data {
+            let lacks_digest = known.as_ref().is_none_or(|it| it.digest.is_empty());
+            if lacks_digest && pull != Pull::Always && has_data {
                 let service = self.service(&app.id).filter(|_| self.with_same_image(app).is_some());
                 let members = service.into_iter().flat_map(|it| &it.members);
                 let mut agents = members.filter_map(|id| Some(&self.instance(*id)?.place.agent_id));
@@ -130,7 +152,7 @@ impl ServiceScheduler {
             if (known.is_none() || pull != Pull::Missing)
                 && !draft.request.images.contains_key(name)
             {
-                by_name.entry(name.clone()).or_insert_with(|| self.agents_for(app));
+                by_name.entry(name.clone()).or_insert_with(|| self.agents_for(app, CANDIDATES));
             }
         }
         let query = |(name, agents)| Query { name, pulled_by: None, agents };
@@ -167,6 +189,13 @@ impl ServiceScheduler {
         };
         let facts = match choose(Situation { known, stays, answer }) {
             Choice::Use(facts) => Some(facts),
+            Choice::Outdated(facts) if facts.digest.is_empty() => {
+                let text = format!(
+                    "keeps the image that its agent has: {update} gives it the present {name}"
+                );
+                draft.notes.push(Note::info(&id, text));
+                Some(facts)
+            }
             Choice::Outdated(facts) => {
                 let why = if has_data { ", because it has data" } else { "" };
                 let text = format!(

@@ -125,8 +125,8 @@ fn digests_are_kept_while_the_registry_fails() {
 #[test]
 fn data_from_before_digests_keeps_the_image_of_its_agent() {
     let mut stage = stage(3, 1, 4.0);
-    let earlier = serde_json::from_str(&shop(Pull::Newer, facts("")).json).unwrap();
-    apply(&mut stage, earlier).unwrap();
+    let earlier: Value = serde_json::from_str(&shop(Pull::Newer, facts("")).json).unwrap();
+    apply(&mut stage, earlier.clone()).unwrap();
     assert!(stage.until(HOUR, is_calm));
     stage.visit(|scheduler, calls| {
         let mut draft = scheduler.draft(shop(Pull::Newer, facts("2")), calls).unwrap();
@@ -138,6 +138,10 @@ fn data_from_before_digests_keeps_the_image_of_its_agent() {
     });
     assert!(stage.until(HOUR, is_calm));
     assert_eq!(running(&stage), ["@1", "@2"]);
+    // A client without digests does not take it away.
+    apply(&mut stage, earlier).unwrap();
+    assert!(stage.until(HOUR, is_calm));
+    assert_eq!(running(&stage), ["@1", ""]);
 }
 
 #[test]

@@ -31,6 +31,8 @@ use crate::{commands, exit, output};
 ///
 /// Services that the file no longer contains keep running, unless --remove-orphans is set.
 #[derive(Debug, clap::Args)]
+// In Docker, -V renews volumes. It must not print the version and report success.
+#[command(disable_version_flag = true)]
 #[command(after_help = "\
 Examples:
   tepui compose up
