@@ -11,3 +11,5 @@ pub const NO_LEADER: &str = "no_leader";
 pub const NOT_CONNECTED: &str = "not_connected";
 /// 401: the access token has expired, was revoked, or is from another cluster.
 pub const INVALID_TOKEN: &str = "invalid_token";
+/// 401: no known key has signed the ID token. The master reads the keys of the issuer again, so a retry may succeed.
+pub const UNKNOWN_KEY: &str = "unknown_key";

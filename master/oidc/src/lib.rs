@@ -17,9 +17,16 @@ const TEXT_MAX: u64 = 1 << 20;
 /// Timeout for requests to the OpenID Connect issuer.
 const ANSWER: Duration = Duration::from_secs(20);
 /// Minimum time between two requests to the issuer. Any client can cause a request with a token that names an unknown key.
-const PAUSE: Duration = Duration::from_secs(5);
+const PAUSE: Duration = Duration::from_secs(2);
 /// Time after which the keys are read again.
 const REFRESH: Duration = Duration::from_secs(600);
+
+/// Issuers at which anyone can have an account.
+const SHARED: [&str; 3] = [
+    "https://token.actions.githubusercontent.com",
+    "https://accounts.google.com",
+    "https://gitlab.com",
+];
 
 /// Starts reading the keys of the issuer with an HTTPS client.
 ///
@@ -29,6 +36,12 @@ pub fn watch(settings: OidcSettings, client: Agent) -> Result<Arc<OidcIssuer>> {
     let urls = [Some(&settings.issuer), settings.keys.as_ref()];
     for url in urls.into_iter().flatten() {
         check_url(url)?;
+    }
+    if settings.required.is_empty() && SHARED.contains(&settings.issuer.as_str()) {
+        tracing::warn!(
+            issuer = %settings.issuer,
+            "anyone can get a token of this issuer, and has the grants of `*`: set `required` in the file of --oidc"
+        );
     }
     let issuer = Arc::new(OidcIssuer::new(settings));
     let kept = issuer.clone();
@@ -62,11 +75,13 @@ fn keep_keys(client: &Agent, issuer: &OidcIssuer) {
                 }
                 issuer.set_keys(keys);
             }
-            Err(error) if !is_failing => {
+            Err(error) => {
                 let error = format!("{error:#}");
-                tracing::warn!(issuer = %name, %error, "could not read the keys for OpenID Connect");
+                if !is_failing {
+                    tracing::warn!(issuer = %name, %error, "could not read the keys for OpenID Connect");
+                }
+                issuer.set_failure(error);
             }
-            Err(_) => {} // logged once per outage
         }
         is_failing = has_failed;
         std::thread::sleep(PAUSE);

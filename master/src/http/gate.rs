@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::access::{Mode, Object, OidcIssuer, Permission, Rules, TokenLifetime};
+use api::access::{Jws, Mode, Object, OidcIssuer, Permission, Rules, TokenLifetime};
 use api::authentication::{Authentication, Principal, Realm, Token};
 use api::authority::{Grants, Requester};
 use libproc::env::unix_ms;
@@ -89,7 +89,7 @@ fn by_token(
             Some(Err(ended)) => return Err(invalid_token(&ended.to_string())),
             None => {}
         }
-        match oidc.and_then(|issuer| issuer.user(shown, unix_ms())) {
+        match oidc.and_then(|issuer| issuer.identify(shown, unix_ms())) {
             Some(Ok(user)) => {
                 let lifetime = TokenLifetime { issued: Some(user.issued), expires: user.expires };
                 let checked = rules.tokens.check(&user.name, lifetime, unix_ms());
@@ -97,8 +97,17 @@ fn by_token(
                 let groups = user.groups;
                 return Ok(Some((Principal(user.name), Token { groups, lifetime })));
             }
-            Some(Err(why)) => return Err(invalid_token(&why)),
+            Some(Err(refusal)) if refusal.lacks_key => {
+                return Err(invalid_token(&refusal.why).with_code(api::error_code::UNKNOWN_KEY));
+            }
+            Some(Err(refusal)) => return Err(invalid_token(&refusal.why)),
             None => {}
+        }
+        if let Some((oidc, token)) = oidc.zip(Jws::of_header(shown))
+            && let Some(named) = token.unverified("iss")
+        {
+            let trusted = &oidc.settings().issuer;
+            return Err(invalid_token(&format!("its issuer is {named:.200}, not {trusted}")));
         }
         if rules.tokens.could_issue(shown) {
             return Err(invalid_token("it is from another cluster"));

@@ -65,6 +65,18 @@ impl Jws {
         })
     }
 
+    /// Parses the value of an `Authorization` header. `None`: it does not contain such a token.
+    pub fn of_header(authorization: &str) -> Option<Jws> {
+        let (scheme, token) = authorization.trim().split_once(' ')?;
+        scheme.eq_ignore_ascii_case("bearer").then(|| Jws::parse(token))?
+    }
+
+    /// Returns the time at which the token claims to expire, in seconds since 1970. It is not verified.
+    pub fn expires(&self) -> Option<u64> {
+        let claims: Value = serde_json::from_slice(&self.claims).ok()?;
+        Some(claims.get("exp")?.as_f64()? as u64)
+    }
+
     /// Returns the id of its key. `None`: the token does not name one.
     pub fn key_id(&self) -> Option<&str> {
         self.header.kid.as_deref()
@@ -96,12 +108,14 @@ impl JwsKey {
         if text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
+        // Some issuers write a zero before a number whose highest bit is set.
+        let number = |name| Some(bytes(name)?.into_iter().skip_while(|it| *it == 0).collect());
         let point = || Some([&[4][..], &bytes("x")?, &bytes("y")?].concat()); // not compressed
         let key = match (text("kty")?, text("crv")) {
             ("OKP", Some("Ed25519")) => Key::Ed25519(bytes("x")?),
             ("EC", Some("P-256")) => Key::P256(point()?),
             ("EC", Some("P-384")) => Key::P384(point()?),
-            ("RSA", _) => Key::Rsa { n: bytes("n")?, e: bytes("e")? },
+            ("RSA", _) => Key::Rsa { n: number("n")?, e: number("e")? },
             _ => return None,
         };
         Some(JwsKey { id: text("kid").map(str::to_owned), key })

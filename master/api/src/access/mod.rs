@@ -15,7 +15,7 @@ mod token;
 pub use acls::{Acls, ENDPOINTS, InvalidAcls};
 pub use jws::{Jws, JwsKey};
 pub use messages::{AccessChange, AccessQuestion, AccessSummary};
-pub use oidc::{OidcIssuer, OidcSettings, OidcUser};
+pub use oidc::{OidcIssuer, OidcRefusal, OidcSettings, OidcUser};
 pub use permission::{Permission, UnknownPermission};
 pub(crate) use rules::check_grants;
 pub use rules::{

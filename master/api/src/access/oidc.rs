@@ -1,5 +1,6 @@
 //! Tokens of an issuer of OpenID Connect, with which users prove their name.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -29,6 +30,9 @@ pub struct OidcSettings {
     /// Claim with the groups of a user.
     #[serde(default = "groups")]
     pub groups: String,
+    /// Claims that tokens must have, each with a value or a list of accepted ones.
+    #[serde(default)]
+    pub required: BTreeMap<String, Value>,
     /// Start of all names and groups, so that no user can have the name of another client.
     #[serde(default = "prefix")]
     pub prefix: String,
@@ -65,6 +69,16 @@ pub struct OidcUser {
     pub expires: u64,
 }
 
+/// The reason why a token of the issuer is refused.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OidcRefusal {
+    /// The reason, for people.
+    pub why: String,
+    /// True if no known key has signed it. The keys are being read again, so the token may be accepted in a moment.
+    pub lacks_key: bool,
+}
+
 /// Verifies the tokens of an issuer.
 #[derive(Debug)]
 pub struct OidcIssuer {
@@ -79,6 +93,8 @@ struct Known {
     keys: Arc<[JwsKey]>,
     /// Whether a token has named an unknown key.
     are_outdated: bool,
+    /// Why the last attempt to read the keys has failed. `None`: it has not.
+    failure: Option<String>,
 }
 
 impl OidcIssuer {
@@ -94,7 +110,13 @@ impl OidcIssuer {
 
     /// Replaces the public keys.
     pub fn set_keys(&self, keys: Vec<JwsKey>) {
-        self.known().keys = keys.into();
+        let mut known = self.known();
+        (known.keys, known.failure) = (keys.into(), None);
+    }
+
+    /// Records why the keys could not be read. The known ones stay valid.
+    pub fn set_failure(&self, why: String) {
+        self.known().failure = Some(why);
     }
 
     /// Waits until a token names an unknown key, but not longer than this.
@@ -110,14 +132,28 @@ impl OidcIssuer {
     /// # Errors
     /// The token is invalid, for this reason.
     pub fn user(&self, authorization: &str, now_ms: u64) -> Option<Result<OidcUser, String>> {
-        let (scheme, token) = authorization.trim().split_once(' ')?;
-        let token = Jws::parse(token).filter(|_| scheme.eq_ignore_ascii_case("bearer"))?;
-        let is_ours = token.unverified("iss")? == self.settings.issuer;
-        is_ours.then(|| self.verified(&token, now_ms / 1_000))
+        Some(self.identify(authorization, now_ms)?.map_err(|refusal| refusal.why))
     }
 
-    fn verified(&self, token: &Jws, now: u64) -> Result<OidcUser, String> {
-        let claims = self.claims(token)?;
+    /// Like [`user`](OidcIssuer::user), and tells whether a refusal may pass.
+    ///
+    /// # Errors
+    /// The token is invalid.
+    pub fn identify(
+        &self,
+        authorization: &str,
+        now_ms: u64,
+    ) -> Option<Result<OidcUser, OidcRefusal>> {
+        let token = Jws::of_header(authorization)?;
+        let is_ours = token.unverified("iss")? == self.settings.issuer;
+        is_ours.then(|| {
+            let claims = self.claims(&token).map_err(|why| OidcRefusal { why, lacks_key: true })?;
+            let user = self.user_of(&claims, now_ms / 1_000);
+            user.map_err(|why| OidcRefusal { why, lacks_key: false })
+        })
+    }
+
+    fn user_of(&self, claims: &Map<String, Value>, now: u64) -> Result<OidcUser, String> {
         let OidcSettings { audience, claim, groups, prefix, .. } = &self.settings;
         let time = |name: &str| {
             let seconds = claims.get(name).and_then(Value::as_f64)?;
@@ -133,7 +169,13 @@ impl OidcIssuer {
         if !texts(claims.get("aud")).contains(&audience.as_str()) {
             return Err(format!("it is not for the audience {audience}"));
         }
-        let name = claims.get(claim).and_then(Value::as_str);
+        for (name, accepted) in &self.settings.required {
+            let found = values(find(claims, name));
+            if !values(Some(accepted)).iter().any(|value| found.contains(value)) {
+                return Err(format!("its claim `{name}` does not have the required value"));
+            }
+        }
+        let name = find(claims, claim).and_then(Value::as_str);
         let name = name.ok_or_else(|| format!("it has no claim `{claim}` with a name"))?;
         // Users can often enter any address, which the issuer then verifies.
         let is_unverified = |name: &&str| claims.get(*name).is_some_and(is_denial);
@@ -145,7 +187,7 @@ impl OidcIssuer {
         }
         let name = format!("{prefix}{name}");
         check_client(&name).map_err(|error| error.to_string())?;
-        let groups = texts(claims.get(groups)).into_iter();
+        let groups = texts(find(claims, groups)).into_iter();
         Ok(OidcUser {
             name,
             groups: groups.map(|group| format!("{prefix}{GROUP}{group}")).collect(),
@@ -161,16 +203,23 @@ impl OidcIssuer {
             let (named, id) = (token.key_id(), key.id.as_deref());
             named.is_none() || id.is_none() || named == id
         };
-        let mut named = keys.iter().filter(is_named).peekable();
-        if named.peek().is_none() {
-            self.known().are_outdated = true;
-            self.outdated.notify_all();
-            return Err(
-                "the master does not know its key yet; try again in some seconds".to_owned()
-            );
+        let named: Vec<&JwsKey> = keys.iter().filter(is_named).collect();
+        if let Some(claims) = named.iter().find_map(|key| token.verified(key)) {
+            return Ok(claims);
         }
-        let claims = named.find_map(|key| token.verified(key));
-        claims.ok_or_else(|| "its signature is wrong".to_owned())
+        // An issuer can also give a new key the id of the old one.
+        let mut known = self.known();
+        known.are_outdated = true;
+        self.outdated.notify_all();
+        Err(match &known.failure {
+            Some(why) => format!("the master cannot read the keys of the issuer: {why}"),
+            None if named.is_empty() => {
+                "the master does not know its key: the issuer does not publish it, or it is not for RSA, Ed25519, P-256 or \
+                 P-384"
+                    .to_owned()
+            }
+            None => "its signature is wrong".to_owned(),
+        })
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
@@ -187,13 +236,27 @@ fn is_denial(claim: &Value) -> bool {
     }
 }
 
+/// Returns a claim by its name, or else by a path such as `realm_access.roles`. Names can contain dots, as URLs do.
+fn find<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    claims.get(path).or_else(|| {
+        path.match_indices('.').find_map(|(dot, _)| {
+            find(claims.get(&path[..dot])?.as_object()?, &path[dot + 1..])
+        })
+    })
+}
+
+/// Returns the items of a claim that is a list, or else the claim alone.
+fn values(claim: Option<&Value>) -> &[Value] {
+    match claim {
+        Some(Value::Array(items)) => items,
+        Some(Value::Null) | None => &[],
+        Some(value) => std::slice::from_ref(value),
+    }
+}
+
 /// Returns the texts of a claim that is a text or a list.
 fn texts(claim: Option<&Value>) -> Vec<&str> {
-    match claim {
-        Some(Value::Array(texts)) => texts.iter().filter_map(Value::as_str).collect(),
-        Some(Value::String(text)) => vec![text],
-        _ => Vec::new(),
-    }
+    values(claim).iter().filter_map(Value::as_str).collect()
 }
 
 #[cfg(test)]
@@ -255,7 +318,7 @@ mod tests {
             (json!({"iat": 961}), "it is not valid yet"),
             (json!({"aud": "other"}), "it is not for the audience tepui"),
             (json!({"sub": 7}), "it has no claim `sub` with a name"),
-            (json!({"sub": "a b"}), "`oidc:a b` cannot be the name"),
+            (json!({"sub": "a "}), "`oidc:a ` cannot be the name"),
             (json!({"sub": "group:dev"}), "`group:dev` would be"),
         ] {
             let refused = user(changed).unwrap().unwrap_err();
@@ -270,6 +333,28 @@ mod tests {
         );
         let refused = issuer.user(&forged, 0).unwrap().unwrap_err();
         assert_eq!(refused, "its signature is wrong");
+    }
+
+    #[test]
+    fn nested_and_required_claims_are_found() {
+        let issuer = issuer(json!({
+            "issuer": "i", "audience": "a", "groups": "resource_access.tepui.example.roles",
+            "required": {"repository_owner": ["acme", "other"], "realm.is_staff": true},
+        }));
+        let user = |owner: Value, is_staff: bool| {
+            let claims = json!({
+                "iss": "i", "aud": "a", "exp": 9, "sub": "repo:a/b:environment:Prod EU",
+                "resource_access": {"tepui.example": {"roles": ["Platform Team"]}},
+                "repository_owner": owner, "realm": {"is_staff": is_staff},
+            });
+            issuer.user(&shown(1, &claims), 0).unwrap()
+        };
+        let known = user(json!("acme"), true).unwrap();
+        assert_eq!(known.name, "oidc:repo:a/b:environment:Prod EU");
+        assert_eq!(known.groups, ["oidc:group:Platform Team"]);
+        for (owner, is_staff) in [(json!("acme2"), true), (Value::Null, true), (json!("acme"), false)] {
+            assert!(user(owner, is_staff).unwrap_err().contains("required value"));
+        }
     }
 
     #[test]

@@ -85,7 +85,7 @@ pub enum InvalidGrant {
     Level(String),
     /// The name of the client is empty, too long or reserved.
     #[error(
-        "`{0}` cannot be the name of a client: expected 1 to {NAME_MAX} bytes without white space, and not `secret`"
+        "`{0}` cannot be the name of a client: expected 1 to {NAME_MAX} bytes, with spaces only between words, and not `secret`"
     )]
     Who(String),
     /// Operators are responsible for the whole cluster.
@@ -157,12 +157,12 @@ const NOBODY: &str = "nobody";
 /// Checks that a name can be that of a client or group.
 ///
 /// # Errors
-/// The name is empty, too long, contains white space, or is reserved.
+/// The name is empty, too long, contains white space other than spaces between words, or is reserved.
 pub fn check_client(name: &str) -> Result<(), InvalidGrant> {
-    let is_odd = |c: char| c.is_whitespace() || c.is_control();
+    let is_odd = |c: char| c != ' ' && (c.is_whitespace() || c.is_control());
     // `secret` stands for nodes, which can do everything.
     let is_invalid = name.is_empty() || name.len() > NAME_MAX || name == "secret";
-    if is_invalid || name.contains(is_odd) {
+    if is_invalid || name.contains(is_odd) || name.trim() != name {
         return Err(InvalidGrant::Who(name.chars().take(80).collect()));
     }
     Ok(())
@@ -342,9 +342,8 @@ impl Rules {
     /// Adds a grant, in place of an earlier one for the same client and role.
     pub fn grant(&mut self, grant: Grant) {
         self.revoke(&grant.who, Some(&grant.role));
-        self.grants.push(grant);
-        let key = |it: &Grant| (it.who.clone(), it.role.clone());
-        self.grants.sort_by_key(key);
+        let is_before = |it: &Grant| (&it.who, &it.role) < (&grant.who, &grant.role);
+        self.grants.insert(self.grants.partition_point(is_before), grant);
     }
 
     /// Removes the grants of a client for a role, or all. Returns how many there were.
@@ -462,6 +461,10 @@ fn refusal(
         }
         Some((Lack::Role, _)) | None => {
             let name = names.first().copied().unwrap_or(EVERYONE);
+            let name = match name.contains(' ') {
+                true => format!("'{}'", name.replace('\'', r"'\''")),
+                false => name.to_owned(),
+            };
             let has = of_role.map_or_else(String::new, |grant| format!("{}, and ", grant.text()));
             let (role, reach) = match scope {
                 Some(role) => (format!(" --role={role}"), ""),

@@ -115,9 +115,7 @@ impl TokenKeys {
     }
 
     fn token(&self, authorization: &str) -> Option<Jws> {
-        let (scheme, token) = authorization.trim().split_once(' ')?;
-        let is_token = !self.public.is_empty() && scheme.eq_ignore_ascii_case("bearer");
-        is_token.then(|| Jws::parse(token))?
+        Jws::of_header(authorization).filter(|_| !self.public.is_empty())
     }
 
     /// Returns the client that an `Authorization` header identifies, and the lifetime of its token. `None`: it contains no
