@@ -71,6 +71,7 @@ use crate::network::forwarder::Forwarding;
 use crate::network::names::ServiceNames;
 use crate::recovery::Recovery;
 use crate::registration::{Due, Registration};
+use crate::sessions::session_access::SessionClients;
 use crate::status_updates::{Forward, StatusUpdates, Taken};
 use crate::token::{ExecutorKeys, TokenKey};
 use crate::volumes::Volumes;
@@ -92,6 +93,7 @@ pub(crate) struct Agent {
     pub(crate) events: Option<UnboundedReceiver<LauncherEvent>>,
     pub(crate) registration: Registration,
     pub(crate) updates: StatusUpdates,
+    pub(crate) session_clients: SessionClients,
     pub(crate) state: AgentState,
     pub(crate) checkpoints: Checkpoints,
     /// Executors of the previous agent that have not been handled yet.
@@ -211,6 +213,7 @@ impl Agent {
         Ok(Agent {
             identity,
             at: address,
+            session_clients: SessionClients::default(),
             address: (address.ip(), said),
             left,
             checkpoints: Checkpoints::new(store, stored),

@@ -1,10 +1,13 @@
 //! Permissions of a client for an open session. They can end before the session: grants are removed, and tokens expire.
 
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use api::access::Permission;
+use api::agent::RenewSessions;
 use api::authority::{NotAllowed, Requester};
 use libproc::env::unix_ms;
+use libproc::prelude::*;
 
 use crate::agent::Agent;
 
@@ -14,16 +17,25 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The client of a session, and the permissions that the session requires.
 #[derive(Debug)]
 pub(crate) struct SessionAccess {
-    client: Requester,
+    client: Arc<Mutex<Requester>>,
     /// Each permission, with the user whose processes or files it is for. `None`: the user of the agent.
     needed: Vec<(Permission, Option<String>)>,
 }
 
+/// The clients of all open sessions, whose tokens can be renewed.
+#[derive(Debug, Default)]
+pub(crate) struct SessionClients(Mutex<Vec<Weak<Mutex<Requester>>>>);
+
+fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
+    value.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 impl SessionAccess {
     fn check(&self) -> Result<(), NotAllowed> {
-        self.client.check_token(unix_ms())?;
+        let client = lock(&self.client);
+        client.check_token(unix_ms())?;
         for (permission, user) in &self.needed {
-            self.client.check_for(*permission, user.as_deref())?;
+            client.check_for(*permission, user.as_deref())?;
         }
         Ok(())
     }
@@ -61,7 +73,25 @@ impl Agent {
             let user = user.filter(|_| self.options.switch_user);
             (permission, user.map(str::to_owned))
         });
-        let access = SessionAccess { client, needed: needed.collect() };
-        access.check().map(|()| access)
+        let access =
+            SessionAccess { client: Arc::new(Mutex::new(client)), needed: needed.collect() };
+        access.check()?;
+        let mut clients = lock(&self.session_clients.0);
+        clients.retain(|client| client.strong_count() > 0);
+        clients.push(Arc::downgrade(&access.client));
+        Ok(access)
+    }
+}
+
+impl Handler<RenewSessions> for Agent {
+    type Result = ();
+    fn handle(&mut self, message: RenewSessions, ctx: &mut Context<Self>) {
+        let sender = self.requester(ctx);
+        for client in lock(&self.session_clients.0).iter().filter_map(Weak::upgrade) {
+            let mut client = lock(&client);
+            if let Some(renewed) = client.renewed_from(message.expires, &sender) {
+                *client = renewed;
+            }
+        }
     }
 }

@@ -300,7 +300,7 @@ impl ClusterClient {
     /// Fails if a secret is set, but the server does not prove that it knows the secret. It could misuse the token.
     pub(crate) async fn authorization(&self) -> Result<Option<String>> {
         if let Some(relay) = &self.route.relay {
-            return Ok(Some(relay.authorization.clone()));
+            return Ok(Some(relay.authorization()));
         }
         let authorization = self.security().http_authorization();
         if authorization.is_some() {

@@ -99,7 +99,7 @@ impl NodePages {
         match root {
             Some(root) => NodePages::through(client, root, name).await,
             None if relay.addresses.contains(&address) => {
-                let authorization = Some(relay.authorization.clone());
+                let authorization = Some(relay.authorization());
                 Ok(NodePages::at(address, name, security, authorization))
             }
             None => Err(not_listed(&name, client.name())),
@@ -183,7 +183,10 @@ impl NodePages {
         connection.ready().await.map_err(broken)?;
         let mut request = Request::get(format!("{}{path}", self.root));
         request = request.header("host", self.server.to_string());
-        if let Some(authorization) = &self.authorization {
+        let relay = self.client.as_ref().and_then(|client| client.route.relay.as_ref());
+        if let Some(authorization) =
+            relay.map(|it| it.authorization()).or(self.authorization.clone())
+        {
             request = request.header("authorization", authorization);
         }
         let request = request.body(Empty::new());

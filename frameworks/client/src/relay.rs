@@ -25,8 +25,6 @@ pub(crate) struct Relay {
     pub(crate) masters: HttpMaster,
     /// All masters that the user or the leading master has named. At least one.
     pub(crate) addresses: Vec<SocketAddr>,
-    /// Value of the `Authorization` header.
-    pub(crate) authorization: String,
     /// The name and the grants that belong to the token. `None`: no master was running.
     pub(crate) access: Option<AccessSummary>,
     /// True if another master can take over.
@@ -44,9 +42,6 @@ impl Relay {
         patience: Duration,
     ) -> Result<Relay> {
         let name = options.master_name();
-        let authorization = sdk::security::read_authorization(token_file);
-        let authorization =
-            authorization.map_err(|why| ErrorKind::Invalid.error(why.to_string()))?;
         let (mut addresses, mut zookeeper) = (Vec::new(), None);
         match elected(&name)? {
             Some(Masters::ZooKeeper(url)) => {
@@ -69,12 +64,12 @@ impl Relay {
         let first = first.and_then(|at| HttpMaster::secured(&at.to_string(), security).ok());
         let unknown = || ErrorKind::Invalid.error(format!("the master at {name} has no address"));
         let masters = first.ok_or_else(unknown)?.among(addresses[1..].to_vec());
-        let masters = masters.authorization(Some(authorization.clone()));
+        let masters = masters.token_file(token_file);
+        let masters = masters.map_err(|why| ErrorKind::Invalid.error(why.to_string()))?;
         let mut relay = Relay {
             has_election: zookeeper.is_some() || addresses.len() > 1,
             masters: zookeeper.into_iter().fold(masters, HttpMaster::following),
             addresses,
-            authorization,
             access: None,
             name,
         };
@@ -107,6 +102,11 @@ impl Relay {
         self.masters.last_leader().unwrap_or(self.addresses[0])
     }
 
+    /// Returns the present value of the `Authorization` header.
+    pub(crate) fn authorization(&self) -> String {
+        self.masters.authorization_header().unwrap_or_default()
+    }
+
     /// Explains why a request to `who` has failed.
     pub(crate) fn explain(&self, who: &str, error: HttpError) -> Error {
         explain(&self.name, who, error)
@@ -118,7 +118,7 @@ fn explain(name: &str, who: &str, error: HttpError) -> Error {
     let no_leader = |why| ErrorKind::NoLeader.error(format!("no master leads at {name}: {why}"));
     let invalid_token = |why: &str| {
         ErrorKind::Unauthenticated.error(format!(
-            "the master at {name} does not accept the access token: {why}. `tepui admin token` issues a new one"
+            "the master at {name} does not accept the access token: {why}. Log in again, or get a new one by `tepui admin token`"
         ))
     };
     let HttpError::Status { status, code, text } = &error else {
@@ -132,7 +132,7 @@ fn explain(name: &str, who: &str, error: HttpError) -> Error {
     match (code, *status) {
         (Some(error_code::NO_LEADER), _) => no_leader(&HttpError::NoLeader),
         (Some(error_code::NOT_CONNECTED), _) => Error::of_ask(who, AskError::Unreachable),
-        (Some(error_code::INVALID_TOKEN), _) => {
+        (Some(error_code::INVALID_TOKEN | error_code::UNKNOWN_KEY), _) => {
             invalid_token(text.split_once(": ").map_or(text, |(_, why)| why))
         }
         (_, StatusCode::FORBIDDEN) => {

@@ -6,12 +6,15 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use api::agent::{Agenting, Attach, Exec};
+use api::access::Jws;
+use api::agent::{Agenting, Attach, Exec, RenewSessions};
+use api::master::GetMaster;
 use api::session::{Attached, Attending, Input, Resize, SessionError, Sessioning, Signal};
 use api::web_session::{FromSession, PROTOCOL, ToSession, decode, encode};
 use futures_util::{SinkExt as _, Stream, StreamExt as _};
 use libproc::http::Connection;
 use libproc::prelude::*;
+use sdk::HttpMaster;
 use sdk::http::HttpError;
 use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Error, Message};
@@ -23,8 +26,17 @@ use crate::relay::Relay;
 
 /// Maximum time for the master to accept a session, before the agent opens it.
 const OPENING: Duration = Duration::from_secs(10);
+/// Interval at which a session looks for a renewed access token.
+const RENEWAL: Duration = Duration::from_secs(1);
 
 impl ClusterClient {
+    /// Returns why the master no longer accepts the access token. `None`: it does, does not answer, or there is no token.
+    pub async fn token_refusal(&self) -> Option<crate::Error> {
+        let relay = self.route.relay.as_ref()?;
+        let error = relay.masters.ask("", GetMaster {}, RENEWAL).await.err()?;
+        Some(relay.explain("the master", error)).filter(crate::Error::is_denied)
+    }
+
     /// Runs a command or a copy beside a task. The client in `exec` is a process on [`node`](ClusterClient::node).
     ///
     /// # Errors
@@ -74,12 +86,13 @@ async fn socket(
     cluster: &ClusterClient,
     relay: &Relay,
     agent: SocketAddr,
+    authorization: &str,
 ) -> Result<WebSocketStream<Connection>, HttpError> {
     let master = relay.masters.find_leader(OPENING).await?;
     let uri = format!("ws://{master}/agents/{agent}/session").parse();
     let request = ClientRequestBuilder::new(uri.map_err(|_| HttpError::Unreachable)?)
         .with_sub_protocol(PROTOCOL)
-        .with_header("Authorization", &relay.authorization);
+        .with_header("Authorization", authorization);
     let opening = async {
         let stream = libproc::http::connect(master, cluster.security()).await;
         match client_async(request, stream.map_err(|_| HttpError::Unreachable)?).await {
@@ -103,7 +116,8 @@ async fn open(
     client: Pid<Attending>,
     first: ToSession,
 ) -> Result<Result<Attached, SessionError>, HttpError> {
-    let (node, mut socket) = (&cluster.node, socket(cluster, relay, agent).await?);
+    let (node, authorization) = (&cluster.node, relay.authorization());
+    let mut socket = socket(cluster, relay, agent, &authorization).await?;
     let sent = socket.send(Message::binary(encode(&first))).await;
     sent.map_err(|_| HttpError::Lost)?;
     let terminal = match next(&mut socket).await {
@@ -115,11 +129,31 @@ async fn open(
     let session = node.spawn_anonymous(StandIn(sender));
     let forwarding = forward(socket, outgoing, node.clone(), client);
     let (node, stand_in) = (node.clone(), session.clone());
+    let renewing = renew(relay.masters.clone(), agent, authorization);
     tokio::task::spawn_local(async move {
-        forwarding.await;
+        tokio::select! {
+            () = forwarding => {}
+            () = renewing => {}
+        }
         node.terminate(stand_in.upid());
     });
     Ok(Ok(Attached { session, terminal }))
+}
+
+/// Shows each renewed token to the agent, which ends a session when its token expires. Never returns.
+async fn renew(masters: HttpMaster, agent: SocketAddr, mut shown: String) {
+    loop {
+        tokio::time::sleep(RENEWAL).await;
+        let renewed = masters.authorization_header().filter(|it| *it != shown);
+        let expires = Jws::of_header(&shown).and_then(|token| token.expires());
+        let Some((renewed, expires)) = renewed.zip(expires) else { continue };
+        let masters = masters.clone().authorization(Some(renewed.clone()));
+        let root = format!("/agents/{agent}");
+        // After a failure, it is repeated. An agent of an earlier release never accepts it.
+        if masters.ask(&root, RenewSessions { expires }, OPENING).await.is_ok() {
+            shown = renewed;
+        }
+    }
 }
 
 /// Forwards messages until one side has ended.

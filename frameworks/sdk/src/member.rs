@@ -17,7 +17,7 @@ use crate::address::MasterAddress;
 use crate::error::{Error, Result};
 use crate::http::HttpMaster;
 use crate::run::Options;
-use crate::security::{SecurityFiles, SecurityFilesError, TOKEN_FILE, read_authorization};
+use crate::security::{SecurityFiles, SecurityFilesError, TOKEN_FILE};
 
 /// Variable with the role for tasks.
 const ROLE: &str = "TEPUI_ROLE";
@@ -54,10 +54,9 @@ impl Options {
             return Ok((self, info));
         };
         let security = files.load_for_token()?;
-        let authorization = read_authorization(file.as_ref())?;
         let reached = Box::pin(async {
             let master = connection(&self.master, &security).await?;
-            let master = master.authorization(Some(authorization));
+            let master = master.token_file(file.as_ref())?;
             Ok::<_, Error>((access(&master).await?, master))
         });
         let within = self.patience().unwrap_or(Duration::MAX);

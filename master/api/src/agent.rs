@@ -224,6 +224,9 @@ protocol! {
             task_id: TaskId,
             client: Pid<Attending>,
         } -> Result<Attached, SessionError>;
+        /// Extends the sessions of the sender to the access token of this request. `expires`: the end of the token that they
+        /// have now, in seconds since 1970.
+        message RenewSessions { expires: u64 } -> ();
     }
 }
 

@@ -6,6 +6,11 @@ use types::{FrameworkId, Role};
 
 use crate::session::ToMaster;
 
+/// Returns a call without effect, and without the id of its framework.
+pub(super) fn nothing() -> Call {
+    CallBody::Decline(call::Decline { offer_ids: Vec::new(), filters: None }).into()
+}
+
 /// Converts a message to a call.
 pub(super) fn call(message: &ToMaster) -> Call {
     let (framework_id, body) = match message {

@@ -36,11 +36,7 @@ impl Endpoint {
             host: address.host.clone(),
             port: address.port,
         };
-        let credentials = Credentials {
-            security: security.clone(),
-            authorization: security.http_authorization(),
-        };
-        Endpoint { at, path, credentials }
+        Endpoint { at, path, credentials: Credentials::of(security) }
     }
 
     pub(super) fn of_schedulers(at: MasterAddress, credentials: Credentials) -> Endpoint {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use tokio::time::timeout;
 use mesos_api::Encoding;
 
 use super::endpoint::Endpoint;
+use super::token_file::TokenFile;
 use crate::address::MasterAddress;
 
 /// Header with the id of a scheduler's stream.
@@ -60,6 +62,23 @@ pub(super) struct Credentials {
     pub(super) security: Security,
     /// Value of the `Authorization` header.
     pub(super) authorization: Option<String>,
+    /// File with an access token, in place of `authorization`.
+    pub(super) token_file: Option<Arc<TokenFile>>,
+}
+
+impl Credentials {
+    pub(super) fn of(security: &Security) -> Credentials {
+        let authorization = security.http_authorization();
+        Credentials { security: security.clone(), authorization, token_file: None }
+    }
+
+    /// Returns the present value of the `Authorization` header.
+    pub(super) fn header(&self) -> Option<String> {
+        match &self.token_file {
+            Some(file) => Some(file.authorization(std::time::Instant::now())),
+            None => self.authorization.clone(),
+        }
+    }
 }
 
 /// A connection for consecutive requests.
@@ -143,7 +162,7 @@ impl Connection {
 
     fn request(&self, to: &Endpoint, path: &str) -> hyper::http::request::Builder {
         let request = Request::post(path).header(header::HOST, &self.host);
-        match &to.credentials.authorization {
+        match to.credentials.header() {
             Some(authorization) => request.header(header::AUTHORIZATION, authorization),
             None => request,
         }

@@ -17,6 +17,8 @@ use super::exchange::{Connection, leader};
 use super::search::ROUND;
 use crate::address::MasterAddress;
 
+/// Time for a master to read new keys of an issuer of OpenID Connect.
+const KEYS: Duration = Duration::from_secs(4);
 /// Maximum size of an answer, in bytes: that of a message between nodes.
 const ANSWER_MAX: usize = 64 << 20;
 /// Time for which a master counts as the leader after its last answer. Shorter than the time limits of requests, so a request
@@ -141,6 +143,7 @@ impl HttpMaster {
     pub async fn send(&self, request: Request, within: Duration) -> Result<Bytes, HttpError> {
         let until = Instant::now() + within.min(YEAR);
         let mut likely = self.trusted().map(|answered| answered.at);
+        let keys_read = Instant::now() + KEYS.min(within / 4 * 3);
         loop {
             let (at, mut connection) = self.connect(likely.take(), until).await?;
             let to = self.endpoint(at);
@@ -155,6 +158,11 @@ impl HttpMaster {
             let code = response.headers().get(error_code::HEADER);
             likely = leader(&response);
             if likely.is_some() || code.is_some_and(|code| code == error_code::NO_LEADER) {
+                sleep(ROUND).await;
+                continue;
+            }
+            if code.is_some_and(|it| it == error_code::UNKNOWN_KEY) && Instant::now() < keys_read {
+                likely = Some(to.at);
                 sleep(ROUND).await;
                 continue;
             }

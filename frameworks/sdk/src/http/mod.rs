@@ -13,6 +13,7 @@ mod messages;
 mod records;
 mod search;
 mod stream;
+mod token_file;
 
 pub use self::caller::Caller;
 pub use self::endpoint::Endpoint;
@@ -20,6 +21,7 @@ pub use self::messages::HttpError;
 pub use self::records::{Ended, Opened, Records};
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -34,6 +36,7 @@ use types::FrameworkId;
 use self::exchange::{Credentials, ENCODING, Trouble};
 use self::messages::Answered;
 use self::stream::End;
+use self::token_file::TokenFile;
 use crate::address::MasterAddress;
 use crate::error::Error;
 use crate::session::{Input, ToMaster};
@@ -44,6 +47,9 @@ const NEWS_MAX: usize = 256;
 const CALLS_MAX: usize = 16_384;
 /// Time limit for one search of the leader, before a subscription. The session then starts another.
 const SEARCH: Duration = Duration::from_secs(10);
+
+/// Interval at which an idle subscription looks for a renewed access token.
+const RENEWAL: Duration = Duration::from_secs(1);
 
 /// A master with its HTTP address.
 #[derive(Debug, Clone)]
@@ -66,7 +72,7 @@ impl HttpMaster {
     pub fn new(address: &str) -> Result<HttpMaster, Error> {
         Ok(HttpMaster {
             address: MasterAddress::parse(address)?,
-            credentials: Credentials { security: Security::none(), authorization: None },
+            credentials: Credentials::of(&Security::none()),
             detector: None,
             others: Vec::new(),
             answered: Arc::default(),
@@ -79,10 +85,7 @@ impl HttpMaster {
     /// The address is invalid.
     pub fn secured(address: &str, security: &Security) -> Result<HttpMaster, Error> {
         let mut master = HttpMaster::new(address)?;
-        master.credentials = Credentials {
-            security: security.clone(),
-            authorization: security.http_authorization(),
-        };
+        master.credentials = Credentials::of(security);
         Ok(master)
     }
 
@@ -115,8 +118,23 @@ impl HttpMaster {
     /// Sets the `Authorization` header for all requests.
     #[must_use]
     pub fn authorization(mut self, authorization: Option<String>) -> HttpMaster {
-        self.credentials.authorization = authorization;
+        (self.credentials.authorization, self.credentials.token_file) = (authorization, None);
         self
+    }
+
+    /// Sends the access token in a file with all requests. The file is read again when the token is used, so that another
+    /// program can renew it. Subscriptions then last beyond the end of the first token.
+    ///
+    /// # Errors
+    /// The file cannot be read, or contains no token.
+    pub fn token_file(mut self, path: &Path) -> Result<HttpMaster, Error> {
+        self.credentials.token_file = Some(Arc::new(TokenFile::open(path)?));
+        Ok(self)
+    }
+
+    /// Returns the value of the `Authorization` header for the next request. `None`: it has none.
+    pub fn authorization_header(&self) -> Option<String> {
+        self.credentials.header()
     }
 }
 
@@ -317,7 +335,25 @@ async fn make_calls(
     mut calls: mpsc::Receiver<Posting>,
     news: mpsc::Sender<News>,
 ) {
-    while let Some(posting) = calls.recv().await {
+    let credentials = caller.endpoint().credentials.clone();
+    let (mut sent, mut framework_id) = (None, None);
+    loop {
+        let next = match credentials.token_file {
+            Some(_) => tokio::time::timeout(RENEWAL, calls.recv()).await,
+            None => Ok(calls.recv().await),
+        };
+        let header = credentials.header();
+        let posting = match next {
+            Ok(Some(posting)) => posting,
+            Ok(None) => return,
+            // Any call with a later token extends the subscription.
+            Err(_) if header != sent && framework_id.is_some() => Posting {
+                call: Call { framework_id: framework_id.clone(), ..call::nothing() },
+                made: None,
+            },
+            Err(_) => continue,
+        };
+        (sent, framework_id) = (header, posting.call.framework_id.clone());
         match caller.make(ENCODING.encode(&posting.call)).await {
             Ok(None) => {}
             Ok(Some(reason)) => {

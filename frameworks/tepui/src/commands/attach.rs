@@ -58,6 +58,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             true => (InputSource::Stdin, SessionKind::TaskOnTerminal),
             false => (InputSource::Nothing, SessionKind::Task),
         };
-        connect(&client.node, &attached.session, printed, reads, kind).await
+        let ended = connect(&client.node, &attached.session, printed, reads, kind).await;
+        super::exec::with_token_refusal(&client, ended).await
     })
 }

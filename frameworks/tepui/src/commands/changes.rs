@@ -128,7 +128,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
                     missed = 0;
                     changes
                 }
-                Err(error) if missed >= PATIENCE => return Err(error.into()),
+                Err(error) if missed >= PATIENCE || error.is_denied() => return Err(error.into()),
                 Err(_) => {
                     if missed == 0 {
                         note_master_lost();

@@ -126,8 +126,19 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             true => SessionKind::Terminal,
             false => SessionKind::Pipes,
         };
-        connect(&client.node, &session, printed, reads, kind).await
+        let ended = connect(&client.node, &session, printed, reads, kind).await;
+        with_token_refusal(&client, ended).await
     })
+}
+
+/// Replaces the error of a session by the refusal of the access token, if that has ended it.
+pub(super) async fn with_token_refusal(
+    client: &Client,
+    ended: Result<ExitCode>,
+) -> Result<ExitCode> {
+    let Err(error) = ended else { return ended };
+    let refusal = client.token_refusal().await;
+    Err(refusal.map_or(error, |refusal| exit::error(exit::NOT_RUN, refusal.to_string())))
 }
 
 /// Returns the address of a task's agent.

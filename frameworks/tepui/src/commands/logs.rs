@@ -214,6 +214,7 @@ impl Search {
             Err(error) => error,
         };
         match self.silent_since {
+            _ if error.downcast_ref().is_some_and(client::Error::is_denied) => return Err(error),
             None => output::note(&format!("tepui: {error:#}; trying again")),
             Some(since) if since.elapsed() > MASTER_LOST => return Err(error),
             Some(_) => {}

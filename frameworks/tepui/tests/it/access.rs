@@ -40,6 +40,41 @@ with_both_tokens!(
     grants_give_the_defaults_for_tasks_and_secrets
 );
 
+#[test]
+fn command_and_shell_outlive_a_token_that_is_renewed() {
+    let (cluster, folder) = (Cluster::start(&["--agents=1"]), tempfile::tempdir().unwrap());
+    let grant = ["admin", "access", "grant", "ci", "--role=shop", "--may=run", "--as=nobody"];
+    assert_eq!(cluster.run(&grant).code, Some(0));
+    let shell = |line: &str| {
+        let done = finish(cluster.shell(folder.path(), line));
+        assert_eq!(done.code, Some(0), "{}", done.stderr);
+    };
+    let with_token = |file: &str, words: &[&str]| {
+        let mut command = cluster.command(words);
+        command.env("TEPUI_TOKEN_FILE", folder.path().join(file));
+        command
+    };
+    shell(
+        "tepui admin token ci > later && tepui admin token ci --for=15s > token && cp token first",
+    );
+    let waiting = "echo started; until [ -e end ]; do sleep 0.1; done; echo continued";
+    let run = Program::start(with_token(
+        "token",
+        &["run", "--name=host", &format!("{waiting}; sleep 1000")],
+    ));
+    run.line(|line| line == "started");
+    let exec = Program::start(with_token("token", &["exec", "host", "sh", "-c", waiting]));
+    exec.line(|line| line == "started");
+    let expiring = Program::start(with_token("first", &["run", "echo started; sleep 1000"]));
+    expiring.line(|line| line == "started");
+    shell("mv later token");
+
+    assert_contains!(expiring.end().1, "expired");
+    assert_eq!(finish(with_token("token", &["exec", "host", "touch", "end"])).code, Some(0));
+    run.line(|line| line == "continued");
+    exec.line(|line| line == "continued");
+}
+
 /// Creates the volume `shop/db/data` in the name of `ops`.
 fn create_volume(cluster: &Cluster) {
     let agents = cluster.run(&["agents", "--json"]).json();

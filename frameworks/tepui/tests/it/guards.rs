@@ -55,7 +55,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
         Operator,
         "Read Names Commit TakeSnapshot ReadSnapshot Upload ReplaceAll CopyEntries ReadCopy SendPart CommitParts",
     ),
-    ("agent", Anyone, "GetAgent InspectImage CheckTasks"),
+    ("agent", Anyone, "GetAgent RenewSessions InspectImage CheckTasks"),
     ("agent", Owner, "ReadFile ListFiles WriteFile MakeDirectory Exec Attach"),
     (
         "agent",

@@ -87,7 +87,7 @@ rights! {
         Write: WriteFile, MakeDirectory;
         // Only the program that runs the agent may stop it, so HTTP clients cannot send this message.
         Command: Stop;
-        Write: Exec, Attach;
+        Write: Exec, Attach, RenewSessions;
     }
 }
 

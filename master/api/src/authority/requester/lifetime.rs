@@ -39,6 +39,15 @@ impl Requester {
         })
     }
 
+    /// Like [`renewed`](Requester::renewed), also behind a proxy, and only if the present token ends at `expires`.
+    pub fn renewed_from(&self, expires: u64, other: &Requester) -> Option<Requester> {
+        if let Some((client, other)) = self.client.as_ref().zip(other.client.as_ref()) {
+            let client = Some(Box::new(client.renewed_from(expires, other)?));
+            return Some(Requester { client, ..self.clone() });
+        }
+        self.renewed(other).filter(|_| self.lifetime.is_some_and(|it| it.expires == expires))
+    }
+
     /// Returns whether the client sees the same parts of the cluster as with earlier rules.
     pub fn sees_same(&self, before: &Rules) -> bool {
         let rules = self.grants.rules();
