@@ -38,6 +38,12 @@ export const signInWithToken = (token) => keep(`Bearer ${token.trim().replace(/^
 export const signInByName = (name, secret) =>
   keep(`Basic ${base64(new TextEncoder().encode(`${name}:${secret}`))}`);
 
+/** Leaves the credentials for the page of another master in this tab. The name of a window is in no request or history, and `early.js` clears it. */
+export function handOver() {
+  const kept = sessionStorage.getItem(KEPT);
+  if (kept) window.name = `${KEPT} ${kept}`;
+}
+
 export const signOut = () => sessionStorage.removeItem(KEPT);
 export const isSignedIn = () => sessionStorage.getItem(KEPT) !== null;
 

@@ -1,6 +1,6 @@
 // @ts-check
 /** @file The state of the cluster: read once, and then updated by events. */
-import { Refused, atAgent, events, json } from './api.js';
+import { Refused, atAgent, events, handOver, json } from './api.js';
 import { hasFailed, isLive, isThere } from './states.js';
 import { byName, plain } from './words.js';
 
@@ -462,7 +462,9 @@ function moveOn(masters) {
   for (const address of masters) {
     const image = new Image();
     image.onload = () => {
-      if (!link.up) location.replace(`//${address}/?${Date.now()}${location.hash}`);
+      if (link.up) return;
+      handOver();
+      location.replace(`//${address}/?${Date.now()}${location.hash}`);
     };
     image.src = `//${address}/console/icon.svg?${Date.now()}`;
   }

@@ -1,7 +1,13 @@
 // @ts-check
 /** @file Opens the event stream of the master while the page loads. This is not a module, because modules run after the page has loaded. */
 {
-  const kept = sessionStorage.getItem('tepui.authorization');
+  const KEPT = 'tepui.authorization';
+  // The page of the previous leader has left the credentials here.
+  if (window.name.startsWith(`${KEPT} `)) {
+    sessionStorage.setItem(KEPT, window.name.slice(KEPT.length + 1));
+    window.name = '';
+  }
+  const kept = sessionStorage.getItem(KEPT);
   const events = fetch('console/events', {
     headers: kept ? { Authorization: kept } : {},
     credentials: location.protocol === 'https:' ? 'same-origin' : 'omit',

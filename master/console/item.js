@@ -3,11 +3,12 @@
 import { act, json } from './api.js';
 import { add, agents, machineName, requestTasks } from './cluster.js';
 import { Looks, bdi, confirm, h, heading, since, when } from './dom.js';
-import { age, changedFields, frameworkLink, machineLink, pill, results, say, taskPath } from './links.js';
+import { age, changedFields, frameworkLink, machineLink, pill, publishedLinks, results, say, taskPath } from './links.js';
 import { reasonsOf } from './explain.js';
 import { allChanges, authorOf, lastOf } from './history.js';
 import { beganWith, itemKey, pillLook, runsOf } from './items.js';
 import { Log, outputOf } from './logs.js';
+import { nameOf, projectOf, volumesOf } from './reach.js';
 import { VERSIONS, actionsOf, allItems, appPage, mayChangeItem, outdate, restore, schedule, versionsOf } from './schedulers.js';
 import { hasExited, hasFailed, isLive, isThere, isUnhealthy, why } from './states.js';
 import { lastLines } from './tail.js';
@@ -184,7 +185,7 @@ function definitionRows({ kind, told }) {
 }
 
 /** Fields of an app that are not part of its definition. */
-const STATE = new Set(['tasksComplete', 'tasksHealthy', 'tasksRunning', 'tasksStaged', 'tasksUnhealthy', 'deployments', 'status', 'lastTaskFailure', 'readinessCheckResults', 'versionInfo', 'version', 'ports']);
+const STATE = new Set(['tasksComplete', 'tasksHealthy', 'tasksReady', 'published', 'tasksRunning', 'tasksStaged', 'tasksUnhealthy', 'deployments', 'status', 'lastTaskFailure', 'readinessCheckResults', 'versionInfo', 'version', 'ports']);
 
 /** Changes the definition of a service as JSON. @param {Item} item @param {string} text @param {() => void} redraw */
 const edit = (item, text, redraw) => confirm(`Edit ${item.name}`, [
@@ -244,6 +245,27 @@ function pausedBy({ id }, redraw) {
 /** @type {Record<string, [string, (item: Item, redraw: () => void, query: URLSearchParams) => any]>} */
 const TABS = { '': ['Instances', instances], logs: ['Logs', logs], definition: ['Definition', definition], versions: ['Versions', history] };
 
+/** Shows how a service is reached, and where its data is. @param {Item} item */
+function reach({ id, told, tasks }) {
+  const volumes = volumesOf(told);
+  const [latest] = urgent(tasks);
+  const machines = [...new Set((tasks.some(isLive) ? tasks.filter(isLive) : latest ? [latest] : []).map((task) => task.agent))];
+  const isAway = volumes.length > 0 && machines.some((agent) => !agents.has(agent));
+  const hasName = projectOf(told) || told.published?.length || told.container?.portMappings?.length;
+  /** @type {[string, any][]} */
+  const all = [
+    ['Address', told.published?.length && publishedLinks(told)],
+    ['Name in the cluster', hasName && h('code', {}, nameOf(id))],
+    ['Project', projectOf(told) && h('a', { href: `${path('work')}?${new URLSearchParams({ text: `${id.split('/')[1]}/` })}` }, bdi(projectOf(told)))],
+    ['Volumes', volumes.length && volumes.map(({ name, path }) => h('div', {}, name ? [bdi(name), ' at '] : '', h('code', {}, path)))],
+    ['Data on', volumes.length && machines.length && machines.map((agent, i) => [i ? ', ' : '', machineLink(agent)])],
+  ];
+  return [
+    h('dl.facts', { 'data-key': 'reach' }, all.filter(([, value]) => value).map(([name, value]) => h('div', { 'data-key': name }, h('dt', {}, name), h('dd', {}, value)))),
+    isAway ? h('p.quiet', { 'data-key': 'away' }, 'Its data is on a machine that does not answer, so it waits. If that machine is lost for good, ', h('code', {}, 'tepui services abandon'), ' starts it elsewhere with empty volumes.') : null,
+  ];
+}
+
 /** What an item is called. @type {Record<Kind, string>} */
 const NOUNS = { service: 'service', job: 'job', cron: 'scheduled job' };
 
@@ -276,6 +298,7 @@ function view(kind, ids, redraw, query) {
     ...(live.length || kind === 'service' ? /** @type {[string, any][]} */ ([['CPU', used('cpus', now?.cpus, wanted.cpus ?? 0)], ['Memory', used('mem', now?.mem, wanted.mem ?? 0)]]) : []),
     kind === 'cron' ? ['Schedule', schedule(told)] : [kind === 'service' ? 'Changed' : 'Submitted', when(changed)],
     kind === 'cron' ? ['Runs', `${told.successCount} succeeded, ${told.errorCount} failed`] : [standing.word.charAt(0).toUpperCase() + standing.word.slice(1), !standing.at ? '–' : standing.look === 'done' || kind === 'job' && !told.open ? when(standing.at) : ['for ', since(standing.at)]],
+    ['Role', item.role],
     ['Scheduler', frameworkLink(item.framework)],
   ];
   const tab = TABS[query.get('tab') ?? ''] ? query.get('tab') ?? '' : '';
@@ -289,6 +312,7 @@ function view(kind, ids, redraw, query) {
     standing.why ? h('p.reason', { class: standing.look === 'bad' ? 'bad' : '' }, bdi(standing.why)) : null,
     kind === 'service' ? causes(item, began, redraw) : kind === 'cron' ? lastRuns(item) : null,
     h('dl.facts', {}, known.map(([name, value]) => h('div', { 'data-key': name }, h('dt', {}, name), h('dd', {}, value)))),
+    kind === 'service' ? reach(item) : null,
     h('nav.tabs', { 'aria-label': 'Parts of this page' }, Object.entries(TABS).filter(([one]) => one !== 'versions' || kind === 'service').map(([one, [word]]) => h('a', {
       'data-key': one, 'aria-current': one === tab ? 'page' : null, 'data-shortcut': one === 'logs' ? 'l' : null, href: `${here}${one || scope ? '?' : ''}${[one && `tab=${one}`, scope].filter(Boolean).join('&')}`,
     }, !one && kind !== 'service' ? 'Runs' : word))),

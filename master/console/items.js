@@ -6,7 +6,7 @@ import { capital, lasting } from './words.js';
 /** @typedef {import('./cluster.js').Task} Task */
 /** @typedef {'service' | 'job' | 'cron'} Kind */
 /**
- * @typedef {{kind: Kind, id: string, name: string, framework: string, alone: boolean, told: any, tasks: Task[], standing: Standing}} Item
+ * @typedef {{kind: Kind, id: string, name: string, framework: string, role: string, alone: boolean, told: any, tasks: Task[], standing: Standing}} Item
  *   `alone`: there is one scheduler of this kind, so the id is unique. `told`: its definition and state, as the scheduler answers.
  */
 /**

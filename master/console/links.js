@@ -2,6 +2,7 @@
 /** @file Links within the page, and small elements that several views share. */
 import { frameworks, machineName } from './cluster.js';
 import { bdi, h, since, when } from './dom.js';
+import { publishedOf } from './reach.js';
 import { hasFailed, isLive, isUnhealthy, stateLook, stateWord } from './states.js';
 import { differences, path, whole } from './words.js';
 
@@ -64,3 +65,6 @@ export function stateBar(some, known) {
     h('div.bar', { 'aria-hidden': 'true' }, parts.map(([look, count]) => h('i', { class: look.split(' ')[0], style: { 'flex-grow': count } }))),
     h('span', {}, words.join(', ') || 'no tasks'));
 }
+
+/** Shows the addresses at which a service is published. @param {any} app */
+export const publishedLinks = (app) => publishedOf(app).map(({ text, url }, i) => [i ? ', ' : '', url ? h('a', { href: url, target: '_blank', rel: 'noreferrer' }, text) : text]);

@@ -5,7 +5,7 @@ import { act, call, json } from './api.js';
 import { agents, facts, frameworks, machineName, requestMachines, requestTasks, tally, tasks, totals } from './cluster.js';
 import { Looks, bdi, choice, confirm, h, heading, kept, since, when } from './dom.js';
 import { machineLink, say, stateBar } from './links.js';
-import { mayOperate } from './rights.js';
+import { isOperator, mayOperate } from './rights.js';
 import { isLive } from './states.js';
 import { amount, byName, capital, clock, count, exact, groupBy, hue, isolated, lasting, named, partOf, path } from './words.js';
 import { Usage } from './usage.js';
@@ -192,7 +192,7 @@ export function machines(_, redraw, query) {
   // The others have a card below.
   const missing = (facts?.missing_agents ?? []).filter(({ id }) => many || totals || !agents.has(id));
   return [
-    heading('Machines', h('span.push'), query.has('add') ? null : h('a.button', { href: `${path('machines')}?add=1` }, 'Add a machine')),
+    heading('Machines', h('span.push'), query.has('add') || !isOperator() ? null : h('a.button', { href: `${path('machines')}?add=1` }, 'Add a machine')),
     h('p.quiet', {}, [count(totals?.machines ?? all.length, 'machine'), ...['cpus', 'mem', 'gpus'].filter((name) => total[name] > 0).map((name) => partOf(name, used[name] ?? 0, total[name]) + (name === 'mem' ? ' memory' : ''))].join(' · ')),
     query.has('add') ? adding() : null,
     missing.length ? h('ul.problems', {}, missing.slice(0, 20).map((agent) => h('li.card.bad', { 'data-key': agent.id },
@@ -310,7 +310,8 @@ export function machine([id], redraw) {
       h('p', {}, missing?.since_ms ? ['Last contact ', when(missing.since_ms), '. '] : 'The master does not know this machine. ',
         live.length ? `${count(live.length, 'task')} may still be running, but cannot be reached.` : ''),
       missing ? advice() : null,
-      there.length ? taskTable(there, { machine: false, framework: true }) : null];
+      live.length ? taskTable(live, { machine: false, framework: true }) : null,
+      there.length > live.length ? h('details', { 'data-key': 'ended' }, h('summary', {}, count(there.length - live.length, 'ended task')), taskTable(there.filter((task) => !isLive(task)), { machine: false, framework: true })) : null];
   }
   document.title = machineName(id);
   looks.begin(id, () => look(id, redraw), () => (usage = new Usage()));
@@ -330,7 +331,7 @@ export function machine([id], redraw) {
     heading(machineName(id), state ? h('span.pill', { class: missing ? 'bad' : 'warn' }, state) : null, h('span.push'), !mayOperate() ? null : [
       missing ? h('button.ends', { onclick: () => remove(id, there) }, 'Remove…') : null,
       set || agent.deactivated ? h('button', { onclick: () => reactivate(agent) }, 'Reactivate') : missing ? null : h('button', { onclick: () => drain(agent) }, 'Drain…'),
-      h('button', { onclick: () => maintain(agent) }, window ? 'End maintenance' : 'Maintenance…')], h('a.button', { href: path('actors', 'agent', id) }, 'Actors')),
+      h('button', { onclick: () => maintain(agent) }, window ? 'End maintenance' : 'Maintenance…')], isOperator() ? h('a.button', { href: path('actors', 'agent', id) }, 'Actors') : null),
     h('p.quiet', {}, ...(missing ? (missing.since_ms ? ['last contact ', when(missing.since_ms)] : ['not connected']) : ['connected for ', since(agent.since)]), ` · ${agent.address}`, agent.attributes.length ? ` · ${agent.attributes.join(', ')}` : '', ' · ', h('code.id', {}, id)),
     missing ? advice() : null,
     window ? h('p.reason', {}, 'Maintenance from ', h('b', {}, exact(window.unavailability.start.nanoseconds / 1e6)), window.unavailability.duration ? ` for ${lasting(window.unavailability.duration.nanoseconds / 1e6)}` : '', '.') : null,

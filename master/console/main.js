@@ -2,8 +2,9 @@
 /** @file The page: selects and draws views, handles keys, and signs in. */
 import { isSignedIn, signInByName, signInWithToken, signOut } from './api.js';
 import { facts, follow, link, onChange, start, tasks } from './cluster.js';
-import { copy, h, kept, pointer, show } from './dom.js';
+import { bdi, copy, h, kept, pointer, show } from './dom.js';
 import { alarm, now } from './now.js';
+import { signedIn } from './rights.js';
 import { searching } from './search.js';
 import { brief, lasting } from './words.js';
 
@@ -98,7 +99,9 @@ let scrollTarget = null;
 function status() {
   const out = isSignedIn() ? h('button.plain', { onclick: () => (signOut(), location.reload()) }, 'Sign out') : null;
   const only = facts?.read_only ? h('span.pill', { title: 'The master was started with --console-read-only' }, 'read-only') : null;
-  return [only, link.up ? h('span.state', { title: 'Changes are shown as they happen' }, 'live') : h('span.state', { title: link.why }, link.known ? `offline for ${lasting(Date.now() - link.since)}` : 'connecting'), out];
+  const user = signedIn();
+  const who = user && h('b.who', { title: `Signed in as ${user.who}: ${user.grants || 'no grants'}` }, bdi(user.who));
+  return [only, link.up ? h('span.state', { title: 'Changes are shown as they happen' }, 'live') : h('span.state', { title: link.why }, link.known ? `offline for ${lasting(Date.now() - link.since)}` : 'connecting'), who, out];
 }
 
 let due = false;

@@ -5,6 +5,7 @@ import { facts } from './cluster.js';
 import { Looks, h, heading, since } from './dom.js';
 import { Log } from './logs.js';
 import { masterList } from './replicas.js';
+import { isOperator } from './rights.js';
 import { path, whole } from './words.js';
 
 /** @typedef {import('./replicas.js').Master} Master */
@@ -61,7 +62,7 @@ export function masters(_, redraw, query) {
   const quorum = Math.floor(all.length / 2) + 1;
   const master = facts?.master;
   return [
-    heading('Masters', h('span.push'), h('a.button', { href: path('shares') }, 'Quotas'), h('a.button', { href: path('actors') }, 'Actors')),
+    heading('Cluster', h('span.push'), h('a.button', { href: path('shares') }, 'Quotas'), isOperator() ? h('a.button', { href: path('actors') }, 'Actors') : null),
     master ? h('p', {}, h('b', {}, master.hostname === master.address.split(':')[0] ? master.address : `${master.hostname} (${master.address})`), ' has been the leader for ', since(facts?.started_ms ?? 0), `, tepui ${master.version} `, h('code.id', {}, master.id)) : null,
     all.length ? [
       h('p', { class: there > quorum || there === all.length ? 'quiet' : 'reason bad' }, `${there} of ${all.length} up, quorum is ${quorum}${there < all.length && there === quorum ? ': if one more fails, there is no leader' : ''}`),

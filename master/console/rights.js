@@ -30,7 +30,7 @@ onChange(() => {
 addEventListener('refused', readRights);
 
 /** Returns whether the user may change machines, quotas and alerts. */
-export const mayOperate = () => !facts?.read_only && (!access.rights || access.rights.everything || access.rights.operator);
+export const mayOperate = () => !facts?.read_only && isOperator();
 
 /** Returns whether a grant allows running tasks as a user. @param {Grant} grant @param {string} user */
 const grantsUser = ({ level, users }, user) => level === 'admin' || (level !== 'view' && (users.includes('*') || users.includes(user)));
@@ -52,3 +52,12 @@ export const mayChange = (framework, user, role) => isGranted(framework, role, (
 
 /** Returns whether the user may open a terminal in a task. Managers, too, only act as the users of their grant. @param {string} framework @param {string} user @param {string} role */
 export const mayEnter = (framework, user, role) => isGranted(framework, role, (grant, owner) => grantsUser(grant, user || owner));
+
+/** Returns the name of the user, and the grants as a text. `null`: unknown, or the user has no name. */
+export function signedIn() {
+  const { who, grants = [] } = access.rights ?? {};
+  return who ? { who, grants: grants.map(({ level, role }) => `${level} in ${role === '*' ? 'all roles' : role}`).join(', ') } : null;
+}
+
+/** Returns whether the user may see the internals of masters and agents, and could add a machine. */
+export const isOperator = () => !access.rights || access.rights.everything || access.rights.operator;

@@ -26,7 +26,7 @@ export const appPage = (item, more = '') => at(item.framework, `v2/apps/${item.i
 
 /** How the items of each kind are requested and described. */
 const KINDS = {
-  service: { page: 'v2/apps?embed=apps.status', list: (/** @type {any} */ answer) => answer.apps, id: (/** @type {any} */ app) => app.id, name: (/** @type {any} */ app) => app.id.slice(1), describe: describeService },
+  service: { page: 'v2/apps?embed=apps.status&embed=apps.serving', list: (/** @type {any} */ answer) => answer.apps, id: (/** @type {any} */ app) => app.id, name: (/** @type {any} */ app) => app.id.slice(1), describe: describeService },
   job: { page: 'jobs', list: (/** @type {any} */ answer) => answer.jobs, id: (/** @type {any} */ job) => String(job.id), name: (/** @type {any} */ job) => job.name || `job ${job.id}`, describe: describeJob },
   cron: { page: 'v1/scheduler/jobs', list: (/** @type {any} */ answer) => answer, id: (/** @type {any} */ job) => job.name, name: (/** @type {any} */ job) => job.name, describe: describeCron },
 };
@@ -123,7 +123,7 @@ function judged() {
     for (const told of answer.told) {
       const mine = tasks.get(itemKey(id(told))) ?? [];
       tasks.delete(itemKey(id(told)));
-      const item = { kind, id: id(told), name: name(told), framework: framework.id, alone, told, tasks: mine };
+      const item = { kind, id: id(told), name: name(told), framework: framework.id, role: told.role || framework.roles[0] || '*', alone, told, tasks: mine };
       const problem = problems.get(problemKey(item));
       const standing = describe(told, mine, { now, wait: waits.get(item.id) ?? '', problem, partial: isPartial(framework.id) });
       items.push({ ...item, standing: { ...standing, group: problem?.group === NOTE ? undefined : problem?.group } });

@@ -5,9 +5,10 @@ import { countsOf, frameworks, isPartial, liveTasks, requestTasks, tally } from 
 import { bdi, choice, confirm, h, heading, since, when } from './dom.js';
 import { reasonsOf, requestsOf } from './explain.js';
 import { pillLook } from './items.js';
-import { age, frameworkLink, machineLink, pill, results, say, stateBar, taskLink } from './links.js';
+import { age, frameworkLink, machineLink, pill, publishedLinks, results, say, stateBar, taskLink } from './links.js';
 import { KIND_OF, itemPath } from './problems.js';
-import { mayChange } from './rights.js';
+import { projectOf } from './reach.js';
+import { isOperator, mayChange } from './rights.js';
 import { allItems, schedule } from './schedulers.js';
 import { hasFailed, isLive, isThere, isUnhealthy, why } from './states.js';
 import { OVER } from './usage.js';
@@ -42,8 +43,8 @@ const table = (words, rows) => h('table', {}, h('thead', {}, h('tr', {}, words.m
 
 /** The tables of items: title, columns, and the cells after the name. @type {[import('./items.js').Kind, string, string[], (item: Item) => any[]][]} */
 const LISTS = [
-  ['service', 'Services', ['Service', 'State', 'Ready', 'Changed', 'Resources', 'Reason'], ({ told, standing, tasks }) =>
-    [['ready', `${standing.ready} of ${standing.wanted}`], ['changed', when(Date.parse(told.version))], ['', held(tasks)]]],
+  ['service', 'Services', ['Service', 'State', 'Ready', 'Address', 'Changed', 'Resources', 'Reason'], ({ told, standing, tasks }) =>
+    [['ready', `${standing.ready} of ${standing.wanted}`], ['', publishedLinks(told)], ['changed', when(Date.parse(told.version))], ['', held(tasks)]]],
   ['cron', 'Scheduled jobs', ['Job', 'State', 'Schedule', 'Last success', 'Failures', 'Reason'], ({ told }) =>
     [['', schedule(told)], ['success', told.lastSuccess ? when(Date.parse(told.lastSuccess)) : '–'], ['failures', String(told.errorCount)]]],
   ['job', 'Jobs', ['Job', 'State', 'Number', 'Submitted', 'Resources', 'Reason'], ({ told, id, tasks }) =>
@@ -65,7 +66,7 @@ const RESULTS = 10;
 function latestJobs(jobs) {
   /** @type {Map<Item, Item[]>} */
   const latest = new Map();
-  for (const same of groupBy(jobs, ({ told, framework, id }) => (told.open || !told.name ? `${framework} ${id}` : `${framework}/${told.name}`)).values()) {
+  for (const same of groupBy(jobs, ({ told, framework, role, id }) => (told.open || !told.name ? `${framework} ${id}` : `${framework}/${role}/${told.name}`)).values()) {
     same.sort((a, b) => Number(b.id) - Number(a.id));
     latest.set(same[0], same);
   }
@@ -79,13 +80,24 @@ function lists(items) {
     const same = jobs.get(item) ?? [];
     return same.length > 1 ? h('td', {}, results(same.slice(0, RESULTS).map(({ id, standing }) => ({ bad: standing.look === 'bad', title: `job ${id} ${standing.word}` })))) : null;
   };
-  return LISTS.map(([kind, title, columns, cells]) => {
-    const some = kind === 'job' ? [...jobs.keys()] : items.filter((item) => item.kind === kind);
+  const hasRoles = items.some(({ role }) => role !== '*');
+  return LISTS.map(([kind, title, [first, ...columns], cells]) => {
+    const all = kind === 'job' ? [...jobs.keys()] : items.filter((item) => item.kind === kind);
     // Jobs are shown from the latest on, all others by name. States do not change the order, so that rows keep their places.
-    some.sort((a, b) => (kind === 'job' ? Number(b.id) - Number(a.id) : byName(a.name, b.name)));
-    return some.length ? h('section', { 'data-key': kind }, h('h2', {}, title, h('span.quiet', {}, some.length > ROWS ? `the first ${ROWS} of ${some.length}` : some.length)), table(columns, some.slice(0, ROWS).map((item) =>
-      h('tr', { 'data-key': `${item.framework}/${item.id}` }, h('td', {}, h('a', { href: itemPath(item) }, bdi(item.name))), h('td', {}, h('span.pill', { class: pillLook(item.standing) }, item.standing.word)),
-        cells(item).map(([name, value]) => (name === 'number' && past(item)) || h('td', { 'data-name': name || null }, value)), h('td.reason-cell', { title: item.standing.why }, h('span', {}, bdi(item.standing.why))))))) : null;
+    all.sort((a, b) => (kind === 'job' ? Number(b.id) - Number(a.id) : byName(projectOf(a.told), projectOf(b.told)) || byName(a.role, b.role) || byName(a.name, b.name)));
+    const some = all.slice(0, ROWS);
+    const hasReasons = some.some(({ standing }) => standing.why);
+    const words = [first, ...(hasRoles ? ['Role'] : []), ...columns.filter((word) => hasReasons || word !== 'Reason')];
+    const row = (/** @type {Item} */ item) => h('tr', { 'data-key': `${item.framework}/${item.id}`, class: projectOf(item.told) ? 'member' : '' },
+      h('td', {}, h('a', { href: itemPath(item) }, bdi(item.name))), hasRoles ? h('td', { 'data-name': 'role' }, item.role) : null, h('td', {}, h('span.pill', { class: pillLook(item.standing) }, item.standing.word)),
+      cells(item).map(([name, value]) => (name === 'number' && past(item)) || h('td', { 'data-name': name || null }, value)),
+      hasReasons ? h('td.reason-cell', { title: item.standing.why }, h('span', {}, bdi(item.standing.why))) : null);
+    const rows = [...groupBy(some, ({ told, framework }) => projectOf(told) && `${framework} ${projectOf(told)}`)].map(([key, group]) => {
+      const ready = group.filter(({ standing }) => ['good', 'done'].includes(standing.look)).length;
+      const header = key && h('tr.project', { 'data-key': key }, h('td', { colspan: words.length }, h('b', {}, bdi(projectOf(group[0].told))), ` Compose project, ${ready} of ${count(group.length, 'service')} ready`));
+      return [header, group.map(row)];
+    });
+    return some.length ? h('section', { 'data-key': kind }, h('h2', {}, title, h('span.quiet', {}, all.length > ROWS ? `the first ${ROWS} of ${all.length}` : all.length)), table(words, rows)) : null;
   });
 }
 
@@ -95,18 +107,21 @@ export function work(_, redraw, query) {
   const { items, complete } = allItems(redraw);
   const text = (query.get('text') ?? '').toLowerCase();
   const bad = query.get('which') === 'bad';
+  const role = query.get('role') ?? '';
+  const isInRole = (/** @type {string[]} */ ...some) => !role || some.some((one) => one === role || one.startsWith(`${role}/`));
+  const roles = [...new Set([...items.map((item) => item.role), ...[...frameworks.values()].flatMap((one) => one.roles), role])].filter(Boolean).sort(byName);
   const fits = (/** @type {string[]} */ ...names) => !text || names.some((name) => name.toLowerCase().includes(text));
   const row = (/** @type {Framework} */ framework) => {
     const { tasks = [], used = {} } = byFramework.get(framework.id) ?? {};
     const state = framework.ended ? ['ended', 'done'] : !framework.connected ? ['disconnected', 'warn'] : tasks.some(isUnhealthy) ? ['unhealthy tasks', 'bad'] : ['connected', 'good'];
-    return h('tr', { 'data-key': framework.id }, h('td', {}, frameworkLink(framework.id)), h('td', {}, h('span.pill', { class: state[1] }, state[0])),
+    return h('tr', { 'data-key': framework.id }, h('td', {}, frameworkLink(framework.id)), h('td', { 'data-name': 'role' }, framework.roles.join(', ')), h('td', {}, h('span.pill', { class: state[1] }, state[0])),
       h('td', {}, stateBar(framework.ended ? tasks : tasks.filter(isLive), countsOf(framework.id))), h('td', {}, framework.ended ? when(framework.ended) : since(framework.since)), h('td', {}, liveTasks(framework.id) ? amounts(used) : '–'), h('td', {}, framework.user));
   };
-  const columns = ['Framework', 'State', 'Tasks', 'For', 'Resources', 'User'];
-  const all = [...frameworks.values()].sort((a, b) => byName(a.name, b.name) || b.since - a.since);
+  const columns = ['Framework', 'Role', 'State', 'Tasks', 'For', 'Resources', 'User'];
+  const all = [...frameworks.values()].filter((one) => isInRole(...one.roles)).sort((a, b) => byName(a.name, b.name) || b.since - a.since);
   const others = all.filter(({ ended, name, id }) => !ended && fits(name, id) && !bad);
   const ended = all.filter(({ ended, name, id }) => ended && fits(name, id) && !bad).sort((a, b) => (b.ended ?? 0) - (a.ended ?? 0));
-  const shown = items.filter(({ name, id, standing }) => fits(name, id) && (!bad || standing.group || standing.look === 'bad'));
+  const shown = items.filter(({ name, id, role, standing }) => fits(name, id) && isInRole(role) && (!bad || standing.group || standing.look === 'bad'));
   const set = (/** @type {Record<string, string>} */ change) => {
     say(change);
     redraw();
@@ -114,14 +129,16 @@ export function work(_, redraw, query) {
   return [
     heading('Work'),
     h('div.tools', {}, h('input', { type: 'search', placeholder: 'Filter by name', 'aria-label': 'Filter by name', value: query.get('text') ?? '', oninput: (/** @type {any} */ event) => set({ text: event.target.value }) }),
-      choice([['all', !bad, () => set({ which: '' })], ['with problems', bad, () => set({ which: 'bad' })]])),
+      choice([['all', !bad, () => set({ which: '' })], ['with problems', bad, () => set({ which: 'bad' })]]),
+      roles.length > 1 ? h('select', { 'aria-label': 'Filter by role', onchange: (/** @type {any} */ event) => set({ role: event.target.value }) },
+        h('option', { value: '', selected: !role }, 'All roles'), roles.map((one) => h('option', { value: one, selected: one === role }, one))) : null),
     complete ? null : h('p.quiet', {}, 'Asking the schedulers…'),
     lists(shown),
     others.length ? h('section', { 'data-key': 'frameworks' }, h('h2', {}, 'Frameworks', h('span.quiet', {}, others.length)), table(columns, others.slice(0, ROWS).map(row))) : null,
-    !all.some((one) => !one.ended) ? h('section.card.empty', {}, h('p', {}, 'No framework is connected. ', h('code', {}, 'tepui run'), ' starts a program, ',
+    !role && !all.some((one) => !one.ended) ? h('section.card.empty', {}, h('p', {}, 'No framework is connected. ', h('code', {}, 'tepui run'), ' starts a program, ',
       h('code', {}, 'tepui services'), ' keeps some running, ', h('code', {}, 'tepui cron'), ' runs them on a schedule.')) : null,
-    !shown.length && !others.length && (text || bad) ? h('p.quiet', {}, bad ? 'Nothing has a problem.' : 'No matches') : null,
-    ended.length ? h('details', { 'data-key': 'ended' }, h('summary', {}, count(ended.length, 'ended framework')), table(['Framework', 'State', 'Tasks', 'Ended', 'Resources', 'User'], ended.slice(0, ROWS).map(row))) : null,
+    !shown.length && !others.length && (text || bad || role) ? h('p.quiet', {}, bad ? 'Nothing has a problem.' : 'No matches') : null,
+    ended.length ? h('details', { 'data-key': 'ended' }, h('summary', {}, count(ended.length, 'ended framework')), table(['Framework', 'Role', 'State', 'Tasks', 'Ended', 'Resources', 'User'], ended.slice(0, ROWS).map(row))) : null,
   ];
 }
 
@@ -180,7 +197,7 @@ export function framework([id], redraw, query) {
   return [
     h('p.path', {}, h('a', { href: path('work') }, 'Work'), ' /'),
     heading(bdi(framework.name), framework.connected || framework.ended ? null : h('span.pill.warn', {}, 'disconnected'), h('span.push'),
-      framework.connected ? h('a.button', { href: path('actors', 'scheduler', id) }, 'Actors') : null,
+      framework.connected && isOperator() ? h('a.button', { href: path('actors', 'scheduler', id) }, 'Actors') : null,
       framework.ended || !mayChange(id) ? null : h('button.ends', { onclick: () => end(framework, liveTasks(id)) }, 'Tear down…')),
     h('p.quiet', {}, about(framework), ` · ${amounts(used)}`, page(framework) ? [' · ', page(framework)] : '', ' · ', h('code.id', {}, id)),
     lists(mine),

@@ -7,6 +7,7 @@ import { agents, apply, frameworks, link, liveTasks, onChange, replaceOverview, 
 import { beganWith, describeCron, describeJob, describeService, itemKey, keyOfTask, lastRun, runsOf } from './scripts/items.js';
 import { findIn, joined, tellsError, timeOf } from './scripts/lines.js';
 import { findProblems, summary } from './scripts/problems.js';
+import { nameOf, publishedOf, volumesOf } from './scripts/reach.js';
 import { hasExited } from './scripts/states.js';
 import { Screen, runs } from './scripts/screen.js';
 import { ago, amounts, brief, bytes, dayOf, differences, hue, isolated, lasting, partOf, periodWords, plain, ranked, visible } from './scripts/words.js';
@@ -407,4 +408,13 @@ test('machines are as full for a member as the master says, including hidden tas
   apply({ type: 'SUBSCRIBED', subscribed: { get_state: { get_tasks: {}, get_frameworks: {}, get_agents: { agents: [machine] } } } });
   apply({ type: 'FACTS', facts: { missing_agents: [], used: { total: { cpus: 3.5 }, agents: { m: { cpus: 3.5 } } } } });
   assert.deepEqual([tally().used, tally().byAgent.get('m').used], [{ cpus: 3.5 }, { cpus: 3.5 }]);
+});
+
+test('a service shows its addresses and volumes', () => {
+  const published = (number, protocol, state) => ({ port: { number, protocol }, machines: [{ hostname: 'n1', state: { Closed: 'in use' } }, { hostname: 'n2', state }] });
+  assert.deepEqual(publishedOf({ published: [published(8000, 'tcp', 'Open'), published(5432, 'tcp', 'Open'), published(53, 'udp', null)] }),
+    [{ text: 'n2:8000', url: 'http://n2:8000/' }, { text: 'n2:5432', url: undefined }, { text: '53/udp, closed' }]);
+  const volumes = [{ containerPath: '/a', external: { name: 'shop_a' } }, { containerPath: 'b', persistent: {} }, { containerPath: '/b', hostPath: 'b' }, { containerPath: '/c', hostPath: '/c' }];
+  assert.deepEqual(volumesOf({ container: { volumes } }), [{ name: 'shop_a', path: '/a' }, { name: '', path: '/b' }]);
+  assert.equal(nameOf('/shop/db'), 'db.shop.tepui');
 });
