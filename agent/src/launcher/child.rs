@@ -159,7 +159,12 @@ impl Prepared {
         let Some(user) = &self.user else {
             return Ok(());
         };
-        give(&self.sandbox, user.uid, user.gid)
+        // A running container may have shared its sandbox with the group of its image's user.
+        nix::sys::stat::fstat(&self.sandbox)
+            .and_then(|found| match found.st_uid == user.uid.as_raw() {
+                true => Ok(()),
+                false => give(&self.sandbox, user.uid, user.gid),
+            })
             .and_then(|()| give(&stdout, user.uid, user.gid))
             .and_then(|()| give(&stderr, user.uid, user.gid))
             .and_then(|()| match &stdin {

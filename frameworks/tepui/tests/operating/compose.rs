@@ -57,6 +57,11 @@ fn check_users_of_images(teams: &Teams, member: &Terminal<'_>) {
     assert_eq!(member.sh("tepui compose exec -T db sh -c 'kill -HUP 1 && id -u'"), "0\n");
     assert_eq!(member.sh("tepui compose exec -T -u postgres db id -u"), "999\n");
 
+    // Programs that join the container leave its sandbox to the user of the image.
+    let idle = "--image=unprivileged --image-user --cpus=0.1 idle 'exec sleep 1000'";
+    member.sh(&format!("tepui services run --wait {idle} && tepui cp password idle:copied"));
+    assert_eq!(member.sh("tepui exec idle -- stat -c %U copied"), "postgres\n");
+
     let nginx = "--image=nginx --image-user --cpus=0.1 --volume=site:/site:16MB -p 8001:80";
     member.sh(&format!("tepui services run --wait --health=/ {nginx} proxy"));
     assert_eq!(member.sh("curl --silent --max-time 20 http://n1:8001/"), "of the image");
