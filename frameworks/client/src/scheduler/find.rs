@@ -29,7 +29,7 @@ const IDENTIFICATION: Duration = Duration::from_secs(2);
 /// Maximum time for a scheduler that has just been started to register.
 const REGISTRATION: Duration = Duration::from_secs(2);
 /// Maximum time for `tepui schedulers` to start the scheduler of a role that has just got its first grant.
-const SUPERVISED_START: Duration = Duration::from_secs(10);
+const SUPERVISED_START: Duration = Duration::from_secs(8);
 /// Maximum time for a registered scheduler to reconnect, such as after a failover of the master.
 const RECONNECTION: Duration = Duration::from_secs(20);
 /// Pause between two requests for the schedulers of a master.
@@ -208,7 +208,10 @@ impl Finder {
                         silent = active.and_then(|one| one.address);
                         RECONNECTION
                     }
-                    Selection::Missing if is_supervised => SUPERVISED_START,
+                    // The schedulers of other roles may be hidden from a token.
+                    Selection::Missing if is_supervised || self.options.has_only_token() => {
+                        SUPERVISED_START
+                    }
                     Selection::Missing => REGISTRATION,
                 },
                 // Another master may take over.
