@@ -265,6 +265,9 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
         let result = turn(&mut *self.framework, &mut self.calls);
         self.framework.after_turn(&mut self.calls);
         for call in self.calls.take() {
+            if call.tasks().next().is_some() {
+                self.publish_before_tasks(ctx);
+            }
             if let Some(requests) = &mut self.requests
                 && call.tasks().next().is_some()
             {

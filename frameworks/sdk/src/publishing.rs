@@ -43,8 +43,8 @@ pub enum NotPublished {
 pub(crate) struct Publishing {
     /// Services that this master has accepted or refused. `None`: it has not answered yet.
     answered: Option<Arc<[ServiceInfo]>>,
-    /// True while an answer is awaited.
-    is_asking: bool,
+    /// Services for which an answer is awaited.
+    asking: Option<Arc<[ServiceInfo]>>,
     /// True while the states of the published ports are requested regularly.
     is_watching: bool,
     /// Incremented when a subscription begins or ends. Answers for earlier ones are ignored.
@@ -63,13 +63,23 @@ impl Publishing {
 }
 
 impl<F: Framework + ?Sized> SchedulerProcess<F> {
-    /// Sends the services of the framework to the master, if they have changed.
+    /// Sends changed services at once, also while an answer is awaited. So an agent knows a service before it starts a task
+    /// that has its address or uses its name.
+    pub(crate) fn publish_before_tasks(&mut self, ctx: &mut Context<Self>) {
+        if let Some(services) = self.framework.services() {
+            self.publishing.asking.take_if(|it| !Arc::ptr_eq(it, &services));
+            self.publish(ctx);
+        }
+    }
+
+    /// Sends the services of the framework to the master, if they have changed and no answer is awaited.
     pub(crate) fn publish(&mut self, ctx: &mut Context<Self>) {
         let Some(services) = self.framework.services() else {
             return;
         };
         let answered = self.publishing.answered.as_ref();
-        if self.publishing.is_asking || answered.is_some_and(|it| Arc::ptr_eq(it, &services)) {
+        if self.publishing.asking.is_some() || answered.is_some_and(|it| Arc::ptr_eq(it, &services))
+        {
             return;
         }
         let master = self.line.pid().cloned();
@@ -77,14 +87,16 @@ impl<F: Framework + ?Sized> SchedulerProcess<F> {
             return; // the next subscription sends them
         };
         let message = SetServices { framework_id, services: services.to_vec(), complete: true };
-        self.publishing.is_asking = true;
+        self.publishing.asking = Some(services.clone());
         let asked = ctx.ask_within(&master, message, ANSWER);
         let subscription = self.publishing.subscription;
         if !std::mem::replace(&mut self.publishing.has_asked_for_taken, true) {
             self.watch_taken_ports(subscription, None, ctx);
         }
         ctx.defer(asked, move |this, answer, ctx| {
-            this.publishing.is_asking = false;
+            if this.publishing.asking.take_if(|it| Arc::ptr_eq(it, &services)).is_none() {
+                return; // later services were sent meanwhile
+            }
             if subscription != this.publishing.subscription {
                 return this.publish(ctx);
             }

@@ -41,6 +41,7 @@ impl Framework for Noting {
         if self.keep {
             return self.kept.extend(offers);
         }
+        self.services = self.services.as_deref().map(Arc::from); // counts as a change
         let need = Resources::new().cpus(1.0);
         for offer in offers {
             let count = offer.resources.count(&need).min(1);
@@ -316,6 +317,20 @@ fn closure_from_outside_runs_in_the_framework_process() {
         assert_eq!(stage.seen(), ["subscribed", "timer 4"]);
         stage.master().expect_nothing(Duration::from_secs(60)).await;
         assert!(!stage.handle.remote().interrupt(Interrupt::CtrlC));
+        stage.node.shutdown().await;
+    });
+}
+
+#[test]
+fn changed_services_reach_the_master_before_tasks() {
+    paused(async {
+        let framework = Noting { services: Some([].into()), ..Noting::default() };
+        let mut stage = Stage::subscribed(framework).await;
+        let _unanswered = stage.master().receive::<SetServices>().await;
+        let _watching = stage.master().receive::<api::master::WatchPorts>().await;
+        stage.offer(4.0);
+        let _changed = stage.master().receive::<SetServices>().await;
+        stage.master().expect::<Accept>().await;
         stage.node.shutdown().await;
     });
 }
