@@ -63,6 +63,6 @@ pub use operator::Operator;
 pub use options::Options;
 pub use pages::NodePages;
 pub use sandbox::{Follower, Part, Sandbox};
-pub use scheduler::{SUPERVISED, SchedulerClient, SchedulerOptions};
+pub use scheduler::{SchedulerClient, SchedulerOptions};
 pub use sdk::security::TOKEN_FILE;
 pub use sdk::{STDERR, STDOUT};

@@ -11,6 +11,8 @@ use crate::services::PublishedSummary;
 
 /// Label of a framework with the id of the process that serves its API, such as `services`.
 pub const SERVER_LABEL: &str = "tepui.desk";
+/// Label of the schedulers that `tepui schedulers` runs. In their cluster, each role with a grant to run tasks gets its own.
+pub const SUPERVISED_LABEL: &str = "tepui.supervised";
 /// Maximum number of entries in a [`WorkReport`].
 pub const WORK_MAX: usize = 1_000;
 /// Time without a failure after which work counts as stable again, in milliseconds.

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use types::{FrameworkId, Role};
 
 use super::belonging::{Identity, Listed, Preference, Selection, prefer, select, with_roles};
-use super::{SUPERVISED, standby};
+use super::standby;
 use crate::addresses::{look_up_one, parse, pid_at, resolve};
 use crate::cluster::{ClusterClient, DETECTION};
 use crate::error::ErrorKind::{Invalid, NoLeader, NotFound, Unreachable};
@@ -276,7 +276,7 @@ impl Finder {
                 }
                 _ => Identity::Silent,
             };
-            let is_supervised = framework.info.labels.get(SUPERVISED).is_some();
+            let is_supervised = framework.info.labels.get(api::work::SUPERVISED_LABEL).is_some();
             listed.extend(framework.info.id.map(|id| Listed {
                 id,
                 state: framework.state,

@@ -23,9 +23,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::options::Options;
 use crate::route::To;
 
-/// Label of the schedulers that `tepui schedulers` runs. In their cluster, each role with a grant to run tasks gets its own.
-pub const SUPERVISED: &str = "tepui.supervised";
-
 /// Maximum time for an answer. Schedulers store a change before they answer.
 const ANSWER: Duration = Duration::from_secs(30);
 /// Maximum time to wait for a scheduler that restarts, or for its successor.

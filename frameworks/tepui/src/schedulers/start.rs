@@ -110,7 +110,7 @@ impl StartFlags {
             ..info
         };
         if self.supervised {
-            info.labels = info.labels.with(client::SUPERVISED, "yes");
+            info.labels = info.labels.with(api::work::SUPERVISED_LABEL, "yes");
         }
         if self.gpus {
             info.capabilities.insert(FrameworkCapability::GpuResources);

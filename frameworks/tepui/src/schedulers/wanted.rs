@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use api::access::{Grant, Level};
 use api::master::{FrameworkState, FrameworkSummary};
-use client::SUPERVISED;
+use api::work::SUPERVISED_LABEL;
 use types::Role;
 
 /// The kinds of schedulers, by the names of their commands. Those of the role `*` get their ports in this order.
@@ -81,7 +81,8 @@ impl Cluster {
     /// Returns the schedulers for a machine. `is_here` tells whether it has an address. `roles_max`: maximum number of roles
     /// beside `*`.
     pub(crate) fn wanted(&self, roles_max: usize, is_here: impl Fn(SocketAddr) -> bool) -> Wanted {
-        let is_own = |framework: &FrameworkSummary| framework.info.labels.get(SUPERVISED).is_some();
+        let is_own =
+            |framework: &FrameworkSummary| framework.info.labels.get(SUPERVISED_LABEL).is_some();
         let (own, foreign): (Vec<_>, Vec<_>) = self.schedulers().partition(|(_, it)| is_own(it));
         let grants = self.grants.iter().filter(|it| it.level >= Level::Run && !it.role.is_any());
         let granted: BTreeSet<&Role> = grants.map(|it| &it.role).collect();
@@ -160,7 +161,7 @@ mod tests {
         let mut info = FrameworkInfo::new("any").role(role.parse().unwrap());
         info.labels = info.labels.with(sdk::server::LABEL, "services");
         if is_own {
-            info.labels = info.labels.with(SUPERVISED, "yes");
+            info.labels = info.labels.with(SUPERVISED_LABEL, "yes");
         }
         let pid = Some(pid_at("scheduler", at.parse().unwrap()));
         let (used, offered) = (Resources::new(), Resources::new());
