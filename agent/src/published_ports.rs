@@ -99,20 +99,13 @@ pub(crate) fn at_entry(range: ServiceRange, within: Option<&SocketServer>) -> [P
     })
 }
 
-/// Returns whether the program in a container needs this UDP port itself. A socket of the forwarder in its network would
-/// keep it from binding the port.
-pub(crate) fn needs_udp_port<'a>(
-    tasks: impl IntoIterator<Item = &'a Task>,
-    network: &Network,
-    port: u16,
-) -> bool {
-    let is_published =
-        |it: &PublishedPort| (it.protocol, it.container_port) == (Protocol::Udp, port);
-    let is_served = |task: &Task| {
-        let served = ports(task, None, Ipv4Addr::UNSPECIFIED.into());
-        served.contains_key(&(forwarder::Protocol::Udp, port))
-    };
-    network.ports.iter().any(is_published) || tasks.into_iter().any(is_served)
+/// Returns whether the program in a container needs a port itself, which a socket of the forwarder in its network would keep
+/// it from binding. `own`: the service of the container.
+pub(crate) fn is_needed_inside(port: &Published, own: Option<&Service>, network: &Network) -> bool {
+    let wanted = (Protocol::from(port.protocol), port.port);
+    let mut listed = own.into_iter().flat_map(|service| &service.info.ports);
+    network.ports.iter().any(|it| (it.protocol, it.container_port) == wanted)
+        || listed.any(|it| (protocol_of(it), it.port) == (port.protocol, port.port))
 }
 
 /// Returns the published ports of a container that the forwarder has to open. Those of a container on the bridge work with

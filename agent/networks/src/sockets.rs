@@ -48,6 +48,10 @@ const FAILED: char = '-';
 /// Last character of an answer.
 const END: char = '\0';
 
+/// Warning for an instance of a service in a network without rules.
+const WITHOUT_RULES: &str = "other services are only reached at their listed ports, and not at a port on which this \
+                             container listens itself: install the package nftables on the agent";
+
 /// Mark of packets that belong to a [`SocketKind::Client`].
 pub(crate) const CLIENTS: u32 = 0x7e901;
 /// Number of the routing table for their answers.
@@ -327,10 +331,11 @@ impl SocketServer {
         };
         let entries = match &of_container.resolver {
             Some(resolver) => Entries::open(resolver, outward).or_else(|why| {
-                // Without `nft`, the agent lets the forwarder listen on the listed ports of services.
-                warnings.extend(
-                    resolver.nft.is_some().then(|| format!("no connections to services: {why}")),
-                );
+                if resolver.nft.is_some() {
+                    warnings.push(format!("no connections to services: {why}"));
+                } else if resolver.own.is_some() {
+                    warnings.push(WITHOUT_RULES.to_owned());
+                }
                 Entries::without_rules().map_err(io::Error::other)
             })?,
             None => {

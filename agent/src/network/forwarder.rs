@@ -24,12 +24,12 @@ use tokio::sync::{mpsc, oneshot};
 use types::{AgentId, FrameworkId, Task, TaskState};
 
 use super::containers::{ContainerNetworks, Loaded};
-use super::names::{ServiceNames, with_name_server};
+use super::names::{ServiceNames, service_of, with_name_server};
 use crate::ForwarderOptions;
 use crate::agent_state::{AgentState, Executor};
 use crate::published_ports::{
     PortOfMachine, ReadyTasks, at_entry, at_names, backend, drain_limit, instance_of,
-    needs_udp_port, opened, published, published_by, report, serves,
+    is_needed_inside, opened, published, published_by, report, serves,
 };
 use crate::service_names::named;
 
@@ -380,12 +380,10 @@ impl Forwarding {
                 }
                 Some(_) | None => {}
             }
-            let mut listed = at_names(self.services(), range, Some(server));
-            listed.retain(|it| {
-                let tasks = executor.tasks.values().map(|task| &**task);
-                it.protocol == forwarder::Protocol::Tcp || !needs_udp_port(tasks, network, it.port)
-            });
-            ports.extend(listed);
+            let own = executor.info.framework_id.as_ref().zip(service_of(executor));
+            let own = own.and_then(|(framework_id, id)| self.service(framework_id, id));
+            let listed = at_names(self.services(), range, Some(server)).into_iter();
+            ports.extend(listed.filter(|port| !is_needed_inside(port, own, network)));
         }
         ports
     }

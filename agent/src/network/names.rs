@@ -89,13 +89,13 @@ impl ServiceNames {
         network: &Network,
         forwarding: &Forwarding,
     ) -> Option<Resolver> {
-        let (services, upstream, nft) = (self.on_bridge?, Vec::new(), networks::nft_path());
+        let (mut services, upstream, nft) = (self.on_bridge?, Vec::new(), networks::nft_path());
         if network.bridge.is_none() && nft.is_none() {
             // Without rules, the name server takes port 53 of the container.
-            let mut ports = network.ports.iter();
-            let is_free = ports.all(|port| port.container_port != NAME_SERVER.port());
-            let services = ServiceRange::OF_CONTAINER;
-            return is_free.then_some(Resolver { services, own: None, upstream, nft });
+            if network.ports.iter().any(|port| port.container_port == NAME_SERVER.port()) {
+                return None;
+            }
+            services = ServiceRange::OF_CONTAINER;
         }
         let own = executor.info.framework_id.as_ref().zip(service_of(executor));
         let own = own.and_then(|(framework_id, id)| forwarding.service(framework_id, id));
