@@ -314,10 +314,10 @@ mod tests {
             let misfits = APP.check(&mut more.clone());
             assert_eq!(misfits.first().map(|it| it.path.as_str()), Some(path), "{more}");
         };
-        let external = json!({"containerPath": "data", "external": {"size": 100}});
+        let external = json!({"containerPath": "data", "external": {"name": "a", "provider": "dvdi"}});
         refused(
             json!({"container": {"type": "MESOS", "volumes": [external]}}),
-            "/container/volumes(0)/external",
+            "/container/volumes(0)/external/provider",
         );
         let docker = |more: &str, value: Value| json!({"container": {"type": "DOCKER", "docker": {"image": "i", more: value}}});
         refused(docker("network", json!("USER")), "/container/docker/network");

@@ -46,7 +46,7 @@ pub(super) async fn claim(
     let since = Instant::now();
     let problem = loop {
         let Some((master, _)) = handle.master().await else {
-            break "the scheduler is not connected to a master that has named volumes: see `tepui status`".to_owned();
+            break "the scheduler is not connected to a master that has named volumes: see `tepui status`, and try again".to_owned();
         };
         let left = CLAIM.saturating_sub(since.elapsed());
         match handle.node().ask_within(&master, Claim { wanted: wanted.clone() }, left).await {

@@ -214,7 +214,7 @@ fn data_is_restored_from_input_and_outlives_the_cluster_and_other_projects() {
     run(&cluster, "-p my-shop down -v", 1);
     write("db", "tests");
     assert_contains!(run(&cluster, "up", 1).stderr, "tepui volumes orders --rename=tests");
-    let other = "{name: my_shop, services: {db: {image: 'shop:1', stop_signal: SIGKILL}}}";
+    let other = "{name: my_shop, services: {db: {image: 'shop:1', stop_signal: SIGKILL, tmpfs: /data}}}";
     fs::write(folder.path().join("other.yaml"), other).unwrap();
     run(&cluster, "-f other.yaml up", 0);
     let kept = run(&cluster, "-f other.yaml down -v", 0).stderr;

@@ -26,13 +26,13 @@ const LOOK: Duration = Duration::from_millis(100);
 pub(in crate::scheduler) async fn refresh_volumes(
     handle: &FrameworkHandle<ServiceScheduler>,
 ) -> Result<(), String> {
-    let Some((master, _)) = handle.master().await else {
-        return Ok(());
-    };
     let since = Instant::now();
     while !handle.ask(|it, _| it.slots.knows_disks).await? && since.elapsed() < LIST {
         tokio::time::sleep(LOOK).await;
     }
+    let Some((master, _)) = handle.master().await else {
+        return Ok(());
+    };
     if let Ok(list) = handle.node().ask_within(&master, GetVolumes { version: None }, LIST).await {
         handle.ask(move |it, _| it.list_volumes(list.volumes)).await?;
     }
@@ -73,6 +73,7 @@ impl ServiceScheduler {
                 continue;
             }
             let last = stored.map(|it| &it.app).or(self.removed.last(&app.id));
+            let last = last.filter(|_| app.docker().is_some());
             let facts = draft
                 .images
                 .get(&app.id)
