@@ -108,6 +108,9 @@ pub(crate) fn check(
     let conversion = operation.conversion()?;
     let conversion = conversion.filter(|it| !it.consumed.is_empty());
     let conversion = conversion.ok_or(ConversionError::Nothing)?;
+    if matches!(operation, Operation::Unreserve { .. } | Operation::Destroy { .. }) {
+        return Ok(conversion); // the way out of too many
+    }
     let after = total - &conversion.consumed + &conversion.converted;
     let bytes = serde_json::to_vec(&after).map_or(usize::MAX, |json| json.len());
     if bytes > MAX_RESOURCES_BYTES {

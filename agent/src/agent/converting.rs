@@ -1,13 +1,14 @@
 //! Changes of reservations and volumes, which frameworks and operators request through the master.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use api::agent::{Convert, LabelVolume};
 use api::master::{ConversionOutcome, Converted, ReportHoldings};
 use libproc::env;
 use libproc::prelude::*;
 use mesos_api::convert::TaskMount;
-use types::{FrameworkId, Holding, Operation, VolumeFiles};
+use types::{FrameworkId, Holding, Operation, Resources, VolumeFiles};
 
 use crate::agent::Agent;
 use crate::agent_state::{NotConverted, NotRemoved};
@@ -15,13 +16,21 @@ use crate::volumes::Discarded;
 
 /// Maximum number of outcomes that are remembered.
 const OUTCOMES_MAX: usize = 256;
+/// Pause after a report, for each [`HOLDINGS_PER_PAUSE`] holdings in it. Without it, the master's work for creating many
+/// volumes would grow with the square of their number.
+const PAUSE: Duration = Duration::from_millis(100);
+const HOLDINGS_PER_PAUSE: usize = 16;
+/// Maximum pause after a report.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// The latest conversions, and the state of the report about their results.
 #[derive(Debug, Default)]
 pub(crate) struct Conversions {
     /// Oldest first.
     outcomes: VecDeque<ConversionOutcome>,
-    /// True while a report of the holdings waits for its checkpoint.
+    /// Number of outcomes that were sent, or wait for their checkpoint.
+    answers: u64,
+    /// True while a report of the holdings waits for its checkpoint, and for a pause after it.
     is_reporting: bool,
     /// True if the holdings have changed since that report was made.
     is_outdated: bool,
@@ -169,10 +178,15 @@ impl Agent {
     /// Tells the master the outcome of an operation when all changes so far are on disk.
     fn tell_outcome(&mut self, outcome: ConversionOutcome, ctx: &mut Context<Self>) {
         let total = self.state.total().clone();
+        self.conversions.answers += 1;
+        let answer = self.conversions.answers;
         self.once_written(ctx, move |agent, ctx| {
             let Some(agent_id) = agent.info.id.clone() else {
                 return;
             };
+            // The master only compares the total in the answer to its last operation.
+            let is_last = answer == agent.conversions.answers;
+            let total = if is_last { total } else { Resources::new() };
             let converted = Converted { agent_id, outcome, total };
             ctx.tell(&agent.options.master, converted);
             agent.report_holdings(ctx);
@@ -199,14 +213,23 @@ impl Agent {
         }
         let holdings = self.state.holdings().to_vec();
         self.once_written(ctx, move |agent, ctx| {
-            agent.conversions.is_reporting = false;
+            let pause =
+                PAUSE * u32::try_from(holdings.len() / HOLDINGS_PER_PAUSE).unwrap_or(u32::MAX);
             let agent_id = agent.info.id.clone().filter(|_| agent.registration.is_registered());
             if let Some(agent_id) = agent_id {
                 ctx.tell(&agent.options.master, ReportHoldings { agent_id, holdings });
             }
-            if std::mem::take(&mut agent.conversions.is_outdated) {
-                agent.report_holdings(ctx);
+            match pause.is_zero() {
+                true => agent.report_again(ctx),
+                false => _ = ctx.after(pause.min(PAUSE_MAX), Self::report_again),
             }
         });
+    }
+
+    fn report_again(&mut self, ctx: &mut Context<Self>) {
+        self.conversions.is_reporting = false;
+        if std::mem::take(&mut self.conversions.is_outdated) {
+            self.report_holdings(ctx);
+        }
     }
 }

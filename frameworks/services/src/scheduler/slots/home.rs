@@ -185,7 +185,10 @@ impl Home {
     pub(super) fn has(&self, resource: &Resource) -> bool {
         match self.made_as(resource) {
             Some(_) => self.volume_of(resource).is_some(),
-            None => label_of(resource) == Some(self.label().as_str()),
+            // Comparing the mark first saves formatting a label for each resource of other slots.
+            None => {
+                label_of(resource).is_some_and(|it| it.ends_with(&*self.mark) && it == self.label())
+            }
         }
     }
 
