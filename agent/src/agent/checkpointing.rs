@@ -172,6 +172,7 @@ impl Agent {
         }
         let format = match (holdings.is_empty(), self.state.has_lasting_devices()) {
             _ if self.state.has_lasting_resolvers() => FORMAT,
+            _ if holdings.iter().any(|holding| holding.label.is_some()) => FORMAT,
             (false, _) => FORMAT_WITH_HOLDINGS,
             (true, true) => FORMAT_WITH_DEVICES,
             (true, false) => FORMAT_WITHOUT_DEVICES,

@@ -29,8 +29,8 @@ use crate::life::{CommandOnly, Outcome, Phase};
 /// misinterpret them.
 pub(crate) const FORMAT: u32 = 4;
 
-/// Format of checkpoints with reservations or volumes, and without containers that have a name server. Earlier versions would
-/// leave their lookups unanswered.
+/// Format of checkpoints with reservations or volumes, and without named volumes and containers that have a name server.
+/// Earlier versions would forget the names, and leave the lookups unanswered.
 pub(crate) const FORMAT_WITH_HOLDINGS: u32 = 3;
 
 /// Format of checkpoints with devices, and without reservations and volumes, which earlier versions

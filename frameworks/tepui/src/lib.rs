@@ -33,6 +33,7 @@ mod logging;
 mod machine_defaults;
 mod mesos;
 mod misplaced;
+mod named_volumes;
 mod output;
 #[cfg(test)]
 mod package;

@@ -10,7 +10,7 @@ use mesos_api::ContainerOptions;
 use sdk::placement::Constraint;
 use sdk::{PublishedPort, TaskOptions, TaskSpec, Volume};
 use services::app::{DataVolume, DiskChoice};
-use types::{Priority, Resource, ResourceName, Resources, Scalar};
+use types::{Priority, Resource, ResourceName, Resources, Scalar, VolumeMount};
 
 use crate::published::Published;
 use crate::variables::EnvFlags;
@@ -29,6 +29,8 @@ pub(crate) enum VolumeFlag {
     Directory(Volume),
     /// A persistent volume.
     Data(DataVolume),
+    /// A named volume of the role.
+    Named(VolumeMount),
 }
 
 /// Parses a volume. Suggests `--file` for a path of this machine.
@@ -47,6 +49,9 @@ fn volume(value: &str) -> Result<VolumeFlag, String> {
             size_mib: size.units(),
             disk: DiskChoice::default(),
         }));
+    }
+    if value.split_once(':').is_some_and(|(name, _)| types::check_volume_name(name).is_ok()) {
+        return flags::value(value).map(VolumeFlag::Named);
     }
     let volume = flags::value::<Volume>(value);
     volume.map(VolumeFlag::Directory).map_err(|error| match value.starts_with('/') {
@@ -101,8 +106,9 @@ pub(crate) struct TaskFlags {
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) image: Option<String>,
     /// Directory or file of the agent to mount in the container, as for `docker run`: /srv/data:/data, or
-    /// /srv/data:/data:ro without write access. Repeatable
-    #[arg(long = "volume", short = 'v', value_name = "PATH:PATH[:ro]", value_parser = volume)]
+    /// /srv/data:/data:ro without write access. Or a volume of `tepui volumes`, on whose machine the tasks then run:
+    /// data:/data. Repeatable
+    #[arg(long = "volume", short = 'v', value_name = "PATH|NAME:PATH[:ro]", value_parser = volume)]
     pub(crate) volumes: Vec<VolumeFlag>,
     /// Rule for the agents of tasks: hostname:LIKE:db.*, rack:IS:r1, zone:GROUP_BY:3. Repeatable
     #[arg(long = "constraint", value_name = "FIELD:OPERATOR[:VALUE]",
@@ -179,8 +185,8 @@ impl TaskFlags {
     pub(crate) fn spec(&self) -> Result<TaskSpec> {
         if let Some(DataVolume { name, .. }) = self.data_volumes().next() {
             bail!(
-                "--volume={name}:… keeps its data, which only `tepui services run` supports: mount a directory of the \
-                 agents, such as /srv/data:/data"
+                "--volume={name}:… has a size, which only `tepui services run` supports: create the volume with `tepui \
+                 volumes {name} --create`, and leave the size out"
             );
         }
         self.spec_without_data()
@@ -191,6 +197,7 @@ impl TaskFlags {
         let paths = self.volumes.iter().map(|volume| match volume {
             VolumeFlag::Directory(volume) => volume.container_path.as_str(),
             VolumeFlag::Data(volume) => volume.path.as_str(),
+            VolumeFlag::Named(mount) => mount.path.as_str(),
         });
         paths.collect()
     }
@@ -199,7 +206,7 @@ impl TaskFlags {
     pub(crate) fn data_volumes(&self) -> impl Iterator<Item = &DataVolume> {
         self.volumes.iter().filter_map(|volume| match volume {
             VolumeFlag::Data(volume) => Some(volume),
-            VolumeFlag::Directory(_) => None,
+            VolumeFlag::Directory(_) | VolumeFlag::Named(_) => None,
         })
     }
 
@@ -224,7 +231,7 @@ impl TaskFlags {
         let ports: Vec<_> = self.listed_ports()?.into_iter().chain(published).collect();
         let directories = self.volumes.iter().filter_map(|volume| match volume {
             VolumeFlag::Directory(volume) => Some(volume.clone()),
-            VolumeFlag::Data(_) => None,
+            VolumeFlag::Data(_) | VolumeFlag::Named(_) => None,
         });
         let mut spec = TaskSpec {
             need,
@@ -280,6 +287,10 @@ impl TaskFlags {
             let named = values.iter().map(|it| (name.to_owned(), it.clone()));
             options.container.extend(named);
         }
+        options.volumes.extend(self.volumes.iter().filter_map(|volume| match volume {
+            VolumeFlag::Named(mount) => Some(mount.clone()),
+            VolumeFlag::Directory(_) | VolumeFlag::Data(_) => None,
+        }));
         options.stop_timeout = self.stop_timeout;
         options.pull_secret.clone_from(&self.pull_secret);
         options

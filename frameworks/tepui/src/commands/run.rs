@@ -18,6 +18,7 @@ use crate::client::{Client, MASTER_LOST, MasterFlag};
 use crate::commands::script;
 use crate::file_names::{self, Writer};
 use crate::flags;
+use crate::named_volumes;
 use crate::rights::{self, ClientRights};
 use crate::run::attachments::Attachments;
 use crate::run::printer::{Printer, Style};
@@ -144,7 +145,7 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
         args.name.get_or_insert_with(|| script::NAME.to_owned());
         args.argv = false;
     }
-    let (work, attachments) = (work(&args)?, attachments(&args));
+    let (mut work, attachments) = (work(&args)?, attachments(&args));
     if args.task.image.is_none() {
         let has_ports = work.spec.offered_ports() > 0 || work.spec.env.contains_key("PORT0");
         hints::warn_missing_port(&args.command, has_ports);
@@ -182,6 +183,7 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
             None if wants_image_user && !rights.is_only_root(&role) => hints::warn_granted_user(),
             _ => {}
         }
+        named_volumes::place_for(&client, &mut work.spec, (&role, info.user.as_deref())).await?;
         let info = info.role(role);
         let master = match args.http {
             true => client.http_master().await?.into(),
@@ -202,10 +204,11 @@ fn plan(args: &Args, work: &RunSpec) -> Result<ExitCode> {
     let count = u32::try_from(work.instances)?;
     super::alone(async {
         let client = Client::new(&args.master).await?;
-        let request = TaskRequest {
-            role: ClientRights::of(&client).await?.role(args.role.as_ref())?,
-            ..work.spec.request(format!("run {}", work.name), count)
-        };
+        let role = ClientRights::of(&client).await?.role(args.role.as_ref())?;
+        let mut spec = work.spec.clone();
+        named_volumes::place_for(&client, &mut spec, (&role, client.submitter().as_deref()))
+            .await?;
+        let request = TaskRequest { role, ..spec.request(format!("run {}", work.name), count) };
         let plan = match client.ask(PlanTasks { request }).await {
             Ok(plan) => plan.map_err(|error| anyhow!(error))?,
             Err(error) if error.is_unsupported() => bail!(

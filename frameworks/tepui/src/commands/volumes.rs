@@ -1,10 +1,13 @@
-//! `tepui volumes`: lists persistent volumes, changes their size, and destroys them.
+//! `tepui volumes`: lists, creates, renames, resizes and destroys volumes.
+
+mod named;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use api::claims::{NamedVolume, VolumeState};
 use api::master::{AgentHoldings, HeldResources};
 use client::Operator;
 use libproc::env::unix_ms;
@@ -16,7 +19,7 @@ use types::{AgentId, Holding, Resource, Role, Scalar, VolumeFiles};
 
 use super::drain::ask_services;
 use crate::client::{Client, MasterFlag};
-use crate::{flags, format, output, table};
+use crate::{flags, format, named_volumes, output, table};
 
 /// Maximum time until schedulers of services know the volumes of all agents. They list them every 5 s.
 const LISTED_WITHIN: Duration = Duration::from_secs(10);
@@ -25,47 +28,82 @@ const LOOK: Duration = Duration::from_millis(250);
 /// Bytes in a MiB.
 const MIB: u64 = 1 << 20;
 
-/// Lists persistent volumes, whose files stay on their machine when a task has ended.
+/// Lists and changes volumes, whose files stay on their machine when a task has ended.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   tepui volumes
   tepui volumes --json | jq '.[] | select(.files == \"missing\") | .hostname'
+  tepui volumes data --create --on=n2             # for --volume=data:/data, and `external: true` in Compose files
   tepui volumes data --size=20GB                  # more space from its disk. The files remain
-  tepui volumes data --host=n2 --destroy          # deletes the volume with all its files
+  tepui volumes shop_db --rename=shop_postgres
+  tepui volumes data --destroy                    # deletes the volume with all its files
 
-OWNER is the app of `tepui services`, or the framework that created the volume. Below the table are the volumes that apps
-have left behind, with what you can do with them.
+VOLUME is the name, or the id of a volume without one. OWNER is the Compose project, the app of `tepui services`, or the
+framework that created the volume. Below the table are the volumes that need a decision, with what you can do.
 
 USED is the size of the files. It says `no files` before the first task has used the volume, and `missing` if the files
 are gone or their disk is not mounted: no task can use the volume then. It says `unknown` if the agent has not reported them.
 ")]
 pub(crate) struct Args {
-    /// Only volumes with this id
+    /// Only volumes with this name or id
     volume: Option<String>,
-    /// Only volumes of this role and those below it
+    /// Only volumes of this role and those below it. With --create, the role of the volume [default: that of your grant]
     #[arg(long)]
     role: Option<Role>,
     /// Only volumes on this machine
     #[arg(long)]
     host: Option<String>,
-    /// Delete the volume and its files for good. The disk space stays reserved
-    #[arg(long, requires = "volume")]
+    /// Create an empty volume with this name, unless it exists
+    #[arg(long, requires = "volume", group = "change")]
+    create: bool,
+    /// Machine of the new volume [default: the one with the most free memory]
+    #[arg(long, value_name = "HOST", requires = "create", conflicts_with = "host")]
+    on: Option<String>,
+    /// Give a named volume another name. Running tasks keep it
+    #[arg(
+        long,
+        value_name = "NAME",
+        requires = "volume",
+        group = "change",
+        conflicts_with = "size"
+    )]
+    rename: Option<String>,
+    /// Accept the files on this machine as the valid ones, if it has an older copy or others have the same name
+    #[arg(
+        long = "use",
+        value_name = "HOST",
+        requires = "volume",
+        group = "change",
+        conflicts_with = "size"
+    )]
+    chosen: Option<String>,
+    /// Delete the volume and its files for good. The disk space of a volume without a name stays reserved
+    #[arg(long, requires = "volume", group = "change", conflicts_with = "size")]
     destroy: bool,
-    /// Change the size of the volume, which no task may use. Space that it no longer needs stays reserved
-    #[arg(long, requires = "volume", conflicts_with = "destroy", value_parser = flags::megabytes)]
+    /// Maximum size of the files. No task may use a volume without a name meanwhile, and its spare space stays reserved
+    #[arg(long, requires = "volume", value_parser = flags::megabytes)]
     size: Option<Scalar>,
     /// Print JSON
-    #[arg(long, conflicts_with_all = ["destroy", "size"])]
+    #[arg(long, conflicts_with_all = ["change", "size"])]
     json: bool,
     #[command(flatten)]
     master: MasterFlag,
 }
 
 /// A volume for `--json`.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct VolumeView {
     id: String,
+    /// `None`: the volume has no name. Then it has no project, state and starts either.
+    name: Option<String>,
+    project: Option<String>,
+    /// `ready`, `away`, `removed`, `missing`, `stale` or `duplicate`.
+    state: Option<&'static str>,
+    /// Number of tasks that have started with the volume.
+    starts: Option<u64>,
+    /// True if the size follows the files, and does not limit them.
+    unlimited: bool,
     role: String,
     agent_id: String,
     hostname: String,
@@ -108,7 +146,19 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
     super::alone(async {
         let client = Client::new(&args.master).await?;
         client.settled().await?;
+        if let Some(name) = args.volume.as_deref().filter(|_| args.create) {
+            return named::create(args, name, &client).await.map(|()| ExitCode::SUCCESS);
+        }
+        let all_named = named_volumes::list(&client).await?.unwrap_or_default();
+        let named: Vec<_> = all_named.iter().filter(|it| args.selects_named(it)).cloned().collect();
+        let needs_name = args.rename.is_some() || args.chosen.is_some();
+        if let Some(change) = args.change().filter(|_| needs_name || !named.is_empty()) {
+            return named::change(args, (&named, change), &client)
+                .await
+                .map(|()| ExitCode::SUCCESS);
+        }
         let mut agents = client.holdings().await?;
+        let of_named = take_named(&mut agents, &all_named);
         for agent in &mut agents {
             let host = args.host.as_ref();
             let is_elsewhere = host.is_some_and(|host| *host != agent.hostname);
@@ -118,7 +168,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             });
         }
         agents.retain(|agent| !agent.holdings.is_empty());
-        let apps = match agents.is_empty() {
+        let apps = match agents.is_empty() && (named.is_empty() || !args.json) {
             true => Apps::default(),
             false => apps(&client).await?,
         };
@@ -136,13 +186,51 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
                 let held = agent.holdings.iter();
                 held.filter_map(|held| VolumeView::of(agent, held, &apps))
             });
-            output::json(&all.collect::<Vec<_>>())?;
+            let named = named.iter().map(|volume| VolumeView::of_named(volume, &of_named, &apps));
+            output::json(&named.chain(all).collect::<Vec<_>>())?;
         } else {
-            output::line(&listed(&agents, &apps, unix_ms()))?;
+            let now_ms = unix_ms();
+            let rows = named.iter().map(|volume| {
+                let since_ms =
+                    of_named.get(&key_of(volume)).and_then(|it| it.holdings[0].holding.since_ms);
+                named::row(volume, since_ms.map(|at_ms| format::ago(now_ms, at_ms)))
+            });
+            output::line(&listed(rows.collect(), &agents, &apps, now_ms))?;
+            named::notes(&named).iter().for_each(|it| output::note(it));
             left_behind(&agents, &apps).iter().for_each(|it| output::note(it));
         }
         Ok(ExitCode::SUCCESS)
     })
+}
+
+/// Agent, role and id of a volume.
+type Key = (AgentId, Role, String);
+
+fn key_of(volume: &NamedVolume) -> Key {
+    (volume.agent_id.clone(), volume.role.clone(), volume.id.clone())
+}
+
+/// Removes the holdings of named volumes, and returns each with its agent.
+fn take_named(agents: &mut [AgentHoldings], named: &[NamedVolume]) -> BTreeMap<Key, AgentHoldings> {
+    let keys: BTreeSet<Key> = named.iter().map(key_of).collect();
+    let mut taken = BTreeMap::new();
+    for agent in agents {
+        let mut others = Vec::new();
+        for held in std::mem::take(&mut agent.holdings) {
+            let key = held.holding.volume().and_then(|it| {
+                let (role, id) = it.reservation_role().zip(it.persistence_id())?;
+                Some((agent.agent_id.clone(), role.clone(), id.to_owned()))
+            });
+            match key.filter(|key| keys.contains(key)) {
+                Some(key) => {
+                    drop(taken.insert(key, AgentHoldings { holdings: vec![held], ..agent.clone() }))
+                }
+                None => others.push(held),
+            }
+        }
+        agent.holdings = others;
+    }
+    taken
 }
 
 /// The volumes of apps, by ID. There are several with one ID if a disk was copied.
@@ -259,6 +347,27 @@ impl Args {
 }
 
 impl VolumeView {
+    fn of_named(volume: &NamedVolume, held: &BTreeMap<Key, AgentHoldings>, apps: &Apps) -> Self {
+        let agent = held.get(&key_of(volume));
+        let view = agent.and_then(|agent| VolumeView::of(agent, &agent.holdings[0], apps));
+        let files = if volume.state == VolumeState::Missing { "missing" } else { "unknown" };
+        VolumeView {
+            id: volume.id.clone(),
+            name: Some(volume.name().to_owned()),
+            project: volume.label.project.clone(),
+            state: Some(named::state_name(volume.state)),
+            starts: Some(volume.label.starts),
+            unlimited: !volume.label.is_limited,
+            role: volume.role.to_string(),
+            agent_id: volume.agent_id.to_string(),
+            hostname: volume.hostname.clone(),
+            size_mib: volume.size.as_f64(),
+            user: volume.label.user.clone(),
+            task: volume.tasks.first().map(ToString::to_string),
+            ..view.unwrap_or(VolumeView { files, ..VolumeView::default() })
+        }
+    }
+
     fn of(agent: &AgentHoldings, held: &HeldResources, apps: &Apps) -> Option<Self> {
         let holding = &held.holding;
         let volume = holding.volume()?;
@@ -293,6 +402,7 @@ impl VolumeView {
             task: held.tasks.first().map(ToString::to_string),
             since_ms: holding.since_ms,
             used_ms: holding.used_ms,
+            ..VolumeView::default()
         })
     }
 }
@@ -326,9 +436,13 @@ fn used(agent: &AgentHoldings, holding: &Holding) -> String {
     }
 }
 
-fn listed(agents: &[AgentHoldings], apps: &Apps, now_ms: u64) -> String {
+/// Formats the table. `named`: the rows of named volumes.
+fn listed(named: Vec<Vec<String>>, agents: &[AgentHoldings], apps: &Apps, now_ms: u64) -> String {
     let mut table =
         table::new(&["VOLUME", "ROLE", "OWNER", "HOST", "SIZE", "USED", "TASK", "SINCE"]);
+    for row in named {
+        table.add_row(row);
+    }
     for agent in agents {
         for held in &agent.holdings {
             let Some(volume) = held.holding.volume() else {
@@ -483,7 +597,7 @@ mod tests {
             let volume = json!({"id": "data", "app": "/shop", "user": "ann", "unused": unused});
             Apps::of([serde_json::from_value::<AppVolume>(volume).unwrap()])
         };
-        let table = listed(std::slice::from_ref(&agent), &apps(None), 121_000);
+        let table = listed(Vec::new(), std::slice::from_ref(&agent), &apps(None), 121_000);
         let rows: Vec<String> = table
             .lines()
             .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))

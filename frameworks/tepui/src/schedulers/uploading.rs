@@ -1,4 +1,4 @@
-//! Uploads files for the tasks of a scheduler.
+//! What tasks of a scheduler need from its master: uploads and named volumes.
 
 use anyhow::{Context as _, Result, bail};
 use client::{ClusterClient, SchedulerClient};
@@ -17,7 +17,7 @@ pub(crate) async fn upload<F: Served>(
     content: &Content,
     role: impl FnOnce(&[Role]) -> Option<&Role>,
 ) -> Result<()> {
-    let (master, info) = Box::pin(at_master(scheduler)).await?;
+    let (master, info) = Box::pin(at_master(scheduler, "the files are uploaded")).await?;
     let role = role(&info.roles).cloned().unwrap_or_default();
     let uploads = Uploads::new(&master.sdk());
     uploads.missing(&role, &[]).await?; // checks the version of the master, which is upgraded first
@@ -31,11 +31,33 @@ pub(crate) async fn upload<F: Served>(
     sent.map_err(explained)
 }
 
-/// Returns the master of a scheduler, and its framework there.
+/// Places tasks of a scheduler on the machines of their named volumes.
+///
+/// # Errors
+/// Fails if the master does not answer, or a task cannot mount its volumes.
+pub(crate) async fn place_with_volumes<F: Served>(
+    scheduler: &SchedulerClient<F>,
+    mut tasks: Vec<&mut sdk::TaskSpec>,
+) -> Result<()> {
+    tasks.retain(|task| !task.options.volumes.is_empty());
+    if tasks.is_empty() {
+        return Ok(());
+    }
+    let (master, info) = Box::pin(at_master(scheduler, "named volumes are known")).await?;
+    let volumes = crate::named_volumes::required(&master).await?;
+    let role = info.roles.first().cloned().unwrap_or_default();
+    for task in tasks {
+        crate::named_volumes::place(task, (&role, info.user.as_deref()), &volumes)?;
+    }
+    Ok(())
+}
+
+/// Returns the master of a scheduler, and its framework there. `why` begins the sentence that explains the need for it.
 async fn at_master<F: Served>(
     scheduler: &SchedulerClient<F>,
+    why: &str,
 ) -> Result<(ClusterClient, FrameworkInfo)> {
-    let needs_master = || format!("the files are uploaded to the master of the {}", F::WHAT);
+    let needs_master = || format!("{why} to the master of the {}", F::WHAT);
     let master = scheduler.cluster().await.with_context(needs_master)?;
     master.settled().await.with_context(needs_master)?;
     let id = scheduler.framework().await;

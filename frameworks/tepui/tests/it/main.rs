@@ -27,6 +27,7 @@ mod log;
 mod masters;
 mod monitoring;
 mod mpi;
+mod named_volumes;
 mod printed;
 mod problems;
 mod published;

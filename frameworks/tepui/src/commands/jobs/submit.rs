@@ -187,6 +187,8 @@ pub(super) async fn submit(
             job.task.run_as = Some(user.clone());
         }
     }
+    let tasks = jobs.iter_mut().map(|job| &mut job.task).collect();
+    crate::schedulers::place_with_volumes(client, tasks).await?;
     Ok(client.ask(Submit { jobs }).await?)
 }
 
