@@ -240,6 +240,11 @@ impl Handler<agent::CheckTasks> for AgentStand {
     }
 }
 
+impl Handler<agent::RenewSessions> for AgentStand {
+    type Result = ();
+    fn handle(&mut self, _: agent::RenewSessions, _: &mut Context<Self>) {}
+}
+
 impl Handler<agent::GetAgent> for AgentStand {
     type Result = Later<agent::AgentReport>;
     fn handle(&mut self, _: agent::GetAgent, _: &mut Context<Self>) -> Self::Result {
