@@ -167,6 +167,7 @@ impl Queue {
             let all = spec.files.iter().chain(uris).chain(of_app);
             spec.task.require_agents_for(all.map(String::as_str));
         }
+        calls.act_in(specs.first().and_then(|spec| spec.role.as_ref())); // the audit log names the first job
         let dependencies = self.check(&specs, calls)?;
         let beside = |list: &Vec<Dependency>| {
             let places = list.iter().filter_map(|dependency| match dependency {

@@ -37,14 +37,16 @@ impl Calls {
 
     /// Returns the name and the grants of the present client. Call this before the checks of a request.
     pub fn client_rights(&self) -> Rights {
-        let rights = self.requester.rights();
-        self.requester.objection(); // the client has not tried what it would be refused
+        let client = self.requester.originator();
+        // The name in the audit log can come from a header that any caller may send.
+        let rights = Rights { who: client.name().map(str::to_owned), ..client.rights() };
+        client.objection(); // the client has not tried what it would be refused
         rights
     }
 
     /// Returns the names and the groups of the present client. Empty: it has none, or may do everything.
     pub fn client_names(&self) -> Vec<String> {
-        self.requester.known_names()
+        self.requester.originator().known_names()
     }
 
     /// Sets the client for whom the framework acts. Returns the previous one.

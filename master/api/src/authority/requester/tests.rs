@@ -356,6 +356,17 @@ fn default_user_is_root_only_if_the_grants_allow_no_other() {
 }
 
 #[test]
+fn only_a_trusted_proxy_can_name_the_originator() {
+    let header = member(Origin::Elsewhere, &[]).forwarded().unwrap();
+    let name_via = |origin| {
+        let proxy = requester(origin, &[], "").on_behalf_of(&header);
+        proxy.originator().name().map(str::to_owned)
+    };
+    assert_eq!(name_via(Origin::Own).as_deref(), Some("ci"));
+    assert_eq!(name_via(Origin::Local("alice".into())).as_deref(), Some("alice"));
+}
+
+#[test]
 fn rights_name_the_highest_roles_for_tasks() {
     let roles = |grants: &[(&str, Level)]| -> Vec<String> {
         let grants: Vec<_> = grants.iter().map(|(role, level)| (*role, *level, &[][..])).collect();
