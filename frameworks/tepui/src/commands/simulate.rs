@@ -11,7 +11,7 @@ use libproc::env::unix_ms;
 use serde_json::{Value, json};
 use simulation::swf::{AGENTS_MAX, Log};
 use simulation::{AgentRecord, Outcome, Record, RoleRecord, Waits};
-use types::{Role, format_duration};
+use types::Role;
 
 use crate::client::{Client, MasterFlag};
 use crate::{flags, output, table};
@@ -139,10 +139,12 @@ fn read(path: &Path) -> Result<Vec<Record>> {
     log.trace().with_context(|| name.to_string())
 }
 
+/// Formats a wait in the largest unit of which it has at least two.
 fn time(ms: u64) -> String {
     match ms.div_ceil(1_000) {
-        0 => "0secs".to_owned(),
-        seconds => format_duration(Duration::from_secs(seconds)),
+        seconds @ ..120 => format!("{seconds}secs"),
+        seconds @ ..7_200 => format!("{}mins", (seconds + 30) / 60),
+        seconds => format!("{:.1}hrs", seconds as f64 / 3_600.0),
     }
 }
 
