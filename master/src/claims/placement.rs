@@ -68,6 +68,8 @@ struct Room<'a> {
     disk: [Scalar; 2],
     /// Number of groups of this claim.
     groups: usize,
+    /// Number of mounters of this claim, by their service.
+    instances: BTreeMap<String, usize>,
 }
 
 struct Placer<'a> {
@@ -145,6 +147,7 @@ impl<'a> Room<'a> {
             free: (&available.allocatable_to(role)).into(),
             disk: space::free(&available, role),
             groups: 0,
+            instances: BTreeMap::new(),
         }
     }
 
@@ -226,7 +229,8 @@ impl<'a> Placer<'a> {
         constraint.fits_agent(room.properties(), siblings.unwrap_or(&Siblings::default()))
     }
 
-    /// Returns the machine for a group of new volumes: among those with room, the one with the most free memory.
+    /// Returns the machine for a group of new volumes: among those with room and the fewest instances of its services, the
+    /// one with the most free memory.
     fn choose(&self, group: &Group<'_>) -> Result<usize, Refusal> {
         let name = self.volumes[group.volumes[0]].name().to_owned();
         let rooms = self.rooms.iter().enumerate();
@@ -262,7 +266,8 @@ impl<'a> Placer<'a> {
         }
         let best = rooms.into_iter().min_by_key(|(_, room)| {
             let memory = std::cmp::Reverse(room.free.get(&ResourceName::MEM));
-            (!room.free.contains(&need), memory, room.groups)
+            let siblings = group.mounters.iter().filter_map(|it| room.instances.get(&it.service));
+            (!room.free.contains(&need), siblings.sum::<usize>(), memory, room.groups)
         });
         best.map(|(index, _)| index).ok_or(Refusal::NoMachine { name, constraints })
     }
@@ -290,6 +295,7 @@ impl<'a> Placer<'a> {
             room.free -= &group.need(); // the tasks of existing volumes probably run already
         }
         for mounter in &group.mounters {
+            *room.instances.entry(mounter.service.clone()).or_default() += 1;
             for constraint in mounter.constraints.iter().filter(|it| it.is_of_siblings()) {
                 let key = (mounter.service.as_str(), constraint.to_string());
                 self.siblings.entry(key).or_default().add_on(constraint, room.properties(), 1);

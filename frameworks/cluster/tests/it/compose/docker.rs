@@ -77,6 +77,8 @@ pub(super) struct Volume {
     project: &'static str,
     /// Paths at which its project has mounted it last.
     paths: BTreeSet<&'static str>,
+    /// Paths at which its project has ever mounted it.
+    all_paths: BTreeSet<&'static str>,
     /// True once a container has run with it.
     is_written: bool,
 }
@@ -102,10 +104,11 @@ impl Docker {
     pub(super) fn create(&mut self, project: &'static str, mounts: &Mounts) {
         for (path, name) in mounts {
             self.created += 1;
-            let (data, paths) = (self.created, BTreeSet::new());
-            let new = Volume { data, project, paths, is_written: false };
+            let (data, paths) = (self.created, BTreeSet::<&'static str>::new());
+            let new = Volume { data, project, all_paths: paths.clone(), paths, is_written: false };
             let volume = self.volumes.entry(name.clone()).or_insert(new);
             volume.paths.extend((volume.project == project).then_some(path));
+            volume.all_paths.extend(&volume.paths);
         }
     }
 
@@ -130,8 +133,9 @@ impl Docker {
         }
     }
 
-    /// Returns whether `up` would create a volume at a path at which the project stops using one with data.
-    pub(super) fn leaves_data(&self, file: &File, removes_orphans: bool) -> bool {
+    /// Returns whether `up` would create a volume at a path at which the project stops using one with data. `is_last`: it has
+    /// used it there last, and not only at some time.
+    pub(super) fn leaves_data(&self, file: &File, removes_orphans: bool, is_last: bool) -> bool {
         let mut after = self.clone();
         after.up(file, removes_orphans);
         let mut used: BTreeSet<String> = after.mounted().cloned().collect();
@@ -146,8 +150,9 @@ impl Docker {
             .volumes
             .iter()
             .filter(|(name, it)| it.project == file.project && !used.contains(*name));
-        left.map(|(_, it)| it)
-            .any(|it| it.is_written && it.paths.iter().any(|it| paths.contains(it)))
+        let written = left.map(|(_, it)| it).filter(|it| it.is_written);
+        let mut before = written.flat_map(|it| if is_last { &it.paths } else { &it.all_paths });
+        before.any(|it| paths.contains(it))
     }
 
     fn mounted(&self) -> impl Iterator<Item = &String> {
@@ -172,12 +177,6 @@ impl Docker {
                 volume.project == file.project && (declared.contains(name) || is_own(name));
             !deletes || !is_covered || used.contains(name)
         });
-    }
-
-    /// Returns whether a project has containers or volumes.
-    pub(super) fn has(&self, project: &str) -> bool {
-        self.containers.keys().any(|(of, _)| *of == project)
-            || self.volumes.values().any(|it| it.project == project)
     }
 
     /// Returns whether a project has containers of services that its file does not contain.

@@ -3,6 +3,7 @@
 
 mod client;
 mod docker;
+mod scenarios;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,7 +18,7 @@ use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use services::path::PathId;
-use services::protocol::{AbandonSlot, List, ReattachVolume};
+use services::protocol::List;
 
 use self::client::{Client, Planted, Up};
 use self::docker::{Docker, File, Service};
@@ -197,7 +198,9 @@ impl Team {
         };
         let is_justified = match text {
             _ if text.contains("belongs to") => self.files.iter().any(is_similar),
-            _ if text.contains("--new-volumes") => !up.new_volumes && self.docker.has(file.project),
+            _ if text.contains("--new-volumes") => {
+                !up.new_volumes && self.docker.leaves_data(file, up.remove_orphans, false)
+            }
             _ if text.contains("--remove-orphans") => {
                 !up.remove_orphans && self.docker.has_orphans(file)
             }
@@ -214,7 +217,7 @@ impl Team {
             return Err(format!("--dry-run gives {predicted:?}, and up {done:?}"));
         }
         match done {
-            Ok(()) if !up.new_volumes && self.docker.leaves_data(file, up.remove_orphans) => {
+            Ok(()) if !up.new_volumes && self.docker.leaves_data(file, up.remove_orphans, true) => {
                 return Err("a new volume has taken the place of one with data".to_owned());
             }
             Ok(()) => self.docker.up(file, up.remove_orphans),
@@ -334,114 +337,4 @@ fn planted_faults_are_found() {
         let found = result.borrow().clone().expect_err("the fault is not found");
         assert!(found.contains(expected), "{planted:?}: {found}");
     }
-}
-
-/// Each project is upgraded while one host crashes, and each crash comes at another point of the handover.
-#[test]
-fn volumes_of_an_earlier_release_survive_a_crash_during_their_handover() {
-    const PROJECTS: [&str; 9] = ["p1", "p2", "p3", "p4", "p5", "p6", "p7", "p8", "p9"];
-    for seed in seeds(1) {
-        simulate(seed, shape(), async move |cluster| {
-            let mut rng = StdRng::seed_from_u64(seed);
-            start_agents(&cluster).await;
-            let mut team = Team::new(&cluster, "shop", &PROJECTS);
-            for (place, mut file) in team.files.clone().into_iter().enumerate() {
-                team.client.up_as_released(&file).await.unwrap();
-                team.docker.up(&file, false);
-                team.check().await.unwrap();
-                if rng.random_bool(0.3) {
-                    team.client.down(&file, false).await.unwrap();
-                    team.docker.down(&file, false);
-                }
-                if rng.random_bool(0.3) {
-                    let db = file.services.remove("db").unwrap();
-                    file.services.extend([("pg", db.clone()), ("backup", db)]);
-                }
-                let host = match place % 3 {
-                    0 => "shop".to_owned(),
-                    1 => cluster.leading_host().unwrap(),
-                    _ => team.places.values().next_back().unwrap().0.clone(),
-                };
-                let delay =
-                    Duration::from_millis(200 * (place as u64 / 3) + rng.random_range(0..400));
-                let up = team.client.up(&file, Up { remove_orphans: true, ..Up::default() }, false);
-                let (mut done, ()) = tokio::join!(up, crash(&cluster, &host, delay));
-                cluster.sleep(15 * SECOND).await;
-                if done.is_err() {
-                    team.check().await.unwrap(); // the earlier definition continues with its data
-                    done = team
-                        .client
-                        .up(&file, Up { remove_orphans: true, ..Up::default() }, false)
-                        .await;
-                }
-                done.unwrap();
-                team.docker.up(&file, true);
-                team.check().await.unwrap();
-            }
-            for file in team.files.clone() {
-                team.client.down(&file, true).await.unwrap();
-            }
-            cluster.sleep(15 * SECOND).await;
-            for agent in cluster.ask(GetAgents {}).await.unwrap() {
-                assert!(agent.total.iter().all(|it| it.is_unreserved()), "{}", agent.total);
-            }
-        });
-    }
-}
-
-#[test]
-fn instances_of_an_earlier_release_keep_a_volume_each() {
-    simulate(1, shape(), async |cluster| {
-        start_agents(&cluster).await;
-        let (team, mut file) = (Team::new(&cluster, "shop", &[]), first_file("shop", 3));
-        team.client.up_as_released(&file).await.unwrap();
-        let before = team.settled().await.unwrap();
-        team.client.down(&file, false).await.unwrap();
-        file.services.get_mut("db").unwrap().revision += 1;
-        team.client.up(&file, Up::default(), false).await.unwrap();
-        assert_eq!(team.settled().await.unwrap(), before);
-        assert!(team.client.run(&file, "db").await.unwrap_err().contains("--no-volumes"));
-        // An earlier client does not get an empty volume in place of a named one.
-        let file = first_file("blog", 1);
-        team.client.up(&file, Up::default(), false).await.unwrap();
-        assert!(team.client.up_as_released(&file).await.unwrap_err().contains("blog_data"));
-    });
-}
-
-#[test]
-fn service_waits_for_its_machine_until_its_volume_is_abandoned_and_returns_to_it() {
-    simulate(1, shape(), async |cluster| {
-        let disks = start_agents(&cluster).await;
-        let (team, mut file) = (Team::new(&cluster, "shop", &[]), first_file("shop", 1));
-        file.services.get_mut("db").unwrap().mounts.insert("b", None);
-        file.services.insert("backup", first_file("shop", 1).services["db"].clone());
-        team.client.up(&file, Up::default(), false).await.unwrap();
-        let before = team.settled().await.unwrap();
-        let home = before["shop/db.1"]["a"].0.clone();
-        let abandon = AbandonSlot { app: "/shop/db".parse().unwrap(), slot: 1 };
-        assert!(team.client.ask(abandon.clone()).await.unwrap_err().contains("end it first"));
-
-        // Neither a copy of the disk nor an empty volume takes the place of the data.
-        let disk = &disks[usize::from(home == HOSTS[1])];
-        cluster.crash(&home).await;
-        cluster.start_agent("copy", &disk.copied().unwrap());
-        cluster.sleep(120 * SECOND).await;
-        drop(team.client.up(&file, Up::default(), false).await);
-        cluster.sleep(15 * SECOND).await;
-        assert_eq!(cluster.running(), 0);
-        cluster.stop_agent("copy", true).await;
-        cluster.sleep(15 * SECOND).await;
-
-        team.client.ask(abandon).await.unwrap();
-        cluster.eventually("both run", 120 * SECOND, || cluster.running() == 2).await;
-        cluster.restart(&home).await;
-        let elsewhere = team.settled().await.unwrap();
-        assert!(elsewhere.values().flat_map(BTreeMap::values).all(|(host, _)| *host != home));
-        cluster.sleep(15 * SECOND).await;
-        let volumes = team.client.volumes().await;
-        let volume = volumes.iter().find(|it| it.id == before["shop/db.1"]["a"].1).unwrap();
-        let volume = volume.name().to_owned();
-        team.client.ask(ReattachVolume { volume, to: None, host: None }).await.unwrap();
-        assert_eq!(team.settled().await.unwrap(), before);
-    });
 }

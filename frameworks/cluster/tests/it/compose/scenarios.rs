@@ -1,0 +1,158 @@
+//! Fixed sequences: the volumes of an earlier release, instances with volumes of their own, and a lost machine.
+
+use services::protocol::{AbandonSlot, ReattachVolume, Scale};
+
+use super::*;
+
+/// Each project is upgraded while one host crashes, and each crash comes at another point of the handover.
+#[test]
+fn volumes_of_an_earlier_release_survive_a_crash_during_their_handover() {
+    const PROJECTS: [&str; 9] = ["p1", "p2", "p3", "p4", "p5", "p6", "p7", "p8", "p9"];
+    for seed in seeds(1) {
+        simulate(seed, shape(), async move |cluster| {
+            let mut rng = StdRng::seed_from_u64(seed);
+            start_agents(&cluster).await;
+            let mut team = Team::new(&cluster, "shop", &PROJECTS);
+            for (place, mut file) in team.files.clone().into_iter().enumerate() {
+                team.client.up_as_released(&file).await.unwrap();
+                team.docker.up(&file, false);
+                team.check().await.unwrap();
+                if rng.random_bool(0.3) {
+                    team.client.down(&file, false).await.unwrap();
+                    team.docker.down(&file, false);
+                }
+                if rng.random_bool(0.3) {
+                    let db = file.services.remove("db").unwrap();
+                    file.services.extend([("pg", db.clone()), ("backup", db)]);
+                }
+                let host = match place % 3 {
+                    0 => "shop".to_owned(),
+                    1 => cluster.leading_host().unwrap(),
+                    _ => team.places.values().next_back().unwrap().0.clone(),
+                };
+                let delay =
+                    Duration::from_millis(200 * (place as u64 / 3) + rng.random_range(0..400));
+                let up = team.client.up(&file, Up { remove_orphans: true, ..Up::default() }, false);
+                let (mut done, ()) = tokio::join!(up, crash(&cluster, &host, delay));
+                cluster.sleep(15 * SECOND).await;
+                if done.is_err() {
+                    team.check().await.unwrap(); // the earlier definition continues with its data
+                    done = team
+                        .client
+                        .up(&file, Up { remove_orphans: true, ..Up::default() }, false)
+                        .await;
+                }
+                done.unwrap();
+                team.docker.up(&file, true);
+                team.check().await.unwrap();
+            }
+            for file in team.files.clone() {
+                team.client.down(&file, true).await.unwrap();
+            }
+            cluster.sleep(15 * SECOND).await;
+            for agent in cluster.ask(GetAgents {}).await.unwrap() {
+                assert!(agent.total.iter().all(|it| it.is_unreserved()), "{}", agent.total);
+            }
+        });
+    }
+}
+
+#[test]
+fn instances_of_an_earlier_release_keep_a_volume_each() {
+    simulate(1, shape(), async |cluster| {
+        start_agents(&cluster).await;
+        let (team, mut file) = (Team::new(&cluster, "shop", &[]), first_file("shop", 3));
+        team.client.up_as_released(&file).await.unwrap();
+        let before = team.settled().await.unwrap();
+        team.client.down(&file, false).await.unwrap();
+        file.services.get_mut("db").unwrap().revision += 1;
+        team.client.up(&file, Up::default(), false).await.unwrap();
+        assert_eq!(team.settled().await.unwrap(), before);
+        assert!(team.client.run(&file, "db").await.unwrap_err().contains("--no-volumes"));
+        // An earlier client does not get an empty volume in place of a named one.
+        let file = first_file("blog", 1);
+        team.client.up(&file, Up::default(), false).await.unwrap();
+        assert!(team.client.up_as_released(&file).await.unwrap_err().contains("blog_data"));
+    });
+}
+
+#[test]
+fn data_of_an_earlier_release_is_not_left_or_chosen_unasked() {
+    simulate(1, shape(), async |cluster| {
+        start_agents(&cluster).await;
+        let (team, mut file) = (Team::new(&cluster, "shop", &[]), first_file("shop", 1));
+        file.services.insert("pg", file.services["db"].clone());
+        team.client.up_as_released(&file).await.unwrap();
+        let before = team.settled().await.unwrap();
+        team.client.down(&file, false).await.unwrap();
+        file.services.remove("db");
+        let refused = team.client.up(&file, Up::default(), false).await.unwrap_err();
+        assert!(refused.contains("shop_db.1 and shop_pg.1 have data"), "{refused}");
+        team.client.ask(AbandonSlot { app: "/shop/db".parse().unwrap(), slot: 1 }).await.unwrap();
+
+        let mut renamed = file.clone();
+        renamed.services.get_mut("pg").unwrap().mounts.insert("a", Some("files"));
+        let refused = team.client.up(&renamed, Up::default(), false).await.unwrap_err();
+        assert!(refused.contains("--rename=shop_files"), "{refused}");
+        team.client.up(&renamed, Up { new_volumes: true, ..Up::default() }, false).await.unwrap();
+        assert_ne!(team.settled().await.unwrap()["shop/pg.1"], before["shop/pg.1"]);
+        team.client.up(&file, Up::default(), false).await.unwrap();
+        assert_eq!(team.settled().await.unwrap()["shop/pg.1"], before["shop/pg.1"]);
+    });
+}
+
+#[test]
+fn instances_with_volumes_of_their_own_are_spread() {
+    simulate(1, shape(), async |cluster| {
+        start_agents(&cluster).await;
+        let team = Team::new(&cluster, "shop", &[]);
+        team.client.up(&first_file("blog", 3), Up::default(), false).await.unwrap();
+        team.settled().await.unwrap();
+        let mut file = first_file("shop", 2);
+        file.services.get_mut("db").unwrap().mounts.insert("a", None);
+        team.client.up(&file, Up::default(), false).await.unwrap();
+        let found = team.settled().await.unwrap();
+        assert_ne!(found["shop/db.1"]["a"].0, found["shop/db.2"]["a"].0);
+        let scale = Scale { app: "/shop/db".parse().unwrap(), instances: 3, force: true };
+        team.client.ask(scale).await.unwrap();
+        assert_ne!(team.settled().await.unwrap()["shop/db.3"], found["shop/db.1"]);
+    });
+}
+
+#[test]
+fn service_waits_for_its_machine_until_its_volume_is_abandoned_and_returns_to_it() {
+    simulate(1, shape(), async |cluster| {
+        let disks = start_agents(&cluster).await;
+        let (team, mut file) = (Team::new(&cluster, "shop", &[]), first_file("shop", 1));
+        file.services.get_mut("db").unwrap().mounts.insert("b", None);
+        file.services.insert("backup", first_file("shop", 1).services["db"].clone());
+        team.client.up(&file, Up::default(), false).await.unwrap();
+        let before = team.settled().await.unwrap();
+        let home = before["shop/db.1"]["a"].0.clone();
+        let abandon = AbandonSlot { app: "/shop/db".parse().unwrap(), slot: 1 };
+        assert!(team.client.ask(abandon.clone()).await.unwrap_err().contains("end it first"));
+
+        // Neither a copy of the disk nor an empty volume takes the place of the data.
+        let disk = &disks[usize::from(home == HOSTS[1])];
+        cluster.crash(&home).await;
+        cluster.start_agent("copy", &disk.copied().unwrap());
+        cluster.sleep(120 * SECOND).await;
+        drop(team.client.up(&file, Up::default(), false).await);
+        cluster.sleep(15 * SECOND).await;
+        assert_eq!(cluster.running(), 0);
+        cluster.stop_agent("copy", true).await;
+        cluster.sleep(15 * SECOND).await;
+
+        team.client.ask(abandon).await.unwrap();
+        cluster.eventually("both run", 120 * SECOND, || cluster.running() == 2).await;
+        cluster.restart(&home).await;
+        let elsewhere = team.settled().await.unwrap();
+        assert!(elsewhere.values().flat_map(BTreeMap::values).all(|(host, _)| *host != home));
+        cluster.sleep(15 * SECOND).await;
+        let volumes = team.client.volumes().await;
+        let volume = volumes.iter().find(|it| it.id == before["shop/db.1"]["a"].1).unwrap();
+        let volume = volume.name().to_owned();
+        team.client.ask(ReattachVolume { volume, to: None, host: None }).await.unwrap();
+        assert_eq!(team.settled().await.unwrap(), before);
+    });
+}
