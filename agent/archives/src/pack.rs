@@ -43,6 +43,8 @@ pub struct Packer<W: Write> {
     archive: Builder<W>,
     /// Whether the holes of sparse files are left out. Not all programs can unpack these.
     sparse: bool,
+    /// Whether times and owners are left out.
+    content_only: bool,
     /// Files that could not be read, with the reason, and are missing in the archive.
     pub missing: Vec<String>,
     /// Sockets, pipes and devices, which have no content to pack.
@@ -57,6 +59,7 @@ impl<W: Write> Packer<W> {
         Packer {
             archive: Builder::new(to),
             sparse: false,
+            content_only: false,
             missing: Vec::new(),
             skipped: Vec::new(),
             leading_out: Vec::new(),
@@ -67,6 +70,30 @@ impl<W: Write> Packer<W> {
     #[must_use]
     pub fn sparse(self) -> Packer<W> {
         Packer { sparse: true, ..self }
+    }
+
+    /// Leaves out times and owners, so that equal files give equal archives on every machine. [`untar`](crate::untar) then
+    /// gives files the time of unpacking: with a fixed time, web servers would report changed files as unchanged.
+    #[must_use]
+    pub fn content_only(self) -> Packer<W> {
+        Packer { content_only: true, ..self }
+    }
+
+    /// Adds a file with this content and mode, without a time or an owner.
+    ///
+    /// # Errors
+    /// The archive cannot be written.
+    pub fn add_bytes(&mut self, content: &[u8], mode: u32, name: &Path) -> Result<(), PackError> {
+        let mut header = Header::new_gnu();
+        header.set_entry_type(EntryType::Regular);
+        header.set_mode(mode);
+        header.set_size(content.len() as u64);
+        remove_time_and_owner(&mut header);
+        self.append(header, name, content).map_err(|fault| match fault {
+            Fault::Missing(error) | Fault::Cut(error) | Fault::Write(error) => {
+                PackError::Write(error)
+            }
+        })
     }
 
     /// Adds a file, or a directory with everything in it. A link at the end of `source` is followed.
@@ -121,6 +148,9 @@ impl<W: Write> Packer<W> {
         header.set_metadata(found);
         header.set_mode(found.mode() & 0o7777);
         header.set_mtime(u64::try_from(found.mtime()).unwrap_or(0));
+        if self.content_only {
+            remove_time_and_owner(&mut header);
+        }
         if found.is_file() {
             return self.add_file(path, name, header);
         }
@@ -229,6 +259,12 @@ impl<W: Write> Packer<W> {
         let text = Cursor::new(text).chain(&b"\0"[..]);
         self.archive.append(&long, text).map_err(Fault::Write)
     }
+}
+
+fn remove_time_and_owner(header: &mut Header) {
+    header.set_uid(0);
+    header.set_gid(0);
+    header.as_old_mut().mtime.fill(0); // an empty field, not the year 1970
 }
 
 /// Returns whether a link leads out of a directory. `link` is its path in the directory.

@@ -87,7 +87,7 @@ impl Archive {
         paths.iter().find(|it| it.exists()).unwrap_or(&paths[0]).clone()
     }
 
-    fn read(path: PathBuf, file: File) -> Result<Archive, ImageError> {
+    pub(crate) fn read(path: PathBuf, file: File) -> Result<Archive, ImageError> {
         let mut archive = tar::Archive::new(file);
         let mut files = BTreeMap::new();
         let entries = archive.entries_with_seek().map_err(ImageError::Read)?;
@@ -181,6 +181,15 @@ impl Archive {
             }
         }
         Err(ImageError::Lists)
+    }
+
+    /// Returns the config, and the paths of the layers, of an archive of `docker save` with one image. Unlike the OCI layout
+    /// in the same archive, its `manifest.json` leaves no choice of a platform.
+    pub(crate) fn only_image(&self) -> Result<(Vec<u8>, Vec<String>), ImageError> {
+        let bytes = read_small(self.open("manifest.json")?, MANIFEST_BYTES_MAX, None)?;
+        let saved: Vec<Saved> = serde_json::from_slice(&bytes).map_err(ImageError::Manifest)?;
+        let image = saved.into_iter().next().ok_or(ImageError::Empty)?;
+        Ok((read_small(self.open(&image.config)?, MANIFEST_BYTES_MAX, None)?, image.layers))
     }
 
     fn blob(&self, digest: &Digest) -> Result<Vec<u8>, ImageError> {

@@ -69,6 +69,11 @@ pub enum ImageError {
     /// The file does not exist.
     #[error("could not open {}: check the name of the image, or create it with `docker save`", .0.display())]
     Missing(PathBuf, #[source] io::Error),
+    /// The sandbox lacks the file with this name, which is a part of a built image.
+    #[error(
+        "the task has not fetched {0}: no registry has a built image, so start it with `tepui compose up` or `tepui compose run`"
+    )]
+    NotFetched(String),
     /// The file is not an archive of images.
     #[error("{} is not an archive of images: create it with `docker save`, and compress it only with gzip or zstd", .0.display())]
     NoArchive(PathBuf),

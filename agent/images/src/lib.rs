@@ -30,6 +30,7 @@
 mod archive;
 mod asking;
 mod attributes;
+pub mod built;
 mod credential_helper;
 mod credentials;
 mod digest;
@@ -55,7 +56,7 @@ pub use error::ImageError;
 pub use inspect::{Inspected, inspect, inspect_pulled};
 pub use manifest::{Config, Descriptor, Kind, LAYERS_MAX, Manifest, Run};
 pub use meter::{Meter, Metered};
-pub use provision::{Request, provision};
+pub use provision::{Request, provision, provision_built};
 pub use prune::{Pruned, prune};
 pub use reference::Reference;
 pub use store::{Provisioned, Store};

@@ -253,7 +253,12 @@ fn amd64_level() -> u32 {
 
 /// Returns the architecture of this machine, as Go calls it.
 pub fn architecture() -> &'static str {
-    match std::env::consts::ARCH {
+    architecture_of(std::env::consts::ARCH)
+}
+
+/// Converts the name of a processor from that of Rust to that of Go.
+pub fn architecture_of(processor: &str) -> &str {
+    match processor {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         "x86" => "386",

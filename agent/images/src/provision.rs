@@ -62,6 +62,37 @@ pub fn provision(request: &Request, meter: &Meter) -> Result<Provisioned, ImageE
         Some(record) => record,
         None => pull(request, &reference, &store, meter)?,
     };
+    let provisioned = make_container(request, &store, record, meter);
+    drop(guard);
+    provisioned
+}
+
+/// Like [`provision`], for a [built](crate::built) image whose parts are in `sandbox`.
+///
+/// # Errors
+/// A part is missing or damaged, or the image does not fit on the disk.
+pub fn provision_built(
+    request: &Request,
+    sandbox: &Path,
+    meter: &Meter,
+) -> Result<Provisioned, ImageError> {
+    let store = Store::new(&request.store);
+    let reference: Reference = request.name.parse()?;
+    let guard = store.use_it(meter)?;
+    let record = crate::built::unpack(&reference, sandbox, &store, meter)?;
+    store.remember(&reference, &request.registry, &record)?;
+    let provisioned = make_container(request, &store, record, meter);
+    drop(guard);
+    provisioned
+}
+
+/// Creates the files of a container. The store must be locked.
+fn make_container(
+    request: &Request,
+    store: &Store,
+    record: Record,
+    meter: &Meter,
+) -> Result<Provisioned, ImageError> {
     let directory = store.make_container(&request.container_id)?;
     let lower: Vec<PathBuf> = record.layers.iter().rev().map(|name| store.layer(name)).collect();
     let root = root(&directory, lower, meter)?;
@@ -71,7 +102,6 @@ pub fn provision(request: &Request, meter: &Meter) -> Result<Provisioned, ImageE
         reference: record.reference,
     };
     store.note(&request.container_id, &provisioned)?;
-    drop(guard);
     Ok(provisioned)
 }
 

@@ -155,7 +155,7 @@ impl Store {
 
     /// Returns whether a layer exists with all of its content. After a power failure, files of a layer that was not yet on
     /// disk can be empty.
-    fn is_whole(&self, name: &str) -> bool {
+    pub(crate) fn is_whole(&self, name: &str) -> bool {
         let unpacked = fs::read(self.directory.join(UNSYNCED).join(name)).ok();
         self.layer(name).exists() && unpacked.is_none_or(|boot| boot == boot_id())
     }
@@ -390,7 +390,7 @@ fn lock(file: &File, how: FlockOperation, meter: &Meter) -> Result<(), ImageErro
 
 /// Returns the name of a layer. It depends on the layers below, since directories may inherit
 /// attributes from them.
-fn name_of(below: &[String], layer: &Digest) -> String {
+pub(crate) fn name_of(below: &[String], layer: &Digest) -> String {
     match below.last() {
         None => layer.digits()[..DIGITS].to_owned(),
         Some(last) => {

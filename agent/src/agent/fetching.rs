@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 
 use api::agent::TaskOf;
 use containers::ProcessPlacement;
+use images::built::Unpacked;
 use libproc::Context;
-use types::{ContainerId, ExecutorKind, Reason, TaskId, TaskInfo, TaskState, Uri};
+use types::{ContainerId, ExecutorKind, Reason, TaskId, TaskInfo, TaskState, UploadDigest, Uri};
 
 use crate::agent::Agent;
 use crate::agent_state::{Executor, Phase, Released};
@@ -106,12 +107,16 @@ impl Agent {
 
     fn fetch(
         &mut self,
-        (uris, secrets): (Vec<Uri>, BTreeSet<String>),
+        (mut uris, secrets): (Vec<Uri>, BTreeSet<String>),
         place: LaunchRequest,
         container_id: &ContainerId,
         purpose: Purpose,
         ctx: &mut Context<Self>,
     ) {
+        let mut unpacked = Unpacked::new(&self.images);
+        uris.retain(|uri| {
+            UploadDigest::split(&uri.value).is_none_or(|(_, file)| !unpacked.has(file))
+        });
         let Some(activity) = self.state.activity(container_id) else {
             return;
         };

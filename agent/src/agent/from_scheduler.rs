@@ -80,7 +80,10 @@ impl Agent {
         };
         let closed = planned.published.iter().filter(|port| (1..first_port).contains(port)).min();
         let mut verdict = Verdict::default();
-        verdict.refusal = unsupported;
+        let files = task.command.iter().flat_map(|command| &command.uris);
+        let home = self.options.fetcher.ways().home;
+        let mut missing = files.filter_map(|uri| crate::fetcher::refusal(uri, home.as_deref()));
+        verdict.refusal = unsupported.or_else(|| missing.next());
         verdict.warnings.extend(closed.map(|port| {
             format!(
                 "port {port} stays closed, because the agent does not run as root: publish a port from {first_port}, or run \

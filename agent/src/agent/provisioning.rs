@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use containers::{Image, ProcessPlacement};
 use executor::surround;
-use images::{Credentials, Meter, Pruned, Request, provision, prune};
+use images::{Credentials, Meter, Pruned, Request, built, provision, provision_built, prune};
 use libproc::Context;
 use libproc::text::Chain;
 use types::{ContainerId, ExecutorKind};
@@ -61,7 +61,18 @@ pub(crate) fn run(request: &[u8]) -> i32 {
         return 1;
     }
     let meter = Meter::watched(WHO, request.stall);
-    let Err(error) = provision(&request, &meter) else {
+    let provisioned = if built::is_built(&request.name) {
+        let sandbox = Path::new(".");
+        let provisioned = provision_built(&request, sandbox, &meter);
+        // The tasks of a group share a sandbox, and their images can have common layers.
+        if outermost(&request.container_id) == request.container_id {
+            built::remove_parts(sandbox);
+        }
+        provisioned
+    } else {
+        provision(&request, &meter)
+    };
+    let Err(error) = provisioned else {
         return 0;
     };
     eprintln!("{WHO}: could not pull '{}': {}", request.name, Chain(&error));

@@ -83,7 +83,10 @@ pub(crate) enum FetchError {
     Scheme(String),
     #[error("'{0}' names another machine: a path after file:// begins with /")]
     Host(String),
-    #[error("'{0}' is a relative path, and the agent has no --frameworks-home that it starts from")]
+    #[error(
+        "'{0}' does not exist: create it and repeat the command, which sends the files of its machine. Agents only look for a \
+         relative path if they have --frameworks-home"
+    )]
     Homeless(String),
     #[error("'{0}' has no name to be kept under: say output_file")]
     Nameless(String),
@@ -118,6 +121,11 @@ impl Request {
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         rmp_serde::to_vec_named(self).expect("plain data encodes into memory")
     }
+}
+
+/// Returns why no task can fetch a file, if its URI alone shows that. `home`: directory for relative paths.
+pub(crate) fn refusal(uri: &Uri, home: Option<&Path>) -> Option<String> {
+    Item::of(uri, home).err().map(|error| error.to_string())
 }
 
 /// Returns the temporary name of a file in the sandbox.

@@ -93,8 +93,8 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     ),
     (
         "compose",
-        &["build", "push"],
-        "agents do not build images: `docker compose build --push` builds and pushes them",
+        &["push"],
+        "`tepui compose up` sends built images to the cluster, and `docker compose push` to a registry",
     ),
     ("compose", &["images"], "`tepui compose config --images` prints their names"),
     (

@@ -13,9 +13,9 @@ use flate2::write::GzEncoder;
 use sdk::Command;
 use sdk::uploads::Content;
 
-use crate::copying;
 use crate::file_names::{self, Writer};
 use crate::task_flags::TaskFlags;
+use crate::{copying, output};
 
 /// Variable with the packed files.
 const VARIABLE: &str = "TEPUI_FILES";
@@ -70,6 +70,11 @@ impl JobFiles {
     /// Fails if a file cannot be read, or would replace another one.
     pub(crate) fn of(task: &TaskFlags, command: &Command) -> Result<JobFiles> {
         let all = JobFiles::pack(&task.files, command, task.image.is_some())?;
+        for file in task.files.iter().filter(|file| is_relative(file) && !travels(file)) {
+            output::note(&format!(
+                "warning: {file} does not exist here: tasks fail unless their agent has it below --frameworks-home"
+            ));
+        }
         let mut named = Vec::new();
         for file in task.files.iter().filter(|file| travels(file)) {
             named.push((Path::new(file), name_in_task(file)?));
@@ -159,8 +164,11 @@ pub(crate) fn typed(command: &str) -> &str {
 
 /// Returns whether a file is packed. A relative path that does not exist here may be below --frameworks-home on the agents.
 fn travels(file: &str) -> bool {
-    let path = Path::new(file);
-    !file.contains("://") && path.is_relative() && path.exists()
+    is_relative(file) && Path::new(file).exists()
+}
+
+fn is_relative(file: &str) -> bool {
+    !file.contains("://") && Path::new(file).is_relative()
 }
 
 fn name_in_task(file: &str) -> Result<PathBuf> {

@@ -80,9 +80,11 @@ impl Catalog {
         self.uploads.get(&(digest, role.clone()))
     }
 
-    /// Returns the upload that a task of a role may name: that of its own role, or of a role above.
+    /// Returns the upload that a task of a role may name: that of its own role, or of a role above. Tasks of a scheduler in
+    /// `*` have another role while they have volumes, and keep their uploads there.
     pub(crate) fn for_task(&self, digest: UploadDigest, role: &Role) -> Option<&UploadRecord> {
-        let mut roles = std::iter::once(role.clone()).chain(role.ancestors());
+        let any = Some(Role::any()).filter(|any| any.for_volumes() == *role);
+        let mut roles = std::iter::once(role.clone()).chain(role.ancestors()).chain(any);
         roles.find_map(|role| self.uploads.get(&(digest, role)))
     }
 

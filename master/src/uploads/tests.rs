@@ -441,6 +441,6 @@ fn upload_is_for_its_role_and_those_below() {
         let upload = upload(content, role);
         catalog.for_task(upload.digest, &upload.role).is_some()
     };
-    assert!(may(1, "shop/web") && may(1, "shop/web/a") && may(2, "*"));
+    assert!(may(1, "shop/web") && may(1, "shop/web/a") && may(2, "*") && may(2, "services"));
     assert!(!may(1, "shop") && !may(1, "shop/webs") && !may(1, "*") && !may(2, "shop"));
 }

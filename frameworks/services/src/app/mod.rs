@@ -274,7 +274,7 @@ impl App {
     }
 
     /// Returns the files to fetch into the sandbox.
-    pub(crate) fn files(&self) -> Vec<Uri> {
+    pub fn files(&self) -> Vec<Uri> {
         let uris = self.uris.iter().map(|value| Uri {
             value: value.clone(),
             extract: true,

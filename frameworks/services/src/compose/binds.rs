@@ -4,19 +4,33 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
+use super::canonical::file_mode;
 use super::converting::{Converter, StoredFile};
+use super::copies::{Choice, Copied};
+use super::findings::ignored;
+use super::loading::VALUE;
 use super::mounts::Mounts;
 use super::service::Service;
 use super::stored_files::name_of;
 use super::values::{flag, text, text_of};
 use crate::app::{Flaw, Volume};
 
-/// Maximum size of a file that is copied to the cluster, in bytes: that of a secret.
+/// Maximum size of a file that is stored as a secret, in bytes.
 const FILE_MAX: usize = 64 << 10;
-/// Maximum number of files in a directory that is copied.
-const FILES_MAX: usize = 50;
 /// Directory of secrets in containers.
 const SECRETS: &str = "/run/secrets";
+/// Mode of secrets in containers.
+const READABLE: u32 = 0o444;
+/// Bits of a mode that make a file executable.
+const EXECUTABLE: u32 = 0o111;
+
+/// Where a secret or config comes from.
+enum Source {
+    /// A secret of the cluster with this name.
+    External(String),
+    File(PathBuf),
+    Content(Vec<u8>),
+}
 
 impl Mounts {
     /// Adds a secret of the cluster as a file.
@@ -24,6 +38,11 @@ impl Mounts {
         let secret = Some(self.app.secret_entry(secret));
         self.app.container_mut().volumes.push(Volume { secret, ..Volume::at(path, true) });
     }
+}
+
+/// Returns whether a secret of the cluster can have this content.
+fn fits_secret(content: &[u8]) -> bool {
+    (1..=FILE_MAX).contains(&content.len())
 }
 
 impl Converter<'_> {
@@ -37,110 +56,180 @@ impl Converter<'_> {
             let references = service.get(key).and_then(Value::as_array);
             for (place, reference) in references.into_iter().flatten().enumerate() {
                 let at = service.at(&format!("{key}({place})"));
-                let source = text(reference.get("source").unwrap_or(&Value::Null), &at)?;
-                let target = reference.get("target").and_then(text_of);
-                let target = target.unwrap_or_else(|| source.clone());
+                let name = text(&reference["source"], &at)?;
+                let target = text_of(&reference["target"]).unwrap_or_else(|| name.clone());
                 let target = match target.starts_with('/') {
                     true => target,
                     false => format!("{directory}/{target}"),
                 };
-                if let Some(path) = self.large_file(key, &source) {
-                    mounts.add_path(&path, &target, true);
-                    continue;
-                }
-                let secret = self.secret(key, &source, &at)?;
-                mounts.add_file(&secret, &target);
+                let source = self.source(key, &name, &at)?;
+                let mode = match key {
+                    "configs" => self.executable_mode(reference, &source, &at)?,
+                    _ => None,
+                };
+                self.add_secret(mounts, (key, &name), source, (&target, mode))?;
             }
         }
         Ok(())
     }
 
-    /// Adds a file or directory.
+    /// Returns the mode of a config. `None`: it is not executable, and all users of the container can read it.
+    fn executable_mode(
+        &mut self,
+        reference: &Value,
+        source: &Source,
+        at: &str,
+    ) -> Result<Option<u32>, Flaw> {
+        let at = format!("{at}/mode");
+        let asked = Some(&reference["mode"]).filter(|it| !it.is_null());
+        let asked = asked.map(|mode| file_mode(mode, &at)).transpose()?;
+        let mode = match source {
+            Source::External(_) => None,
+            Source::File(path) => asked.or_else(|| self.files.mode(path)),
+            Source::Content(_) => asked,
+        };
+        let mode = mode.filter(|mode| mode & EXECUTABLE != 0);
+        if mode.is_none() && asked.is_some_and(|asked| asked != READABLE) {
+            let text =
+                "all users of the container can read the file, and none can change or execute it";
+            self.findings.warnings.push(ignored(&at, text));
+        }
+        Ok(mode.map(|mode| mode & 0o777))
+    }
+
+    /// Adds one secret or config. `mode`: `None` unless it is executable.
+    fn add_secret(
+        &mut self,
+        mounts: &mut Mounts,
+        (section, name): (&str, &str),
+        source: Source,
+        (target, mode): (&str, Option<u32>),
+    ) -> Result<(), Flaw> {
+        let at = format!("/{section}/{name}");
+        let too_large = || {
+            let text = "a secret can have up to 64 KiB: move it to `configs`, where larger files are stored without encryption";
+            Flaw::new(&at, text)
+        };
+        let content = match source {
+            Source::External(secret) => {
+                mounts.add_file(&secret, target);
+                return Ok(());
+            }
+            Source::Content(content) => content,
+            Source::File(path) => match self.files.read(&path) {
+                Ok(content) if content.len() <= FILE_MAX => content,
+                Err(error) if !self.files.exists(&path) => {
+                    let text = format!("could not read {}: {error}", path.display());
+                    return Err(Flaw::new(format!("{at}/file"), text));
+                }
+                _ if self.target.is_local => {
+                    mounts.add_path(&path, target, true);
+                    return Ok(());
+                }
+                _ if section == "configs" => {
+                    self.mount_copy(mounts, Copied::Path(path), target, true);
+                    return Ok(());
+                }
+                Ok(_) => return Err(too_large()),
+                Err(error) => {
+                    let text = format!("could not read {}: {error}", path.display());
+                    return Err(Flaw::new(format!("{at}/file"), text));
+                }
+            },
+        };
+        if fits_secret(&content) && mode.is_none() {
+            let secret = self.store(name, content);
+            mounts.add_file(&secret, target);
+        } else if section == "configs" || content.is_empty() {
+            self.mount_copy(mounts, Copied::Bytes(content, mode.unwrap_or(READABLE)), target, true);
+        } else {
+            return Err(too_large());
+        }
+        Ok(())
+    }
+
+    /// Adds a file or directory. `mount`: the entry of `volumes` that names it.
     pub(super) fn bind(
         &mut self,
         mounts: &mut Mounts,
         path: &Path,
-        target: &str,
-        (is_read_only, creates): (bool, bool),
+        mount: &Value,
         at: &str,
     ) -> Result<(), Flaw> {
-        let shown = path.display().to_string();
-        if shown.ends_with("/docker.sock") {
+        let (shown, target) = (path.display(), &text_of(&mount["target"]).unwrap_or_default());
+        if path.ends_with("docker.sock") {
             return Err(Flaw::new(
                 at,
                 "this needs Docker, which agents do not use: run this service outside of the cluster",
             ));
         }
+        let (is_read_only, choice) = (mount["read_only"] == true, Choice::of(mount, at)?);
+        let creates = mount.pointer("/bind/create_host_path");
+        let creates = creates.map_or(Ok(true), |value| flag(value, at))?;
         // A path on another machine is assumed to be of the same kind as the one on this machine.
-        let is_file = self.files.exists(path) && !self.files.is_directory(path);
-        let writes_directory = !is_read_only && !is_file;
-        if self.target.is_local {
-            let exists = self.files.exists(path);
-            if !exists && !creates {
-                return Err(Flaw::new(at, format!("{shown} does not exist")));
+        let (exists, is_file) = (self.files.exists(path), self.is_file(path));
+        let is_copy = choice == Some(Choice::Copy);
+        let is_here = self.target.is_local || self.is_ours(path) || is_copy;
+        if is_here && !exists && (!creates || is_copy) {
+            return Err(Flaw::new(at, format!("{shown} does not exist")));
+        }
+        if choice == Some(Choice::Keep) && (is_file || is_read_only || !self.is_ours(path)) {
+            let text = "`keep` is for a directory of the project that the service can write to";
+            self.findings.warnings.push(ignored(&format!("{at}/x-tepui"), text));
+        }
+        let volume = if is_file || is_copy { None } else { self.note_written(path) };
+        if !is_copy && (self.target.is_local || !is_here) {
+            if is_here {
+                self.directories.extend((!exists).then(|| path.to_owned()));
+            } else {
+                let text =
+                    format!("{shown} is a path on the machines of the cluster, not on this one");
+                self.findings.warnings.push(Flaw::new(at, text));
             }
-            self.directories.extend((!exists).then(|| path.to_owned()));
             mounts.add_path(path, target, is_read_only);
-            mounts.writes_directory |= writes_directory;
+            mounts.writes_directory |= !is_read_only && !is_file;
             return Ok(());
         }
-        let home = self.project.variables.get("HOME").map(Path::new);
-        let is_ours = path.starts_with(&self.project.directory)
-            || home.is_some_and(|home| home.parent().is_some() && path.starts_with(home));
-        if !is_ours {
-            let text = format!("{shown} is a path on the machines of the cluster, not on this one");
-            self.findings.warnings.push(Flaw::new(at, text));
-            mounts.add_path(path, target, is_read_only);
-            mounts.writes_directory |= writes_directory;
+        if let Some(volume) = volume {
+            mounts.app.add_external(volume, target, is_read_only);
             return Ok(());
         }
-        let inner = self.files.list(path).unwrap_or_else(|| vec![path.to_owned()]);
-        let files: Option<Vec<(PathBuf, Vec<u8>)>> = match inner.len() <= FILES_MAX {
-            true => {
-                let read = |path: PathBuf| {
-                    let content = self.files.read(&path).ok()?;
-                    (content.len() <= FILE_MAX).then_some((path, content))
-                };
-                inner.into_iter().map(read).collect()
-            }
-            false => None,
-        };
-        let Some(files) = files.filter(|files| !files.is_empty()) else {
-            let text = format!(
-                "{shown} is on this machine, and the service may run elsewhere: use a named volume, or files of up to 64 KiB"
-            );
-            return Err(Flaw::new(at, text));
-        };
-        if !is_read_only {
-            let text = format!(
-                "{shown} is copied: changes by the service are not written back. Add :ro if it only reads"
-            );
-            self.findings.warnings.push(Flaw::new(at, text));
+        let mut warn = |text: String| self.findings.warnings.push(Flaw::new(at, text));
+        if !exists {
+            warn(format!("{shown} does not exist: the service gets an empty directory"));
+            mounts.add_path(Path::new("copy.empty"), target, true);
+            return Ok(());
         }
-        for (file, content) in files {
-            let below = file.strip_prefix(path).unwrap_or(Path::new(""));
-            let target = Path::new(target).join(below);
-            let target = target.display().to_string();
-            let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let secret = self.store(&name, content);
-            mounts.add_file(&secret, target.trim_end_matches('/'));
+        if !is_read_only && !is_copy {
+            warn(format!(
+                "{shown} is copied: changes by the service are not kept. Add :ro if it only reads, or mount a directory"
+            ));
+        }
+        let mut inner = self.written_paths.range(path.to_owned()..).map(|(inner, _)| inner);
+        if let Some(inner) = inner.next().filter(|it| it.starts_with(path) && !is_copy) {
+            warn(format!(
+                "{shown} is copied: the service does not see what others write to {}",
+                inner.display()
+            ));
+        }
+        // Small files often contain passwords, so they are encrypted if a secret can stand for them.
+        let is_executable = self.files.mode(path).is_some_and(|mode| mode & EXECUTABLE != 0);
+        let may_be_secret = is_file && !is_executable && (is_read_only || !is_copy);
+        let content = may_be_secret.then(|| self.files.read(path).ok()).flatten();
+        match content.filter(|content| fits_secret(content)) {
+            Some(content) => {
+                let name = path.file_name().unwrap_or_default().to_string_lossy();
+                let secret = self.store(&name, content);
+                mounts.add_file(&secret, target);
+            }
+            None => self.mount_copy(mounts, Copied::Path(path.to_owned()), target, is_read_only),
         }
         Ok(())
     }
 
-    /// Returns the path of a secret or config that is too large to be stored in the cluster, if services can use the files of
-    /// this machine.
-    fn large_file(&self, section: &str, name: &str) -> Option<PathBuf> {
-        let file = self.top(section, name)?.get("file").and_then(text_of)?;
-        let path = self.project.directory.join(file);
-        let content = self.files.read(&path);
-        let fits = content.is_ok_and(|content| content.len() <= FILE_MAX);
-        (self.target.is_local && !fits && self.files.exists(&path)).then_some(path)
-    }
-
-    /// Returns the name in the cluster of a secret or config of the project.
-    fn secret(&mut self, section: &str, name: &str, at: &str) -> Result<String, Flaw> {
-        let Some(source) = self.top(section, name).cloned() else {
+    /// Returns the source of a secret or config of the project.
+    fn source(&self, section: &str, name: &str, at: &str) -> Result<Source, Flaw> {
+        let Some(source) = self.top(section, name) else {
             let text = format!("there is no entry {name} in `{section}` of the file");
             return Err(Flaw::new(at, text));
         };
@@ -151,37 +240,25 @@ impl Converter<'_> {
             // Earlier formats have the name there.
             let inner = external.get("name").and_then(text_of);
             if external.is_object() || flag(external, &format!("{at}/external"))? {
-                return Ok(inner.or(field("name")).unwrap_or_else(|| name.to_owned()));
+                let name = inner.or(field("name")).unwrap_or_else(|| name.to_owned());
+                return Ok(Source::External(name));
             }
         }
-        let content = match (field("file"), field("environment"), field("content")) {
-            (Some(path), ..) => {
-                let path = self.project.directory.join(path);
-                let content = self.files.read(&path);
-                let text = |error| format!("could not read {}: {error}", path.display());
-                content.map_err(|error| Flaw::new(format!("{at}/file"), text(error)))?
-            }
+        match (field("file"), field("environment"), field("content")) {
+            (Some(path), ..) => Ok(Source::File(self.project.directory.join(path))),
             (None, Some(variable), _) => {
-                let value =
-                    field("x-value").or_else(|| self.project.variables.get(&variable).cloned());
+                let value = field(VALUE).or_else(|| self.project.variables.get(&variable).cloned());
                 let missing = || {
-                    Flaw::new(
-                        format!("{at}/environment"),
-                        format!("the variable {variable} is not set"),
-                    )
+                    let text = format!("the variable {variable} is not set");
+                    Flaw::new(format!("{at}/environment"), text)
                 };
-                value.ok_or_else(missing)?.into_bytes()
+                Ok(Source::Content(value.ok_or_else(missing)?.into_bytes()))
             }
-            (None, None, Some(content)) => content.into_bytes(),
+            (None, None, Some(content)) => Ok(Source::Content(content.into_bytes())),
             (None, None, None) => {
-                return Err(Flaw::new(at, "expected `file`, `environment` or `external: true`"));
+                Err(Flaw::new(at, "expected `file`, `environment` or `external: true`"))
             }
-        };
-        if content.len() > FILE_MAX {
-            let text = "a secret or config can have up to 64 KiB: put the file into the image, or into a volume";
-            return Err(Flaw::new(at, text));
         }
-        Ok(self.store(name, content))
     }
 
     /// Adds a file for the cluster. Returns its name there, which changes with its content.

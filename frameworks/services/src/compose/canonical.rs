@@ -7,6 +7,7 @@ use std::path::{Component, Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use super::builds::is_remote;
 use super::merging::unique;
 use super::ports;
 use super::values::{Fields, flag, named, object, pairs, text, texts};
@@ -131,16 +132,7 @@ impl Base<'_> {
             "configs" | "secrets" => sources(&value, at)?,
             "ports" => ports::long_forms(&value, at)?,
             "volumes" => self.mounts(&value, at)?,
-            "build" if value.is_string() => json!({"context": value}),
-            "build" => {
-                let mut build = object(value, at)?;
-                for key in ["args", "labels", "additional_contexts"] {
-                    if let Some(own) = build.get_mut(key).filter(|it| !it.is_null()) {
-                        *own = pairs(own.take(), &Value::Null, &format!("{at}/{key}"))?;
-                    }
-                }
-                build.into()
-            }
+            "build" => self.build(value, at)?,
             "extends" if value.is_string() => json!({"service": value}),
             "gpus" if value == "all" => json!([{"count": "all"}]),
             "healthcheck" => {
@@ -164,6 +156,33 @@ impl Base<'_> {
             Value::Array(items) if UNIQUE.contains(&key) => unique(key, items.into_iter()),
             long => long,
         })
+    }
+
+    /// Converts a `build` to the long form. Its paths start at the file that has them.
+    fn build(&self, value: Value, at: &str) -> Result<Value, Flaw> {
+        let long = if value.is_string() { json!({"context": value}) } else { value };
+        let mut build = object(long, at)?;
+        let context = |value: &Value, at: &str| match value.as_str() {
+            Some(text) if is_remote(text) => Ok(value.clone()),
+            _ => self.path_value(value, at),
+        };
+        for (key, value) in build.iter_mut().filter(|(_, value)| !value.is_null()) {
+            let at = format!("{at}/{key}");
+            match key.as_str() {
+                "context" => *value = context(value, &at)?,
+                "args" | "labels" => *value = pairs(value.take(), &Value::Null, &at)?,
+                "secrets" => *value = sources(value, &at)?,
+                "extra_hosts" => *value = hosts(value.take(), &at)?,
+                "additional_contexts" => {
+                    *value = pairs(value.take(), &Value::Null, &at)?;
+                    for other in value.as_object_mut().into_iter().flat_map(Fields::values_mut) {
+                        *other = context(other, &at)?;
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(build.into())
     }
 
     fn includes(&self, value: &Value, at: &str) -> Result<Value, Flaw> {
@@ -257,7 +276,7 @@ impl Base<'_> {
 }
 
 /// Parses permissions that are written as a text, as those from a variable are. A leading zero means octal, as in YAML.
-fn file_mode(value: &Value, at: &str) -> Result<u32, Flaw> {
+pub(super) fn file_mode(value: &Value, at: &str) -> Result<u32, Flaw> {
     let text = text(value, at)?;
     let radix = if text.starts_with('0') { 8 } else { 10 };
     u32::from_str_radix(&text, radix)
@@ -283,12 +302,23 @@ fn short_mount(text: &str) -> Option<Fields> {
     mount.insert("target".to_owned(), json!(target));
     mount.extend(source.map(|source| ("source".to_owned(), json!(source))));
     for option in options.split(',') {
+        let mut set = |group: &str, key: &str, value: &str| {
+            mount.entry(group).or_insert_with(|| json!({}))[key] = json!(value);
+        };
         match option {
             "ro" => drop(mount.insert("read_only".to_owned(), json!(true))),
             "rw" => drop(mount.remove("read_only")),
             "nocopy" => drop(mount.insert("volume".to_owned(), json!({"nocopy": true}))),
-            // Labels of SELinux and the propagation of mounts, which containers here do not share.
-            _ => {}
+            "z" | "Z" => set("bind", "selinux", option),
+            "shared" | "slave" | "private" | "rshared" | "rslave" | "rprivate" => {
+                set("bind", "propagation", option);
+            }
+            "cached" | "delegated" | "consistent" => {
+                mount.insert("consistency".to_owned(), json!(option));
+            }
+            "" => {}
+            // Docker accepts all words. The check of the keys reports this one.
+            _ => drop(mount.insert("option".to_owned(), json!(option))),
         }
     }
     Some(mount)
@@ -350,7 +380,7 @@ mod tests {
             "extra_hosts": {"db": ["1.1.1.1", "::1"]}, "healthcheck": {"test": "true"}, "labels": ["a"],
         });
         let long = json!({
-            "command": ["serve", "--name", "a b"], "entrypoint": ["/run"], "build": {"context": "."},
+            "command": ["serve", "--name", "a b"], "entrypoint": ["/run"], "build": {"context": "/project"},
             "extends": {"service": "base"}, "env_file": [{"path": "/project/.env"}],
             "depends_on": {"db": {"condition": "service_started", "required": true}},
             "networks": {"front": null}, "secrets": [{"source": "key"}],
@@ -368,7 +398,9 @@ mod tests {
         let bind = |source: &str| json!({"type": "bind", "source": source, "target": "/a"});
         assert_eq!(mount("./data:/a").unwrap(), bind("/project/data"));
         assert_eq!(mount("../data/./x:/a/").unwrap(), bind("/data/x"));
-        assert_eq!(mount("~/data:/a:rw,z").unwrap(), bind("/home/me/data"));
+        assert_eq!(mount("~/data:/a:rw").unwrap(), bind("/home/me/data"));
+        let options = json!({"selinux": "z", "propagation": "rshared"});
+        assert_eq!(mount("/a:/a:z,rshared").unwrap()["bind"], options);
         let volume = json!({"type": "volume", "source": "data", "target": "/a", "read_only": true});
         assert_eq!(mount("data:/a:ro").unwrap(), volume);
         assert_eq!(mount("/a").unwrap(), json!({"type": "volume", "target": "/a"}));

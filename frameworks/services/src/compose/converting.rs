@@ -5,6 +5,8 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
+use super::builds::Build;
+use super::copies::{Copied, WrittenDirectory};
 use super::findings::{Findings, ignored};
 use super::loading::Files;
 use super::mentions::Mentions;
@@ -37,6 +39,12 @@ pub struct Converted {
     pub apps: Vec<App>,
     /// Secrets that the apps need.
     pub files: Vec<StoredFile>,
+    /// Builds of the images that no registry has. Until the caller has built them, apps name their tags.
+    pub builds: Vec<Build>,
+    /// Files and directories that the caller has to upload, by the paths in the sandbox from which apps mount them.
+    pub copies: BTreeMap<String, Copied>,
+    /// Directories to which services write, by the names of their volumes.
+    pub written: BTreeMap<String, WrittenDirectory>,
     /// Directories of this machine that services mount, and that have to be created.
     pub directories: Vec<PathBuf>,
     /// Keys without effect, and other warnings.
@@ -74,6 +82,10 @@ pub(super) struct Converter<'a> {
     pub(super) files: &'a dyn Files,
     pub(super) findings: Findings,
     pub(super) stored: Vec<StoredFile>,
+    pub(super) copies: BTreeMap<String, Copied>,
+    pub(super) written: BTreeMap<String, WrittenDirectory>,
+    /// Directories to which any service of the files writes, each with whether it has `x-tepui: keep`.
+    pub(super) written_paths: BTreeMap<PathBuf, bool>,
     pub(super) directories: BTreeSet<PathBuf>,
     /// Id of each service of the project within the group.
     pub(super) ids: BTreeMap<String, String>,
@@ -106,11 +118,18 @@ impl Project {
             files,
             findings,
             stored: Vec::new(),
+            copies: BTreeMap::new(),
+            written: BTreeMap::new(),
+            written_paths: BTreeMap::new(),
             directories: BTreeSet::new(),
             ids: BTreeMap::new(),
             mentions: Mentions::of(self),
             awaited: BTreeMap::new(),
         };
+        converter.written_paths = converter.find_written_paths();
+        let mut built = self.buildable();
+        built.retain(|image| !image.may_be_pulled);
+        let builds = self.builds(&built).map_err(|flaw| converter.findings.errors.push(flaw));
         converter.name_services();
         converter.await_services();
         converter.check_networks();
@@ -138,6 +157,9 @@ impl Project {
             true => Ok(Converted {
                 apps,
                 files: converter.stored,
+                builds: builds.unwrap_or_default(),
+                copies: converter.copies,
+                written: converter.written,
                 directories: converter.directories.into_iter().collect(),
                 warnings,
             }),

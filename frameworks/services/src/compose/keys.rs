@@ -57,13 +57,13 @@ const SERVICE: &[Key] = &[
     ("annotations", Used),
     ("attach", Ignored("`tepui compose logs SERVICE` prints the output of a service")),
     ("blkio_config", Ignored("agents share the disks: see their option --isolation")),
-    ("build", Used),
+    ("build", Decision::Fields(BUILD)),
     ("cap_add", Used),
     ("cap_drop", Used),
     ("cgroup", NOT_SUPPORTED),
     ("cgroup_parent", NOT_SUPPORTED),
     ("command", Used),
-    ("configs", Each(&Decision::Fields(REFERENCE))),
+    ("configs", Each(&Decision::Fields(CONFIG_REFERENCE))),
     ("container_name", Used),
     ("cpu_count", CPU),
     ("cpu_percent", CPU),
@@ -174,6 +174,52 @@ const DEPENDENCY: &[Key] = &[
 const REFERENCE: &[Key] =
     &[("source", Used), ("target", Used), ("uid", OWNER), ("gid", OWNER), ("mode", OWNER)];
 
+const CONFIG_REFERENCE: &[Key] =
+    &[("source", Used), ("target", Used), ("uid", OWNER), ("gid", OWNER), ("mode", Used)];
+
+const BUILD: &[Key] = &[
+    ("additional_contexts", Used),
+    ("args", Used),
+    ("cache_from", LOCAL_CACHE),
+    ("cache_to", LOCAL_CACHE),
+    ("context", Used),
+    ("dockerfile", Used),
+    ("dockerfile_inline", Used),
+    ("entitlements", OWN_BUILD),
+    ("extra_hosts", Used),
+    ("isolation", Ignored("the builder decides")),
+    ("labels", Used),
+    ("network", Used),
+    ("no_cache", Used),
+    ("no_cache_filter", Ignored("use `no_cache`")),
+    ("platforms", Ignored("the image is built for the processor of the agents")),
+    ("privileged", OWN_BUILD),
+    ("provenance", ONLY_IMAGE),
+    ("pull", Used),
+    ("sbom", ONLY_IMAGE),
+    (
+        "secrets",
+        Each(&Decision::Fields(&[
+            ("source", Used),
+            ("target", Used),
+            ("uid", IN_DOCKERFILE),
+            ("gid", IN_DOCKERFILE),
+            ("mode", IN_DOCKERFILE),
+        ])),
+    ),
+    ("shm_size", Used),
+    ("ssh", Used),
+    ("tags", Ignored("the image only gets the name in `image`")),
+    ("target", Used),
+    ("ulimits", OWN_BUILD),
+];
+const LOCAL_CACHE: Decision = Ignored("only the cache of the builder on this machine is used");
+const ONLY_IMAGE: Decision = Ignored("only the image reaches the cluster");
+const IN_DOCKERFILE: Decision = Ignored("set this in `RUN --mount=type=secret`");
+const OWN_BUILD: Decision = Ignored(
+    "if the build needs it, run `docker compose build`, and then `tepui compose up --no-build`",
+);
+
 const DEVICES: &[Key] = &[
     ("capabilities", Used),
     ("count", Used),
@@ -221,13 +267,21 @@ const MOUNT: &[Key] = &[
         "bind",
         Decision::Fields(&[
             ("create_host_path", Used),
-            ("propagation", Ignored("containers have mounts of their own")),
+            (
+                "propagation",
+                Ignored("later mounts of the machine and of the container do not reach each other"),
+            ),
             ("recursive", Ignored("containers have mounts of their own")),
-            ("selinux", Ignored("agents set the labels of SELinux")),
+            ("selinux", Ignored("files keep their labels of SELinux")),
         ]),
     ),
     ("consistency", Ignored("files are the same everywhere")),
     ("image", NOT_SUPPORTED),
+    // Only the short form gives this key, for a word that has no meaning.
+    (
+        "option",
+        Ignored("unknown option: expected ro, rw, nocopy, z, Z, or a propagation such as rslave"),
+    ),
     ("read_only", Used),
     ("source", Used),
     ("target", Used),

@@ -36,8 +36,16 @@ pub trait Files {
     /// Returns whether a path leads to a directory.
     fn is_directory(&self, path: &Path) -> bool;
 
+    /// Returns the permissions of a file. `None`: they are unknown.
+    fn mode(&self, _path: &Path) -> Option<u32> {
+        None
+    }
+
     /// Returns the paths of all files in a directory and below it. `None`: it is not a directory.
-    fn list(&self, path: &Path) -> Option<Vec<PathBuf>>;
+    #[deprecated(note = "never called: directories are copied as archives")]
+    fn list(&self, _path: &Path) -> Option<Vec<PathBuf>> {
+        None
+    }
 }
 
 /// Environment variables.
@@ -139,6 +147,7 @@ impl Loader<'_> {
             let mut other = self.load_inner(&paths_of(include, "path"), &context, including)?;
             other.retain(|section, _| SECTIONS.contains(&section.as_str()));
             resolve_named_variables(&mut other, &context.variables);
+            resolve_builds(&mut other, &context);
             let ours = std::mem::take(&mut part.fields);
             // A tag on a whole section replaces that of earlier files, not what this file includes.
             part.fields = part.over(other, ours, 2)?;
@@ -317,6 +326,19 @@ fn resolve_named_variables(project: &mut Fields, variables: &Variables) {
                 }
                 Some(_) | None => {}
             }
+        }
+    }
+}
+
+/// Gives the builds of an included project its directory as their default context, and its variables as their arguments.
+fn resolve_builds(project: &mut Fields, context: &Context) {
+    let services = project.get_mut("services").and_then(Value::as_object_mut);
+    let services = services.into_iter().flat_map(Fields::values_mut);
+    for build in services.filter_map(|it| it.get_mut("build")?.as_object_mut()) {
+        build.entry("context").or_insert_with(|| context.directory.display().to_string().into());
+        let arguments = build.get_mut("args").and_then(Value::as_object_mut);
+        for (name, value) in arguments.into_iter().flatten().filter(|(_, it)| it.is_null()) {
+            *value = context.variables.get(name).cloned().into();
         }
     }
 }

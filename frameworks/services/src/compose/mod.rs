@@ -7,8 +7,10 @@
 //! are read through [`Files`].
 
 mod binds;
+mod builds;
 mod canonical;
 mod converting;
+mod copies;
 mod deletion;
 pub(crate) mod earlier;
 mod env_files;
@@ -33,7 +35,9 @@ mod values;
 mod volumes;
 mod yaml;
 
+pub use builds::{Build, BuildSecret, Buildable, Dockerfile};
 pub use converting::{Converted, StoredFile, Target};
+pub use copies::{Copied, WrittenDirectory, filling_of};
 pub use deletion::Deletion;
 pub use earlier::{LeftDirectory, name_file};
 pub use health::{CHECK_VARIABLES, IMAGE_CHECK, OPTIONAL_IMAGE_CHECK};

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::converting::Converter;
 use super::service::Service;
-use super::values::{flag, mebibytes, text_of};
+use super::values::{mebibytes, text_of};
 use crate::app::{App, Flaw};
 
 /// What is mounted into the container of a service.
@@ -44,20 +44,16 @@ impl Converter<'_> {
             let at = service.at(&format!("volumes({place})"));
             let source = mount.get("source").and_then(text_of);
             let target = mount.get("target").and_then(text_of).unwrap_or_default();
-            let is_read_only = mount.get("read_only").is_some_and(|it| *it == true);
             match (mount.get("type").and_then(Value::as_str), source) {
                 (Some("volume"), Some(key)) => match self.bound_directory(&key) {
                     Some(path) => {
-                        self.bind(&mut mounts, &path, &target, (is_read_only, true), &at)?;
+                        self.bind(&mut mounts, &path, mount, &at)?;
                     }
                     None => self.add_named(&mut mounts, &key, mount, &at)?,
                 },
                 (Some("volume"), None) => anonymous.push((place, mount)),
                 (Some("bind"), Some(path)) => {
-                    let creates = mount.get("bind").and_then(|bind| bind.get("create_host_path"));
-                    let creates = creates.map_or(Ok(true), |value| flag(value, &at))?;
-                    let path = PathBuf::from(path);
-                    self.bind(&mut mounts, &path, &target, (is_read_only, creates), &at)?;
+                    self.bind(&mut mounts, Path::new(&path), mount, &at)?;
                 }
                 (Some("tmpfs"), _) => {
                     let options = mount.get("tmpfs").unwrap_or(&Value::Null);
@@ -84,7 +80,7 @@ impl Converter<'_> {
     }
 
     /// Returns the directory that a volume stands for: `driver_opts: {type: none, o: bind, device: /path}`.
-    fn bound_directory(&self, volume: &str) -> Option<PathBuf> {
+    pub(super) fn bound_directory(&self, volume: &str) -> Option<PathBuf> {
         let options = self.top("volumes", volume)?.get("driver_opts")?;
         let option = |name: &str| options.get(name).and_then(text_of).unwrap_or_default();
         let binds = option("o").split(',').any(|option| option == "bind");

@@ -152,33 +152,19 @@ impl Converter<'_> {
 
     /// Returns the image of a service, and whether it is pulled even if the agent has it.
     fn image(&mut self, service: Service<'_>) -> Result<(String, bool), Flaw> {
-        let name = service.name;
-        let image = service.read(&["image"], text)?.filter(|image| !image.is_empty());
-        let Some(image) = image else {
-            return Err(match service.get("build") {
-                Some(_) => Flaw::new(
-                    service.at("build"),
-                    format!(
-                        "agents do not build images: add `image: REGISTRY/NAME`, and run `docker compose build --push {name}`"
-                    ),
-                ),
-                None => Flaw::new(service.at("image"), "is missing: expected the name of an image"),
-            });
+        service.read(&["image"], text)?;
+        let Some(image) = self.project.image_of(service.name) else {
+            let text = "is missing: expected the name of an image, or a `build`";
+            return Err(Flaw::new(service.at("image"), text));
         };
         let mut warn = |key: &str, text: &str| {
             let at = service.at(key);
             self.findings.warnings.push(ignored(&at, text));
         };
-        if service.get("build").is_some() {
-            let text = format!(
-                "agents pull {image}: after a change, run `docker compose build --push {name}` and `tepui compose up \
-                 --pull=always {name}`"
-            );
-            warn("build", &text);
-        }
         let policy = service.read(&["pull_policy"], text)?.unwrap_or_default();
         match policy.as_str() {
             "" | "missing" | "if_not_present" | "always" => {}
+            "never" | "build" if service.get("build").is_some() => {}
             "never" | "build" => warn("pull_policy", "agents pull images that they do not have"),
             _ => warn("pull_policy", "set always, to pull the image at each start"),
         }

@@ -14,7 +14,8 @@ const FILE_MAX: usize = 40;
 /// Number of bytes of a hash in a name.
 const HASH_BYTES: usize = 6;
 
-fn hash(content: &[u8]) -> String {
+/// Returns a short hash, in hexadecimal digits.
+pub(super) fn hash(content: &[u8]) -> String {
     let digest = Sha256::digest(content);
     let bytes = digest.iter().take(HASH_BYTES);
     bytes.map(|byte| format!("{byte:02x}")).collect()

@@ -28,13 +28,11 @@ impl Files for Memory {
     }
 
     fn is_directory(&self, path: &Path) -> bool {
-        self.list(path).is_some()
+        self.0.keys().any(|file| file != path && file.starts_with(path))
     }
 
-    fn list(&self, path: &Path) -> Option<Vec<PathBuf>> {
-        let inside = self.0.keys().filter(|file| *file != path && file.starts_with(path));
-        let inside: Vec<PathBuf> = inside.cloned().collect();
-        (!inside.is_empty()).then_some(inside)
+    fn mode(&self, path: &Path) -> Option<u32> {
+        Some(if self.0.get(path)?.starts_with("#!") { 0o755 } else { 0o644 })
     }
 }
 
@@ -381,7 +379,12 @@ fn instances_with_a_directory_of_the_machine_end_before_their_successors_start()
 #[test]
 fn unsupported_keys_are_refused_with_the_way_out() {
     for (service, expected) in [
-        ("{build: .}", "docker compose build --push web"),
+        ("{build: {secrets: [key]}}", "there is no entry key in `secrets`"),
+        ("{build: {additional_contexts: [a=service:web]}}", "needs its own image"),
+        (
+            "{image: a, volumes: [{type: bind, source: a, target: /a, x-tepui: sync}]}",
+            "copy or keep",
+        ),
         ("{}", "services/web/image: is missing"),
         ("{image: a, privileged: true}", "remove it, or run this service outside"),
         ("{image: a, deploy: {mode: global}}", "max_replicas_per_node: 1"),
@@ -399,6 +402,82 @@ fn unsupported_keys_are_refused_with_the_way_out() {
         let error = one(&format!("services: {{web: {service}}}")).unwrap_err().to_string();
         assert!(error.contains(expected), "{service}: {error}");
     }
+}
+
+#[test]
+fn files_become_secrets_copies_or_volumes() {
+    let text = r"
+services:
+  db: {image: a, volumes: ['./data/db:/db']}
+  backup: {image: a, volumes: ['./data:/data'], profiles: [night]}
+  web:
+    image: a
+    configs: [{source: hook, mode: 0555}]
+    volumes:
+      - ./data/db/wal:/wal:ro
+      - ./site:/site:ro,z
+      - {type: bind, source: ./src, target: /src, x-tepui: copy}
+      - ./small:/small:ro
+      - ./empty:/empty:ro
+      - ./script:/script:ro
+      - ./large:/large:r0
+configs: {hook: {content: 'true'}}";
+    let large = "a".repeat(65 << 10);
+    let files = [
+        ("compose.yaml", text),
+        ("site/a", "a"),
+        ("src/a", "a"),
+        ("small", "a"),
+        ("empty", ""),
+        ("script", "#!/bin/sh"),
+        ("large", &large),
+    ];
+    let files = files.map(|(name, text)| (Path::new("/shop").join(name), text.to_owned()));
+    let remote = converted(&Memory(files.into()), &request("/shop", &[]), false).unwrap();
+    let described = |it: &crate::app::Volume| {
+        let source = match (&it.external, &it.host_path) {
+            (Some(volume), _) => format!("{}/{}", volume.name, volume.subpath.as_ref().unwrap()),
+            (None, Some(name)) => match &remote.copies[name] {
+                Copied::Path(path) => path.display().to_string(),
+                Copied::Bytes(_, mode) => format!("{mode:o}"),
+            },
+            (None, None) => "secret".to_owned(),
+        };
+        format!("{} {source} {}", it.container_path, it.mode)
+    };
+    let mounts = |name| app(&remote, name).volumes().iter().map(described).collect::<Vec<_>>();
+    // The volume does not depend on the active profiles.
+    assert_eq!(mounts("db"), ["/db shop_.data/db RW"]);
+    let expected = [
+        "/wal shop_.data/db/wal RO",
+        "/site /shop/site RO",
+        "/src /shop/src RW",
+        "/small secret RO",
+        "/empty /shop/empty RO",
+        "/script /shop/script RO",
+        "/large /shop/large RW",
+        "/hook 555 RO",
+    ];
+    assert_eq!(mounts("web"), expected);
+    assert_eq!(remote.written["shop_.data"].path, Path::new("/shop/data"));
+    let warnings = remote.warnings.iter().map(|it| &it.path["/services/web/".len()..]);
+    let expected = ["volumes(1)/bind/selinux", "volumes(6)/option", "volumes(6)"];
+    assert_eq!(warnings.collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn builds_follow_their_bases_and_serve_all_users_of_a_tag() {
+    let text = "services: {app: {build: {context: app, args: [SET, UNSET], additional_contexts: [base=service:base]}}, \
+                base: {build: base, profiles: [never]}, worker: {image: shop-app}, proxy: {image: proxy, build: .}}";
+    let files = Memory([(PathBuf::from("/shop/compose.yaml"), text.to_owned())].into());
+    let mut project = Project::load(&request("/shop", &[("SET", "1")]), &files).unwrap();
+    project.select(&["worker".to_owned(), "proxy".to_owned()], false).unwrap();
+    let builds = project.convert(Target::default(), &files).unwrap().builds;
+    let contexts: Vec<&str> = builds.iter().map(|it| it.context.as_str()).collect();
+    assert_eq!(contexts, ["/shop/base", "/shop/app"]);
+    assert_eq!(builds[1].options, [("build-arg", "SET=1".to_owned())]);
+    assert_eq!(builds[1].bases["base"], "shop-base");
+    assert!(project.buildable().iter().any(|it| it.tag == "proxy" && it.may_be_pulled));
 }
 
 #[test]

@@ -110,6 +110,7 @@ fn member_restores_a_dump_and_reads_it_through_the_published_port() {
     assert!(taken.code == Some(1) && taken.stderr.contains("9000"), "{taken:?}");
     check_orders(&member, "tea");
     member.sh("tepui compose down -v");
+    crate::building::check_built_project(&teams);
     teams.check_other_team();
 }
 

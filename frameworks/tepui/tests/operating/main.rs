@@ -16,6 +16,7 @@ mod teams;
 
 mod actors;
 mod address;
+mod building;
 mod compose;
 mod credentials;
 mod growing;

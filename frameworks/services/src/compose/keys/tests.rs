@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use api::claims::NamedVolume;
@@ -41,10 +41,6 @@ impl Files for Memory {
 
     fn is_directory(&self, _: &Path) -> bool {
         false
-    }
-
-    fn list(&self, _: &Path) -> Option<Vec<PathBuf>> {
-        None
     }
 }
 

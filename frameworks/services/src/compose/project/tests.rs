@@ -21,10 +21,6 @@ impl Files for Memory<'_> {
     fn is_directory(&self, _: &Path) -> bool {
         false
     }
-
-    fn list(&self, _: &Path) -> Option<Vec<PathBuf>> {
-        None
-    }
 }
 
 fn load(

@@ -62,6 +62,12 @@ pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
         let converted = convert(flags, args)?;
         warn(&converted, args.strict)?;
         if args.apps {
+            let is_complete = converted.builds.is_empty() && converted.copies.is_empty();
+            if !is_complete || !converted.written.is_empty() {
+                output::note(
+                    "warning: the apps lack the built images and copied files that only `tepui compose up` adds",
+                );
+            }
             output::json(&converted.group())?;
         }
         if args.quiet || args.apps {

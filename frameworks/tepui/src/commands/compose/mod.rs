@@ -1,6 +1,10 @@
 //! `tepui compose`: runs the services of Compose files on the cluster.
 
+mod build;
+mod builder;
+mod built;
 mod config;
+mod copies;
 mod cp;
 mod deletion;
 mod deployed;
@@ -20,6 +24,7 @@ mod scale;
 mod secrets;
 mod stop;
 mod up;
+mod uploads;
 mod users;
 mod volumes;
 mod waiting;
@@ -60,6 +65,7 @@ pub(crate) struct Args {
 #[derive(Debug, Subcommand)]
 enum Command {
     Up(up::Args),
+    Build(build::Args),
     Down(down::Args),
     Ps(ps::Args),
     Logs(logs::Args),
@@ -87,6 +93,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
     let project = &args.project;
     match args.command {
         Command::Up(args) => up::run(project, &args),
+        Command::Build(args) => build::run(project, &args),
         Command::Down(args) => down::run(project, &args),
         Command::Ps(args) => ps::run(project, &args),
         Command::Logs(args) => logs::run(project, &args),

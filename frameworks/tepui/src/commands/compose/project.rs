@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read as _};
 use std::net::UdpSocket;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -19,8 +20,6 @@ use crate::output;
 const STDIN: &str = "-";
 /// Maximum size of a file, in bytes.
 const FILE_MAX: u64 = 12 << 20;
-/// Maximum number of files in a directory. Larger ones are not copied to the cluster.
-const FILES_MAX: usize = 1_000;
 /// Maximum time for an agent on this machine to accept a connection.
 const CONNECT: Duration = Duration::from_secs(1);
 
@@ -80,26 +79,8 @@ impl Files for Disk {
         path.is_dir()
     }
 
-    fn list(&self, path: &Path) -> Option<Vec<PathBuf>> {
-        let (mut open, mut files) = (vec![path.to_owned()], Vec::new());
-        while let Some(directory) = open.pop() {
-            let entries = match std::fs::read_dir(&directory) {
-                Ok(entries) => entries,
-                Err(_) if directory == path => return None,
-                Err(_) => continue,
-            };
-            for entry in entries.flatten() {
-                match entry.path() {
-                    path if path.is_dir() => open.push(path),
-                    path => files.push(path),
-                }
-            }
-            if files.len() > FILES_MAX {
-                break;
-            }
-        }
-        files.sort();
-        Some(files)
+    fn mode(&self, path: &Path) -> Option<u32> {
+        Some(path.metadata().ok()?.mode())
     }
 }
 

@@ -18,7 +18,9 @@ use services::protocol::ClaimVolumes;
 use services::scheduler::{VolumeOptions, claim_for};
 use types::{FrameworkCapability, FrameworkInfo, Role};
 
+use super::built::Building;
 use super::project::{ProjectFlags, target, warn};
+use super::uploads::Outgoing;
 use super::users::RunAsFlag;
 use super::{deployed, images, secrets, up, volumes};
 use crate::client::{Client as Master, MASTER_LOST};
@@ -79,6 +81,9 @@ pub(super) struct Args {
     /// Has no effect: the command gets a terminal if this is one
     #[arg(long, short, hide = true, conflicts_with = "no_tty")]
     tty: bool,
+    /// Build the image of the service first
+    #[arg(long)]
+    build: bool,
     /// Has no effect: the container is always removed
     #[arg(long, hide = true)]
     rm: bool,
@@ -106,6 +111,9 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
             ),
         };
         converted.store_in(&role);
+        let building = if args.build { Building::All } else { Building::Missing };
+        let files = (&project, &mut converted);
+        let uploads = Outgoing::prepare((&master, &role), files, &state.views, building).await?;
         let mut apps = std::mem::take(&mut converted.apps);
         args.run_as.apply(&mut apps, &state, &project);
         images::use_deployed(&mut apps, &state);
@@ -128,6 +136,7 @@ pub(super) fn run(flags: &ProjectFlags, args: Args) -> Result<ExitCode> {
             mount(&mut work.spec, &app, &claimed)?;
         }
         volumes::make_directories(&converted)?;
+        uploads.send().await?;
         secrets::store(&master, &converted.files).await?;
         start(master, role, work, attachments).await
     }))
@@ -232,7 +241,7 @@ fn work(args: &Args, app: &App, attachments: &Attachments) -> Result<RunSpec> {
         uses_entrypoint: matches!(&command, Command::Image(words) if !words.is_empty()),
         wanted: command,
         typed: (args.command.clone(), Vec::new()),
-        files: Vec::new(),
+        files: app.files(),
         instances: 1,
         mark: format!("{:06x}", env::rng().random_range(0..1 << 24)),
         service: Some(app.id.to_string()),

@@ -14,9 +14,11 @@ use services::request::{Existing, Request};
 use services::scheduler::Impossibles;
 use services::view::AppView;
 
+use super::built::Building;
 use super::images::{self, When};
 use super::project::{ProjectFlags, target, warn};
 use super::stop::TimeoutFlag;
+use super::uploads::Outgoing;
 use super::users::{self, RunAsFlag};
 use super::waiting::{Deploying, WaitFlags, wait};
 use super::{deployed, secrets, volumes};
@@ -89,22 +91,20 @@ pub(super) struct Args {
     /// Print the changes as JSON
     #[arg(long, requires = "dry_run")]
     json: bool,
-    /// Agents do not build images
-    #[arg(long, hide = true)]
+    /// Also build the images of services that have an `image`, instead of pulling them
+    #[arg(long)]
     build: bool,
-    /// Has no effect, as agents do not build images
-    #[arg(long, hide = true)]
+    /// Build nothing: use the images that this machine has built, or else those that the cluster runs
+    #[arg(long, conflicts_with = "build")]
     no_build: bool,
+    /// True if another command starts the services, which is no reason to build their images again.
+    #[arg(skip)]
+    is_indirect: bool,
     #[command(flatten)]
     scheduler: ServicesFlag,
 }
 
 pub(super) fn run(flags: &ProjectFlags, args: &Args) -> Result<ExitCode> {
-    if args.build {
-        bail!(
-            "agents do not build images: run `docker compose build --push`, and then this command with --pull=always instead of --build"
-        );
-    }
     args.with_exit_code(commands::alone(async {
         let client = Client::new(&args.scheduler).await?;
         up(&client, flags, args).await
@@ -153,6 +153,16 @@ impl Args {
         }
     }
 
+    fn building(&self) -> Building {
+        match self {
+            Args { build: true, .. } => Building::All,
+            Args { no_build: true, .. } => Building::Nothing,
+            Args { is_indirect: true, .. } => Building::Missing,
+            Args { pull: Some(When::Always), .. } => Building::Unpullable,
+            Args { .. } => Building::Usual,
+        }
+    }
+
     /// Returns the defaults for a scheduler.
     fn with(scheduler: &ServicesFlag) -> Args {
         Args {
@@ -174,6 +184,7 @@ impl Args {
             json: false,
             build: false,
             no_build: false,
+            is_indirect: false,
             scheduler: scheduler.clone(),
         }
     }
@@ -197,7 +208,7 @@ pub(super) async fn up_services(
     (scheduler, run_as): (&ServicesFlag, &RunAsFlag),
 ) -> Result<()> {
     let (run_as, pull) = (run_as.clone(), Some(When::Missing));
-    let args = Args { services, run_as, pull, ..Args::with(scheduler) };
+    let args = Args { services, run_as, pull, is_indirect: true, ..Args::with(scheduler) };
     match start(client, flags, &args).await? {
         Started::Preview(_) => Ok(()),
         Started::Deployment(started, _) => wait(client, &started, &args.waiting).await,
@@ -235,6 +246,8 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let state = deployed::State::read(client, &project).await?;
     let role = deployed::role(client, &master).await?;
     converted.store_in(&role);
+    let files = (&project, &mut converted);
+    let uploads = Outgoing::prepare((&master, &role), files, &state.views, args.building()).await?;
     let mut apps = std::mem::take(&mut converted.apps);
     args.run_as.apply(&mut apps, &state, &project);
     for (name, instances) in &args.scale {
@@ -259,6 +272,7 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     let json = for_submitter(client, json.to_string()).await;
     let mut request = Request::new(json, true, Impossibles::Refused); // the last `up` counts
     request.project = Some(project.name.clone());
+    request.images.extend(uploads.images.clone().into_iter().map(|(name, it)| (name, Ok(it))));
     request.remove = orphans(&project, &state.views, args);
     let allowed = volumes::Allowed { new_volumes: args.new_volumes, orphans: args.remove_orphans };
     let checked = volumes::check((&master, &role), (&project, &apps), (&state, target), allowed);
@@ -294,6 +308,7 @@ async fn start(client: &Client, flags: &ProjectFlags, args: &Args) -> Result<Sta
     volumes::warn_if_temporary(&master, preview.apps.iter().filter_map(|it| it.after.as_ref()))
         .await?;
     volumes::make_directories(&converted)?;
+    uploads.send().await?;
     secrets::store(&master, &converted.files).await?;
     secrets::warn_about_missing(&master, &apps).await;
     args.timeout.set(client, &replaced).await?;
