@@ -37,6 +37,7 @@ use crate::{
     secrets::{self, Owner},
 };
 use cgroups::CgroupDirectories;
+pub use filling::is_filled;
 use names::NameFiles;
 use order::{Target, outer_first};
 use overlay::lay;

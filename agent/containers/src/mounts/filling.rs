@@ -68,6 +68,13 @@ pub(super) fn fill_for((uid, gid): (u32, u32), volume: &Path, files: &Path) -> i
     })
 }
 
+/// Returns whether a volume has files, and no copy into it is unfinished. `false` if it cannot be read.
+pub fn is_filled(volume: &Path) -> bool {
+    // A copy creates its directory first, and removes it last.
+    let has_files = fs::read_dir(volume).is_ok_and(|mut files| files.next().is_some());
+    has_files && [COPYING, COPIED].iter().all(|it| volume.join(it).symlink_metadata().is_err())
+}
+
 /// Calls `fill` if a volume is empty, and moves up the files that it has copied with [`copy_aside`].
 fn if_empty(volume: &Path, fill: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     // Several containers can have the same volume. The others wait until it has all files.

@@ -10,10 +10,10 @@ use serde_json::Value;
 use types::UploadDigest;
 
 use super::converting::Converter;
+use super::earlier::plain;
 use super::mounts::Mounts;
 use super::stored_files::hash;
 use super::values::text_of;
-use super::volumes::plain;
 use crate::app::{App, External, Fetch, Flaw};
 
 /// Key of a mount that decides what becomes of a writable directory.

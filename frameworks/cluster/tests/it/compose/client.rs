@@ -58,10 +58,6 @@ impl Files for Text {
     fn is_directory(&self, _: &Path) -> bool {
         false
     }
-
-    fn list(&self, _: &Path) -> Option<Vec<std::path::PathBuf>> {
-        None
-    }
 }
 
 /// Converts a file. Simulated agents run no images, so the apps are commands with volumes in their sandboxes.
