@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn many_failing_ports_take_turns() {
         let (mut probes, open) = (Probes::default(), (1..=200).collect());
-        for now_ms in 1..=10 {
+        for now_ms in 1..=12 {
             for port in probes.due(&open, now_ms) {
                 probes.record(port, true, now_ms);
             }

@@ -82,7 +82,7 @@ fn containers_find_names_as_in_docker_with_and_without_root() {
     }
     let isolation = "filesystem/linux,namespaces/pid,namespaces/ipc"; // these machines have no control groups
     root.add_settings(&format!(
-        "MESOS_IP=10.0.0.1\nMESOS_CONTAINERIZER=linux\nMESOS_ISOLATION={isolation}"
+        "MESOS_IP=10.0.0.1\nMESOS_MASTER=n1\nTEPUI_MASTER=n1\nMESOS_CONTAINERIZER=linux\nMESOS_ISOLATION={isolation}"
     ));
     root.sh("systemctl start tepui-master tepui-agent tepui-services; export TEPUI_MASTER=n1");
     user.sh("install -d -o tepui /var/lib/agent; cd /var/lib/agent
