@@ -62,10 +62,11 @@ fn check_users_of_images(teams: &Teams, member: &Terminal<'_>) {
     member.sh(&format!("tepui services run --wait {idle} && tepui cp password idle:copied"));
     assert_eq!(member.sh("tepui exec idle -- stat -c %U copied"), "postgres\n");
 
-    let nginx = "--image=nginx --image-user --cpus=0.1 --volume=site:/site:16MB -p 8001:80";
+    let nginx = "--image=nginx --image-user --cpus=0.1 -p 8007:80";
     member.sh(&format!("tepui services run --wait --health=/ {nginx} proxy"));
-    assert_eq!(member.sh("curl --silent --max-time 20 http://n1:8001/"), "of the image");
+    assert_eq!(member.sh("curl --silent --max-time 20 http://n1:8007/"), "of the image");
     assert!(member.sh("tepui services logs proxy").contains("GET / HTTP"));
+    member.sh("tepui services remove proxy && tepui services remove idle");
 
     for number in 1..=3 {
         let machine = teams.cluster.on(number);
