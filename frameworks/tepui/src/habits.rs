@@ -214,8 +214,8 @@ const OPTIONS: &[(&[&str], &[&str], &str)] = &[
     ),
     (
         &["jobs submit", "jobs run"],
-        &["-A", "--account", "--partition", "--qos", "--role"],
-        "a queue uses the share of one role: `tepui jobs start --role=ROLE` starts one, and --jobs selects it",
+        &["--partition", "--qos"],
+        "--constraint selects agents, and --role the share that the job uses",
     ),
     (
         &["compose up"],
