@@ -3,10 +3,10 @@
 //! Each allocation names the last command that the allocator had applied. If the agent was added by a later
 //! command, the allocation is outdated.
 
-use allocator::{Allocation, Command, Maintenance};
+use allocator::{Allocation, Command, Maintenance, TaskEntry};
 use libproc::Local;
 use libproc::prelude::{Context, Message};
-use types::{AgentId, Filters};
+use types::{AgentId, Filters, TaskId};
 
 use crate::allocator_process::AllocatorProcess;
 use crate::cluster::{Freed, UsedBy};
@@ -52,6 +52,11 @@ impl AllocatorClient {
         }
     }
 
+    /// Frees the resources of a task that has ended.
+    pub(crate) fn task_ended(&mut self, freed: Freed, id: &TaskId) {
+        self.send(Command::EndTask(freed.into(), id.clone()));
+    }
+
     /// Frees the rest of an offer from which a framework has launched tasks.
     pub(crate) fn offer_used(&mut self, rest: Freed, launched: u32, filters: Filters) {
         self.send(Command::UseOffer { rest: rest.into(), launched, filters });
@@ -83,10 +88,12 @@ impl AllocatorClient {
         id: AgentId,
         info: &types::AgentInfo,
         used: UsedBy,
+        tasks: Vec<TaskEntry>,
         maintenance: Option<Maintenance>,
     ) -> u64 {
         self.send(Command::AddAgent(allocator::AgentEntry {
             used,
+            tasks,
             maintenance,
             traits: info.into(),
             ..allocator::AgentEntry::new(id, info.resources.clone())

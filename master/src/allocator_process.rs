@@ -2,18 +2,18 @@
 //!
 //! A command starts a round as soon as the commands behind it in the queue have been applied. There is
 //! a minimum interval between rounds, so that a burst of events costs few of them. The process also runs a
-//! round when an offer filter ends. Otherwise it is idle.
+//! round when an offer filter or a booking ends. Otherwise it is idle.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use allocator::{AgentCheck, Allocation, Allocator, Command, Event, QuotaCheck, RequestEntry};
+use allocator::{Allocation, Allocator, Command, Event, Stop};
 use libproc::env::Instant;
 use libproc::metrics;
 use libproc::prelude::*;
 use serde::{Deserialize, Serialize};
-use types::{FrameworkId, Role, TaskRequest};
+use types::{FrameworkId, Role};
 
 use crate::Options;
 use crate::allocator_client::Apply;
@@ -63,6 +63,17 @@ impl Message for Allocated {
     type Result = ();
 }
 
+/// Tasks that a round has chosen to make room for others.
+pub(crate) struct Stopping {
+    /// Number of commands that had been applied before.
+    pub(crate) seen: u64,
+    pub(crate) stops: Vec<Stop>,
+}
+
+impl Message for Stopping {
+    type Result = ();
+}
+
 /// The process that runs the allocator.
 pub(crate) struct AllocatorProcess {
     allocator: Allocator,
@@ -102,6 +113,7 @@ impl AllocatorProcess {
             excluded_from_shares: options.excluded_from_shares.clone(),
             gpus_for_gpu_frameworks: options.gpus_for_gpu_frameworks,
             gang_hold: options.gang_hold,
+            share_memory: options.share_memory,
             seed: options.seed.unwrap_or_else(|| rand::Rng::random(&mut libproc::env::rng())),
             ..defaults
         };
@@ -131,19 +143,9 @@ impl AllocatorProcess {
         &self.master
     }
 
-    /// Checks all agents for a task of a framework.
-    pub(crate) fn check_request(
-        &mut self,
-        id: &FrameworkId,
-        request: &RequestEntry,
-    ) -> Vec<AgentCheck> {
-        let now_ms = self.now_ms();
-        self.allocator.check_request(id, request, now_ms)
-    }
-
-    /// Returns what quotas leave to a request.
-    pub(crate) fn check_quotas(&mut self, request: &TaskRequest) -> QuotaCheck {
-        self.allocator.check_quotas(request)
+    /// Returns the allocator and its time, for calls that leave it unchanged.
+    pub(crate) fn read(&mut self) -> (u64, &mut Allocator) {
+        (self.now_ms(), &mut self.allocator)
     }
 
     fn record(&self, event: impl FnOnce() -> Event) {
@@ -203,6 +205,10 @@ impl AllocatorProcess {
             for allocations in parts(allocations, is_for_gang) {
                 self.master.tell(Allocated { seen, allocations });
             }
+        }
+        let stops = self.allocator.take_stops();
+        if !stops.is_empty() {
+            self.master.tell(Stopping { seen: self.seen, stops });
         }
         self.await_expiry(ctx);
         self.plan_round(ctx);

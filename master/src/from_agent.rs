@@ -183,13 +183,14 @@ impl MasterProcess {
         match change {
             Change::Ended(freed) => {
                 self.metrics.ended(&framework_id, latest, status.source, status.reason);
-                self.allocator_client.recover(freed);
+                self.allocator_client.task_ended(freed, &status.task_id);
             }
+            Change::Alive => self.note_start(&framework_id, &status.task_id),
             Change::Unknown if self.runs_elsewhere(&framework_id, &status) => {
                 // The framework would mistake it for an update of the task on the other agent.
                 return self.acknowledge_for(&framework_id, &status, ctx);
             }
-            Change::Alive | Change::Over | Change::Unknown => {}
+            Change::Over | Change::Unknown => {}
         }
         if known && status.update_id.is_none() && status.state.is_terminal() {
             // The update needs no acknowledgement, so the task moves to the history now.

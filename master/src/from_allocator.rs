@@ -10,6 +10,7 @@ use types::{Filters, FrameworkId, Offer, OfferId};
 
 use crate::allocator_process::{Allocated, Ready};
 use crate::cluster::{Freed, NoRoom, UsedBy};
+use crate::preemption::entry_of;
 use crate::process::MasterProcess;
 
 /// Time for which a framework gets no offers of an agent on which none of its tasks may run.
@@ -49,9 +50,6 @@ impl Handler<Allocated> for MasterProcess {
                     self.recover_offer(&offer.id);
                 }
             }
-        }
-        for framework_id in offers.keys() {
-            self.preemptions.trim_rooms(&self.cluster, framework_id);
         }
         offers.retain(|_, offers| !offers.is_empty());
         for (framework_id, offers) in offers {
@@ -113,10 +111,7 @@ impl MasterProcess {
             return None;
         }
         match self.cluster.add_offer(offer.clone()) {
-            Ok(()) => {
-                self.preemptions.room_offered(&offer);
-                Some(offer)
-            }
+            Ok(()) => Some(offer),
             Err(NoRoom::Framework | NoRoom::Agent) => {
                 self.metrics.allocations_void += 1;
                 self.allocator_client.recover(offer.into());
@@ -147,10 +142,14 @@ impl MasterProcess {
     /// [`announce_agent`](Self::announce_agent) for a caller that knows the used resources.
     pub(crate) fn announce_use(&mut self, id: &types::AgentId, used: UsedBy) {
         let planned = self.planned_maintenance(id);
+        let tasks = self.cluster.agent(id).into_iter().flat_map(|it| self.cluster.tasks_on(it));
+        let tasks = tasks.filter(|task| !task.state.is_terminal()).map(entry_of).collect();
         let Some(agent) = self.cluster.agent_mut(id) else {
             return;
         };
-        agent.announced = self.allocator_client.announce(id.clone(), &agent.info, used, planned);
+        self.only_users.extend(agent.info.only_user.clone());
+        agent.announced =
+            self.allocator_client.announce(id.clone(), &agent.info, used, tasks, planned);
         let blocked = agent.is_blocked();
         if blocked || self.cluster.deactivation(id).is_some() {
             self.allocator_client.send(Command::DeactivateAgent(id.clone()));

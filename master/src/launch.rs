@@ -286,6 +286,8 @@ impl MasterProcess {
         tracing::debug!(framework = %framework_id, task = %task_id, agent = %task.agent_id,
             "task launched");
         self.uploads_used(&task);
+        let entry = crate::preemption::entry_of(&task);
+        self.allocator_client.send(allocator::Command::AddTask(task.agent_id.clone(), entry));
         self.cluster.add_task(task);
         self.task_added(&framework_id, &task_id);
         self.metrics.tasks_launched += 1;

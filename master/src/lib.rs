@@ -88,7 +88,6 @@ mod status;
 mod subscription;
 mod summaries;
 mod task_list;
-mod time_limits;
 mod uploads;
 mod validation;
 

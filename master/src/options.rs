@@ -51,9 +51,11 @@ pub struct Options {
     /// Offer agents with GPUs only to frameworks with the capability `GPU_RESOURCES` (default:
     /// true).
     pub gpus_for_gpu_frameworks: bool,
-    /// Time for which agents are kept for tasks that start together (default: 30 min). It doubles each time that the tasks
-    /// have not started within it. Zero: no agents are kept.
+    /// Time for which a request keeps a booking whose time is unknown, before others get a turn (default: 30 min). It doubles
+    /// each time that the tasks have not started. Zero: only room with a known time is booked.
     pub gang_hold: Duration,
+    /// Half-life of the past use that counts for the order of requests (default: 2 h). Zero: only the present use counts.
+    pub share_memory: Duration,
     /// Weights of roles (default: 1).
     pub weights: BTreeMap<Role, Weight>,
     /// Allowed roles. `None`: all.
@@ -124,6 +126,7 @@ impl Default for Options {
             excluded_from_shares: Vec::new(),
             gpus_for_gpu_frameworks: true,
             gang_hold: allocator::Options::default().gang_hold,
+            share_memory: allocator::Options::default().share_memory,
             weights: BTreeMap::new(),
             roles: None,
             external_log_file: None,

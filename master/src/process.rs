@@ -114,8 +114,8 @@ pub(crate) struct MasterProcess {
     pub(crate) recipients: Recipients,
     /// Tasks that are stopped to make room for others.
     pub(crate) preemptions: Preemptions,
-    /// True while the allocator is told the time limits of tasks at regular intervals.
-    pub(crate) sends_time_limits: bool,
+    /// Users as which agents run all their tasks.
+    pub(crate) only_users: BTreeSet<String>,
     /// Names of tasks in the constraints of requests.
     pub(crate) task_names: BTreeSet<String>,
     /// Services with published ports.
@@ -189,7 +189,7 @@ impl MasterProcess {
             surveying: false,
             recipients: Recipients::default(),
             preemptions: Preemptions::default(),
-            sends_time_limits: false,
+            only_users: BTreeSet::new(),
             task_names: BTreeSet::new(),
             routing: Routing::default(),
             volumes: VolumeReports::default(),

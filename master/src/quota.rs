@@ -63,7 +63,6 @@ impl MasterProcess {
             for (role, quota) in &quotas {
                 this.make_room(role, quota, ctx);
             }
-            this.watch_claims(ctx);
             Ok(())
         });
     }

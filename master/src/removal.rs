@@ -229,7 +229,7 @@ impl MasterProcess {
             };
             self.metrics.ended(&of.framework_id, status.state, status.source, status.reason);
             if let Some(freed) = freed {
-                self.allocator_client.recover(freed);
+                self.allocator_client.task_ended(freed, &of.task_id);
             }
             self.task_updated(&of.framework_id, &status, status.state);
             self.update(&of.framework_id, status, ctx);

@@ -1,8 +1,10 @@
 //! Requests of frameworks: the tasks that they want to run.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use allocator::{Command, RequestEntry};
+use api::authority::Requester;
 use api::master::SetRequests;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
@@ -11,7 +13,6 @@ use types::{Constraint, FrameworkId, MAX_REQUESTS, OfferedTasks, Role};
 
 use crate::cluster::Framework;
 use crate::named_tasks::names_in;
-use crate::preemption::may_claim;
 use crate::process::MasterProcess;
 
 impl MasterProcess {
@@ -23,8 +24,8 @@ impl MasterProcess {
         ctx: &mut Context<Self>,
     ) {
         let SetRequests { framework_id, mut requests } = message;
-        let Some(framework) = self.authorize_framework(&framework_id, "Request", caller, ctx)
-        else {
+        let is_known = self.authorize_framework(&framework_id, "Request", caller, ctx).is_some();
+        let Some(framework) = self.cluster.framework(&framework_id).filter(|_| is_known) else {
             return;
         };
         // Without a role, a request is for the first one of its framework.
@@ -49,14 +50,12 @@ impl MasterProcess {
             let since_ms = before.iter().find(same).and_then(|same| same.since_ms);
             request.since_ms = request.since_ms.or(since_ms).or(Some(unix_ms()));
         }
-        let entries = requests.iter().map(|it| framework.request_entry(it));
+        let entries = requests.iter().map(|it| self.request_entry(framework, it));
         let entries = entries.collect();
         let roles: Vec<_> = requests.iter().map(|it| it.role.clone()).collect();
         if !roles.is_empty() {
             self.metrics.frameworks.of(&framework_id).revive(&roles);
         }
-        let has_claims = requests.iter().any(|it| may_claim(it, &self.quotas));
-        let has_waiting = !requests.is_empty();
         let names_tasks = |all: &[TaskRequest]| names_in(all).next().is_some();
         let names_tasks = names_tasks(&before) || names_tasks(&requests);
         if let Some(framework) = self.cluster.framework_mut(&framework_id) {
@@ -65,15 +64,25 @@ impl MasterProcess {
         if names_tasks {
             self.update_task_names();
         }
-        self.preemptions.trim_rooms(&self.cluster, &framework_id);
         self.allocator_client.send(Command::SetRequests(framework_id, entries));
-        // Both look at the requests of all frameworks, which is too slow for each message.
-        if has_claims {
-            self.watch_claims(ctx);
+    }
+
+    /// Returns a request with the places of its other tasks, if they matter.
+    pub(crate) fn request_entry(&self, framework: &Framework, tasks: &TaskRequest) -> RequestEntry {
+        let matter = tasks.spread || tasks.constraints.iter().any(Constraint::is_of_siblings);
+        let running = matter.then(|| framework.running(&tasks.name)).into_iter().flatten();
+        RequestEntry {
+            tasks: tasks.clone(),
+            running: running.map(|(id, tasks)| (id.clone(), tasks)).collect(),
+            waited_ms: tasks.since_ms.map_or(0, |since_ms| unix_ms().saturating_sub(since_ms)),
+            forbidden_users: self.forbidden_users(&framework.requester),
         }
-        if has_waiting {
-            self.watch_gangs(ctx);
-        }
+    }
+
+    /// Returns the users as which some agents run all tasks, and which a client may not act as.
+    pub(crate) fn forbidden_users(&self, requester: &Requester) -> BTreeSet<String> {
+        let users = self.only_users.iter().filter(|user| requester.check(Some(user)).is_err());
+        users.cloned().collect()
     }
 
     /// Subtracts launched tasks from the request of their offer, until the framework sends its next list.
@@ -93,17 +102,6 @@ impl MasterProcess {
 }
 
 impl Framework {
-    /// Returns a request with the places of its other tasks, if they matter.
-    pub(crate) fn request_entry(&self, tasks: &TaskRequest) -> RequestEntry {
-        let matter = tasks.spread || tasks.constraints.iter().any(Constraint::is_of_siblings);
-        let running = matter.then(|| self.running(&tasks.name));
-        let running = running.into_iter().flatten();
-        RequestEntry {
-            tasks: tasks.clone(),
-            running: running.map(|(id, tasks)| (id.clone(), tasks)).collect(),
-        }
-    }
-
     /// Returns whether tasks wait for resources. `None`: the framework does not say.
     pub(crate) fn has_waiting_tasks(&self) -> Option<bool> {
         let waits = |it: &TaskRequest| it.count > 0 && it.waits_for.is_none();

@@ -24,6 +24,9 @@ impl Allocator {
         if !entry.used.is_empty() {
             self.agents.get_mut(index).find_free();
         }
+        for task in entry.tasks {
+            self.add_task(&entry.id, task, self.now_ms);
+        }
         self.roles.totals_changed();
         self.agents.add_candidate(index);
     }
@@ -60,6 +63,7 @@ impl Allocator {
             return;
         };
         self.agents.get_mut(index).active = false;
+        self.line.is_due |= self.has_bookings();
     }
 
     /// Sets the total resources of an agent. It becomes a candidate.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use types::{AgentId, AgentProperties, FrameworkId, Resource, ResourceName, Resources, Role};
 
 use crate::constraints::Traits;
+use crate::line::{Amounts, Task, TaskEntry, is_plain};
 use crate::roles::ClientIndex;
 use crate::schedule::Maintenance;
 use crate::slab::{Index, Slab};
@@ -21,6 +22,8 @@ pub struct AgentEntry {
     pub total: Resources,
     /// Resources in use, by framework and role.
     pub used: BTreeMap<FrameworkId, BTreeMap<Role, Resources>>,
+    /// Tasks that use them.
+    pub tasks: Vec<TaskEntry>,
     /// Whether the agent is in the region of the master.
     pub locality: Locality,
     /// Properties that offer constraints can test.
@@ -46,6 +49,7 @@ impl AgentEntry {
             id,
             total,
             used: BTreeMap::new(),
+            tasks: Vec::new(),
             locality: Locality::Local,
             traits: Traits::default(),
             maintenance: None,
@@ -63,8 +67,13 @@ pub(crate) struct Agent {
     pub(crate) allocated: BTreeMap<ClientIndex, Resources>,
     pub(crate) locality: Locality,
     pub(crate) traits: Traits,
-    /// Resources of tasks with a time limit, and when the last of them ends, in milliseconds.
-    pub(crate) ending: Option<(u64, Resources)>,
+    /// Amounts of `total` and `free`.
+    pub(crate) total_amounts: Amounts,
+    pub(crate) amounts: Amounts,
+    /// True if any task can use any of its resources.
+    pub(crate) is_plain: bool,
+    /// Tasks and open offers, sorted by their ends.
+    pub(crate) tasks: Vec<Task>,
     /// When planned maintenance begins and ends, in milliseconds.
     pub(crate) maintenance: Option<(u64, u64)>,
     /// True if the agent may be offered.
@@ -85,7 +94,10 @@ impl Agent {
             allocated: BTreeMap::new(),
             locality: entry.locality,
             traits: entry.traits.clone(),
-            ending: None,
+            total_amounts: Amounts::of(&entry.total),
+            amounts: Amounts::of(&entry.total),
+            is_plain: is_plain(&entry.total),
+            tasks: Vec::new(),
             maintenance: None,
             active: true,
             candidate: false,
@@ -132,6 +144,7 @@ impl Agent {
             self.find_free();
         } else {
             self.free += &taken;
+            self.amounts = Amounts::of(&self.free);
         }
         (taken, last)
     }
@@ -148,6 +161,7 @@ impl Agent {
     /// Sets the total resources, and computes the free ones.
     pub(crate) fn set_total(&mut self, total: Resources) {
         self.has_gpus = has_gpus(&total);
+        (self.total_amounts, self.is_plain) = (Amounts::of(&total), is_plain(&total));
         self.total = total;
         self.find_free();
     }
@@ -160,12 +174,16 @@ impl Agent {
             self.overcommitted |= !self.free.contains(allocated);
             self.free -= allocated;
         }
+        self.amounts = Amounts::of(&self.free);
     }
 
     /// Returns whether free and allocated resources add up to the total.
     pub(crate) fn is_consistent(&self) -> bool {
         let sum = self.allocated.values().fold(self.free.clone(), |sum, more| sum + more);
         self.allocated.values().all(|allocated| !allocated.is_empty())
+            && self.amounts == Amounts::of(&self.free)
+            && self.tasks.is_sorted_by_key(|task| task.ends_ms)
+            && self.tasks.iter().all(|task| self.allocated.contains_key(&task.client))
             && (self.overcommitted || sum == self.total)
     }
 }
@@ -226,11 +244,6 @@ impl Agents {
         self.slab.iter()
     }
 
-    /// Returns all agents for changes that do not concern quotas.
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Agent> {
-        self.slab.iter_mut().map(|(_, agent)| agent)
-    }
-
     pub(crate) fn insert(&mut self, agent: Agent) -> AgentIndex {
         let id = agent.id.clone();
         let index = self.slab.insert(agent);
@@ -266,6 +279,12 @@ impl Agents {
 
     pub(crate) fn has_candidates(&self) -> bool {
         self.slab.len() > 0 && (self.all_candidates || !self.candidates.is_empty())
+    }
+
+    /// Returns the candidates, in any order.
+    pub(crate) fn candidates(&self) -> Vec<AgentIndex> {
+        let candidates = self.iter().filter(|(_, agent)| self.all_candidates || agent.candidate);
+        candidates.map(|(index, _)| index).collect()
     }
 
     /// Takes the candidates, in the order in which they were marked.

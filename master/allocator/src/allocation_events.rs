@@ -23,6 +23,7 @@ impl Allocator {
         filters: Option<Filters>,
         now_ms: u64,
     ) {
+        self.advance(now_ms);
         let Some((agent, client)) = self.find(framework, agent, role) else {
             return;
         };
@@ -73,7 +74,7 @@ impl Allocator {
         let client = ClientIndex { framework, node: self.roles.ensure(role) };
         let entry = self.frameworks.get_mut(framework);
         if entry.client_roles.insert(role.clone()) {
-            self.roles.set_willing(client, &entry.id, entry.is_willing(role));
+            self.roles.set_willing(client, &entry.id, entry.is_silent(role));
         }
         client
     }
@@ -122,6 +123,7 @@ impl Allocator {
         }
         if last {
             self.roles.agent_left(client);
+            while self.remove_first(agent, |task| task.client == client) {}
         }
         last
     }
@@ -141,7 +143,7 @@ impl Allocator {
         };
         let framework = self.frameworks.get_mut(client.framework);
         if framework.is_subscribed(&role) || self.roles.has_allocations(client) {
-            self.roles.set_willing(client, &framework.id, framework.is_willing(&role));
+            self.roles.set_willing(client, &framework.id, framework.is_silent(&role));
         } else {
             framework.client_roles.remove(&role);
             self.filters.remove_client(client);

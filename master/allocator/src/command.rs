@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use types::{AgentId, Conversion, Filters, FrameworkCapability, FrameworkId, Quota};
-use types::{ResourceQuantities, Role};
+use types::{ResourceQuantities, Role, TaskId};
 
 use crate::{
-    AgentEntry, Allocation, Allocator, Constraints, Ending, FrameworkEntry, Hold, Maintenance,
-    Options, RequestEntry, Weight,
+    AgentEntry, Allocation, Allocator, Constraints, FrameworkEntry, Maintenance, Options,
+    RequestEntry, TaskEntry, Weight,
 };
 
 /// A change of the state of an [`Allocator`].
@@ -56,15 +56,15 @@ pub enum Command {
     SetRequests(FrameworkId, Vec<RequestEntry>),
     /// See [`Allocator::set_named_tasks`].
     SetNamedTasks(AgentId, BTreeMap<String, u32>),
-    /// See [`Allocator::set_ending`].
-    SetEnding(BTreeMap<AgentId, Ending>),
     /// See [`Allocator::set_maintenance`].
     SetMaintenance(AgentId, Option<Maintenance>),
-    /// See [`Allocator::hold`].
-    Hold(Hold),
+    /// See [`Allocator::add_task`].
+    AddTask(AgentId, TaskEntry),
+    /// See [`Allocator::end_task`].
+    EndTask(Allocation, TaskId),
     /// See [`Allocator::convert`].
     Convert(Allocation, Conversion),
-    /// Frees resources, for example of a task that has ended.
+    /// Frees resources of an executor that has ended, or of an offer that was rescinded.
     Recover(Allocation),
     /// Frees the rest of an offer from which the framework has launched something.
     UseOffer {
@@ -112,6 +112,7 @@ pub enum Event {
 impl Allocator {
     /// Applies a command.
     pub fn apply(&mut self, command: Command, now_ms: u64) {
+        self.advance(now_ms);
         match command {
             Command::AddAgent(entry) => {
                 let (id, planned) = (entry.id.clone(), entry.maintenance);
@@ -145,11 +146,11 @@ impl Allocator {
             Command::Revive(id, roles) => self.revive(&id, &roles),
             Command::SetRequests(id, requests) => self.set_requests(&id, requests),
             Command::SetNamedTasks(agent, tasks) => self.set_named_tasks(&agent, &tasks),
-            Command::SetEnding(ending) => self.set_ending(ending, now_ms),
             Command::SetMaintenance(agent, planned) => {
                 self.set_maintenance(&agent, planned, now_ms);
             }
-            Command::Hold(hold) => self.hold(&hold, now_ms),
+            Command::AddTask(agent, entry) => self.add_task(&agent, entry, now_ms),
+            Command::EndTask(freed, id) => self.end_task(&freed, &id, now_ms),
             Command::Convert(allocation, conversion) => self.convert(&allocation, &conversion),
             Command::Recover(freed) => self.free(&freed, 0, None, now_ms),
             Command::UseOffer { rest, launched, filters } => {
@@ -171,6 +172,7 @@ impl Allocator {
     /// Frees resources. If they belong to an offer for requested tasks, `launched` of them have been launched.
     fn free(&mut self, freed: &Allocation, launched: u32, filters: Option<Filters>, now_ms: u64) {
         let Allocation { framework, role, agent, resources, request } = freed;
+        self.end_offer(freed, filters.is_some());
         if let Some(offered) = request {
             self.end_request_offer(framework, agent, offered, launched, filters, now_ms);
         }
@@ -215,18 +217,14 @@ impl fmt::Display for Command {
                 let mut tasks = tasks.iter();
                 tasks.try_for_each(|(name, count)| write!(f, "; {count} x {name}"))
             }
-            Command::SetEnding(ending) => {
-                write!(f, "set the time limits of tasks on {} agents", ending.len())
-            }
             Command::SetMaintenance(agent, None) => write!(f, "no maintenance of {agent}"),
             Command::SetMaintenance(agent, Some(planned)) => {
                 write!(f, "maintenance of {agent} in {} ms", planned.begins_ms)
             }
-            Command::Hold(hold) => write!(
-                f,
-                "hold {} for {} x {} of {}",
-                hold.agent, hold.tasks, hold.request, hold.framework
-            ),
+            Command::AddTask(agent, task) => {
+                write!(f, "add task {} of {} on {agent}", task.id, task.framework)
+            }
+            Command::EndTask(freed, id) => write!(f, "task {id} has ended: free {}", of(freed)),
             Command::Convert(from, conversion) => {
                 write!(f, "convert {} to {}", of(from), conversion.converted)
             }

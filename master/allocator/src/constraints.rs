@@ -27,6 +27,8 @@ pub struct Traits {
     /// True if frameworks without the capability `GPU_RESOURCES` may use the agent although it has
     /// GPUs.
     pub shares_gpus: bool,
+    /// User that runs all tasks. `None`: tasks choose their user.
+    pub only_user: Option<String>,
 }
 
 impl From<&AgentInfo> for Traits {
@@ -39,6 +41,7 @@ impl From<&AgentInfo> for Traits {
             attributes: info.attributes.clone(),
             offered_attributes: info.attributes_in_offer(),
             shares_gpus: info.shares_gpus,
+            only_user: info.only_user.clone(),
         }
     }
 }
@@ -214,6 +217,7 @@ mod tests {
             attributes: "rack:a1;rack:b2;level:10".parse().unwrap(),
             offered_attributes: Attributes::new(),
             shares_gpus: false,
+            only_user: None,
         }
     }
 

@@ -7,6 +7,7 @@ use types::{AgentId, FrameworkCapability, FrameworkId, ResourceQuantities, Resou
 use crate::Allocator;
 use crate::constraints::Constraints;
 use crate::frameworks::{FrameworkEntry, FrameworkIndex, Takes};
+use crate::line::Task;
 use crate::requests::Request;
 use crate::roles::ClientIndex;
 
@@ -22,9 +23,10 @@ impl Allocator {
         framework.active = entry.active;
         framework.min_allocatable = entry.min_allocatable;
         framework.declined.clear();
-        framework.requests = None;
+        if framework.requests.take().is_some() {
+            framework.disconnected_ms = self.now_ms;
+        }
         self.named_tasks.is_outdated = true;
-        self.release_unneeded_holds(index);
         self.set_roles(index, entry.roles, entry.suppressed, &entry.capabilities);
         for (agent, roles) in &entry.used {
             for (role, resources) in roles {
@@ -45,7 +47,7 @@ impl Allocator {
         framework.roles.clear();
         framework.requests = None;
         self.named_tasks.is_outdated = true;
-        self.release_unneeded_holds(index);
+        self.release(|booking| booking.framework == index);
         let clients = self.clients_of(index);
         if clients.iter().any(|client| self.roles.has_allocations(*client)) {
             self.free_all(index);
@@ -63,8 +65,9 @@ impl Allocator {
         let Some(index) = self.registered(id) else {
             return;
         };
-        self.frameworks.get_mut(index).active = false;
-        self.release_unneeded_holds(index);
+        let framework = self.frameworks.get_mut(index);
+        (framework.active, framework.disconnected_ms) = (false, self.now_ms);
+        self.line.is_due |= self.has_bookings();
         self.settle_all(index);
         for client in self.clients_of(index) {
             self.filters.remove_client(client);
@@ -114,6 +117,7 @@ impl Allocator {
         let framework = self.frameworks.get_mut(index);
         let named = if roles.is_empty() { framework.roles.clone() } else { roles.clone() };
         framework.suppressed.extend(named);
+        self.line.is_due |= self.has_bookings();
         self.settle_all(index);
     }
 
@@ -189,9 +193,14 @@ impl Allocator {
         if known == *resources {
             return;
         }
+        let tasks = self.agents.get(agent_index).tasks.iter();
+        let tasks =
+            tasks.filter(|it| it.client == client && it.id().is_some() && !resources.is_empty());
+        let tasks: Vec<Task> = tasks.cloned().collect();
         self.uncharge(agent_index, client, &known);
         let client = self.ensure_client(index, role);
         self.charge(agent_index, client, resources);
+        tasks.into_iter().for_each(|task| self.add_entry(agent_index, Task { client, ..task }));
         self.agents.get_mut(agent_index).find_free();
     }
 

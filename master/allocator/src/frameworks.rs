@@ -6,7 +6,7 @@ use types::{AgentId, FrameworkCapability, FrameworkId, ResourceQuantities, Resou
 
 use crate::agents::AgentIndex;
 use crate::constraints::{Constraints, Traits};
-use crate::requests::Request;
+use crate::requests::{Request, RequestIndex};
 use crate::slab::{Index, Slab};
 
 /// Maximum number of agents to remember on which a framework launched something.
@@ -70,6 +70,12 @@ pub(crate) struct Framework {
     used_agents: VecDeque<(Role, AgentIndex)>,
     /// Tasks that the framework wants to run. `None`: it does not say, and is offered whole agents.
     pub(crate) requests: Option<Vec<Request>>,
+    /// True if it has requested tasks that are spread. These are services, which are not expected to end.
+    pub(crate) runs_services: bool,
+    /// True if it has requested other tasks.
+    pub(crate) runs_batch: bool,
+    /// When it was disconnected or has lost its requests, in milliseconds.
+    pub(crate) disconnected_ms: u64,
     /// Roles with a client: those of the framework, and those for which it still has allocations.
     pub(crate) client_roles: BTreeSet<Role>,
 }
@@ -85,6 +91,12 @@ pub(crate) struct Takes {
 }
 
 impl Takes {
+    pub(crate) fn allow(self, resource: &types::Resource) -> bool {
+        (self.revocable || !resource.revocable)
+            && (self.shared || !resource.shared)
+            && (self.refined || !resource.has_refined_reservation())
+    }
+
     pub(crate) fn from_capabilities(capabilities: &BTreeSet<FrameworkCapability>) -> Self {
         let has = |capability| capabilities.contains(&capability);
         Self {
@@ -100,11 +112,16 @@ impl Takes {
 impl Framework {
     /// Returns whether the framework can be offered resources for a role now.
     pub(crate) fn is_willing(&self, role: &Role) -> bool {
-        let asks = |requests: &Vec<Request>| requests.iter().any(|request| request.is_for(role));
+        let asks = |requests: &Vec<Request>| requests.iter().any(|it| it.tasks.role == *role);
         self.active
             && self.roles.contains(role)
             && !self.suppressed.contains(role)
             && self.requests.as_ref().is_none_or(asks)
+    }
+
+    /// Returns whether the framework is offered whole agents for a role now, because it sends no requests.
+    pub(crate) fn is_silent(&self, role: &Role) -> bool {
+        self.requests.is_none() && self.is_willing(role)
     }
 
     /// Returns whether the offer constraints for a role allow an agent.
@@ -181,6 +198,10 @@ impl Frameworks {
         &mut self.slab[index]
     }
 
+    pub(crate) fn request_mut(&mut self, (framework, place): RequestIndex) -> &mut Request {
+        &mut self.slab[framework].requests.as_deref_mut().unwrap_or_default()[place]
+    }
+
     /// Returns the index of a framework, adding an unregistered one if it is unknown.
     pub(crate) fn ensure(&mut self, id: &FrameworkId) -> FrameworkIndex {
         if let Some(index) = self.find(id) {
@@ -198,6 +219,9 @@ impl Frameworks {
             declined: BTreeMap::new(),
             used_agents: VecDeque::new(),
             requests: None,
+            runs_services: false,
+            runs_batch: false,
+            disconnected_ms: 0,
             client_roles: BTreeSet::new(),
         });
         self.by_id.insert(id.clone(), index);

@@ -6,7 +6,9 @@
 //! lowest share. Quotas guarantee resources to a role, which are allocated first, and limit others.
 //!
 //! Frameworks can [request](Allocator::set_requests) resources for certain tasks. They are offered room for these tasks
-//! only, and nothing if none waits. All others are offered everything that is free on an agent.
+//! only, and nothing if none waits. All others are offered everything that is free on an agent. Requests wait in one line,
+//! which also books room that becomes free later, and decides which tasks are [stopped](Allocator::take_stops). The same code
+//! [explains](Allocator::outlooks) why tasks wait.
 //!
 //! Every second grant considers only frameworks that use their offers. Idle frameworks have the
 //! lowest shares, and would get everything otherwise.
@@ -40,22 +42,17 @@ mod agent_events;
 mod agents;
 mod allocation_events;
 mod candidate;
-mod check;
 mod command;
 mod constraints;
 mod converting;
-mod demand;
 mod filters;
 mod framework_events;
 mod frameworks;
-mod gangs;
-mod holds;
+mod line;
 mod metrics;
 mod neighbors;
 mod offered;
 mod options;
-mod overtaking;
-mod preemption;
 mod quotas;
 mod ranking;
 mod requests;
@@ -73,28 +70,25 @@ use rand::seq::SliceRandom;
 use types::{Quota, Role};
 
 pub use agents::{AgentEntry, Locality};
-pub use check::{AgentCheck, Obstacle, QuotaCheck};
 pub use command::{Command, Event};
 pub use constraints::whole_match;
 pub use constraints::{Constraint, Constraints, InvalidConstraints, Predicate, Selector, Traits};
 pub use frameworks::FrameworkEntry;
-pub use holds::{Hold, keep_for_waiting};
+pub use line::{AgentCheck, Effect, Forecast, Obstacle, Outlook, Plan, QuotaCheck, Remedy};
+pub use line::{Stop, TaskEntry, top_of};
 pub use metrics::Counters;
 pub use options::Options;
-pub use preemption::{Candidate, PlacementRules, Preemption, Scope, Stoppable, preempt, top_of};
 pub use requests::RequestEntry;
 pub use round::Allocation;
-pub use schedule::{Ending, Maintenance};
+pub use schedule::Maintenance;
 pub use share::{InvalidWeight, Weight};
 
 use agents::{AgentIndex, Agents};
-use demand::Demand;
 use filters::OfferFilters;
 use frameworks::Frameworks;
-use holds::Holds;
+use line::Line;
 use neighbors::NamedTasks;
 use quotas::Quotas;
-use requests::SpreadLevel;
 use roles::Roles;
 use share::Totals;
 
@@ -109,20 +103,13 @@ pub struct Allocator {
     filters: OfferFilters,
     /// Agents that are skipped for a request, by the time at which that ends.
     skips: BTreeSet<(u64, AgentIndex)>,
-    /// Needs of waiting tasks in this round. `None`: all agents are checked for all frameworks.
-    demand: Option<Demand>,
-    /// Resources that are kept for requests.
-    holds: Holds,
-    /// True if a request has another priority than the normal one.
-    has_priorities: bool,
+    line: Line,
     /// Tasks that constraints of requests name.
     named_tasks: NamedTasks,
-    /// Limit for requests whose tasks are spread, in the present pass.
-    spread: SpreadLevel,
     totals: Totals,
     quotas: Quotas,
     paused: bool,
-    /// Time of the present round.
+    /// Time of the last round or command.
     now_ms: u64,
     /// Frameworks that are likely to use offers in this round, by their number. `None`: all are, or none is.
     likely: Option<Vec<bool>>,
@@ -141,11 +128,8 @@ impl Allocator {
             roles: Roles::new(),
             filters: OfferFilters::default(),
             skips: BTreeSet::new(),
-            demand: None,
-            holds: Holds::default(),
-            has_priorities: false,
+            line: Line::default(),
             named_tasks: NamedTasks::default(),
-            spread: SpreadLevel::first(),
             totals: Totals::new(options.excluded_from_shares.clone()),
             quotas: Quotas::default(),
             paused: false,
@@ -157,17 +141,16 @@ impl Allocator {
         }
     }
 
-    /// Returns whether a round could allocate anything: some agent has changed since the last
+    /// Returns whether a round could allocate anything: an agent or a request has changed since the last
     /// round, and the allocator is not paused.
     pub fn has_candidates(&self) -> bool {
-        !self.paused && self.agents.has_candidates()
+        !self.paused && (self.agents.has_candidates() || self.line.is_due && self.agents.len() > 0)
     }
 
-    /// Returns when the next offer filter ends, in milliseconds. Run a round then: it considers the
-    /// agent again.
+    /// Returns when the next offer filter or booking ends, or tasks can be stopped, in milliseconds. Run a round then.
     pub fn next_expiry_ms(&self) -> Option<u64> {
         let skipped = self.skips.first().map(|(until_ms, _)| *until_ms);
-        self.filters.next_expiry_ms().into_iter().chain(skipped).chain(self.holds.next_ms).min()
+        self.filters.next_expiry_ms().into_iter().chain(skipped).chain(self.line.wake_ms).min()
     }
 
     /// Sets the weights of roles among their siblings, from the next round on.

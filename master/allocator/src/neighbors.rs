@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use types::constraint::Operator;
-use types::{AgentId, Constraint, OfferedTasks, Siblings, is_request_named};
+use types::{AgentId, Constraint, Siblings};
 
 use crate::Allocator;
 use crate::agents::AgentIndex;
@@ -15,7 +15,7 @@ pub(crate) struct NamedTasks {
     /// True if requests have to count these tasks again.
     pub(crate) is_outdated: bool,
     /// True if a constraint of a request names other tasks.
-    is_used: bool,
+    pub(crate) is_used: bool,
 }
 
 impl NamedTasks {
@@ -79,7 +79,9 @@ impl Allocator {
                 let place = named.iter().position(|it| it == constraint)?;
                 Some((index, counted.get(place)?.clone()))
             });
-            request.neighbors = neighbors.collect();
+            let neighbors: Vec<_> = neighbors.collect();
+            request.others.retain(|(place, _)| request.tasks.constraints[*place].is_of_siblings());
+            request.others.extend(neighbors);
         }
     }
 
@@ -111,27 +113,5 @@ impl Allocator {
             }
         }
         found
-    }
-
-    /// Adds offered tasks to the counts of the requests that exclude them.
-    pub(crate) fn add_neighbors(&mut self, offered: &OfferedTasks, agent: AgentIndex) {
-        if !self.named_tasks.is_used {
-            return;
-        }
-        let properties = self.agents.get(agent).properties();
-        let requests = self.frameworks.iter_mut().flat_map(|it| &mut it.requests);
-        for request in requests.flatten() {
-            for (constraint, neighbors) in &mut request.neighbors {
-                let constraint = request.tasks.constraints.get(*constraint);
-                let excluding = constraint.filter(|it| it.operator() == Operator::Without);
-                let excluding = excluding.filter(|it| {
-                    let name = it.other_task();
-                    name.is_some_and(|name| is_request_named(&offered.request, name))
-                });
-                if let Some(constraint) = excluding {
-                    neighbors.add_on(constraint, properties, offered.count as usize);
-                }
-            }
-        }
     }
 }

@@ -20,12 +20,11 @@ pub struct Options {
     /// Minimum duration of offer filters (default: 1 s). Shorter ones could end before the next
     /// round.
     pub min_refuse: Duration,
-    /// Time for which agents are kept for a gang or an overtaken task before it is the turn of another one (default: 30
-    /// min). It doubles each time that the tasks have not started. Zero: no agents are kept.
+    /// Time for which a request keeps a booking whose time is unknown, before others get a turn (default: 30 min). It doubles
+    /// each time that the tasks have not started. Zero: only room with a known time is booked.
     pub gang_hold: Duration,
-    /// Minimum number of candidates in a round for which agents are skipped if no waiting task fits there (default: 8).
-    /// It does not change the results, only the time that a round takes.
-    pub min_skipping: usize,
+    /// Half-life of the past use that counts for the order of requests (default: 2 h). Zero: only the present use counts.
+    pub share_memory: Duration,
 }
 
 impl Default for Options {
@@ -39,7 +38,7 @@ impl Default for Options {
             gpus_for_gpu_frameworks: true,
             min_refuse: Duration::from_secs(1),
             gang_hold: Duration::from_secs(30 * 60),
-            min_skipping: 8,
+            share_memory: Duration::from_secs(2 * 3_600),
         }
     }
 }

@@ -5,32 +5,30 @@
 //! summed up again. Without quotas nothing is summed up.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
 
 use types::{Quota, Resource, ResourceLimits, ResourceName, ResourceQuantities, Resources, Role};
 use types::{Scalar, Value};
 
 use crate::agents::{Agent, AgentIndex, Agents};
+use crate::line::{Task, limits, stricter};
 use crate::roles::Roles;
 
-/// Stages of a round.
+/// Stages of the offers to frameworks without requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// Allocate to roles below their guarantee.
     Guarantees,
     /// Allocate to all roles, but keep the headroom free.
     FairShare,
-    /// Lend the headroom to tasks with a low priority, which are stopped when it is needed.
-    Lending,
 }
 
 /// Quotas and the sums that decide about them.
 #[derive(Debug, Default)]
 pub(crate) struct Quotas {
     /// Quotas by first-level role.
-    quotas: BTreeMap<Arc<str>, Quota>,
-    parts: HashMap<AgentIndex, Part>,
-    sums: Part,
+    quotas: BTreeMap<Role, Quota>,
+    parts: HashMap<AgentIndex, Sums>,
+    sums: Sums,
     /// Sum of what all guarantees lack.
     headroom: ResourceQuantities,
     /// Free and consumed amounts after the last round.
@@ -40,10 +38,35 @@ pub(crate) struct Quotas {
 
 /// Amounts of one agent, or the sums of all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Part {
+pub(crate) struct Sums {
     /// Free amounts without reservation.
-    free: ResourceQuantities,
-    consumed: BTreeMap<Arc<str>, ResourceQuantities>,
+    pub(crate) free: ResourceQuantities,
+    /// Unreserved amounts of preemptible tasks on active agents.
+    pub(crate) low: ResourceQuantities,
+    pub(crate) roles: BTreeMap<Role, Usage>,
+}
+
+/// Amounts of a first-level role.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Usage {
+    pub(crate) consumed: ResourceQuantities,
+    /// The part that preemptible tasks use.
+    pub(crate) low: ResourceQuantities,
+    /// The part that tasks use which are being stopped.
+    pub(crate) stopping: ResourceQuantities,
+}
+
+/// An addition or a subtraction.
+pub(crate) type Change = fn(&mut ResourceQuantities, &ResourceQuantities);
+
+impl Usage {
+    /// Counts a task for the parts of `consumed` that it belongs to.
+    pub(crate) fn count(&mut self, task: &Task, by: Change) {
+        let parts = [(task.is_low, &mut self.low), (task.is_stopping, &mut self.stopping)];
+        for (_, part) in parts.into_iter().filter(|(belongs, _)| *belongs) {
+            by(part, &open_amounts(&task.detail.resources));
+        }
+    }
 }
 
 /// Amounts that decide how much can be offered.
@@ -51,7 +74,7 @@ struct Part {
 struct Room {
     /// Free amounts beyond the headroom.
     surplus: ResourceQuantities,
-    consumed: BTreeMap<Arc<str>, ResourceQuantities>,
+    roles: BTreeMap<Role, Usage>,
 }
 
 impl Quotas {
@@ -62,9 +85,9 @@ impl Quotas {
     /// Sets the quota of a role. The next refresh sums up all agents.
     pub(crate) fn set(&mut self, role: &Role, quota: Quota) {
         if quota.is_default() {
-            self.quotas.remove(role.as_str());
+            self.quotas.remove(role);
         } else {
-            self.quotas.insert(role.as_str().into(), quota);
+            self.quotas.insert(role.clone(), quota);
         }
         *self = Self { quotas: std::mem::take(&mut self.quotas), ..Self::default() };
     }
@@ -73,15 +96,37 @@ impl Quotas {
     pub(crate) fn refresh(&mut self, agents: &mut Agents, roles: &Roles) {
         for index in agents.take_changed() {
             if let Some(old) = self.parts.remove(&index) {
-                self.sums.subtract(&old);
+                self.sums.combine(&old, |sum, part| *sum -= part);
             }
             if let Some(agent) = agents.find_by_index(index) {
                 let part = self.part_of(agent, roles);
-                self.sums.add(&part);
+                self.sums.combine(&part, |sum, part| *sum += part);
                 self.parts.insert(index, part);
             }
         }
-        self.headroom = sum(self.lacking(&self.sums, None));
+        self.headroom = ResourceQuantities::new();
+        for (role, quota) in &self.quotas {
+            let mut lacks = quota.guarantees.clone();
+            self.sums.roles.get(role).into_iter().for_each(|usage| lacks -= &usage.consumed);
+            self.headroom += &lacks;
+        }
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Role, &Quota)> {
+        self.quotas.iter()
+    }
+
+    pub(crate) fn sums(&self) -> &Sums {
+        &self.sums
+    }
+
+    /// Returns the sums that the agents would have without tasks.
+    pub(crate) fn idle(&self, agents: &Agents) -> Sums {
+        let mut sums = Sums::default();
+        for (_, agent) in agents.iter().filter(|_| !self.is_empty()) {
+            sums.combine(&self.part_without_tasks(agent, &agent.total), |sum, part| *sum += part);
+        }
+        sums
     }
 
     /// Returns whether a role is below its guarantee.
@@ -93,10 +138,10 @@ impl Quotas {
     pub(crate) fn loosened(&mut self) -> BTreeSet<AgentIndex> {
         let now = self.room();
         let tighter = self.left.as_ref().is_some_and(|left| {
-            let before = left.consumed.iter();
-            let mut before = before.map(|(role, consumed)| (consumed, now.consumed.get(role)));
+            let mut before =
+                left.roles.iter().map(|(role, it)| (&it.consumed, now.roles.get(role)));
             left.surplus.contains(&now.surplus)
-                && before.all(|(then, now)| now.is_some_and(|now| now.contains(then)))
+                && before.all(|(then, now)| now.is_some_and(|now| now.consumed.contains(then)))
         });
         if tighter { BTreeSet::new() } else { std::mem::take(&mut self.kept_back) }
     }
@@ -117,16 +162,15 @@ impl Quotas {
     ) -> Option<ResourceLimits> {
         let nothing = ResourceQuantities::new();
         let free = self.parts.get(&agent).map_or(&nothing, |part| &part.free);
-        let quota = self.quotas.get(role.as_str());
-        let consumed = self.sums.consumed.get(role.as_str());
-        let consumed = consumed.unwrap_or(&nothing);
+        let quota = self.quotas.get(role);
+        let consumed = self.sums.roles.get(role).map_or(&nothing, |usage| &usage.consumed);
         let lacks = |name: &ResourceName| {
             let guaranteed = quota.map_or(Scalar::ZERO, |quota| quota.guarantees.get(name));
             guaranteed - consumed.get(name)
         };
         let helps = |name: &ResourceName| match stage {
             Stage::Guarantees => lacks(name).min(free.get(name)),
-            Stage::FairShare | Stage::Lending => Scalar::ZERO,
+            Stage::FairShare => Scalar::ZERO,
         };
         if stage == Stage::Guarantees {
             let mut guaranteed = quota?.guarantees.iter();
@@ -135,8 +179,8 @@ impl Quotas {
             }
         }
         let mut allowance = ResourceLimits::new();
-        let limits = quota.into_iter().flat_map(|quota| quota.limits.iter());
-        let names = limits.chain(self.headroom.iter()).map(|(name, _)| name);
+        let most = quota.into_iter().flat_map(|quota| quota.limits.iter());
+        let names = most.chain(self.headroom.iter()).map(|(name, _)| name);
         for name in names.collect::<BTreeSet<_>>() {
             let helps = helps(name);
             let mut more = free.get(name) - helps;
@@ -144,7 +188,7 @@ impl Quotas {
                 more = more.min(limit - consumed.get(name) - helps);
             }
             let kept = self.headroom.get(name);
-            if !kept.is_zero() && stage != Stage::Lending {
+            if !kept.is_zero() {
                 // The part of the headroom for the role itself does not have to stay free.
                 let for_others = kept - (lacks(name) - helps);
                 more = more.min(self.sums.free.get(name) - for_others);
@@ -154,109 +198,50 @@ impl Quotas {
         Some(allowance)
     }
 
-    /// Returns the amounts that a first-level role lacks for its guarantee. Names without a guarantee are not restricted.
-    /// `None`: it has its guarantee.
-    pub(crate) fn lacks(&self, role: &Role) -> Option<ResourceLimits> {
-        let guarantees = &self.quotas.get(role.as_str())?.guarantees;
-        let mut lacks = guarantees.clone();
-        if let Some(consumed) = self.sums.consumed.get(role.as_str()) {
-            lacks -= consumed;
-        }
-        let names = guarantees.iter().map(|(name, _)| name);
-        let limits =
-            names.fold(ResourceLimits::new(), |all, name| all.with(name.clone(), lacks.get(name)));
-        (!lacks.is_empty()).then_some(limits)
-    }
-
-    /// Reduces the allowance of a first-level role to what it lacks for its guarantee. `None`: it has its guarantee.
-    pub(crate) fn only_lacking(
-        &self,
-        role: &Role,
-        allowance: ResourceLimits,
-    ) -> Option<ResourceLimits> {
-        Some(stricter(allowance, &self.lacks(role)?))
-    }
-
-    /// Returns the unreserved amounts that a first-level role can get until it reaches its limit.
-    pub(crate) fn within_limit(&self, role: &Role) -> ResourceLimits {
-        self.left_of_limit(&self.sums, role)
-    }
-
-    fn left_of_limit(&self, sums: &Part, role: &Role) -> ResourceLimits {
-        let Some(quota) = self.quotas.get(role.as_str()) else {
-            return ResourceLimits::new();
-        };
-        match sums.consumed.get(role.as_str()) {
-            Some(consumed) => reduced(&quota.limits, consumed),
-            None => quota.limits.clone(),
-        }
-    }
-
-    /// Returns the amounts that count towards the limit of a first-level role. Empty: it has no quota.
-    pub(crate) fn consumed(&self, role: &Role) -> ResourceQuantities {
-        let consumed = self.sums.consumed.get(role.as_str());
-        consumed.cloned().unwrap_or_default()
-    }
-
-    /// Returns the amounts that first-level roles other than this one lack for their guarantees.
-    pub(crate) fn lacking_others(&self, role: &Role) -> BTreeMap<Role, ResourceQuantities> {
-        let others = self.lacking(&self.sums, Some(role));
-        let others = others.filter(|(_, lacks)| !lacks.is_empty());
-        let others = others.filter_map(|(role, lacks)| Some((Role::new(role).ok()?, lacks)));
-        others.collect()
-    }
-
-    /// Returns the amounts that first-level roles lack for their guarantees, with these sums over all agents. `except`: a role
-    /// to leave out.
-    fn lacking<'a>(
-        &'a self,
-        sums: &'a Part,
-        except: Option<&'a Role>,
-    ) -> impl Iterator<Item = (&'a str, ResourceQuantities)> {
-        let all = self.quotas.iter().map(|(role, quota)| (&**role, quota));
-        let others = all.filter(move |(role, _)| except.is_none_or(|it| it.as_str() != *role));
-        others.map(move |(role, quota)| {
-            let mut lacks = quota.guarantees.clone();
-            if let Some(consumed) = sums.consumed.get(role) {
-                lacks -= consumed;
-            }
-            (role, lacks)
-        })
-    }
-
-    /// Returns a copy of the sums over all agents, to find out what they would be if tasks ended.
-    pub(crate) fn forecast(&self) -> Forecast<'_> {
-        Forecast { quotas: self, sums: self.sums.clone() }
+    /// Reduces the allowance of a first-level role to what it lacks for its guarantee. Names without a guarantee are not
+    /// restricted.
+    pub(crate) fn only_lacking(&self, role: &Role, allowance: ResourceLimits) -> ResourceLimits {
+        let consumed = |name| self.sums.roles.get(role).map(|it| it.consumed.get(name));
+        let guarantees = self.quotas.get(role).into_iter().flat_map(|it| it.guarantees.iter());
+        let lacks = guarantees.map(|(name, it)| (name, it - consumed(name).unwrap_or_default()));
+        stricter(allowance, &limits(lacks))
     }
 
     fn room(&self) -> Room {
         let mut surplus = self.sums.free.clone();
         surplus -= &self.headroom;
-        Room { surplus, consumed: self.sums.consumed.clone() }
+        Room { surplus, roles: self.sums.roles.clone() }
     }
 
-    fn part_of(&self, agent: &Agent, roles: &Roles) -> Part {
+    fn part_of(&self, agent: &Agent, roles: &Roles) -> Sums {
         let mut part = self.part_without_tasks(agent, &agent.free);
         for (client, resources) in &agent.allocated {
             let role = roles.node(client.node).role();
             if let Some(role) = role.and_then(|role| self.of(role)) {
-                let consumed = part.consumed.entry(role.clone()).or_default();
+                let consumed = &mut part.roles.entry(role.clone()).or_default().consumed;
                 *consumed += &open_amounts(resources);
             }
+        }
+        for task in agent.tasks.iter().filter(|task| task.is_low || task.is_stopping) {
+            if task.is_low && agent.active {
+                part.low += &open_amounts(&task.detail.resources);
+            }
+            let usage = part.roles.get_mut(&task.detail.top);
+            usage.into_iter().for_each(|usage| usage.count(task, |sum, part| *sum += part));
         }
         part
     }
 
     /// Returns the amounts of an agent on which nothing but its reservations counts towards quotas.
-    fn part_without_tasks(&self, agent: &Agent, free: &Resources) -> Part {
-        let mut part = Part::default();
+    fn part_without_tasks(&self, agent: &Agent, free: &Resources) -> Sums {
+        let mut part = Sums::default();
         if agent.active {
             part.free = open_amounts(free);
         }
         for resource in agent.total.iter().filter(|r| !r.revocable) {
             let role = resource.reservation_role().and_then(|role| self.of(role));
             if let (Some(role), Value::Scalar(amount)) = (role, &resource.value) {
-                let consumed = part.consumed.entry(role.clone()).or_default();
+                let consumed = &mut part.roles.entry(role.clone()).or_default().consumed;
                 consumed.add(&resource.name, *amount);
             }
         }
@@ -264,67 +249,20 @@ impl Quotas {
     }
 
     /// Returns the first-level role with a quota that includes a role.
-    fn of(&self, role: &Role) -> Option<&Arc<str>> {
-        let first = role.components().next()?;
-        Some(self.quotas.get_key_value(first)?.0)
+    fn of(&self, role: &Role) -> Option<&Role> {
+        Some(self.quotas.get_key_value(&crate::top_of(role))?.0)
     }
 }
 
-/// Sums over all agents after some tasks have ended.
-pub(crate) struct Forecast<'a> {
-    quotas: &'a Quotas,
-    sums: Part,
-}
-
-impl Forecast<'_> {
-    /// Changes the sums as if all tasks on an agent had ended. Must be called at most once for each agent.
-    pub(crate) fn end_tasks(&mut self, index: AgentIndex, agent: &Agent) {
-        if let Some(now) = self.quotas.parts.get(&index) {
-            self.sums.subtract(now);
-            let idle = self.quotas.part_without_tasks(agent, &agent.total);
-            self.sums.add(&idle);
-        }
-    }
-
-    /// Returns the free unreserved amounts that are not guaranteed to first-level roles other than this one. They include what
-    /// it lacks for its own guarantee, even if the guarantees of others exceed the cluster.
-    pub(crate) fn unguaranteed(&self, role: &Role) -> ResourceLimits {
-        let kept = sum(self.quotas.lacking(&self.sums, Some(role)));
-        let mut all = self.quotas.lacking(&self.sums, None);
-        let own = all.find(|(of, _)| *of == role.as_str());
-        let own = own.map(|(_, lacks)| lacks).unwrap_or_default();
-        let left = kept.iter();
-        left.fold(ResourceLimits::new(), |all, (name, kept)| {
-            let free = self.sums.free.get(name);
-            all.with(name.clone(), own.get(name).min(free).max(free - kept))
-        })
-    }
-
-    /// Returns the amounts that first-level roles other than this one lack for their guarantees, beyond those that are free.
-    pub(crate) fn owed_to_others(&self, role: &Role) -> ResourceQuantities {
-        let mut owed = sum(self.quotas.lacking(&self.sums, Some(role)));
-        owed -= &self.sums.free;
-        owed
-    }
-
-    /// Returns the unreserved amounts that a first-level role can get until it reaches its limit.
-    pub(crate) fn within_limit(&self, role: &Role) -> ResourceLimits {
-        self.quotas.left_of_limit(&self.sums, role)
-    }
-}
-
-impl Part {
-    fn add(&mut self, other: &Part) {
-        self.free += &other.free;
-        for (role, consumed) in &other.consumed {
-            *self.consumed.entry(role.clone()).or_default() += consumed;
-        }
-    }
-
-    fn subtract(&mut self, other: &Part) {
-        self.free -= &other.free;
-        for (role, consumed) in &other.consumed {
-            *self.consumed.entry(role.clone()).or_default() -= consumed;
+impl Sums {
+    fn combine(&mut self, other: &Sums, with: Change) {
+        with(&mut self.free, &other.free);
+        with(&mut self.low, &other.low);
+        for (role, part) in &other.roles {
+            let sum = self.roles.entry(role.clone()).or_default();
+            with(&mut sum.consumed, &part.consumed);
+            with(&mut sum.low, &part.low);
+            with(&mut sum.stopping, &part.stopping);
         }
     }
 }
@@ -342,28 +280,6 @@ pub(crate) fn open_amounts(resources: &Resources) -> ResourceQuantities {
         amounts.add(&resource.name, amount);
     }
     amounts
-}
-
-fn sum<'a>(amounts: impl Iterator<Item = (&'a str, ResourceQuantities)>) -> ResourceQuantities {
-    let mut sum = ResourceQuantities::new();
-    amounts.for_each(|(_, amounts)| sum += &amounts);
-    sum
-}
-
-/// Returns the lower limit for each name.
-pub(crate) fn stricter(limits: ResourceLimits, others: &ResourceLimits) -> ResourceLimits {
-    others.iter().fold(limits, |all, (name, other)| {
-        let most = all.get(name).map_or(other, |most| most.min(other));
-        all.with(name.clone(), most)
-    })
-}
-
-/// Returns what is left of an allowance after some amounts were used.
-pub(crate) fn reduced(allowance: &ResourceLimits, used: &ResourceQuantities) -> ResourceLimits {
-    let left = allowance.iter();
-    left.fold(ResourceLimits::new(), |all, (name, amount)| {
-        all.with(name.clone(), amount - used.get(name))
-    })
 }
 
 /// Cuts resources down to an allowance. Returns `None` if they are within it.

@@ -33,6 +33,8 @@ pub(crate) struct Standing {
     pub(crate) allocations: u64,
     /// Weight that divides the share.
     pub(crate) weight: Weight,
+    /// Average of its dominant share over the last hours, without the weight.
+    pub(crate) past: f64,
     /// Present position. `None`: not listed.
     listed: Option<Rank>,
 }

@@ -1,24 +1,21 @@
 //! Requests of frameworks: tasks that wait, offers that have room for them, and agents that were declined for them.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use types::constraint::Operator;
-use types::{AgentId, Constraint, Filters, FrameworkId, OfferedTasks, Priority};
-use types::{ResourceQuantities, Resources, Role, Siblings, TaskRequest, is_request_named};
+use types::{AgentId, Constraint, Filters, FrameworkId, OfferedTasks};
+use types::{ResourceQuantities, Role, Siblings, TaskRequest, is_request_named};
 
 use crate::Allocator;
 use crate::agents::{Agent, AgentIndex, Agents};
 use crate::frameworks::FrameworkIndex;
-use crate::gangs::Turn;
+use crate::line::{Amounts, Memo, top_of};
 use crate::offered::Offered;
 
 /// Longest time for which an agent is skipped, in milliseconds. The time doubles each time a framework declines the agent
 /// for the same request.
 const MAX_SKIP_MS: u64 = 5 * 60_000;
-
-/// Number of passes after which tasks are spread less evenly, so that a round ends.
-const EVEN_PASSES: u32 = 8;
 
 /// A request of a framework.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,40 +24,49 @@ pub struct RequestEntry {
     pub tasks: TaskRequest,
     /// Number of tasks of this request that run on each agent. Constraints can compare them.
     pub running: BTreeMap<AgentId, u32>,
+    /// Time for which the tasks have been waiting, in milliseconds.
+    pub waited_ms: u64,
+    /// Users that the framework may not act as. Agents that run all tasks as one of them do not suit the request.
+    pub forbidden_users: BTreeSet<String>,
 }
 
 impl From<TaskRequest> for RequestEntry {
     fn from(tasks: TaskRequest) -> Self {
-        let running = BTreeMap::new();
-        Self { tasks, running }
+        Self { tasks, running: BTreeMap::new(), waited_ms: 0, forbidden_users: BTreeSet::new() }
     }
 }
 
+/// A request: its framework, and its position in the list of the framework.
+pub(crate) type RequestIndex = (FrameworkIndex, usize);
+
 /// A request with its progress.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Request {
     /// The tasks. `count` decreases when tasks are launched.
     pub(crate) tasks: TaskRequest,
     /// Amounts that one task needs, without ports.
     pub(crate) need: ResourceQuantities,
+    pub(crate) amounts: Amounts,
+    /// True if `amounts` describe the need completely.
+    pub(crate) is_plain: bool,
+    /// First-level role.
+    pub(crate) top: Role,
+    /// Its constraints on agents, as one text. Requests with equal ones share the results of searches.
+    pub(crate) rules: Arc<str>,
+    /// Identifies the request while its name and position change.
+    pub(crate) serial: u64,
+    pub(crate) memo: Memo,
+    pub(crate) forbidden_users: BTreeSet<String>,
     running: BTreeMap<AgentIndex, u32>,
     /// Number of tasks that open offers have room for, by agent.
     pub(crate) offered: Offered,
     /// Earlier names of the request, to which open offers may refer.
     former_names: BTreeSet<String>,
     pub(crate) declined: BTreeMap<AgentIndex, Declined>,
-    /// Where the other tasks are, for each constraint that compares them.
-    siblings: Vec<(usize, Siblings)>,
-    /// True if `siblings` have to be counted again.
+    /// Where the tasks are that constraints compare or name, with the position of each constraint.
+    pub(crate) others: Vec<(usize, Siblings)>,
+    /// True if its own tasks in `others` have to be counted again.
     has_moved: bool,
-    /// Where tasks of other kinds are, for each constraint that names them.
-    pub(crate) neighbors: Vec<(usize, Siblings)>,
-    /// True for a gang without room for all its tasks in the present round.
-    pub(crate) is_stuck: bool,
-    /// When agents can be kept for the tasks. `None`: a gang has not waited yet, or other tasks were not overtaken.
-    pub(crate) turn: Option<Turn>,
-    /// Frameworks that were offered room for smaller tasks instead, since the last offer for this request.
-    pub(crate) overtaken_by: BTreeSet<FrameworkIndex>,
 }
 
 /// An agent that the framework declined for a request.
@@ -71,85 +77,46 @@ pub(crate) struct Declined {
     times: u32,
 }
 
-/// Tasks of a request that an agent gets.
-#[derive(Debug)]
-pub(crate) struct Fit {
-    /// Position in the list of the framework.
-    pub(crate) request: usize,
-    pub(crate) tasks: u32,
-    pub(crate) resources: Resources,
-}
-
-/// Number of tasks that each agent can get of a request whose tasks are spread.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct SpreadLevel {
-    level: u32,
-    /// Lowest level at which another agent would get a task. `None`: no task waits for a higher level.
-    next: Cell<Option<u32>>,
-    passes: u32,
-}
-
-impl SpreadLevel {
-    /// Allows any number of tasks on an agent.
-    pub(crate) fn unlimited() -> Self {
-        Self { level: u32::MAX, ..Self::default() }
-    }
-
-    /// Begins with one task on each agent.
-    pub(crate) fn first() -> Self {
-        Self { level: 1, ..Self::default() }
-    }
-
-    /// Returns the level for the next pass. `None`: no task waits for it.
-    pub(crate) fn higher(&self) -> Option<Self> {
-        let more = 1 << self.passes.saturating_sub(EVEN_PASSES).min(20);
-        Some(Self {
-            level: self.next.get()?.saturating_add(more - 1),
-            next: Cell::new(None),
-            passes: self.passes + 1,
-        })
-    }
-
-    /// Returns whether there was no other pass before.
-    pub(crate) fn is_first(&self) -> bool {
-        self.passes == 0
-    }
-
-    /// Returns how many tasks an agent can get that has `here` already.
-    fn room(&self, here: u32) -> u32 {
-        let room = self.level.saturating_sub(here);
-        if room == 0 {
-            let next = self.next.get().unwrap_or(u32::MAX);
-            self.next.set(Some(next.min(here + 1)));
-        }
-        room
-    }
-}
-
 impl Request {
-    pub(crate) fn new(entry: RequestEntry, agents: &Agents) -> Self {
-        let RequestEntry { tasks, running } = entry;
+    pub(crate) fn new(entry: RequestEntry, serial: u64, all: &Allocator) -> Self {
+        let RequestEntry { tasks, running, waited_ms, forbidden_users } = entry;
         let running = running.into_iter();
-        let running = running.filter_map(|(id, count)| Some((agents.find(&id)?, count)));
-        Self {
+        let running = running.filter_map(|(id, count)| Some((all.agents.find(&id)?, count)));
+        let rules = tasks.constraints.iter().filter(|it| it.is_of_agent());
+        let mut memo = Memo::default();
+        (memo.seen_ms, memo.since_ms) =
+            (all.now_ms, (all.now_ms as i64).saturating_sub_unsigned(waited_ms));
+        let mut request = Self {
             need: ResourceQuantities::from(&tasks.need),
+            amounts: Amounts::of_quantities(&tasks.amounts()),
+            is_plain: Amounts::describe(&tasks),
+            top: top_of(&tasks.role),
+            rules: rules.fold(String::new(), |all, it| all + &it.to_string() + "\n").into(),
+            serial,
+            memo,
+            forbidden_users,
             tasks,
             running: running.collect(),
             offered: Offered::default(),
             former_names: BTreeSet::new(),
             declined: BTreeMap::new(),
-            siblings: Vec::new(),
+            others: Vec::new(),
             has_moved: false,
-            neighbors: Vec::new(),
-            is_stuck: false,
-            turn: None,
-            overtaken_by: BTreeSet::new(),
-        }
+        };
+        request.count_siblings(&all.agents);
+        request
     }
 
-    /// Takes over open offers from the same request in the list before. Returns true if more tasks wait than then, or if
-    /// constraints may allow other agents, because tasks that they compare have started or ended.
-    fn continue_from(&mut self, before: Self) -> bool {
+    /// Returns an entry for the same request.
+    pub(crate) fn entry(&self, agents: &Agents) -> RequestEntry {
+        let running =
+            self.running.iter().map(|(agent, count)| (agents.get(*agent).id.clone(), *count));
+        let forbidden_users = self.forbidden_users.clone();
+        RequestEntry { running: running.collect(), forbidden_users, ..self.tasks.clone().into() }
+    }
+
+    /// Takes over open offers and the place in line from the same request in the list before.
+    fn continue_from(&mut self, before: Self, agents: &Agents) {
         // A smaller gang may have room where the larger one had none.
         let is_smaller = self.tasks.gang && self.tasks.count < before.tasks.count;
         let has_more = self.tasks.count > before.tasks.count || is_smaller;
@@ -160,31 +127,24 @@ impl Request {
             self.former_names.insert(before.tasks.name);
         }
         self.offered = before.offered;
-        self.turn = before.turn.filter(|_| before.tasks.count > 0);
-        self.overtaken_by = before.overtaken_by;
+        if before.tasks.count > 0 {
+            let since_ms = self.memo.since_ms.min(before.memo.since_ms);
+            (self.serial, self.memo) = (before.serial, before.memo);
+            self.memo.since_ms = since_ms;
+        }
         if !has_more {
             self.declined = before.declined;
         }
-        has_more || others_changed
-    }
-
-    /// Returns whether the request is for a role.
-    pub(crate) fn is_for(&self, role: &Role) -> bool {
-        self.tasks.role == *role
+        if has_more || others_changed || self.forbidden_users != before.forbidden_users {
+            self.memo.is_settled = false;
+        }
+        if self.offered.total() > 0 {
+            self.count_siblings(agents);
+        }
     }
 
     pub(crate) fn has_name(&self, name: &str) -> bool {
         self.tasks.name == name || self.former_names.contains(name)
-    }
-
-    /// Records an offer for some tasks.
-    fn add_offered(&mut self, index: AgentIndex, agent: &Agent, tasks: u32) {
-        self.offered.add(index, tasks);
-        for (constraint, siblings) in &mut self.siblings {
-            if let Some(constraint) = self.tasks.constraints.get(*constraint) {
-                siblings.add_on(constraint, agent.properties(), tasks as usize);
-            }
-        }
     }
 
     /// Counts the other tasks again.
@@ -201,20 +161,13 @@ impl Request {
             }
             (index, siblings)
         });
-        self.siblings = siblings.collect();
-    }
-
-    /// Returns the constraints that compare the tasks, each with the places of the others.
-    pub(crate) fn others(&self) -> Vec<(&Constraint, Siblings)> {
-        let siblings = self.siblings.iter();
-        let others = siblings.filter_map(|(constraint, siblings)| {
-            Some((self.tasks.constraints.get(*constraint)?, siblings.clone()))
-        });
-        others.collect()
+        let siblings: Vec<_> = siblings.collect();
+        self.others.retain(|(place, _)| !self.tasks.constraints[*place].is_of_siblings());
+        self.others.extend(siblings);
     }
 
     /// Returns the number of tasks on an agent, and of those that it was offered for.
-    fn here(&self, agent: AgentIndex) -> u32 {
+    pub(crate) fn here(&self, agent: AgentIndex) -> u32 {
         self.running.get(&agent).copied().unwrap_or(0) + self.offered.on(agent)
     }
 
@@ -223,91 +176,23 @@ impl Request {
         self.tasks.count.saturating_sub(self.offered.total())
     }
 
-    /// Returns the number of tasks that need room at the same time.
-    pub(crate) fn at_once(&self) -> u32 {
-        if self.tasks.gang { self.left() } else { 1 }
-    }
-
-    /// Returns whether agents can be kept for the request: it is a gang, or was overtaken.
-    pub(crate) fn is_in_line(&self) -> bool {
-        self.tasks.gang || self.turn.is_some()
-    }
-
-    /// Returns how many tasks an agent can get, whatever its resources and the places of the others are.
-    pub(crate) fn most_alone(&self, (index, agent): (AgentIndex, &Agent), now_ms: u64) -> u32 {
-        let declined = self.declined.get(&index);
-        if declined.is_some_and(|declined| declined.until_ms > now_ms)
-            || agent.goes_down_within(self.tasks.time_limit, now_ms)
-        {
-            return 0;
-        }
-        let left = self.left();
-        if self.excludes_itself() { left.min(1) } else { left }
-    }
-
-    /// Returns how many tasks an agent can get if all others start together with them, whatever its resources are.
-    pub(crate) fn most_together(&self, agent: &Agent) -> u32 {
-        let among = self.siblings.iter();
-        let among = among.filter_map(|(constraint, siblings)| {
-            let constraint = self.tasks.constraints.get(*constraint)?;
-            let is_even = matches!(constraint.operator(), Operator::GroupBy(_));
-            (!is_even).then(|| constraint.room_on(agent.properties(), siblings))
-        });
-        let most = among.min().unwrap_or(u32::MAX);
-        if self.excludes_itself() { most.min(1) } else { most }
-    }
-
-    /// Returns how many tasks an agent can get, whatever its resources are.
-    pub(crate) fn most_on(
-        &self,
-        (index, agent): (AgentIndex, &Agent),
-        level: &SpreadLevel,
-        now_ms: u64,
-    ) -> u32 {
-        let most = self.most_alone((index, agent), now_ms);
-        let among = self.siblings.iter();
-        let most = among.fold(most, |most, (constraint, siblings)| {
-            let constraint = self.tasks.constraints.get(*constraint);
-            let room = constraint.map(|it| it.room_on(agent.properties(), siblings));
-            most.min(room.unwrap_or(most))
-        });
-        if self.tasks.spread && most > 0 { most.min(level.room(self.here(index))) } else { most }
-    }
-
-    /// Returns the constraints that do not allow another task on an agent.
-    pub(crate) fn unmet(&self, agent: &Agent) -> impl Iterator<Item = usize> {
-        let constraints = self.tasks.constraints.iter().enumerate();
-        let unmet = constraints.filter(move |(index, constraint)| {
-            let alone = Siblings::default();
-            let mut others = self.siblings.iter().chain(&self.neighbors);
-            let siblings = others.find(|(of, _)| of == index);
-            let siblings = siblings.map_or(&alone, |(_, siblings)| siblings);
-            !constraint.fits_agent(agent.properties(), siblings)
-        });
-        unmet.map(|(index, _)| index)
-    }
-
-    /// Returns whether all constraints allow another task on an agent.
-    pub(crate) fn is_allowed(&self, agent: &Agent) -> bool {
-        self.unmet(agent).next().is_none()
-    }
-
-    /// Returns whether constraints allow a task on an agent, except those that compare it with others of the request.
-    pub(crate) fn suits(&self, agent: &Agent) -> bool {
-        let mut unmet = self.unmet(agent);
-        unmet.all(|index| {
-            let constraint = self.tasks.constraints.get(index);
-            constraint.is_some_and(Constraint::is_of_siblings)
-        })
+    /// Returns whether the constraints that only depend on the agent allow it.
+    pub(crate) fn allows(&self, agent: &Agent) -> bool {
+        let mut rules = self.tasks.constraints.iter().filter(|it| it.is_of_agent());
+        rules.all(|it| it.fits_agent(agent.properties(), &Siblings::default()))
     }
 
     /// Returns whether a constraint WITHOUT names the tasks of the request itself.
-    fn excludes_itself(&self) -> bool {
-        let mut neighbors = self.neighbors.iter();
-        neighbors.any(|(constraint, _)| {
-            let constraint = self.tasks.constraints.get(*constraint);
-            constraint.is_some_and(|it| it.operator() == Operator::Without && self.is_named_by(it))
-        })
+    pub(crate) fn excludes_itself(&self) -> bool {
+        let mut constraints = self.tasks.constraints.iter();
+        constraints.any(|it| it.operator() == Operator::Without && self.is_named_by(it))
+    }
+
+    /// Returns whether a constraint counts the offered tasks: it compares those of this request, or excludes these.
+    pub(crate) fn counts(constraint: &Constraint, offered: &OfferedTasks, is_own: bool) -> bool {
+        let name = constraint.other_task().filter(|_| constraint.operator() == Operator::Without);
+        is_own && constraint.is_of_siblings()
+            || name.is_some_and(|it| is_request_named(&offered.request, it))
     }
 
     /// Returns whether a constraint names the tasks of the request.
@@ -341,83 +226,53 @@ impl Request {
     }
 }
 
-/// Returns the first request of a role that has a task for an agent. `only`: with this priority. `may_use` returns whether
-/// tasks can use the agent, which may be kept for others. `too_large` receives the positions of earlier requests whose tasks
-/// need more than the offer has.
-pub(crate) fn first_fit(
-    requests: &[Request],
-    (role, only): (&Role, Option<Priority>),
-    (index, agent): (AgentIndex, &Agent),
-    offer: &Resources,
-    (level, now_ms): (&SpreadLevel, u64),
-    may_use: impl Fn(&TaskRequest) -> bool,
-    mut too_large: impl FnMut(usize),
-) -> Option<Fit> {
-    let mut amounts = None;
-    requests.iter().enumerate().find_map(|(request, it)| {
-        let is_meant = only.is_none_or(|only| it.tasks.priority == only);
-        if !is_meant || it.is_stuck || it.left() == 0 || it.tasks.role != *role {
-            return None;
-        }
-        let amounts = amounts.get_or_insert_with(|| ResourceQuantities::from(offer));
-        if !amounts.contains(&it.need) {
-            if !it.tasks.gang {
-                too_large(request);
-            }
-            return None;
-        }
-        if !may_use(&it.tasks) || !it.is_allowed(agent) {
-            return None;
-        }
-        let (tasks, resources) = it.tasks.fit(offer, it.most_on((index, agent), level, now_ms));
-        (tasks > 0).then_some(Fit { request, tasks, resources })
-    })
-}
-
 impl Allocator {
     /// Sets the tasks that a framework wants to run, the most urgent first. From then on, it is only offered resources
     /// for these. Its roles are no longer suppressed.
     ///
-    /// Open offers are subtracted: they are for the same tasks as before. If there are new tasks, or constraints may allow
-    /// other agents, all agents become candidates.
+    /// Open offers are subtracted: they are for the same tasks as before. Bookings are kept for the same tasks, too.
     pub fn set_requests(&mut self, id: &FrameworkId, entries: Vec<RequestEntry>) {
         let Some(index) = self.registered(id) else {
             return;
         };
-        let agents = &self.agents;
-        let framework = self.frameworks.get_mut(index);
-        let mut before = framework.requests.take().unwrap_or_default();
-        let mut has_more = false;
+        let mut before = self.frameworks.get_mut(index).requests.take().unwrap_or_default();
+        before.reverse(); // most lists keep their order, and removing the last request is fast
         let names: BTreeSet<String> = entries.iter().map(|it| it.tasks.name.clone()).collect();
-        let startable = entries.into_iter();
         let startable =
-            startable.filter(|entry| entry.tasks.waits_for.is_none() && entry.tasks.count > 0);
-        let requests = startable.map(|entry| {
-            let mut request = Request::new(entry, agents);
+            entries.into_iter().filter(|it| it.tasks.waits_for.is_none() && it.tasks.count > 0);
+        let (mut requests, known) = (Vec::new(), self.line.serial);
+        for entry in startable {
+            self.line.serial += 1;
+            let mut request = Request::new(entry, self.line.serial, self);
             let is_like = |other: &Request| other.tasks.is_like(&request.tasks);
-            let same_name =
-                |other: &Request| other.tasks.name == request.tasks.name && is_like(other);
-            let renamed = |other: &Request| !names.contains(&other.tasks.name) && is_like(other);
-            let same = before.iter().position(same_name);
-            let same = same.or_else(|| before.iter().position(renamed));
-            has_more |= match same {
-                Some(same) => request.continue_from(before.swap_remove(same)),
-                None => true,
-            };
-            request.count_siblings(agents);
-            request
-        });
-        let requests: Vec<Request> = requests.collect();
+            let same_name = |it: &Request| it.tasks.name == request.tasks.name && is_like(it);
+            let renamed = |it: &Request| is_like(it) && !names.contains(&it.tasks.name);
+            let same = before.iter().rposition(same_name);
+            if let Some(same) = same.or_else(|| before.iter().rposition(renamed)) {
+                request.continue_from(before.remove(same), &self.agents);
+            }
+            requests.push(request);
+        }
+        // A framework that has reconnected gets its bookings back.
+        for booking in self.line.bookings.iter().filter(|it| it.framework == index) {
+            if !requests.iter().any(|it| it.serial == booking.serial) {
+                let new = requests.iter_mut().filter(|it| it.serial > known);
+                let alike = new.filter(|it| it.tasks.is_like(&booking.tasks));
+                let same = alike.min_by_key(|it| it.tasks.name != booking.tasks.name);
+                same.into_iter().for_each(|request| request.serial = booking.serial);
+            }
+        }
+        let framework = self.frameworks.get_mut(index);
         for request in &requests {
             framework.suppressed.remove(&request.tasks.role);
+            framework.runs_services |= request.tasks.spread;
+            framework.runs_batch |= !request.tasks.spread;
         }
+        let is_new = requests.iter().any(|it| !it.memo.is_settled && it.left() > 0);
         framework.requests = Some(requests);
+        self.line.is_due |= is_new || self.line.bookings.iter().any(|it| it.framework == index);
         self.named_tasks.is_outdated = true;
-        self.release_unneeded_holds(index);
         self.settle_all(index);
-        if has_more {
-            self.agents.add_all_candidates();
-        }
     }
 
     /// Ends an offer that was made for a request. `launched`: number of tasks that the framework has launched. With
@@ -457,7 +312,11 @@ impl Allocator {
         self.named_tasks.is_outdated = true;
         if launched < offered.count {
             // The other tasks wait again, and may have room on any agent.
-            self.agents.add_all_candidates();
+            request.memo.is_settled = false;
+            self.line.is_due = true;
+            if self.named_tasks.is_used {
+                self.agents.add_all_candidates();
+            }
         }
     }
 
@@ -469,42 +328,14 @@ impl Allocator {
         }
     }
 
-    /// Records an offer for a request.
-    pub(crate) fn note_offered(
-        &mut self,
-        framework: FrameworkIndex,
-        index: AgentIndex,
-        request: usize,
-        tasks: u32,
-    ) -> Option<OfferedTasks> {
-        let agent = self.agents.get(index);
-        let requests = self.frameworks.get_mut(framework).requests.as_mut()?;
-        let request = requests.get_mut(request)?;
-        request.add_offered(index, agent, tasks);
-        if request.left() == 0
-            && let Some(demand) = &mut self.demand
-        {
-            demand.remove(request);
-        }
-        let constraints = request.tasks.constraints.iter();
-        let checked = constraints.filter(|it| it.other_task().is_some());
-        let is_needed_later = agent.has_maintenance(self.now_ms)
-            || self.holds.is_only_lent(index, framework, request);
-        let offered = OfferedTasks {
-            request: request.tasks.name.clone(),
-            count: tasks,
-            checked: checked.cloned().collect(),
-            lent: false,
-            time_limit: request.tasks.time_limit.filter(|_| is_needed_later),
-        };
-        self.add_neighbors(&offered, index);
-        Some(offered)
+    pub(crate) fn request(&self, (framework, place): RequestIndex) -> &Request {
+        &self.frameworks.get(framework).requests.as_deref().unwrap_or_default()[place]
     }
 
     /// Forgets a removed agent in all requests.
     pub(crate) fn forget_requests_on(&mut self, agent: AgentIndex) {
         self.named_tasks.remove_agent(agent);
-        self.holds.remove_agent(agent);
+        self.release(|booking| booking.on(agent) > 0);
         // All agents can be lost at the same time, so `skips` is not searched for each of them.
         let maintenance = self.agents.get(agent).maintenance;
         let maintenance = maintenance.map(|(_, ends_ms)| ends_ms);

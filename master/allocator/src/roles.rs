@@ -12,6 +12,7 @@ use std::sync::Arc;
 use types::{FrameworkId, Resources, Role};
 
 use crate::frameworks::FrameworkIndex;
+use crate::line::{Amounts, Task};
 use crate::ranking::{Numbered, Ranking, Standing};
 use crate::share::{self, Share, Totals, Weight};
 use crate::slab::{Index, Slab};
@@ -35,12 +36,12 @@ pub(crate) struct Node {
     name: Arc<str>,
     /// Position by name among its siblings. The parent itself has the number 0, and therefore wins ties.
     number: u32,
-    parent: Option<NodeIndex>,
+    pub(crate) parent: Option<NodeIndex>,
     children: usize,
     /// Allocations of the role and those below it, for the ranking of the parent.
-    subtree: Standing,
+    pub(crate) subtree: Standing,
     /// Allocations of the role itself, for the ranking among the roles below it.
-    own: Standing,
+    pub(crate) own: Standing,
     /// Number of clients in the subtree that can be offered resources.
     willing_below: usize,
     /// Number of clients of the role itself that can be offered resources.
@@ -65,7 +66,20 @@ pub(crate) struct Client {
     stale: bool,
     /// Number of agents on which it has resources.
     agents: usize,
+    /// Accounts by name. The default account has the empty name.
+    accounts: BTreeMap<String, Account>,
 }
+
+/// What the tasks and offers of an account use.
+#[derive(Debug, Default)]
+pub(crate) struct Account {
+    pub(crate) used: Amounts,
+    /// Average of its dominant share over the last hours.
+    pub(crate) past: f64,
+}
+
+/// Past share below which an account without tasks is forgotten.
+const FORGOTTEN: f64 = 1e-9;
 
 /// All roles with frameworks or allocations, and their parents.
 #[derive(Debug)]
@@ -161,7 +175,7 @@ impl Roles {
         self.all_stale = true;
     }
 
-    /// Sets whether a client can be offered resources, adding the client if necessary.
+    /// Sets whether a client can be offered whole agents, adding the client if necessary.
     pub(crate) fn set_willing(&mut self, client: ClientIndex, id: &FrameworkId, willing: bool) {
         let node = &mut self.nodes[client.node];
         let entry = node.clients.entry(client.framework).or_insert_with(|| {
@@ -173,6 +187,7 @@ impl Roles {
                 willing: false,
                 stale: false,
                 agents: 0,
+                accounts: BTreeMap::new(),
             }
         });
         if entry.willing == willing {
@@ -241,6 +256,52 @@ impl Roles {
     pub(crate) fn uncharge(&mut self, client: ClientIndex, resources: &Resources) {
         let apply = |standing: &mut Standing| share::subtract(&mut standing.allocated, resources);
         self.for_standings(client, apply);
+    }
+
+    /// Adds a task to its account, or subtracts it.
+    pub(crate) fn count(&mut self, task: &Task, by: fn(&mut Amounts, Amounts)) {
+        let name = task.detail.account.clone().unwrap_or_default();
+        by(&mut self.client_mut(task.client).accounts.entry(name).or_default().used, task.amounts);
+    }
+
+    pub(crate) fn standing(&self, client: ClientIndex) -> Option<&Standing> {
+        Some(&self.nodes[client.node].clients.get(&client.framework)?.standing)
+    }
+
+    pub(crate) fn account(&self, client: ClientIndex, name: Option<&str>) -> Option<&Account> {
+        let client = self.nodes[client.node].clients.get(&client.framework)?;
+        client.accounts.get(name.unwrap_or_default())
+    }
+
+    /// Moves the past shares towards the present ones. `kept`: the part of them that remains.
+    pub(crate) fn remember(&mut self, kept: f64, totals: &Totals) {
+        let mix = |past: &mut f64, now: f64| *past = *past * kept + now * (1.0 - kept);
+        let update = |it: &mut Standing| {
+            mix(&mut it.past, totals.dominant_share(&it.allocated, Weight::ONE).fraction());
+        };
+        for (_, node) in self.nodes.iter_mut() {
+            update(&mut node.subtree);
+            update(&mut node.own);
+            for client in node.clients.values_mut() {
+                update(&mut client.standing);
+                client.accounts.retain(|_, account| {
+                    mix(&mut account.past, account.used.share_of(totals.amounts()));
+                    account.used != Amounts::default() || account.past > FORGOTTEN
+                });
+            }
+        }
+    }
+
+    /// Returns the standings of two clients at the level of the tree where they compete. `None`: they are the same client.
+    pub(crate) fn rivals(&self, one: ClientIndex, other: ClientIndex) -> Option<[&Standing; 2]> {
+        if one.node == other.node {
+            return Some([self.standing(one)?, self.standing(other)?]).filter(|_| one != other);
+        }
+        let up = |from| std::iter::successors(Some(from), |it: &NodeIndex| self.nodes[*it].parent);
+        let common = up(one.node).find(|node| up(other.node).any(|it| it == *node))?;
+        let below = |from| up(from).find(|node| self.nodes[*node].parent == Some(common));
+        let side = |from| below(from).map_or(&self.nodes[common].own, |it| &self.nodes[it].subtree);
+        Some([side(one.node), side(other.node)])
     }
 
     /// Updates the positions of stale clients.

@@ -1,21 +1,17 @@
-//! The round: allocates the free resources of candidate agents to frameworks.
+//! The round: carries out a walk along the line, and offers what is left of candidate agents to frameworks without requests.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
-use types::TaskRequest;
 use types::{AgentId, FrameworkId, OfferedTasks, Priority, ResourceQuantities, Resources, Role};
 
 use crate::Allocator;
 use crate::agents::{Agent, AgentIndex, Locality};
 use crate::candidate::{Candidate, is_allocatable, is_special};
-use crate::demand::Demand;
 use crate::filters::PassedOver;
 use crate::frameworks::{Framework, FrameworkIndex};
-use crate::overtaking::RequestIndex;
+use crate::line::{Amounts, BUDGET_MS, Changes, Offer, Task, Walk};
 use crate::quotas::{Stage, cut};
-use crate::requests::{SpreadLevel, first_fit};
 use crate::roles::{ClientIndex, Node, NodeIndex};
 
 /// Resources of one agent for one framework.
@@ -33,39 +29,24 @@ pub struct Allocation {
     pub request: Option<OfferedTasks>,
 }
 
-/// Merges the allocations from a position on that are for the same request and agent.
-fn merge(round: &mut Vec<Allocation>, begin: usize) {
-    let mut places: BTreeMap<(FrameworkId, AgentId, String), usize> = BTreeMap::new();
-    for allocation in round.split_off(begin) {
-        let Some(tasks) = &allocation.request else {
-            round.push(allocation);
-            continue;
-        };
-        let (framework, agent) = (allocation.framework.clone(), allocation.agent.clone());
-        let place = places.entry((framework, agent, tasks.request.clone()));
-        let place = *place.or_insert(round.len());
-        match round.get_mut(place) {
-            Some(same) => {
-                same.resources += &allocation.resources;
-                let all = same.request.iter_mut();
-                all.for_each(|all| all.count += tasks.count);
-            }
-            None => round.push(allocation),
-        }
-    }
+/// A framework without requests that is chosen for an agent, and its part of the free resources.
+struct Choice {
+    client: ClientIndex,
+    /// `None`: everything that is free.
+    part: Option<Resources>,
+    /// True if it is the turn of a framework that is likely to use an offer, and this one is not.
+    is_unlikely: bool,
 }
 
-/// The chosen client, and its part of the free resources.
-pub(crate) struct Choice {
-    pub(crate) client: ClientIndex,
-    /// `None`: everything that is free.
-    pub(crate) part: Option<Resources>,
-    /// Position of the request that the part is for, and the number of its tasks.
-    pub(crate) request: Option<(usize, u32)>,
-    /// True if the resources are guaranteed to other roles.
-    pub(crate) lent: bool,
-    /// Requests that would have come first, but are too large for the free resources.
-    pub(crate) skipped: Vec<RequestIndex>,
+/// A round in progress.
+#[derive(Default)]
+struct Round {
+    changes: Changes,
+    allocations: Vec<Allocation>,
+    /// Number of offers of the walk that are carried out.
+    carried_out: usize,
+    /// Position of the last allocation for each request and agent.
+    merged: HashMap<(usize, AgentIndex), usize>,
 }
 
 impl Allocator {
@@ -75,7 +56,8 @@ impl Allocator {
         self.allocate(now_ms)
     }
 
-    /// Runs a round over the agents that have changed since the last one, in random order.
+    /// Runs a round. Requests get room in the order of the line. Frameworks without requests get the agents that have changed since
+    /// the last round, in random order.
     ///
     /// The free resources of an agent go to the role with the lowest dominant share, and within it to the
     /// framework with the lowest share. The framework gets everything that its capabilities and the
@@ -92,45 +74,123 @@ impl Allocator {
             self.agents.add_candidate(agent);
         }
         self.expire_skips(now_ms);
-        self.now_ms = now_ms;
+        self.advance(now_ms);
+        self.line.wake_ms = None;
         if self.paused {
             return Vec::new();
         }
+        self.prepare_line();
         if !self.quotas.is_empty() {
-            self.quotas.refresh(&mut self.agents, &self.roles);
             for agent in self.quotas.loosened() {
                 self.agents.add_candidate(agent);
             }
         }
-        self.count_siblings();
-        self.update_neighbors();
-        self.update_holds();
-        self.has_priorities = self.find_priorities();
         let mut candidates = self.agents.take_candidates();
         self.shuffle(&mut candidates);
         self.roles.refresh(&self.totals);
         self.likely = self.find_likely(&candidates);
-        let skips = candidates.len() >= self.options.min_skipping;
-        self.demand = skips.then(|| Demand::of(&self.frameworks)).flatten();
         self.counters.runs += 1;
-        let mut round = Vec::new();
-        if self.quotas.is_empty() {
+        let mut changes = Changes::new(self, &candidates);
+        if now_ms >= self.line.budget.1 {
+            self.line.budget = (changes.budget, now_ms + BUDGET_MS);
+        }
+        changes.budget = self.line.budget.0;
+        let mut round = Round { changes, ..Round::default() };
+        self.walk(&mut round).begin();
+        self.carry_out(&mut round);
+        let has_silent = self.roles.root().children().next().is_some();
+        if has_silent && self.quotas.is_empty() {
             self.give_away(&candidates, None, &mut round);
-        } else {
+        } else if has_silent {
             if self.quotas.lack_something() {
                 self.give_away(&candidates, Some(Stage::Guarantees), &mut round);
             }
             self.give_away(&candidates, Some(Stage::FairShare), &mut round);
-            if self.quotas.lack_something() && self.has_priorities {
-                self.give_away(&candidates, Some(Stage::Lending), &mut round);
-            }
-            let kept_back = candidates.into_iter();
+        }
+        while let Some(ask) = self.walk(&mut round).next(false) {
+            self.walk(&mut round).serve(ask, false);
+            self.carry_out(&mut round);
+        }
+        if !self.quotas.is_empty() {
+            self.quotas.refresh(&mut self.agents, &self.roles);
+            let is_needed = has_silent || round.changes.asks.is_empty();
+            let kept_back = candidates.into_iter().filter(|_| is_needed);
             let kept_back = kept_back.filter(|agent| !self.agents.get(*agent).free.is_empty());
             self.quotas.round_ended(kept_back);
         }
-        self.release_outdated_holds();
-        self.counters.allocations += round.len() as u64;
-        round
+        self.end_walk(round.changes);
+        self.counters.allocations += round.allocations.len() as u64;
+        round.allocations
+    }
+
+    /// Updates the sums that a walk reads.
+    pub(crate) fn prepare_line(&mut self) {
+        if !self.quotas.is_empty() {
+            self.quotas.refresh(&mut self.agents, &self.roles);
+        }
+        self.count_siblings();
+        self.update_neighbors();
+    }
+
+    fn walk<'a>(&'a self, round: &'a mut Round) -> Walk<'a> {
+        Walk { all: self, changes: &mut round.changes }
+    }
+
+    /// Allocates the room that the walk has offered since the last call.
+    fn carry_out(&mut self, round: &mut Round) {
+        for Offer { ask, agent, tasks, record } in &round.changes.offers[round.carried_out..] {
+            let new = self.grant(*agent, record.clone());
+            let last = round.merged.get(&(*ask, *agent)).map(|it| &mut round.allocations[*it]);
+            match last {
+                Some(Allocation { resources, request: Some(same), .. })
+                    if (same.lent, same.time_limit) == (tasks.lent, tasks.time_limit) =>
+                {
+                    *resources += &new.resources;
+                    same.count += tasks.count;
+                }
+                _ => {
+                    round.merged.insert((*ask, *agent), round.allocations.len());
+                    round.allocations.push(Allocation { request: Some(tasks.clone()), ..new });
+                }
+            }
+        }
+        round.carried_out = round.changes.offers.len();
+    }
+
+    /// Stores the results of a walk, apart from the resources of its offers.
+    fn end_walk(&mut self, changes: Changes) {
+        let at = |ask: usize| (changes.asks[ask].client.framework, changes.asks[ask].place);
+        for victims in &changes.stops {
+            self.line.stops.extend(self.stops_of(victims, at(victims.ask)));
+            for (agent, victim) in &victims.tasks {
+                if self.remove_first(*agent, |task| task.is(victim)) {
+                    self.add_entry(*agent, victim.clone());
+                }
+            }
+        }
+        // Requests have tried these agents again already.
+        let has_silent = self.roles.root().children().next().is_some();
+        let released = changes.released.iter().filter(|it| changes.booking_on(**it).is_none());
+        released.filter(|_| has_silent).for_each(|agent| self.agents.add_candidate(*agent));
+        self.named_tasks.is_outdated |= self.named_tasks.is_used && !changes.offers.is_empty();
+        for ask in changes.asks {
+            let request = self.frameworks.request_mut((ask.client.framework, ask.place));
+            ask.store(request);
+        }
+        self.line.budget.0 = changes.budget;
+        (self.line.wake_ms, self.line.is_due) = (changes.wake_ms, false);
+        self.line.bookings = changes.bookings.into_iter().flatten().collect();
+    }
+
+    /// Returns whether an allocation is for tasks that start together.
+    pub fn is_for_gang(&self, allocation: &Allocation) -> bool {
+        let Some(tasks) = &allocation.request else {
+            return false;
+        };
+        let framework =
+            self.frameworks.find(&allocation.framework).map(|it| self.frameworks.get(it));
+        let mut requests = framework.into_iter().flat_map(|it| &it.requests).flatten();
+        requests.any(|request| request.tasks.gang && request.has_name(&tasks.request))
     }
 
     /// Finds the frameworks that are likely to use resources of these agents. Frameworks that are
@@ -161,59 +221,41 @@ impl Allocator {
         (!likely.is_empty()).then_some(likely)
     }
 
-    /// Allocates the free resources of some agents. `stage` is `None` if there are no quotas.
-    fn give_away(
-        &mut self,
-        agents: &[AgentIndex],
-        stage: Option<Stage>,
-        round: &mut Vec<Allocation>,
-    ) {
-        let begin = round.len();
-        self.spread = SpreadLevel::first();
-        self.retry_gangs();
-        loop {
-            for agent in agents {
-                while let Some(choice) = self.choose(*agent, stage) {
-                    if self.is_gang(&choice) {
-                        let granted = self.grant_gang(&choice, stage);
-                        if !granted.is_empty() {
-                            self.note_overtaken(*agent, &choice);
-                        }
-                        round.extend(granted);
-                    } else {
-                        self.note_overtaken(*agent, &choice);
-                        round.push(self.grant(*agent, choice));
-                    }
-                    if stage.is_some() {
-                        self.quotas.refresh(&mut self.agents, &self.roles);
-                    }
+    /// Offers the free resources of some agents to frameworks without requests. Requests that come before these have their turns
+    /// first. `stage` is `None` if there are no quotas.
+    fn give_away(&mut self, agents: &[AgentIndex], stage: Option<Stage>, round: &mut Round) {
+        for agent in agents {
+            loop {
+                if stage.is_some() {
+                    self.quotas.refresh(&mut self.agents, &self.roles);
                 }
+                self.roles.refresh(&self.totals);
+                let Some(choice) = self.choose(*agent, stage, &round.changes) else { break };
+                let mut walk = self.walk(round);
+                let is_guaranteed = stage == Some(Stage::Guarantees);
+                let ask =
+                    walk.next(true).filter(|it| comes_first(&walk, *it, &choice, is_guaranteed));
+                if let Some(ask) = ask {
+                    walk.serve(ask, true);
+                    self.carry_out(round);
+                    continue;
+                }
+                let part = choice.part.unwrap_or_else(|| self.agents.get(*agent).free.clone());
+                let role = self.roles.node(choice.client.node).role().cloned().unwrap_or_default();
+                let record = Task::offer(choice.client, &role, part);
+                round.changes.note_offer(*agent, &record);
+                round.allocations.push(self.grant(*agent, record));
             }
-            // Tasks that are spread get more on an agent after all agents have had their turn.
-            match self.spread.higher() {
-                Some(higher) => self.spread = higher,
-                None => break,
-            }
-        }
-        if !self.spread.is_first() {
-            merge(round, begin);
         }
     }
 
-    /// Chooses the next client for free resources of an agent.
-    fn choose(&self, index: AgentIndex, stage: Option<Stage>) -> Option<Choice> {
+    /// Chooses the next framework without requests for free resources of an agent.
+    fn choose(&self, index: AgentIndex, stage: Option<Stage>, changes: &Changes) -> Option<Choice> {
         let agent = self.agents.get(index);
-        if !agent.active || agent.free.is_empty() {
-            return None;
-        }
-        if self.demand.as_ref().is_some_and(|demand| !demand.may_fit(agent)) {
-            return None;
-        }
-        if let Some(choice) = self.choose_held(index, stage) {
-            return Some(choice);
-        }
-        let free = self.holds.leave(index, &agent.free);
-        if free.is_empty() || !self.is_open(index, stage) {
+        let (free, booking) = (&agent.free, changes.booking_on(index));
+        let is_open =
+            booking.is_none_or(|is_guaranteed| !is_guaranteed && stage == Some(Stage::Guarantees));
+        if !agent.active || free.is_empty() || !is_open {
             return None;
         }
         let reserved = free.iter().any(|resource| !resource.is_unreserved());
@@ -222,21 +264,18 @@ impl Allocator {
         let mut candidate = Candidate {
             index,
             agent,
-            free,
-            stage,
             unreserved,
             special,
             allowance: None,
-            kept_for: self.holds.gang_on(index),
+            is_booked: booking.is_some(),
             only_likely: self.likely_next && self.likely.is_some(),
-            skipped: RefCell::default(),
         };
         let choice = self.choose_at(stage, &mut candidate);
         if choice.is_some() || !candidate.only_likely {
             return choice;
         }
         candidate.only_likely = false;
-        self.choose_at(stage, &mut candidate)
+        self.choose_at(stage, &mut candidate).map(|choice| Choice { is_unlikely: true, ..choice })
     }
 
     fn choose_at(&self, stage: Option<Stage>, candidate: &mut Candidate<'_>) -> Option<Choice> {
@@ -248,12 +287,9 @@ impl Allocator {
             let node = self.roles.node(child);
             let role = node.role()?;
             let allowance = self.quotas.allowance(role, candidate.index, stage);
-            let is_kept = candidate.is_kept_from_all() && stage == Stage::Guarantees;
-            candidate.allowance = if is_kept {
-                allowance.and_then(|it| self.quotas.only_lacking(role, it))
-            } else {
-                allowance
-            };
+            let lacking =
+                |it| if candidate.is_booked { self.quotas.only_lacking(role, it) } else { it };
+            candidate.allowance = allowance.map(lacking);
             if candidate.allowance.is_none() {
                 continue;
             }
@@ -300,10 +336,9 @@ impl Allocator {
         let refusals = self.filters.of(candidate.index, index);
         let passed_over = PassedOver::new(refusals, &offer);
         let amounts = candidate.only_likely.then(|| ResourceQuantities::from(&*offer));
-        let is_guaranteed = candidate.stage == Some(Stage::Guarantees);
-        let choose = |framework_index, only: Option<Priority>| {
-            let passed = |who| passed_over.has(who) && self.frameworks.get(who).requests.is_none();
-            if candidate.only_likely && !self.is_likely(framework_index) || passed(framework_index)
+        node.clients().find_map(|framework_index| {
+            if candidate.only_likely && !self.is_likely(framework_index)
+                || passed_over.has(framework_index)
             {
                 return None;
             }
@@ -315,29 +350,6 @@ impl Allocator {
             }
             let client = ClientIndex { framework: framework_index, node: index };
             let stripped = candidate.strip(&offer, framework);
-            if let Some(requests) = &framework.requests {
-                let at = (candidate.index, candidate.agent);
-                let may_use = |tasks: &TaskRequest| {
-                    candidate.kept_for.is_none_or(|gang| {
-                        !gang.binds(Some(framework_index), tasks, is_guaranteed)
-                            || gang.admits(tasks, self.now_ms)
-                    })
-                };
-                let skip = |place| candidate.skipped.borrow_mut().push((framework_index, place));
-                let times = (&self.spread, self.now_ms);
-                let fit = first_fit(requests, (role, only), at, &stripped, times, may_use, skip)?;
-                return Some(Choice {
-                    client,
-                    part: Some(fit.resources),
-                    request: Some((fit.request, fit.tasks)),
-                    lent: candidate.stage == Some(Stage::Lending),
-                    skipped: candidate.skipped.take(),
-                });
-            }
-            let is_kept = candidate.is_kept_from_all() && !is_guaranteed;
-            if only.is_some_and(|only| !only.is_normal()) || is_kept {
-                return None;
-            }
             let own_min = framework.min_allocatable.get(role);
             let fits = match (own_min, &stripped) {
                 (None, Cow::Borrowed(_)) => worthwhile,
@@ -359,29 +371,10 @@ impl Allocator {
             if !fits || !likely {
                 return None;
             }
-            let is_whole = !is_cut && matches!(candidate.free, Cow::Borrowed(_));
-            let is_whole = is_whole && stripped.len() == candidate.agent.free.len();
+            let is_whole = !is_cut && stripped.len() == candidate.agent.free.len();
             let part = (!is_whole).then(|| stripped.into_owned());
-            Some(Choice { client, part, request: None, lent: false, skipped: Vec::new() })
-        };
-        let mut passes = self.passes(candidate).iter();
-        passes.find_map(|only| node.clients().find_map(|client| choose(client, *only)))
-    }
-
-    /// Returns the priorities to consider one after the other. `None`: all at once.
-    fn passes(&self, candidate: &Candidate<'_>) -> &'static [Option<Priority>] {
-        match (candidate.stage, self.has_priorities) {
-            (Some(Stage::Lending), _) => &[Some(Priority::Low)],
-            (_, true) => &[Some(Priority::High), Some(Priority::Normal), Some(Priority::Low)],
-            (_, false) => &[None],
-        }
-    }
-
-    /// Returns whether a request has another priority than the normal one.
-    fn find_priorities(&self) -> bool {
-        let requests = self.frameworks.iter().flat_map(|it| &it.requests).flatten();
-        let mut priorities = requests.map(|request| request.tasks.priority);
-        priorities.any(|priority| !priority.is_normal())
+            Some(Choice { client, part, is_unlikely: false })
+        })
     }
 
     fn is_likely(&self, framework: FrameworkIndex) -> bool {
@@ -390,7 +383,7 @@ impl Allocator {
     }
 
     /// Returns whether a framework can be offered an agent with GPUs, or in another region.
-    pub(crate) fn may_have(&self, framework: &Framework, agent: &Agent) -> bool {
+    fn may_have(&self, framework: &Framework, agent: &Agent) -> bool {
         !self.lacks_gpu_capability(framework, agent)
             && !Self::lacks_region_capability(framework, agent)
     }
@@ -407,35 +400,32 @@ impl Allocator {
         agent.locality == Locality::Remote && !framework.takes.remote
     }
 
-    pub(crate) fn grant(&mut self, index: AgentIndex, choice: Choice) -> Allocation {
-        let Choice { client, part, request, lent, skipped: _ } = choice;
+    /// Allocates the resources of an offer.
+    fn grant(&mut self, index: AgentIndex, record: Task) -> Allocation {
+        let (client, resources) = (record.client, record.detail.resources.clone());
         self.likely_next = !self.likely_next;
         let agent = self.agents.get_mut(index);
-        let resources = match part {
-            None => std::mem::take(&mut agent.free),
-            Some(part) => {
-                agent.free -= &part;
-                part
-            }
-        };
-        let first = agent.charge(client, &resources);
+        agent.free =
+            if agent.free == resources { Resources::new() } else { &agent.free - &resources };
+        agent.amounts = Amounts::of(&agent.free);
         let agent = agent.id.clone();
-        if first {
-            self.roles.agent_joined(client);
-        }
-        self.roles.charge(client, &resources);
-        self.roles.refresh(&self.totals);
-        let request = request.and_then(|(request, tasks)| {
-            let offered = self.note_offered(client.framework, index, request, tasks);
-            self.end_overtaking((client.framework, request));
-            offered
-        });
-        let request = request.map(|tasks| OfferedTasks { lent, ..tasks });
-        if let Some(tasks) = &request {
-            self.use_hold(index, client.framework, tasks);
-        }
+        self.charge(index, client, &resources);
+        self.add_entry(index, record);
         let framework = self.frameworks.get(client.framework).id.clone();
         let role = self.roles.node(client.node).role().cloned().unwrap_or_default();
-        Allocation { framework, role, agent, resources, request }
+        Allocation { framework, role, agent, resources, request: None }
+    }
+}
+
+/// Returns whether a request has its turn before a framework without requests. Only present shares count between them.
+fn comes_first(walk: &Walk<'_>, ask: usize, silent: &Choice, is_guaranteed: bool) -> bool {
+    let (client, totals) = (walk.changes.asks[ask].client, &walk.all.totals);
+    let rivals = walk.all.roles.rivals(silent.client, client);
+    match walk.request(ask).tasks.priority {
+        _ if walk.is_guaranteed(ask) != is_guaranteed => !is_guaranteed,
+        _ if silent.is_unlikely => true,
+        Priority::High if client.node == silent.client.node => true,
+        Priority::Low if client.node == silent.client.node => false,
+        _ => rivals.is_none_or(|[theirs, own]| own.rank(totals) <= theirs.rank(totals)),
     }
 }

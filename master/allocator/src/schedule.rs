@@ -1,9 +1,8 @@
-//! Known changes of agents: the end of tasks with a time limit, and planned maintenance.
+//! Planned maintenance of agents.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use types::{AgentId, Resources};
+use types::AgentId;
 
 use crate::Allocator;
 use crate::agents::Agent;
@@ -11,15 +10,6 @@ use crate::agents::Agent;
 /// Assumed duration of tasks without a time limit, in milliseconds, if maintenance of an agent is planned. Otherwise no such
 /// task could start while the maintenance of all agents is planned for the next days.
 const UNLIMITED_MS: u64 = 60 * 60_000;
-
-/// Tasks of an agent with a time limit.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ending {
-    /// Their resources.
-    pub resources: Resources,
-    /// Time until the last of them has ended, in milliseconds.
-    pub within_ms: u64,
-}
 
 /// Planned maintenance of an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,15 +21,6 @@ pub struct Maintenance {
 }
 
 impl Allocator {
-    /// Sets the tasks with a time limit of all agents. Agents that are missing have none. While a gang waits, repeat this every
-    /// few seconds: it decides which agents are kept for the gang, and which tasks can use them until it starts.
-    pub fn set_ending(&mut self, mut ending: BTreeMap<AgentId, Ending>, now_ms: u64) {
-        for agent in self.agents.iter_mut() {
-            let own = ending.remove(&agent.id);
-            agent.ending = own.map(|it| (now_ms.saturating_add(it.within_ms), it.resources));
-        }
-    }
-
     /// Sets when maintenance of an agent is planned. Requests are only offered the agent for tasks that end before it. `None`:
     /// none is planned.
     pub fn set_maintenance(&mut self, id: &AgentId, planned: Option<Maintenance>, now_ms: u64) {
@@ -60,13 +41,6 @@ impl Allocator {
 }
 
 impl Agent {
-    /// Returns what is free when the tasks with a time limit have ended, and when that is. `None`: there are no such tasks.
-    pub(crate) fn free_later(&self) -> Option<(u64, Resources)> {
-        let (at_ms, ending) = self.ending.as_ref()?;
-        let lasting = &self.total - &self.free - ending;
-        Some((*at_ms, &self.total - &lasting))
-    }
-
     /// Returns whether maintenance is planned and has not ended.
     pub(crate) fn has_maintenance(&self, now_ms: u64) -> bool {
         self.maintenance.is_some_and(|(_, ends_ms)| now_ms < ends_ms)

@@ -2,6 +2,8 @@
 
 use types::{ResourceName, ResourceQuantities, Resources, Scalar};
 
+use crate::line::Amounts;
+
 /// Parts in which shares are counted. A tenth of a cpu among a million counts, and 100 times the
 /// cluster still fits.
 const PARTS: u128 = 1_000_000_000_000;
@@ -53,6 +55,10 @@ impl Default for Weight {
 pub(crate) struct Share(u64);
 
 impl Share {
+    pub(crate) fn fraction(self) -> f64 {
+        self.0 as f64 / PARTS as f64
+    }
+
     pub(crate) fn ppm(self) -> u64 {
         self.0 / PARTS_PER_MILLIONTH
     }
@@ -63,11 +69,13 @@ impl Share {
 pub(crate) struct Totals {
     quantities: ResourceQuantities,
     excluded: Vec<ResourceName>,
+    /// The quantities that are not excluded.
+    amounts: Amounts,
 }
 
 impl Totals {
     pub(crate) fn new(excluded: Vec<ResourceName>) -> Self {
-        Self { quantities: ResourceQuantities::new(), excluded }
+        Self { excluded, ..Self::default() }
     }
 
     pub(crate) fn quantities(&self) -> &ResourceQuantities {
@@ -76,10 +84,22 @@ impl Totals {
 
     pub(crate) fn add(&mut self, resources: &Resources) {
         add(&mut self.quantities, resources);
+        self.count();
     }
 
     pub(crate) fn subtract(&mut self, resources: &Resources) {
         subtract(&mut self.quantities, resources);
+        self.count();
+    }
+
+    pub(crate) fn amounts(&self) -> &Amounts {
+        &self.amounts
+    }
+
+    fn count(&mut self) {
+        let mut counted = self.quantities.clone();
+        self.excluded.iter().for_each(|name| counted.subtract(name, Scalar::MAX));
+        self.amounts = Amounts::of_quantities(&counted);
     }
 
     /// Returns the dominant share of some amounts.

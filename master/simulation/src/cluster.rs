@@ -1,27 +1,22 @@
 //! The simulated cluster: frameworks launch whatever they are offered.
 
-mod preemption;
-mod time_limits;
-
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use allocator::{
-    AgentEntry, Allocation, Allocator, Command, FrameworkEntry, Obstacle, Options, RequestEntry,
+    AgentEntry, Allocation, Allocator, Command, FrameworkEntry, Options, RequestEntry, TaskEntry,
     Traits, Weight,
 };
 use anyhow::{Result, bail};
 use types::{
-    AgentId, AgentInfo, Constraint, Filters, FrameworkId, Priority, Quota, ResourceLimits,
-    ResourceName, ResourceQuantities, Resources, Role, TaskRequest,
+    AgentId, AgentInfo, Constraint, Filters, FrameworkId, Quota, ResourceLimits, ResourceName,
+    ResourceQuantities, Resources, Role, TaskId, TaskRequest,
 };
 
 use super::outcome::{Capacity, JobClass, JobSize, Outcome, RoleOutcome, Sums};
 use super::trace::{AgentRecord, Record, RoleRecord, TasksRecord, milliseconds};
 
-/// Interval at which tasks are stopped for others, in milliseconds, as in a master.
-const PREEMPTION_MS: u64 = 1_000;
 /// Maximum time in milliseconds in which nothing runs, because the agents are kept for tasks that cannot start.
 const IDLE_MAX_MS: u64 = 24 * 3_600_000;
 
@@ -34,8 +29,6 @@ enum Step {
     Record(Record),
     /// The task with this number ends.
     End(u64),
-    /// Tasks are stopped for others that wait.
-    Preempt,
     /// The allocator has something to do.
     Wake,
 }
@@ -69,15 +62,10 @@ struct Submission {
 struct Running {
     framework: FrameworkId,
     request: String,
-    role: Role,
-    /// True if it can be stopped for others.
-    is_low: bool,
     agent: AgentId,
     resources: Resources,
     started_ms: u64,
     submission: Submission,
-    /// When it ends at the latest. `None`: it has no time limit.
-    ends_by_ms: Option<u64>,
 }
 
 struct Simulation {
@@ -88,12 +76,7 @@ struct Simulation {
     sequence: u64,
     /// Number of planned records and ends of tasks.
     pending: usize,
-    is_preempting: bool,
-    /// True if nothing has changed since no tasks could be stopped for others.
-    is_settled: bool,
     wakes_ms: Option<u64>,
-    /// When the allocator has to be told the time limits of running tasks.
-    limits_due_ms: u64,
     quotas: BTreeMap<Role, Quota>,
     agents: BTreeMap<AgentId, Resources>,
     frameworks: BTreeMap<FrameworkId, Vec<Group>>,
@@ -138,10 +121,7 @@ pub fn simulate_until(records: &[Record], until: Option<Duration>) -> Result<Out
         steps: BTreeMap::new(),
         sequence: 0,
         pending: 0,
-        is_preempting: false,
-        is_settled: false,
         wakes_ms: None,
-        limits_due_ms: 0,
         quotas: BTreeMap::new(),
         agents: BTreeMap::new(),
         frameworks: BTreeMap::new(),
@@ -163,11 +143,12 @@ impl Group {
     }
 
     /// Returns the request for the waiting tasks.
-    fn entry(&self) -> RequestEntry {
+    fn entry(&self, now_ms: u64) -> RequestEntry {
         let since_ms = self.waiting.front().map(|first| first.submitted_ms);
         RequestEntry {
-            tasks: TaskRequest { count: self.waits(), since_ms, ..self.request.clone() },
             running: self.running.clone(),
+            waited_ms: now_ms - since_ms.unwrap_or(now_ms),
+            ..TaskRequest { count: self.waits(), since_ms, ..self.request.clone() }.into()
         }
     }
 
@@ -218,29 +199,14 @@ impl Simulation {
     }
 
     /// Returns whether further steps can change the outcome. `ended_ms`: when the last task ended.
-    fn continues(&mut self, ended_ms: u64) -> bool {
+    fn continues(&self, ended_ms: u64) -> bool {
         let next = self.steps.first_key_value();
         let is_now = next.is_some_and(|((next_ms, _), _)| *next_ms == self.now_ms);
         let is_idle_too_long = self.now_ms - ended_ms >= IDLE_MAX_MS;
-        self.pending > 0 || is_now || (!is_idle_too_long && self.waits_for_kept_agents())
-    }
-
-    /// Returns whether a task waits only because agents are kept for others.
-    fn waits_for_kept_agents(&mut self) -> bool {
-        let groups = self.frameworks.iter();
-        let groups = groups.flat_map(|(id, groups)| groups.iter().map(move |group| (id, group)));
-        let mut waiting = groups.filter(|(_, group)| !group.waiting.is_empty());
-        let is_kept = |it: &Obstacle| matches!(it, Obstacle::Gang | Obstacle::Held);
-        waiting.any(|(id, group)| {
-            let entry = group.entry();
-            let checks = self.allocator.check_request(id, &entry, self.now_ms);
-            let mut obstacles = checks.iter().map(|check| &check.obstacles);
-            obstacles.any(|all| !all.is_empty() && all.iter().all(is_kept))
-        })
+        self.pending > 0 || is_now || (!is_idle_too_long && self.allocator.has_bookings())
     }
 
     fn apply(&mut self, step: Step) -> Result<()> {
-        self.is_settled &= matches!(step, Step::Preempt);
         match step {
             Step::Record(record) => {
                 self.pending -= 1;
@@ -253,10 +219,6 @@ impl Simulation {
             Step::End(number) => {
                 self.pending -= 1;
                 self.complete(number);
-            }
-            Step::Preempt => {
-                self.is_preempting = false;
-                self.is_settled = !self.stop_for_others();
             }
             Step::Wake => self.wakes_ms = None,
         }
@@ -366,16 +328,16 @@ impl Simulation {
         groups.retain(|group| !group.waiting.is_empty() || !group.running.is_empty());
         let first = |group: &Group| group.waiting.front().map(|first| first.number);
         groups.sort_by_key(|group| (Reverse(group.request.priority), first(group)));
-        let entries = groups.iter().map(Group::entry);
-        self.allocator.set_requests(id, entries.collect());
+        let entries = groups.iter().map(|group| group.entry(self.now_ms)).collect();
+        self.allocator.apply(Command::SetRequests(id.clone(), entries), self.now_ms);
     }
 
-    /// Runs rounds until nothing more is offered, and launches all tasks.
+    /// Runs rounds until nothing more is offered or stopped. Tasks start and stop at once.
     fn allocate(&mut self) {
-        self.tell_time_limits();
         loop {
             let round = self.allocator.allocate(self.now_ms);
-            if round.is_empty() {
+            let stops = self.allocator.take_stops();
+            if round.is_empty() && stops.is_empty() {
                 break;
             }
             let mut served: Vec<FrameworkId> =
@@ -388,10 +350,8 @@ impl Simulation {
             for framework in &served {
                 self.request(framework); // other tasks are the oldest now
             }
-        }
-        if !self.is_preempting && !self.is_settled && self.claims().next().is_some() {
-            self.is_preempting = true;
-            self.plan(self.now_ms + PREEMPTION_MS, Step::Preempt);
+            let stopped = stops.into_iter().flat_map(|stop| stop.tasks);
+            stopped.filter_map(|(_, id)| id.as_str().parse().ok()).for_each(|it| self.repeat(it));
         }
         let next = self.allocator.next_expiry_ms();
         let next = next.filter(|next_ms| *next_ms > self.now_ms);
@@ -424,20 +384,25 @@ impl Simulation {
             *group.running.entry(offer.agent.clone()).or_default() += 1;
             left -= &resources;
             launched += 1;
-            let is_low = group.request.priority == Priority::Low;
-            let limit = group.request.time_limit;
+            let TaskRequest { priority, time_limit, gang, .. } = group.request;
+            let (framework, role) = (offer.framework.clone(), offer.role.clone());
+            let entry = TaskEntry {
+                priority,
+                time_limit,
+                account: submission.class.account.clone(),
+                gang: gang.then(|| tasks.request.clone()),
+                ..TaskEntry::new(framework, task_id(self.sequence + 1), role, resources.clone())
+            };
+            self.allocator.apply(Command::AddTask(offer.agent.clone(), entry), now_ms);
             self.count_start(&submission);
             self.plan(now_ms + submission.runs_ms, Step::End(self.sequence + 1));
             let task = Running {
                 framework: offer.framework.clone(),
                 request: tasks.request.clone(),
-                role: offer.role.clone(),
-                is_low,
                 agent: offer.agent.clone(),
                 resources,
                 started_ms: now_ms,
                 submission,
-                ends_by_ms: limit.map(|limit| now_ms + limit.as_millis() as u64),
             };
             self.running.insert(self.sequence, task);
         }
@@ -500,7 +465,7 @@ impl Simulation {
             resources: task.resources.clone(),
             request: None,
         };
-        self.allocator.apply(Command::Recover(freed), self.now_ms);
+        self.allocator.apply(Command::EndTask(freed, task_id(number)), self.now_ms);
         if compares {
             self.request(&task.framework);
         }
@@ -539,6 +504,10 @@ impl Simulation {
         }
         self.end(number);
     }
+}
+
+fn task_id(number: u64) -> TaskId {
+    TaskId::new(number.to_string()).expect("a number is a valid id")
 }
 
 /// Parses limits of resources, such as `cpus:4;gpus:0`. Unlike an amount, a limit can be 0.
@@ -630,9 +599,9 @@ mod tests {
         let gang =
             r#"{"at": 1, "tasks": 2, "need": "cpus:2", "runs": 9, "role": "mpi", "gang": true}"#;
         let lost = r#"{"at": 12, "agent": "n2"}"#;
-        // Nothing runs after 13 seconds. The first agent is kept until 21, and then the gang is too large for the cluster.
+        // Without the second agent the gang is too large, so the first one is not kept for it.
         let outcome = run(&[AGENT, second, tasks, gang, lost]);
-        assert_eq!(outcome, [("*".into(), 3, 0, 9, 1), ("mpi".into(), 0, 0, 0, 2)]);
+        assert_eq!(outcome, [("*".into(), 3, 0, 1, 1), ("mpi".into(), 0, 0, 0, 2)]);
     }
 
     #[test]

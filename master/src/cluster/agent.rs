@@ -8,21 +8,12 @@ use api::master::{AgentProblem, AgentState};
 use imbl::OrdSet;
 use libproc::Pid;
 use types::{AgentId, AgentInfo, ExecutorId, FrameworkId, Holding, OfferId};
-use types::{ResourceQuantities, Resources, Role};
+use types::{Resources, Role};
 
-use super::{Deactivation, Derived, Form, Record, Rendered};
+use super::{Deactivation, Form, Record, Rendered};
 
 /// Resources in use on an agent, by framework and role.
 pub(crate) type UsedBy = BTreeMap<FrameworkId, BTreeMap<Role, Resources>>;
-
-/// Tasks of an agent that end at a known time.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Ending {
-    /// Their resources.
-    pub(crate) resources: Resources,
-    /// When the last of them ends at the latest, in milliseconds since 1970.
-    pub(crate) by_ms: u64,
-}
 
 /// A registered agent.
 #[derive(Debug, Clone)]
@@ -62,21 +53,15 @@ pub(crate) struct Agent {
     pub(super) executors: BTreeSet<(FrameworkId, ExecutorId)>,
     pub(super) offers: OrdSet<OfferId>,
     pub(super) used: Resources,
-    pub(super) ending: Ending,
     pub(super) offered: Resources,
     /// True if some of its tasks use the same named resources, such as ports. Then the end of a
     /// task requires a new sum.
     pub(super) overlaps: bool,
     rendered: Rendered,
-    lasting: Derived<AmountsByRole>,
 }
-
-/// Amounts by first-level role.
-pub(crate) type AmountsByRole = BTreeMap<Role, ResourceQuantities>;
 
 impl Record for Agent {
     fn touched(&mut self) {
-        self.lasting = Derived::default();
         self.rendered = Rendered::default();
     }
 }
@@ -106,11 +91,9 @@ impl Agent {
             executors: BTreeSet::new(),
             offers: OrdSet::new(),
             used: Resources::new(),
-            ending: Ending::default(),
             offered: Resources::new(),
             overlaps: false,
             rendered: Rendered::default(),
-            lasting: Derived::default(),
         }
     }
 
@@ -136,11 +119,6 @@ impl Agent {
         own.map(|(_, executor)| executor.clone()).collect()
     }
 
-    /// Returns the amounts of its tasks that are never stopped for others. `sum_up` is only called after a change.
-    pub(crate) fn lasting(&self, sum_up: impl FnOnce() -> AmountsByRole) -> &AmountsByRole {
-        self.lasting.get(sum_up)
-    }
-
     /// Returns its open offers.
     pub(crate) fn offers(&self) -> impl Iterator<Item = &OfferId> {
         self.offers.iter()
@@ -149,11 +127,6 @@ impl Agent {
     /// Returns the resources that tasks and executors use.
     pub(crate) fn used(&self) -> &Resources {
         &self.used
-    }
-
-    /// Returns the tasks that end at a known time. `None`: there are none.
-    pub(crate) fn ending(&self) -> Option<&Ending> {
-        Some(&self.ending).filter(|it| !it.resources.is_empty())
     }
 
     /// Returns the resources in open offers.

@@ -49,10 +49,6 @@ impl ClusterState {
         assert_eq!(agent.used, used, "used of agent {id}");
         let live: u32 = self.charges(id).iter().map(|charge| charge.tasks).sum();
         assert_eq!(agent.live_tasks, live, "tasks of agent {id}");
-        let charges = self.charges(id).into_iter();
-        let ending = charges.filter(|charge| charge.ends_by_ms.is_some());
-        let ending: Resources = ending.map(|charge| charge.resources).sum();
-        assert_eq!(agent.ending.resources, ending, "ending of agent {id}");
         let offers = agent.offers.iter().map(|offer| &self.offers[offer].resources);
         let offered: Resources = offers.sum();
         assert_eq!(agent.offered, offered, "offered of agent {id}");

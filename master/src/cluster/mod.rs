@@ -34,12 +34,12 @@ use types::{
 use former_agents::FormerAgents;
 use tasks::Charge;
 
-pub(crate) use agent::{Agent, AmountsByRole, Ending, UsedBy};
+pub(crate) use agent::{Agent, UsedBy};
 pub(crate) use deactivation::{Deactivation, Drain};
 pub(crate) use framework::{Executor, Framework, OfferTerms, TaskEntry};
 pub(crate) use offers::NoRoom;
 pub(crate) use readmission::{Readmission, Report};
-pub(crate) use rendered::{Derived, Form, Rendered};
+pub(crate) use rendered::{Form, Rendered};
 pub(crate) use services::{PortClaim, ServiceChanges, ServiceRecord, Services};
 pub(crate) use snapshot_map::{History, Record, SnapshotMap};
 pub(crate) use tasks::Change;

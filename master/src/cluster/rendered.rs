@@ -38,27 +38,3 @@ impl Clone for Rendered {
         Self::default()
     }
 }
-
-/// A value that is computed from a record. Clones start empty, because records are cloned to be
-/// changed.
-#[derive(Debug)]
-pub(crate) struct Derived<T>(OnceLock<T>);
-
-impl<T> Derived<T> {
-    /// Returns the cached value, or computes it with `derive`.
-    pub(crate) fn get(&self, derive: impl FnOnce() -> T) -> &T {
-        self.0.get_or_init(derive)
-    }
-}
-
-impl<T> Default for Derived<T> {
-    fn default() -> Self {
-        Self(OnceLock::new())
-    }
-}
-
-impl<T> Clone for Derived<T> {
-    fn clone(&self) -> Self {
-        Self::default()
-    }
-}

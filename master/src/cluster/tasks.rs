@@ -6,7 +6,7 @@ use types::{
 };
 use types::{Task, TaskId, TaskState, TaskStatus, UpdateId, Value};
 
-use super::{Agent, ClusterState, Ending, Executor, Framework, Freed, TaskEntry, UsedBy};
+use super::{Agent, ClusterState, Executor, Framework, Freed, TaskEntry, UsedBy};
 use crate::status::Word;
 
 /// Effect of a status update.
@@ -27,8 +27,6 @@ pub(super) struct Charge {
     pub(super) framework_id: FrameworkId,
     pub(super) role: Role,
     pub(super) resources: Resources,
-    /// When the last task ends at the latest, in milliseconds since 1970. `None`: unknown.
-    pub(super) ends_by_ms: Option<u64>,
     /// Number of tasks. 0: an executor.
     pub(super) tasks: u32,
 }
@@ -36,7 +34,6 @@ pub(super) struct Charge {
 impl Charge {
     pub(super) fn of(task: &Task) -> Charge {
         Charge {
-            ends_by_ms: task.ends_by_ms(),
             framework_id: task.framework_id.clone(),
             role: task.role.clone(),
             resources: task.resources.clone(),
@@ -46,18 +43,15 @@ impl Charge {
 
     /// Adds the resources of a task. Amounts of the same framework and role are merged.
     pub(super) fn add(charges: &mut Vec<Charge>, task: &Task) {
-        let ends_by_ms = task.ends_by_ms();
         let same = |charge: &&mut Charge| {
             charge.framework_id == task.framework_id
                 && charge.role == task.role
-                && charge.ends_by_ms.is_some() == ends_by_ms.is_some()
                 && are_amounts(&charge.resources)
         };
         match charges.iter_mut().find(same) {
             Some(charge) if are_amounts(&task.resources) => {
                 charge.resources += &task.resources;
                 charge.tasks += 1;
-                charge.ends_by_ms = charge.ends_by_ms.max(ends_by_ms);
             }
             Some(_) | None => charges.push(Charge::of(task)),
         }
@@ -95,7 +89,7 @@ impl ClusterState {
         let framework = self.frameworks.get_mut(&task.framework_id);
         let framework = framework.expect("tasks are added to known frameworks");
         if !task.state.is_terminal() {
-            charge(agent, &task.resources, task.ends_by_ms());
+            charge(agent, &task.resources);
             agent.live_tasks += 1;
         }
         agent.tasks.insert(of);
@@ -122,7 +116,7 @@ impl ClusterState {
         if framework.work.executors().contains_key(&key) {
             return;
         }
-        charge(agent, &Executor::charge(&info), None);
+        charge(agent, &Executor::charge(&info));
         agent.executors.insert((framework_id.clone(), info.executor_id.clone()));
         framework.work.insert_executor(key, Executor { info, role });
     }
@@ -141,7 +135,7 @@ impl ClusterState {
             agent.executors.remove(&(framework_id.clone(), executor_id.clone()));
         }
         let resources = Executor::charge(&executor.info);
-        self.discharge(agent_id, &resources, None, 0);
+        self.discharge(agent_id, &resources, 0);
         Some(Freed {
             framework_id: framework_id.clone(),
             agent_id: agent_id.clone(),
@@ -164,34 +158,22 @@ impl ClusterState {
         let changed = self.change_task(id, |entry| {
             entry.has_data = !status.data.is_empty();
             let task = &mut entry.task;
-            let (was_over, ends_by_ms) = (task.state.is_terminal(), task.ends_by_ms());
+            let was_over = task.state.is_terminal();
             task.remember(status);
             task.status_update_state = Some(status.state);
             task.status_update_id = status.update_id;
             if task.state.may_become(latest) {
                 task.state = latest;
             }
-            let change = match (was_over, task.state.is_terminal()) {
+            match (was_over, task.state.is_terminal()) {
                 (true, _) => Change::Over,
                 (false, true) => Change::Ended(Freed::of(task)),
                 (false, false) => Change::Alive,
-            };
-            // The time limit begins with the first report.
-            let begins = change == Change::Alive && ends_by_ms.is_none();
-            let limit = task.ends_by_ms().filter(|_| begins);
-            let limit = limit.map(|by_ms| (task.resources.clone(), by_ms));
-            (change, ends_by_ms, limit)
+            }
         });
-        let Some((change, ends_by_ms, limit)) = changed else {
-            return Change::Unknown;
-        };
-        if let Some((resources, by_ms)) = limit
-            && let Some(agent) = self.agents.get_mut(agent_id)
-        {
-            agent.ending.add(&resources, by_ms);
-        }
+        let change = changed.unwrap_or(Change::Unknown);
         if let Change::Ended(freed) = &change {
-            self.discharge(agent_id, &freed.resources, ends_by_ms, 1);
+            self.discharge(agent_id, &freed.resources, 1);
         }
         change
     }
@@ -240,18 +222,18 @@ impl ClusterState {
     ) -> Option<(TaskStatus, Option<Freed>)> {
         assert!(word.state.is_terminal());
         let framework = self.frameworks.get_mut(framework_id)?;
-        let (status, freed, ends_by_ms) = framework.work.change_task(task_id, |entry| {
+        let (status, freed) = framework.work.change_task(task_id, |entry| {
             let task = &mut entry.task;
-            let (status, ends_by_ms) = (word.of_task(task), task.ends_by_ms());
+            let status = word.of_task(task);
             let freed = (!task.state.is_terminal()).then(|| Freed::of(task));
             if freed.is_some() {
                 task.state = word.state;
                 task.remember(&status);
             }
-            (status, freed, ends_by_ms)
+            (status, freed)
         })?;
         if let Some(freed) = &freed {
-            self.discharge(&freed.agent_id, &freed.resources, ends_by_ms, 1);
+            self.discharge(&freed.agent_id, &freed.resources, 1);
         }
         self.complete(framework_id, task_id);
         Some((status, freed))
@@ -300,17 +282,16 @@ impl ClusterState {
             return;
         };
         agent.used = Resources::new();
-        agent.ending = Ending::default();
         agent.overlaps = false;
         agent.live_tasks = 0;
         for of in charges {
-            charge(agent, &of.resources, of.ends_by_ms);
+            charge(agent, &of.resources);
             agent.live_tasks += of.tasks;
         }
     }
 
     /// Returns the tasks on an agent, including those that have ended but are not acknowledged.
-    pub(super) fn tasks_on<'a>(&'a self, agent: &'a Agent) -> impl Iterator<Item = &'a Task> {
+    pub(crate) fn tasks_on<'a>(&'a self, agent: &'a Agent) -> impl Iterator<Item = &'a Task> {
         // The tasks are sorted by framework, so each framework is looked up once.
         let mut last: Option<&Framework> = None;
         agent.tasks.iter().map(move |of| {
@@ -341,50 +322,26 @@ impl ClusterState {
                 framework_id: framework.clone(),
                 role: executor.role.clone(),
                 resources: Executor::charge(&executor.info),
-                ends_by_ms: None,
                 tasks: 0,
             }
         })
     }
 
-    /// Frees resources on an agent after their task or executor has ended. `ends_by_ms`: when the task would have ended at
-    /// the latest, if that was known. `tasks`: 1, or 0 for an executor.
-    fn discharge(
-        &mut self,
-        id: &AgentId,
-        resources: &Resources,
-        ends_by_ms: Option<u64>,
-        tasks: u32,
-    ) {
+    /// Frees resources on an agent after their task or executor has ended. `tasks`: 1, or 0 for an executor.
+    fn discharge(&mut self, id: &AgentId, resources: &Resources, tasks: u32) {
         match self.agents.get_mut(id) {
             Some(agent) if agent.overlaps => self.sum_up(id),
-            // Now another task is the last one.
-            Some(agent) if ends_by_ms >= Some(agent.ending.by_ms) => self.sum_up(id),
             Some(agent) => {
                 agent.used -= resources;
                 agent.live_tasks = agent.live_tasks.saturating_sub(tasks);
-                if ends_by_ms.is_some() {
-                    agent.ending.resources -= resources;
-                }
             }
             None => {}
         }
     }
 }
 
-impl Ending {
-    fn add(&mut self, resources: &Resources, by_ms: u64) {
-        self.resources += resources;
-        self.by_ms = self.by_ms.max(by_ms);
-    }
-}
-
-/// Adds used resources to an agent, and records whether they overlap with others. `ends_by_ms`: when their task ends at the
-/// latest, if that is known.
-fn charge(agent: &mut Agent, resources: &Resources, ends_by_ms: Option<u64>) {
-    if let Some(by_ms) = ends_by_ms {
-        agent.ending.add(resources, by_ms);
-    }
+/// Adds used resources to an agent, and records whether they overlap with others.
+fn charge(agent: &mut Agent, resources: &Resources) {
     if are_amounts(resources) {
         agent.used += resources;
         return; // only named resources, such as ports, can overlap

@@ -380,29 +380,3 @@ fn undelivered_end_is_lost_with_unreachable_agent() {
     let told = cluster.lose_agent(&agent_id(0), word(TaskState::Unreachable));
     assert_eq!(states(&told), [], "the framework has the final state");
 }
-
-#[test]
-fn agent_knows_when_the_last_task_ends() {
-    let mut cluster = cluster();
-    add_agent(&mut cluster, 0, 0);
-    connect(&mut cluster, 1, 1);
-    let (agent, framework) = (agent_id(0), framework_id(1));
-    let report = |cluster: &mut ClusterState, n, state, at_ms| {
-        let status = TaskStatus::new(task_id(n), state, Source::Executor, at_ms);
-        cluster.update_task(&agent, &framework, &status, state);
-        let ending = cluster.agent(&agent).unwrap().ending();
-        ending.map(|ending| ending.by_ms)
-    };
-    for n in [0, 2] {
-        cluster.add_task(Task {
-            resources: Resources::new().cpus(1.0),
-            ..task(1, 0, n, TaskState::Staging)
-        });
-    }
-    let running = TaskState::Running;
-    assert_eq!(report(&mut cluster, 0, running, 9_000), Some(69_000));
-    assert_eq!(report(&mut cluster, 2, running, 5_000), Some(69_000));
-    let ended = TaskState::Finished;
-    assert_eq!(report(&mut cluster, 0, ended, 9_500), Some(65_000));
-    assert_eq!(report(&mut cluster, 2, ended, 9_500), None);
-}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::explain::{ExplainQuery, Explanation, Reason};
 use libproc::env::unix_ms;
-use types::{FrameworkId, REQUEST_LABEL, Task, TaskState, is_request_named};
+use types::{FrameworkId, REQUEST_LABEL, Role, Task, TaskState, is_request_named};
 
 use super::words::{amounts, count, duration, joined, verb};
 use super::{Found, is_meant};
@@ -26,21 +26,14 @@ impl Snapshot {
         let frameworks = self.cluster.frameworks().chain(ended);
         let frameworks = frameworks.filter(|it| is_meant(it, query));
         let frameworks: Vec<&Framework> = frameworks.collect();
-        let all = || {
-            let tasks = frameworks.iter().copied().flat_map(all_tasks);
-            tasks.map(|entry| &entry.task)
-        };
-        let task = all().filter(|task| task.task_id.as_str() == name).last();
-        if let Some(task) = task {
-            return Ok(vec![self.explain_task(task)]);
+        let with_id = by_owner(&frameworks, |task| task.task_id.as_str() == name);
+        if !with_id.is_empty() {
+            let last = with_id.iter().filter_map(|tasks| tasks.last());
+            return Ok(last.map(|task| self.explain_task(task)).collect());
         }
-        let of_request = |task: &&Task| {
-            let request = task.labels.get(REQUEST_LABEL);
-            request.is_some_and(|request| is_request_named(request, name))
-        };
-        let tasks: Vec<&Task> = all().filter(of_request).collect();
-        if !tasks.is_empty() {
-            return Ok(vec![self.explain_tasks(&tasks)]);
+        let of_request = by_owner(&frameworks, |task| is_of_request(task, name));
+        if !of_request.is_empty() {
+            return Ok(of_request.iter().map(|tasks| self.explain_tasks(tasks)).collect());
         }
         let is_named = |it: &&&Framework| it.info.name == name || it.id.as_str() == name;
         let named = frameworks.iter().filter(is_named);
@@ -53,6 +46,26 @@ impl Snapshot {
         } else {
             Ok(named)
         }
+    }
+
+    /// Explains the running tasks with the name of a query, of other frameworks than those whose tasks wait. Several teams can use
+    /// the same name.
+    pub(super) fn explain_namesakes(
+        &self,
+        query: &ExplainQuery,
+        waiting: &[Explanation],
+    ) -> Vec<Explanation> {
+        let Some(name) = &query.name else {
+            return Vec::new();
+        };
+        let waits = |it: &Framework| {
+            waiting.iter().any(|found| found.framework_id.as_ref() == Some(&it.id))
+        };
+        let others: Vec<_> =
+            self.cluster.frameworks().filter(|it| is_meant(it, query) && !waits(it)).collect();
+        let running =
+            by_owner(&others, |task| !task.state.is_terminal() && is_of_request(task, name));
+        running.iter().map(|tasks| self.explain_tasks(tasks)).collect()
     }
 
     /// Answers a query for everything that waits, if nothing has been requested: some frameworks only say why they wait,
@@ -127,8 +140,12 @@ impl Snapshot {
         } else {
             "none of its tasks waits"
         };
+        let owner = tasks.last().map(|task| self.explain_task(task)).unwrap_or_default();
         Explanation {
             name: first.unwrap_or_default().to_owned(),
+            framework_id: owner.framework_id,
+            framework: owner.framework,
+            role: owner.role,
             running,
             state: format!("{summary}. Of {all}, {}.", joined(&states.collect::<Vec<_>>())),
             summary: summary.to_owned(),
@@ -169,6 +186,24 @@ impl Snapshot {
             ..Explanation::default()
         }
     }
+}
+
+/// Returns the selected tasks of frameworks, divided by their role and the name of their framework.
+fn by_owner<'a>(
+    frameworks: &[&'a Framework],
+    is_selected: impl Fn(&Task) -> bool,
+) -> Vec<Vec<&'a Task>> {
+    let mut groups: BTreeMap<(&Role, &str), Vec<&Task>> = BTreeMap::new();
+    for framework in frameworks {
+        for task in all_tasks(framework).map(|entry| &entry.task).filter(|task| is_selected(task)) {
+            groups.entry((&task.role, &framework.info.name)).or_default().push(task);
+        }
+    }
+    groups.into_values().collect()
+}
+
+fn is_of_request(task: &Task, name: &str) -> bool {
+    task.labels.get(REQUEST_LABEL).is_some_and(|request| is_request_named(request, name))
 }
 
 /// Returns all tasks of a framework, those that have ended first.

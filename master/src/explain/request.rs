@@ -1,8 +1,8 @@
-//! Explains why the tasks of a request wait: which agents are excluded by what, and which single change would help. Pure.
+//! Explains why the tasks of a request wait: who is ahead, and which agents are excluded by what. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use allocator::{AgentCheck, Obstacle, QuotaCheck};
+use allocator::{AgentCheck, Obstacle, Outlook};
 use api::explain::{Closest, Explanation, Reason};
 use types::TaskRequest;
 use types::{Constraint, FrameworkId, Quota, ResourceQuantities, Role, Scalar};
@@ -13,31 +13,29 @@ use super::words::{number, too_small, verb};
 /// Maximum number of reasons in a summary.
 const SUMMED_UP: usize = 3;
 /// Maximum number of agents or frameworks that are named.
-const NAMED: usize = 3;
-/// Smallest part of its need with which a task is advised to try, in percent.
-const SMALLEST_PERCENT: u64 = 10;
+pub(super) const NAMED: usize = 3;
 
 /// Everything that decides about a request.
 #[derive(Debug)]
-pub(crate) struct Facts {
+pub(super) struct Facts {
     pub(super) framework_id: FrameworkId,
     pub(super) framework: String,
     pub(super) request: TaskRequest,
     /// Number of its tasks that run.
     pub(super) running: u64,
     pub(super) agents: Vec<AgentFacts>,
-    /// Hostnames of agents on which other tasks are being stopped for the request, and the number of its tasks that get
-    /// their room.
-    pub(super) rooms: Vec<(String, u32)>,
-    /// True if the request may stop other tasks, but that would not make enough room.
-    pub(super) is_in_vain: bool,
+    /// What the allocator has found, without its agents.
+    pub(super) outlook: Outlook,
+    /// Names of the first requests ahead of it that the viewer may see.
+    pub(super) ahead: Vec<String>,
+    /// True if the viewer may see the tasks whose end would make room.
+    pub(super) names_task: bool,
     /// Time after which unanswered offers are taken back, in milliseconds.
     pub(super) answer_ms: u64,
-    /// Set if its tasks would exceed the limit of their role.
-    pub(super) limit: Option<LimitFacts>,
-    /// Unused guarantees of other roles that the viewer may see.
-    pub(super) guarantees: Vec<GuaranteeFacts>,
-    pub(super) quotas: QuotaCheck,
+    /// Its first-level role, if the tasks would exceed its limit.
+    pub(super) limit: Option<Role>,
+    /// The quotas that the viewer may see.
+    pub(super) quotas: BTreeMap<Role, Quota>,
     /// True while the master waits for agents of its predecessor, and offers nothing.
     pub(super) is_starting: bool,
     pub(super) now_ms: u64,
@@ -50,7 +48,7 @@ pub(super) struct AgentFacts {
     pub(super) check: AgentCheck,
     /// Why the agent gets no tasks. `None`: it can get tasks.
     pub(super) closed: Option<Closed>,
-    /// The user that runs all its tasks, if the framework may not act as that user.
+    /// The user that runs all its tasks. `None`: tasks choose their user.
     pub(super) only_user: Option<String>,
     /// Amounts of the agent that the role can use, with its ports.
     pub(super) total: ResourceQuantities,
@@ -60,10 +58,6 @@ pub(super) struct AgentFacts {
     pub(super) offered_to: Vec<String>,
     /// The request for which the agent, or a part of it, is kept.
     pub(super) held_for: Option<String>,
-    /// True if urgent tasks do not wait for that request.
-    pub(super) is_open_to_urgent: bool,
-    /// A task whose end would make room for the request.
-    pub(super) blocked_by: Option<String>,
 }
 
 /// Why an agent gets no tasks.
@@ -75,24 +69,6 @@ pub(super) enum Closed {
     Unreachable,
     /// Its machine has this problem.
     Problem(String),
-}
-
-/// The limit of a first-level role.
-#[derive(Debug, Clone)]
-pub(super) struct LimitFacts {
-    pub(super) role: Role,
-    /// Its quota. `None`: the viewer may not see it.
-    pub(super) quota: Option<Quota>,
-    /// The framework of the role that uses most, with its amounts.
-    pub(super) largest_user: Option<(String, ResourceQuantities)>,
-}
-
-/// A first-level role that does not use all of its guarantee.
-#[derive(Debug, Clone)]
-pub(super) struct GuaranteeFacts {
-    pub(super) role: Role,
-    pub(super) quota: Quota,
-    pub(super) unused: ResourceQuantities,
 }
 
 /// The most lasting reason why an agent does not get a task.
@@ -108,7 +84,6 @@ pub(super) enum Why {
     Limit,
     Guaranteed,
     Maintenance,
-    Gang,
     Full,
     Offered,
     Held,
@@ -116,20 +91,6 @@ pub(super) enum Why {
 }
 
 impl Why {
-    /// Returns whether it remains when other tasks end.
-    fn is_lasting(&self, request: &TaskRequest) -> bool {
-        match self {
-            Why::Constraint(Some(index)) => {
-                let constraint = request.constraints.get(*index);
-                constraint.is_none_or(Constraint::is_of_agent)
-            }
-            Why::User(_) | Why::Constraint(None) | Why::Gpus | Why::Region => true,
-            Why::Reserved | Why::TooSmall => true,
-            Why::Closed(_) | Why::Limit | Why::Guaranteed | Why::Full | Why::Offered => false,
-            Why::Maintenance | Why::Gang | Why::Held | Why::Declined => false,
-        }
-    }
-
     fn code(&self) -> &'static str {
         match self {
             Why::Closed(_) => "CLOSED",
@@ -144,7 +105,7 @@ impl Why {
             Why::Maintenance => "MAINTENANCE",
             Why::Full => "FULL",
             Why::Offered => "OFFERED",
-            Why::Gang | Why::Held => "HELD",
+            Why::Held => "HELD",
             Why::Declined => "DECLINED",
         }
     }
@@ -155,7 +116,6 @@ impl AgentFacts {
     fn whys(&self, need: &ResourceQuantities) -> BTreeSet<Why> {
         let mut whys = BTreeSet::new();
         whys.extend(self.closed.clone().map(Why::Closed));
-        whys.extend(self.only_user.clone().map(Why::User));
         for obstacle in &self.check.obstacles {
             whys.insert(match obstacle {
                 Obstacle::Inactive if self.closed.is_some() => continue,
@@ -167,8 +127,8 @@ impl AgentFacts {
                 Obstacle::TooSmall => Why::TooSmall,
                 Obstacle::Full if self.unused.contains(need) => Why::Offered,
                 Obstacle::Full => Why::Full,
-                Obstacle::Gang => Why::Gang,
-                Obstacle::Held => Why::Held,
+                Obstacle::User => Why::User(self.only_user.clone().unwrap_or_default()),
+                Obstacle::Booked => Why::Held,
                 Obstacle::Limit => Why::Limit,
                 Obstacle::Guaranteed => Why::Guaranteed,
                 Obstacle::Maintenance => Why::Maintenance,
@@ -176,6 +136,11 @@ impl AgentFacts {
             });
         }
         whys
+    }
+
+    /// Returns whether only open offers keep a task from the agent.
+    pub(super) fn is_only_offered(&self, need: &ResourceQuantities) -> bool {
+        self.whys(need).iter().eq([&Why::Offered])
     }
 
     /// Returns what a task lacks here.
@@ -193,23 +158,6 @@ pub(super) fn at_once(request: &TaskRequest) -> ResourceQuantities {
 }
 
 impl Facts {
-    /// Returns the amounts that have to become free for the guarantees of other roles before a task gets any.
-    pub(super) fn owed(&self) -> ResourceQuantities {
-        let (need, unguaranteed) = (self.request.amounts(), &self.quotas.unguaranteed);
-        let lacks = |name: &types::ResourceName| {
-            unguaranteed.get(name).is_some_and(|left| need.get(name) > left)
-        };
-        let owed = self.quotas.owed.iter().filter(|(name, _)| lacks(name));
-        owed.fold(ResourceQuantities::new(), |all, (name, it)| all.with(name.clone(), it))
-    }
-
-    /// Returns the number of tasks that have room now.
-    pub(super) fn room(&self) -> u64 {
-        let agents = self.agents.iter();
-        let open = agents.filter(|agent| agent.closed.is_none() && agent.only_user.is_none());
-        open.map(|agent| u64::from(agent.check.room)).sum()
-    }
-
     /// Returns the constraints as users know them: with the hostname of an agent instead of its id, if it is known.
     fn constraints(&self) -> Vec<Constraint> {
         let with_host = |constraint: &Constraint| {
@@ -239,7 +187,7 @@ impl Group<'_> {
 }
 
 /// Explains why the tasks of a request wait.
-pub(crate) fn explain(facts: &Facts) -> Explanation {
+pub(super) fn explain(facts: &Facts) -> Explanation {
     let request = &facts.request;
     let need = request.amounts();
     let all = facts.agents.iter().map(|agent| (agent, agent.whys(&need)));
@@ -256,16 +204,11 @@ pub(crate) fn explain(facts: &Facts) -> Explanation {
     let mut groups: Vec<Group<'_>> = groups.map(|(why, agents)| Group { why, agents }).collect();
     groups.sort_by_key(|group| std::cmp::Reverse(group.agents.len()));
     let agents_with_room = all.iter().filter(|(_, whys)| whys.is_empty()).count() as u64;
-    let open = || all.iter().filter(|(agent, _)| agent.closed.is_none());
-    let may_ever = |(agent, whys): &(&AgentFacts, BTreeSet<Why>)| {
-        let lasting = whys.iter().any(|why| why.is_lasting(request));
-        if lasting { 0 } else { u64::from(agent.check.capacity) }
-    };
-    let wanted = if request.gang { u64::from(request.count) } else { 1 };
-    // Agents that are deactivated or disconnected may return.
-    let is_too_large = all.iter().map(may_ever).sum::<u64>() < wanted;
-    let is_excluded = !is_too_large && !facts.quotas.most.allow(&at_once(request));
-    let impossible = open().next().is_some() && (is_too_large || is_excluded);
+    let outlook = &facts.outlook;
+    let is_excluded = !outlook.is_too_large && !outlook.quotas.most.allow(&at_once(request));
+    let is_any_open = facts.agents.iter().any(|agent| agent.closed.is_none());
+    let impossible = is_any_open && (outlook.is_too_large || is_excluded);
+    let booking = outlook.booking.as_ref().filter(|it| it.is_booked && !it.agents.is_empty());
     let mut explanation = Explanation {
         name: request.name.clone(),
         framework_id: Some(facts.framework_id.clone()),
@@ -279,7 +222,10 @@ pub(crate) fn explain(facts: &Facts) -> Explanation {
         agents: facts.agents.len() as u64,
         agents_with_room,
         impossible,
-        state: state(facts),
+        place: outlook.place.filter(|_| !impossible),
+        booked_agents: booking.map_or(0, |it| it.agents.len() as u64),
+        starts_by_ms: booking.and_then(|it| Some(facts.now_ms.saturating_add(it.within_ms?))),
+        state: state(facts) + &place(facts).filter(|_| !impossible).unwrap_or_default(),
         ..Explanation::default()
     };
     if let Some(reason) = of_request(facts, &all, is_excluded) {
@@ -307,7 +253,7 @@ pub(crate) fn explain(facts: &Facts) -> Explanation {
         };
     }
     let concerns_all = explanation.reasons.iter().any(|it| it.agents == 0);
-    if facts.is_in_vain {
+    if outlook.is_in_vain && !impossible {
         explanation.reasons.push(Reason {
             code: "NOT_PREEMPTIBLE".to_owned(),
             text: "stopping preemptible tasks would not make room either".to_owned(),
@@ -330,7 +276,7 @@ pub(crate) fn explain(facts: &Facts) -> Explanation {
             }
         ),
     };
-    explanation.remedies = super::remedies::find(facts, &constraints, &all, is_excluded);
+    explanation.remedies = super::remedies::describe(facts, &constraints);
     explanation
 }
 
@@ -347,6 +293,22 @@ fn state(facts: &Facts) -> String {
             count(running + waiting, "task")
         ),
     }
+}
+
+/// Returns sentences about the place in line, and the booking. `None`: nothing is ahead or booked.
+fn place(facts: &Facts) -> Option<String> {
+    let booking = facts.outlook.booking.as_ref().filter(|it| it.is_booked);
+    if let Some(agents) = booking.map(|it| it.agents.len() as u64).filter(|it| *it > 0) {
+        let within =
+            booking?.within_ms.map(|it| format!(", and free within {}", words::at_most(it)));
+        let (agents, are) = (count(agents, "agent"), verb(agents, "is", "are"));
+        return Some(format!(" {agents} {are} booked{}.", within.unwrap_or_default()));
+    }
+    let place = facts.outlook.place.filter(|place| *place > 1)?;
+    let others = place - 1 - facts.ahead.len() as u64;
+    let others = (others > 0).then(|| count(others, "other request"));
+    let ahead: Vec<String> = facts.ahead.iter().cloned().chain(others).collect();
+    Some(format!(" Place {place} in line, behind {}.", joined(&ahead)))
 }
 
 /// Returns what each task needs: `needs 8 cpus on an agent with gpu = a100`.
@@ -383,8 +345,8 @@ fn of_request(
         let text = "no agent is registered: start one with `tepui agent`";
         return reason("NO_AGENTS", text.to_owned());
     }
-    if !facts.rooms.is_empty() {
-        return reason("PREEMPTING", preempting(&facts.rooms));
+    if !facts.outlook.stopping.is_empty() {
+        return reason("PREEMPTING", preempting(facts));
     }
     if let Some(limit) = &facts.limit {
         let only = |(_, whys): &&(_, BTreeSet<Why>)| whys.iter().eq([&Why::Limit]);
@@ -394,21 +356,20 @@ fn of_request(
     if is_excluded {
         return reason("GUARANTEED", guaranteed_text(facts));
     }
-    let owed = facts.owed();
+    let owed = &facts.outlook.quotas.owed;
     if !owed.is_empty() {
-        let owed = amounts(&owed);
+        let owed = amounts(owed);
         let text = format!("other roles are guaranteed {owed} more than are free, and come first");
         return reason("GUARANTEED", text);
     }
     if request.gang {
-        let (room, wanted) = (facts.room(), u64::from(request.count));
+        let (room, wanted) = (u64::from(facts.outlook.room_together), u64::from(request.count));
         if room < wanted {
             let text = format!(
                 "there is room for {room} of {}, and they start together",
                 count(wanted, "task")
             );
-            let kept = facts.agents.iter().filter(|agent| agent.check.is_kept);
-            let text = match kept.count() as u64 {
+            let text = match facts.outlook.booking.as_ref().map_or(0, |it| it.agents.len() as u64) {
                 0 => text,
                 kept => format!(
                     "{text}; {} {} kept for them until then",
@@ -423,9 +384,12 @@ fn of_request(
 }
 
 /// Returns for how many tasks room is being made, and where.
-fn preempting(rooms: &[(String, u32)]) -> String {
+fn preempting(facts: &Facts) -> String {
+    let rooms = &facts.outlook.stopping;
     let tasks = rooms.iter().map(|(_, tasks)| u64::from(*tasks)).sum();
-    let hosts: BTreeSet<&String> = rooms.iter().map(|(host, _)| host).collect();
+    let ids: BTreeSet<_> = rooms.iter().map(|(agent, _)| agent).collect();
+    let agents = facts.agents.iter().filter(|agent| ids.contains(&agent.check.agent));
+    let hosts: BTreeSet<&String> = agents.map(|agent| &agent.hostname).collect();
     let hosts: Vec<String> = match hosts.len() {
         0..=NAMED => hosts.into_iter().cloned().collect(),
         more => vec![count(more as u64, "machine")],
@@ -438,13 +402,13 @@ fn preempting(rooms: &[(String, u32)]) -> String {
 }
 
 /// Says how much of its limit a role uses. `only`: number of agents that would have room without the limit.
-fn limit_text(facts: &Facts, limit: &LimitFacts, only: u64) -> String {
-    let (role, quotas, needed) = (&limit.role, &facts.quotas, at_once(&facts.request));
+fn limit_text(facts: &Facts, role: &Role, only: u64) -> String {
+    let (quotas, needed) = (&facts.outlook.quotas, at_once(&facts.request));
     let is_reached = |name: &types::ResourceName| {
         let left = quotas.within_limit.get(name);
         left.is_some_and(|left| needed.get(name) > left)
     };
-    let limits = limit.quota.iter().flat_map(|quota| quota.limits.iter());
+    let limits = facts.quotas.get(role).into_iter().flat_map(|quota| quota.limits.iter());
     let mut reached = limits.filter(|(name, _)| is_reached(name));
     let Some((name, most)) = reached.next() else {
         return format!("the role {role} has reached its limit");
@@ -465,7 +429,7 @@ fn limit_text(facts: &Facts, limit: &LimitFacts, only: u64) -> String {
 /// Says that the guarantees of other roles leave too little, even if no other tasks run.
 fn guaranteed_text(facts: &Facts) -> String {
     let needed = at_once(&facts.request);
-    let mut most = facts.quotas.most.iter();
+    let mut most = facts.outlook.quotas.most.iter();
     let (needed, most) = match most.find(|(name, most)| needed.get(name) > *most) {
         Some((name, most)) if most.is_zero() => (amount(name, needed.get(name)), "nothing".into()),
         Some((name, most)) => (amount(name, needed.get(name)), amount(name, most)),
@@ -552,11 +516,7 @@ fn reason(
                 }
             }
         }
-        Why::Gang => format!("{are} kept for {}, which needs much room at once", holders(group)),
-        Why::Held => format!(
-            "{have} room that is kept for {}, for which other tasks were stopped",
-            holders(group)
-        ),
+        Why::Held => format!("{are} kept for {}, which is ahead in line", holders(group)),
         Why::Declined => {
             let obstacles = group.agents.iter().flat_map(|it| &it.check.obstacles);
             let further_ms = obstacles.filter_map(|obstacle| match obstacle {
@@ -582,16 +542,11 @@ fn holders(group: &Group<'_>) -> String {
 }
 
 /// Returns the smallest part of a need that is available, in percent.
-pub(super) fn percent_available(there: &ResourceQuantities, need: &ResourceQuantities) -> u64 {
+fn percent_available(there: &ResourceQuantities, need: &ResourceQuantities) -> u64 {
     let percent = |(name, wanted): (&types::ResourceName, Scalar)| {
         there.get(name).thousandths().saturating_mul(100) / wanted.thousandths().max(1)
     };
     need.iter().map(percent).min().unwrap_or(100).min(100)
-}
-
-/// Returns whether a task with this part of its need is still of use.
-pub(super) fn is_worthwhile(percent: u64) -> bool {
-    (SMALLEST_PERCENT..100).contains(&percent)
 }
 
 /// Returns what a task needs, and the reasons that exclude most agents, in one line.

@@ -23,6 +23,13 @@ pub(super) fn duration(ms: u64) -> String {
     unit.map_or_else(|| "a moment".to_owned(), |(name, unit_ms)| count(ms / unit_ms, name))
 }
 
+/// Returns an upper bound for a duration: `15 minutes` for 14.2. Only long ones are rounded up to hours or days.
+pub(super) fn at_most(ms: u64) -> String {
+    let unit = UNITS.iter().find(|(_, unit_ms)| ms > 2 * unit_ms);
+    let (name, unit_ms) = unit.unwrap_or(&("second", 1_000));
+    count(ms.div_ceil(*unit_ms).max(1), name)
+}
+
 /// Returns the singular or plural form of a verb.
 pub(super) fn verb(count: u64, one: &'static str, several: &'static str) -> &'static str {
     if count == 1 { one } else { several }
@@ -75,12 +82,6 @@ pub(super) fn number(name: &ResourceName, amount: Scalar) -> String {
 const MACHINE: [&str; 3] = ["hostname", "@hostname", AGENT];
 /// Field with the id of an agent.
 const AGENT: &str = "@agent";
-
-/// Returns whether users write such constraints. Schedulers add others, for example because a task needs an image.
-pub(super) fn is_written(constraint: &Constraint) -> bool {
-    let field = constraint.field();
-    !field.starts_with('@') || ["@hostname", "@region", "@zone"].contains(&field)
-}
 
 fn value(constraint: &Constraint) -> Option<String> {
     let text = constraint.to_string();
@@ -234,6 +235,7 @@ mod tests {
         assert_eq!(text("tokens:2.5"), "2.5 of tokens");
         assert_eq!(duration(0), "a moment");
         assert_eq!(duration(59_999), "59 seconds");
+        assert_eq!([0, 61_000, 852_000].map(at_most), ["1 second", "61 seconds", "15 minutes"]);
         assert_eq!(duration(60_000), "1 minute");
         assert_eq!(duration(172_900_000), "2 days");
     }

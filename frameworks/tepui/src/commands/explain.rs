@@ -19,8 +19,8 @@ use crate::output;
 
 /// Say why a job, an app, a framework or a task waits, and what would help.
 ///
-/// The master checks all agents, and counts which of them are excluded by what. Of something that has ended, it says
-/// how.
+/// The master names the place in line, and counts which agents are excluded by what. It tries each change before it
+/// suggests it. Of something that has ended, it says how. If several teams use the name, all that you may see are shown.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -87,7 +87,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode> {
             found.any(|explanation| explanation.waiting > 0)
         };
         // The schedulers know more about what does not wait for the master.
-        if let Some(name) = args.name.as_ref().filter(|_| !waits(&found))
+        let is_ambiguous = found.as_deref().is_ok_and(has_several_owners);
+        if let Some(name) = args.name.as_ref().filter(|_| !waits(&found) && !is_ambiguous)
             && let Some(told) = Box::pin(ask_schedulers(&client, &args.master, name)).await
         {
             let shared = match &told.request {
@@ -192,12 +193,24 @@ fn named(explanation: Explanation, name: &str) -> Explanation {
     }
 }
 
+/// Returns whether a name was found in several schedulers, or for several roles.
+fn has_several_owners(found: &[Explanation]) -> bool {
+    let owners =
+        || found.iter().filter(|it| !it.framework.is_empty()).map(|it| (&it.role, &it.framework));
+    owners().zip(owners().skip(1)).any(|(one, next)| one != next)
+}
+
 /// Returns the whole explanation of what was named, or a line for everything that waits.
 fn shown(explanations: &[Explanation], named: bool) -> String {
     if explanations.is_empty() {
         return "nothing waits".to_owned();
     }
+    let is_ambiguous = has_several_owners(explanations);
     let texts = explanations.iter().map(|it| match named {
+        true if is_ambiguous => {
+            Explanation { name: format!("{} of {}", it.name, it.framework), ..it.clone() }
+                .to_string()
+        }
         true => it.to_string(),
         false => {
             let role = it.role.as_ref().filter(|role| !role.is_any());
@@ -243,5 +256,7 @@ mod tests {
         };
         let text = "job 1 (jobs): waits\njob 1 (jobs, role bio): waits";
         assert_eq!(shown(&[in_role("*"), in_role("bio")], false), text);
+        let named = shown(&[in_role("*"), in_role("bio")], true);
+        assert_eq!(named, "Job 1 of jobs: \n\nJob 1 of jobs in the role bio: ");
     }
 }

@@ -3,6 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod agents;
+mod bookings;
+mod changed;
+mod cluster;
 mod converting;
 mod fairness;
 mod filters;
@@ -13,9 +16,9 @@ mod idle;
 mod model;
 mod neighbors;
 mod offers;
-mod overtaking;
 mod priorities;
+mod properties;
 mod quotas;
 mod requests;
 mod sequences;
-mod skipping;
+mod victims;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use allocator::{
-    AgentEntry, Allocation, Allocator, Command, FrameworkEntry, Maintenance, Obstacle, Options,
-    RequestEntry, Traits,
+    AgentCheck, AgentEntry, Allocation, Allocator, Command, FrameworkEntry, Maintenance, Obstacle,
+    Options, RequestEntry, Traits,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -36,6 +36,11 @@ pub(crate) fn add_with(allocator: &mut Allocator, name: &str, total: &str, attri
         traits: Traits::from(&info),
         ..AgentEntry::new(agent(name), info.resources)
     });
+}
+
+/// Checks all agents for a request that is not sent.
+fn check(allocator: &mut Allocator, name: &str, entry: RequestEntry) -> Vec<AgentCheck> {
+    allocator.outlooks(vec![(framework(name), entry)], 0, 0).remove(0).agents
 }
 
 fn use_offer(allocator: &mut Allocator, offer: &Allocation, launched: u32, now_ms: u64) {
@@ -180,7 +185,7 @@ fn tasks_are_spread_over_agents_that_have_none() {
         add_agent(&mut allocator, name, "cpus:64");
     }
     let spread = |count| TaskRequest { spread: true, ..request("app /web", "cpus:1", count) };
-    let running = RequestEntry { tasks: spread(5), running: BTreeMap::from([(agent("a"), 2)]) };
+    let running = RequestEntry { running: BTreeMap::from([(agent("a"), 2)]), ..spread(5).into() };
     allocator.set_requests(&framework("services"), vec![running]);
     let round = allocator.allocate(0);
     let placed = tasks(&round);
@@ -206,8 +211,8 @@ fn constraints_decide_which_agents_are_offered() {
     let round = allocator.allocate(0);
     assert_eq!(tasks(&round), BTreeMap::from([("n1".into(), 1), ("n2".into(), 1)]));
     let running = RequestEntry {
-        tasks: with("rack:MAX_PER:2", 5),
         running: BTreeMap::from([(agent("n1"), 2), (agent("n2"), 1)]),
+        ..with("rack:MAX_PER:2", 5).into()
     };
     allocator.set_requests(&framework("jobs"), vec![running]);
     let round = allocator.allocate(0);
@@ -223,7 +228,7 @@ fn check_names_everything_that_keeps_a_task_from_an_agent() {
     add_with(&mut allocator, "drained", "cpus:8", "rack:r1");
     let ports = TaskRequest { ports: 3, ..request("job 2", "cpus:1", 1) };
     add_with(&mut allocator, "few-ports", "cpus:8;ports:[1-2]", "rack:r1");
-    let checks = allocator.check_request(&framework("jobs"), &ports.into(), 0);
+    let checks = check(&mut allocator, "jobs", ports.into());
     let few = checks.iter().find(|it| it.agent == agent("few-ports"));
     assert_eq!(few.unwrap().obstacles, BTreeSet::from([Obstacle::TooSmall]));
     allocator.remove_agent(&agent("few-ports"));
@@ -237,20 +242,18 @@ fn check_names_everything_that_keeps_a_task_from_an_agent() {
         constraints: vec!["rack:UNLIKE:r1".parse().unwrap()],
         ..request("job 1", "cpus:2", 1)
     });
-    let checks = allocator.check_request(&framework("jobs"), &entry, 0);
+    let checks = check(&mut allocator, "jobs", entry.clone());
     let checks = checks.into_iter().map(|it| (it.agent.to_string(), it));
     let checks: BTreeMap<_, _> = checks.collect();
-    for (name, obstacles, room, capacity) in [
-        ("other-rack", vec![Obstacle::Constraint(Some(0))], 0, 4),
-        ("small", vec![Obstacle::TooSmall], 0, 0),
-        ("reserved", vec![Obstacle::Reserved], 0, 0),
-        ("drained", vec![Obstacle::Inactive, Obstacle::Constraint(Some(0))], 0, 4),
-        ("full", vec![Obstacle::Full], 0, 4),
-        ("free", vec![], 4, 4),
+    for (name, obstacles) in [
+        ("other-rack", vec![Obstacle::Constraint(Some(0))]),
+        ("small", vec![Obstacle::TooSmall]),
+        ("reserved", vec![Obstacle::Reserved]),
+        ("drained", vec![Obstacle::Inactive, Obstacle::Constraint(Some(0))]),
+        ("full", vec![Obstacle::Full]),
+        ("free", vec![]),
     ] {
-        let check = &checks[name];
-        assert_eq!(check.obstacles, BTreeSet::from_iter(obstacles), "{name}");
-        assert_eq!((check.room, check.capacity), (room, capacity), "{name}");
+        assert_eq!(checks[name].obstacles, BTreeSet::from_iter(obstacles), "{name}");
     }
 }
 
@@ -276,9 +279,9 @@ fn check_names_quotas() {
     let entry =
         RequestEntry::from(TaskRequest { role: role("a"), ..request("job 1", "cpus:4", 1) });
     let cpus = |cpus: u64| format!("cpus:{cpus}").parse::<types::ResourceQuantities>().unwrap();
-    let mut check = |of_role: &str, quota: types::Quota| {
+    let mut under = |of_role: &str, quota: types::Quota| {
         allocator.set_quotas([(role(of_role), quota)]);
-        let checks = allocator.check_request(&framework("jobs"), &entry, 0);
+        let checks = check(&mut allocator, "jobs", entry.clone());
         allocator.set_quotas([(role(of_role), types::Quota::default())]);
         checks[0].obstacles.clone()
     };
@@ -286,9 +289,9 @@ fn check_names_quotas() {
         types::ResourceLimits::new().with(types::ResourceName::CPUS, types::Scalar::from_units(3));
     let limited = types::Quota { limits: limit, ..types::Quota::default() };
     let guaranteed = types::Quota { guarantees: cpus(5), ..types::Quota::default() };
-    assert_eq!(check("a", limited), BTreeSet::from([Obstacle::Limit]));
-    assert_eq!(check("b", guaranteed.clone()), BTreeSet::from([Obstacle::Guaranteed]));
-    assert_eq!(check("a", guaranteed), BTreeSet::new());
+    assert_eq!(under("a", limited), BTreeSet::from([Obstacle::Limit]));
+    assert_eq!(under("b", guaranteed.clone()), BTreeSet::from([Obstacle::Guaranteed]));
+    assert_eq!(under("a", guaranteed), BTreeSet::new());
 }
 
 #[test]
@@ -298,13 +301,11 @@ fn quotas_have_to_allow_all_tasks_of_a_gang() {
     add_agent(&mut allocator, "n2", "cpus:3;cpus(a):1");
     let gang =
         |count| TaskRequest { role: role("a"), gang: true, ..request("ranks", "cpus:2", count) };
-    let mut check = |of_role: &str, quota: &types::Quota, count| {
+    let mut room = |of_role: &str, quota: &types::Quota, count| {
         allocator.set_quotas([(role(of_role), quota.clone())]);
-        let checks = allocator.check_request(&framework("mpi"), &gang(count).into(), 0);
+        let plan = allocator.plan(framework("mpi"), gang(count).into(), 0).plan;
         allocator.set_quotas([(role(of_role), types::Quota::default())]);
-        let checks = checks.into_iter();
-        let checks = checks.map(|it| (it.room, it.obstacles.into_iter().collect::<Vec<_>>()));
-        checks.collect::<Vec<_>>()
+        plan.now.iter().map(|(_, tasks)| tasks).sum::<u32>()
     };
     let cpus = types::Scalar::from_units;
     let limits = types::ResourceLimits::new().with(types::ResourceName::CPUS, cpus(8));
@@ -312,10 +313,8 @@ fn quotas_have_to_allow_all_tasks_of_a_gang() {
     let guaranteed =
         types::Quota { guarantees: "cpus:1".parse().unwrap(), ..types::Quota::default() };
     // The reservation counts towards the limit, and can be used beyond it.
-    assert_eq!(check("a", &limited, 4), [(2, vec![]), (2, vec![])]);
-    assert_eq!(check("b", &guaranteed, 3), [(2, vec![]), (2, vec![])]);
-    let last = (1, vec![Obstacle::Guaranteed]);
-    assert_eq!(check("b", &guaranteed, 4), [(2, vec![]), last]);
+    assert_eq!(room("a", &limited, 4), 4);
+    assert_eq!((room("b", &guaranteed, 3), room("b", &guaranteed, 4)), (3, 0));
 }
 
 proptest! {
@@ -350,8 +349,8 @@ proptest! {
             ..request("job 1", &format!("cpus:{}", need.0), 1)
         };
         let entry = RequestEntry::from(gang);
-        let checks = allocator.check_request(&framework("jobs"), &entry, 0);
-        let suitable = checks.iter().filter(|check| check.room > 0);
+        let checks = check(&mut allocator, "jobs", entry.clone());
+        let suitable = checks.iter().filter(|check| check.obstacles.is_empty());
         let suitable: BTreeSet<_> = suitable.map(|check| check.agent.clone()).collect();
         allocator.set_requests(&framework("jobs"), vec![entry]);
         let round = allocator.allocate(0);
@@ -407,9 +406,9 @@ proptest! {
             let compares = request.constraints.iter().any(Constraint::is_of_siblings);
             if placed.values().sum::<u32>() < request.count && !compares {
                 let entry = RequestEntry::from(request.clone());
-                for check in allocator.check_request(&framework(name), &entry, 0) {
+                for check in check(&mut allocator, name, entry.clone()) {
                     let offered = placed.get(check.agent.as_str()).copied().unwrap_or(0);
-                    prop_assert!(check.room <= offered, "{:?} fits: {:?}", request, check);
+                    prop_assert!(offered > 0 || !check.obstacles.is_empty(), "{:?} fits: {:?}", request, check);
                 }
             }
         }

@@ -43,6 +43,7 @@ fn of(options: &Options) -> Flags {
         excluded_from_shares,
         gpus_for_gpu_frameworks,
         gang_hold: _,
+        share_memory: _,
         uploads_dir: _,
         uploads_size: _,
         weights,

@@ -100,10 +100,13 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DURATION", env = "MESOS_OFFER_TIMEOUT",
           value_parser = flags::duration)]
     offer_timeout: Option<Duration>,
-    /// Time for which agents are kept for tasks that start together, such as those of an MPI program, or for a large task
-    /// that smaller ones have overtaken. It doubles each time the tasks have not started within it. 0s to keep none
+    /// Time for which agents are kept for waiting tasks if it is unknown when they become free. It doubles each time the tasks
+    /// have not started within it. 0s to keep agents only if time limits say when they are free
     #[arg(long, value_name = "DURATION", default_value = "30mins", value_parser = flags::duration)]
     gang_hold: Duration,
+    /// Half-life of the past use that counts for the shares of roles and users. 0s to count only what they use now
+    #[arg(long, value_name = "DURATION", default_value = "2hrs", value_parser = flags::duration)]
+    share_memory: Duration,
     /// Interval at which agents are pinged, and maximum time for their answer
     #[arg(long, value_name = "DURATION", env = "MESOS_AGENT_PING_TIMEOUT",
           alias = "slave-ping-timeout", default_value = "15secs", value_parser = flags::duration)]
@@ -360,6 +363,7 @@ fn options(args: Args) -> Result<master::Options> {
         cluster: args.cluster.filter(|name| !name.is_empty()),
         offer_timeout: args.offer_timeout,
         gang_hold: args.gang_hold,
+        share_memory: args.share_memory,
         agent_ping_timeout: args.agent_ping_timeout,
         max_agent_ping_timeouts: args.max_agent_ping_timeouts.get(),
         wait_for_all_agents: args.agent_reregister_timeout.is_some(),

@@ -1,4 +1,4 @@
-//! Agents on which no waiting task fits are skipped. The rounds are the same as without that.
+//! A round only looks at agents that have changed. A round over all agents finds nothing more.
 
 use allocator::{Allocation, Allocator, Command, FrameworkEntry, Options};
 use proptest::collection::vec;
@@ -46,41 +46,35 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn skipped_agents_have_no_room_for_a_waiting_task(
+    fn unchanged_agents_have_no_room_for_a_waiting_task(
         seed in any::<u64>(),
         agents in vec((0u64..6, 0u64..6, 1usize..4), 1..12),
         steps in vec((0usize..4, vec((0u64..4, 0u64..4, 0u32..5, 0usize..12, any::<bool>()), 0..4)), 1..8),
         has_silent in any::<bool>(),
     ) {
-        let run = |min_skipping| {
-            let mut allocator = Allocator::new(Options { seed, min_skipping, ..Options::default() });
-            for name in 0..4 {
-                let entry = FrameworkEntry::new(framework(&format!("f{name}")), [role("*")]);
-                allocator.add_framework(entry);
-                if name > 0 || !has_silent {
-                    set(&mut allocator, &format!("f{name}"), []);
-                }
+        let mut allocator = Allocator::new(Options { seed, ..Options::default() });
+        for name in 0..4 {
+            let entry = FrameworkEntry::new(framework(&format!("f{name}")), [role("*")]);
+            allocator.add_framework(entry);
+            if name > 0 || !has_silent {
+                set(&mut allocator, &format!("f{name}"), []);
             }
-            for (number, (cpus, mem, rack)) in agents.iter().enumerate() {
-                let total = format!("cpus:{cpus};mem:{mem};ports:[1-9]");
-                add_with(&mut allocator, &format!("n{number}"), &total, &format!("rack:r{rack}"));
+        }
+        for (number, (cpus, mem, rack)) in agents.iter().enumerate() {
+            let total = format!("cpus:{cpus};mem:{mem};ports:[1-9]");
+            add_with(&mut allocator, &format!("n{number}"), &total, &format!("rack:r{rack}"));
+        }
+        for (step, (framework, wanted)) in steps.iter().enumerate() {
+            let now_ms = step as u64 * 3_000;
+            if *framework > 0 || !has_silent {
+                let wanted = requests(wanted);
+                let wanted = wanted.into_iter().filter(|it| !it.need.is_empty());
+                set(&mut allocator, &format!("f{framework}"), wanted);
             }
-            let mut rounds = Vec::new();
-            for (step, (framework, wanted)) in steps.iter().enumerate() {
-                let now_ms = step as u64 * 3_000;
-                if *framework > 0 || !has_silent {
-                    let wanted = requests(wanted);
-                    let wanted = wanted.into_iter().filter(|it| !it.need.is_empty());
-                    set(&mut allocator, &format!("f{framework}"), wanted);
-                }
-                let round = allocator.allocate(now_ms);
-                assert_eq!(allocator.allocate_all(now_ms), []);
-                answer(&mut allocator, &round, now_ms);
-                rounds.push(round);
-            }
-            allocator.assert_consistent();
-            rounds
-        };
-        prop_assert_eq!(run(0), run(usize::MAX));
+            let round = allocator.allocate(now_ms);
+            assert_eq!(allocator.allocate_all(now_ms), []);
+            answer(&mut allocator, &round, now_ms);
+        }
+        allocator.assert_consistent();
     }
 }

@@ -1,0 +1,613 @@
+//! Bookings: room that becomes free later, and is kept for a request until then.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use types::{Priority, ResourceQuantities, Role, TaskRequest};
+
+use super::ledger::{count, stricter};
+use super::room::{Claim, Rank};
+use super::seats::Seat;
+use super::walk::{Found, SEARCHED, Terms};
+use super::{Amounts, Task, UNKNOWN, Walk};
+use crate::Allocator;
+use crate::agents::AgentIndex;
+use crate::frameworks::FrameworkIndex;
+use crate::quotas::open_amounts;
+use crate::schedule::milliseconds;
+
+/// Time that tasks wait before they book agents, in milliseconds. Most room that is missing comes sooner.
+const PATIENCE_MS: i64 = 10_000;
+/// Minimum time between two searches for the same tasks, in milliseconds.
+pub(super) const SEARCH_MS: u64 = 1_000;
+/// Time after which the budget for searches is renewed, in milliseconds.
+pub(crate) const BUDGET_MS: u64 = 100;
+/// Time for which the bookings of a disconnected framework are kept, in milliseconds.
+const RESTART_MS: u64 = 60_000;
+/// Minimum time after its promised start at which a booking lapses, and minimum pause after that, in milliseconds.
+const LATE_MS: u64 = 60_000;
+/// Time in milliseconds for which a new allocator expects the agents of requests that are older than itself.
+const RETURN_MS: u64 = 10_000;
+
+/// Part of a gang that small tasks may pass it with, and part of the cluster below which tasks outside gangs count as rare.
+const PASSING: f64 = 1.0 / 8.0;
+/// Number of openings in a search for which the tasks in the way are counted exactly. For further ones, all tasks count.
+const COUNTED: usize = 500;
+
+/// Room for tasks of a request. Times are in milliseconds.
+#[derive(Debug, Clone)]
+pub(crate) struct Booking {
+    pub(crate) framework: FrameworkIndex,
+    /// Serial number of the request.
+    pub(crate) serial: u64,
+    pub(crate) tasks: Arc<TaskRequest>,
+    /// Sorted by agent. Empty: the tasks wait for quotas, not for agents.
+    pub(crate) seats: Arc<[Seat]>,
+    /// Position of the request in the present walk. `None`: its framework is not connected.
+    pub(super) ask: Option<usize>,
+    pub(super) top: Role,
+    pub(super) need: Amounts,
+    pub(super) count: u32,
+    /// When the seats are free at the latest, or [`UNKNOWN`].
+    pub(super) at_ms: u64,
+    /// Earliest value that `at_ms` has had. Tasks that begin late must not delay the booking again and again.
+    pub(super) promised_ms: u64,
+    pub(super) since_ms: u64,
+    /// When earlier room was searched.
+    pub(super) checked_ms: u64,
+    /// Until when tasks are being stopped for it.
+    pub(super) stopping_ms: u64,
+    pub(super) is_guaranteed: bool,
+    /// Share of the tasks that have passed it.
+    passed: f64,
+    /// True if one of them has delayed it since the last search.
+    is_delayed: bool,
+    /// Amounts that it needs beyond those of the tasks that it waits for: of the limit of its role, and of what guarantees leave.
+    pub(super) claims: [ResourceQuantities; 2],
+}
+
+/// Why a request could not be booked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Vain {
+    /// The tasks have no room even when all have ended that are expected to.
+    Never,
+    /// Too many of the agents that suit it are booked. True if all agents suit it.
+    Closed(bool),
+}
+
+/// Room for tasks on an agent: when, the number of tasks to wait for if that is unknown, the share of the agent that is missing now,
+/// whether it is not booked for them yet, and where.
+type Opening = (u64, u32, u32, bool, Seat);
+
+/// Seats, and when they are free at the latest.
+type Room = (Vec<Seat>, u64);
+
+impl Booking {
+    fn amounts(&self) -> ResourceQuantities {
+        ResourceQuantities::from(&self.tasks.need).times(self.count.into())
+    }
+
+    /// Sets the number of tasks that do not start together. They have at most one seat.
+    fn reduce(&mut self, count: u32) {
+        if count != self.count {
+            self.seats = self.agents().map(|agent| (agent, count)).collect();
+            self.count = count;
+        }
+    }
+
+    pub(super) fn rank(&self) -> Rank<'_> {
+        let Self { serial, top, is_guaranteed, tasks, .. } = self;
+        Rank { serial: *serial, top, priority: tasks.priority, is_guaranteed: *is_guaranteed }
+    }
+
+    pub(crate) fn agents(&self) -> impl Iterator<Item = AgentIndex> {
+        self.seats.iter().map(|(agent, _)| *agent)
+    }
+
+    /// Returns the number of its tasks on an agent.
+    pub(crate) fn on(&self, agent: AgentIndex) -> u32 {
+        let place = self.seats.binary_search_by_key(&agent, |(agent, _)| *agent);
+        place.map_or(0, |place| self.seats[place].1)
+    }
+
+    /// Returns whether a task that ends by a time does not delay the booking.
+    pub(super) fn begins_after(&self, ends_ms: u64) -> bool {
+        self.at_ms != UNKNOWN && ends_ms <= self.promised_ms
+    }
+
+    pub(super) fn is_stopping(&self, now_ms: u64) -> bool {
+        self.stopping_ms > now_ms
+    }
+}
+
+impl Allocator {
+    /// Ends the bookings that a condition selects.
+    pub(crate) fn release(&mut self, ends: impl Fn(&Booking) -> bool) {
+        for booking in self.line.bookings.extract_if(.., |it| ends(it)) {
+            booking.agents().for_each(|agent| self.agents.add_candidate(agent));
+            self.line.is_due = true;
+        }
+    }
+
+    /// Returns whether room is kept for any request.
+    pub fn has_bookings(&self) -> bool {
+        !self.line.bookings.is_empty()
+    }
+}
+
+impl Walk<'_> {
+    /// Returns the bookings with their positions.
+    pub(super) fn bookings(&self) -> impl Iterator<Item = (usize, &Booking)> {
+        self.changes.bookings.iter().enumerate().filter_map(|(at, it)| Some((at, it.as_ref()?)))
+    }
+
+    pub(super) fn booking(&self, place: Option<usize>) -> Option<&Booking> {
+        self.changes.bookings[place?].as_ref()
+    }
+
+    /// Takes over the bookings of the last round. Their tasks start if they can. Otherwise the bookings move to earlier room, stop
+    /// tasks, or lapse.
+    pub(super) fn serve_bookings(&mut self) {
+        let (all, now_ms) = (self.all, self.all.now_ms);
+        if all.line.bookings.is_empty() {
+            return;
+        }
+        let asks = (0..self.changes.asks.len()).map(|ask| (self.request(ask).serial, ask));
+        let asks: std::collections::HashMap<u64, usize> = asks.collect();
+        for before in &all.line.bookings {
+            let mut booking = Booking { ask: asks.get(&before.serial).copied(), ..before.clone() };
+            let left = booking.ask.map_or(0, |ask| self.changes.asks[ask].left);
+            let owner = all.frameworks.get(booking.framework);
+            if !owner.active || owner.requests.is_none() {
+                booking.ask = None;
+                if now_ms < owner.disconnected_ms + RESTART_MS {
+                    self.wake(owner.disconnected_ms + RESTART_MS);
+                    self.add_booking(booking, None);
+                    continue;
+                }
+            } else if left > 0 && (left == booking.count || !booking.tasks.gang) {
+                booking.reduce(booking.count.min(left));
+                self.add_booking(booking, None);
+                continue;
+            }
+            self.note_released(&booking);
+        }
+        for own in 0..self.changes.bookings.len() {
+            let Some(ask) = self.booking(Some(own)).and_then(|it| it.ask) else { continue };
+            while self.changes.bookings[own].is_some() && self.start(ask, Some(own)) {}
+            self.review(ask, own);
+        }
+    }
+
+    fn review(&mut self, ask: usize, own: usize) {
+        let now_ms = self.all.now_ms;
+        let Some(booking) = self.booking(Some(own)).cloned() else { return };
+        let suits = booking.agents().all(|agent| self.agent(agent).active);
+        if booking.is_stopping(now_ms) && suits {
+            return self.wake(booking.stopping_ms);
+        }
+        if now_ms >= self.lapse_ms(&booking) {
+            let pause_ms = self.hold_ms(ask).max(LATE_MS);
+            let memo = &mut self.changes.asks[ask].memo;
+            (memo.paused_ms, memo.lapses) = (now_ms.saturating_add(pause_ms), memo.lapses + 1);
+            return self.use_booking(own, booking.count);
+        }
+        if booking.count > 1 && !booking.tasks.gang {
+            return self.use_booking(own, booking.count); // the tasks that were stopped for them have not ended
+        }
+        // Half of the budget is left for new bookings, and all bookings get a part of the other half.
+        let turns = 2 * self.changes.bookings.len() * self.all.agents.len() / SEARCHED;
+        let is_due = now_ms >= booking.checked_ms + SEARCH_MS.max(turns as u64 * BUDGET_MS);
+        let is_forced = !suits || booking.is_delayed || self.is_subject(ask);
+        if is_forced || is_due && self.changes.budget > SEARCHED / 2 {
+            let found = self.search(&self.claim(ask, Some(own)), booking.count);
+            let Ok((seats, at_ms)) = found else { return self.use_booking(own, booking.count) };
+            let mut moved = Booking { seats: seats.into(), at_ms, ..booking.clone() };
+            let is_alike = (at_ms == UNKNOWN) == (booking.at_ms == UNKNOWN) && !booking.is_delayed;
+            let is_same = is_alike && moved.seats == booking.seats;
+            moved.promised_ms = if is_same { at_ms.min(booking.promised_ms) } else { at_ms };
+            (moved.checked_ms, moved.is_delayed) = (now_ms, false);
+            self.take_booking(own);
+            self.displace(&moved);
+            self.add_booking(moved, Some(own));
+            if !is_same {
+                self.note_released(&booking);
+            }
+        }
+        self.stop_for(ask, Some(own));
+        if let Some(lapse_ms) = self.booking(Some(own)).map(|it| self.lapse_ms(it)) {
+            self.wake(lapse_ms.max(now_ms + 1));
+        }
+    }
+
+    /// Returns booked room for a small task with a time limit, although it delays a gang. Where nearly all work is in gangs, nearly
+    /// all free room is booked, and the few small tasks would wait for hours.
+    pub(super) fn find_passing(&self, ask: usize) -> Option<Found> {
+        let (total, need) = (&self.changes.total, self.changes.asks[ask].need);
+        let is_rare =
+            !self.changes.bookings.is_empty() && self.all.line.alone.share_of(total) < PASSING;
+        let claim = is_rare.then(|| self.claim(ask, None)).filter(|it| it.ends_ms != UNKNOWN)?;
+        let may_pass = |it: &Booking| {
+            let is_open = it.tasks.gang && it.at_ms != UNKNOWN && !it.is_stopping(self.all.now_ms);
+            let left = PASSING * it.need.times(it.count).share_of(total) - it.passed;
+            let is_equal = !it.is_guaranteed && !it.rank().outranks(&claim.rank);
+            is_open && is_equal && need.share_of(total) <= left
+        };
+        let passed = self.bookings().filter(|(_, it)| may_pass(it));
+        let seats = passed.flat_map(|(place, it)| it.agents().map(move |agent| (place, agent)));
+        let seats =
+            seats.filter(|(_, on)| self.view(*on).0.contains(&need) && self.suits(ask, *on));
+        let mut seats = seats.filter(|(_, on)| self.binding(&claim, *on).count() == 1);
+        seats.find_map(|(place, agent)| {
+            let most = self.allowed(ask, agent).fold(1, u32::min);
+            let (tasks, used) = self.fit(ask, self.view(agent).1, &self.allowance(&claim), most);
+            (tasks > 0).then_some((agent, tasks, used, Terms::Passing(place)))
+        })
+    }
+
+    /// Charges a task to the booking that it passes. The next round searches again for that.
+    pub(super) fn note_passed(&mut self, place: usize, task: &Task) {
+        let share = task.amounts.share_of(&self.changes.total);
+        if let Some(booking) = &mut self.changes.bookings[place] {
+            (booking.passed, booking.is_delayed) = (booking.passed + share, true);
+            booking.at_ms = booking.at_ms.max(task.ends_ms);
+        }
+        self.wake(self.all.now_ms + 1);
+    }
+
+    /// Returns for how long a request keeps room whose time is unknown. It doubles after each lapse.
+    fn hold_ms(&self, ask: usize) -> u64 {
+        let lapses = self.changes.asks[ask].memo.lapses;
+        milliseconds(self.all.options.gang_hold).saturating_mul(1 << lapses.min(16))
+    }
+
+    /// Returns when a booking ends if its tasks have not started, so that others get a turn.
+    fn lapse_ms(&self, booking: &Booking) -> u64 {
+        let hold_ms = booking.ask.map_or(0, |ask| self.hold_ms(ask));
+        match booking.at_ms {
+            UNKNOWN => booking.since_ms.saturating_add(hold_ms),
+            _ => booking.promised_ms.saturating_add(hold_ms.max(LATE_MS)),
+        }
+    }
+
+    /// Books the earliest room for one task of a request, or for a gang. Returns false if it gets none.
+    pub(super) fn book(&mut self, ask: usize) -> bool {
+        let (memo, now_ms) = (self.changes.asks[ask].memo, self.all.now_ms);
+        let (claim, wanted) = (self.claim(ask, None), self.at_once(ask));
+        let is_first = claim.rank.is_guaranteed || claim.rank.priority == Priority::High;
+        let has_waited = memo.since_ms.saturating_add(PATIENCE_MS) <= now_ms as i64;
+        let is_inherited = memo.since_ms < 0;
+        let is_due = (has_waited || is_first || is_inherited) && now_ms >= memo.paused_ms;
+        // One booking keeps the quotas of a role from the requests behind it.
+        let has_quota = |it: &Booking| it.seats.is_empty() && it.top == *claim.rank.top;
+        if !is_due || self.changes.is_closed || self.ahead(&claim).any(has_quota) {
+            return false;
+        }
+        let known = memo.vain.filter(|(_, until_ms)| now_ms < *until_ms && !self.is_subject(ask));
+        let found = match known {
+            Some((vain, _)) => Err(vain),
+            None if self.changes.budget == 0 => Err(Vain::Closed(true)),
+            None => self.search(&claim, wanted).inspect_err(|vain| {
+                let pause_ms = if *vain == Vain::Never { self.retry_ms() } else { SEARCH_MS };
+                self.changes.asks[ask].memo.vain = Some((*vain, now_ms + pause_ms));
+            }),
+        };
+        match found {
+            Ok((_, UNKNOWN)) if self.all.options.gang_hold.is_zero() => {}
+            Ok((seats, at_ms)) => {
+                let booking = Booking { count: wanted, ..self.new_booking(&claim, seats, at_ms) };
+                self.displace(&booking);
+                self.wake(self.lapse_ms(&booking));
+                self.add_booking(booking, None);
+                self.charge(ask, wanted);
+                return true;
+            }
+            Err(Vain::Never) if is_inherited && now_ms < RETURN_MS && wanted > 1 => {
+                self.await_agents(ask)
+            }
+            Err(Vain::Never) => {}
+            Err(Vain::Closed(true)) => self.changes.is_closed = true,
+            Err(Vain::Closed(false)) => self.changes.closed.push(ask),
+        }
+        false
+    }
+
+    /// Keeps all agents that suit a gang, because those that it lacks may be about to return to a new master.
+    fn await_agents(&mut self, ask: usize) {
+        let agents = self.all.agents.iter().filter(|(agent, _)| self.suits(ask, *agent));
+        let seats = agents.map(|(agent, _)| (agent, self.count(ask, &self.whole(ask, agent))));
+        let seats = seats.filter(|(_, tasks)| *tasks > 0).collect();
+        let booking = self.new_booking(&self.claim(ask, None), seats, UNKNOWN);
+        // The next round ends it, because it is not for the tasks that wait.
+        self.add_booking(Booking { ask: None, serial: 0, ..booking }, None);
+        self.changes.asks[ask].memo.vain = None;
+        self.wake(RETURN_MS);
+    }
+
+    /// Returns the time after which a search without a result is repeated. It grows with their number, so that all requests get
+    /// a part of the time for searches.
+    pub(super) fn retry_ms(&self) -> u64 {
+        let now_ms = self.all.now_ms;
+        let memos = self.changes.asks.iter().map(|ask| &ask.memo);
+        let vain =
+            memos.filter(|it| it.stops_ms > now_ms || it.vain.is_some_and(|it| it.1 > now_ms));
+        SEARCH_MS * (1 + 2 * vain.count() * self.all.agents.len() / SEARCHED) as u64
+    }
+
+    /// Subtracts a search of all agents from the time for searches. Returns false, and plans a round, if none was left.
+    pub(super) fn spend(&mut self) -> bool {
+        let has_time = self.changes.budget > 0;
+        self.changes.budget = self.changes.budget.saturating_sub(self.all.agents.len());
+        if !has_time {
+            self.wake(self.all.now_ms + BUDGET_MS);
+        }
+        has_time
+    }
+
+    /// Returns the earliest room for tasks that start together, and when it is free at the latest.
+    fn search(&mut self, claim: &Claim<'_>, wanted: u32) -> Result<Room, Vain> {
+        self.changes.budget = self.changes.budget.saturating_sub(self.all.agents.len());
+        let ask = claim.ask;
+        let own = self.booking(claim.own);
+        let (mut open, mut taken) = (Vec::new(), Vec::new());
+        let (mut suiting, mut booked, mut active) = (0, 0, 0);
+        for (index, agent) in self.all.agents.iter() {
+            active += usize::from(agent.active);
+            if !self.could_run(ask, index) {
+                continue;
+            }
+            let places = self.changes.booked.get(&index).into_iter().flatten();
+            let others = places.filter(|it| Some(**it) != claim.own);
+            let mut others = others.filter_map(|it| self.changes.bookings[*it].as_ref());
+            let is_own = own.is_some_and(|it| it.on(index) > 0);
+            let is_booked = !is_own && others.any(|it| !claim.rank.outranks(&it.rank()));
+            let is_closed = self.changes.closed.iter().any(|it| self.could_run(*it, index));
+            suiting += 1;
+            booked += usize::from(is_booked);
+            let list = if is_booked || is_closed { &mut taken } else { &mut open };
+            self.add_openings(claim, (index, wanted), list);
+        }
+        let closed = Vain::Closed(suiting == active);
+        let Some((seats, at_ms)) = self.earliest(claim, &mut open, wanted) else {
+            open.append(&mut taken);
+            return Err(self.earliest(claim, &mut open, wanted).map_or(Vain::Never, |_| closed));
+        };
+        let booking = self.new_booking(claim, seats, at_ms);
+        let [limit, unguaranteed] = self.allowances(claim);
+        let claims = self.claims(&booking);
+        if !limit.allow(&claims[0]) || !unguaranteed.allow(&claims[1]) {
+            return Ok((Vec::new(), self.quota_ms(claim, wanted).ok_or(Vain::Never)?.max(at_ms)));
+        }
+        let part = if at_ms == UNKNOWN { 4 } else { 2 };
+        if own.is_none() && booked > 0 && booked * part >= suiting {
+            return Err(closed);
+        }
+        Ok((booking.seats.to_vec(), at_ms))
+    }
+
+    pub(super) fn could_run(&self, ask: usize, agent: AgentIndex) -> bool {
+        self.agent(agent).total_amounts.contains(&self.changes.asks[ask].need)
+            && self.suits(ask, agent)
+    }
+
+    fn earliest(&self, claim: &Claim<'_>, all: &mut Vec<Opening>, wanted: u32) -> Option<Room> {
+        if self.others(claim.ask).is_empty() && all.len() > wanted as usize {
+            all.select_nth_unstable(wanted as usize);
+            all.truncate(wanted as usize);
+        }
+        all.sort_unstable();
+        let seats: Vec<Seat> = all.iter().map(|(.., seat)| *seat).collect();
+        let chosen = self.seat(claim, &seats, wanted)?;
+        let mut by_agent: BTreeMap<AgentIndex, u32> = BTreeMap::new();
+        chosen.iter().for_each(|(at, tasks)| *by_agent.entry(seats[*at].0).or_default() += tasks);
+        Some((by_agent.into_iter().collect(), all[chosen.last()?.0].0))
+    }
+
+    /// Adds the room that an agent has for at most `wanted` tasks: now, when tasks reach their time limits, and when all others have
+    /// ended that are expected to.
+    fn add_openings(&self, claim: &Claim<'_>, (index, wanted): Seat, openings: &mut Vec<Opening>) {
+        let is_own = self.booking(claim.own).is_some_and(|it| it.on(index) > 0);
+        let (ask, agent, now_ms) = (claim.ask, self.agent(index), self.all.now_ms);
+        let (tasks, time_limit) = (self.tasks_on(index), self.request(ask).tasks.time_limit);
+        let stays = |task: &&Task| !task.is_stoppable || !self.may_stop(&claim.rank, task);
+        let mut space = self.free(ask, index);
+        if self.all.line.stoppable > 0 {
+            tasks.iter().filter(|task| !stays(task)).for_each(|task| space.add(task));
+        }
+        let (free, mut before) = (space.amounts, 0);
+        let all_staying = || tasks.iter().filter(stays).collect();
+        let is_counted = openings.len() < COUNTED;
+        let mut add = |at_ms: u64, space: &_| {
+            let all = self.count(ask, space).min(wanted);
+            let from_ms = if at_ms == UNKNOWN { now_ms } else { at_ms };
+            if all > before && !agent.goes_down_within(time_limit, from_ms) {
+                let mut lacks = self.changes.asks[ask].need.times(all);
+                lacks -= free;
+                let awaited = match at_ms {
+                    UNKNOWN if is_counted => self.awaited(ask, all_staying(), lacks),
+                    UNKNOWN => tasks.len() as u32,
+                    _ => 0,
+                };
+                let lacks = (lacks.share_of(&agent.total_amounts) * 1e6) as u32;
+                openings.push((at_ms, awaited, lacks, !is_own, (index, all - before)));
+                before = all;
+            }
+            all == wanted
+        };
+        if add(now_ms, &space) {
+            return;
+        }
+        let timed = tasks.iter().take_while(|it| it.ends_ms != UNKNOWN).filter(stays);
+        for task in timed.filter(|it| !it.is_stopping || it.ends_ms > now_ms) {
+            space.add(task);
+            if add(task.ends_ms.max(now_ms), &space) {
+                return;
+            }
+        }
+        let mut space = self.whole(ask, index);
+        let lasting = tasks.iter().filter(|it| self.lasts(ask, it));
+        lasting.filter(stays).for_each(|task| space.subtract(task));
+        add(UNKNOWN, &space);
+    }
+
+    /// Returns how many tasks have to end, the largest first, until some amounts are free. An agent with one large task is not idle
+    /// while it is booked, but one with many small ones is for hours. Tasks of those that have more than their share do not count.
+    fn awaited(&self, ask: usize, mut tasks: Vec<&Task>, mut lacks: Amounts) -> u32 {
+        tasks.retain(|task| !self.lasts(ask, task));
+        tasks.sort_unstable_by_key(|task| std::cmp::Reverse(task.amounts));
+        let needed = tasks.into_iter().take_while(|task| {
+            let is_needed = lacks != Amounts::default();
+            lacks -= task.amounts;
+            is_needed
+        });
+        needed.filter(|task| !self.stands_higher(task, ask)).count() as u32
+    }
+
+    /// Returns whether a request cannot wait for the end of a task. Services run for ever, and so may the tasks of frameworks without
+    /// requests. Only gangs wait for these.
+    fn lasts(&self, ask: usize, task: &Task) -> bool {
+        task.ends_ms == UNKNOWN && {
+            let owner = self.all.frameworks.get(task.client.framework);
+            owner.runs_services || !owner.runs_batch && !self.request(ask).tasks.gang
+        }
+    }
+
+    /// Returns when quotas allow some tasks at the latest. `None`: not even when all tasks have ended that are expected to.
+    fn quota_ms(&self, claim: &Claim<'_>, wanted: u32) -> Option<u64> {
+        let (need, top) = (&self.request(claim.ask).need, claim.rank.top);
+        let is_low = claim.rank.priority == Priority::Low;
+        let tasks = self.all.agents.iter().flat_map(|(agent, _)| self.tasks_on(agent));
+        let helps = |it: &&Task| !it.is_low && !is_low || it.detail.top == *top;
+        let mut tasks: Vec<&Task> =
+            tasks.filter(|it| helps(it) && !self.lasts(claim.ask, it)).collect();
+        tasks.sort_by_key(|task| task.ends_ms);
+        let (mut ledger, mut at_ms) = (self.changes.ledger.clone(), self.all.now_ms);
+        let mut ends = tasks.chunk_by(|one, other| one.ends_ms == other.ends_ms);
+        loop {
+            let limit = ledger.within_limit(top);
+            let allowance = if is_low { limit } else { stricter(limit, &ledger.unguaranteed(top)) };
+            if count(&allowance, need) >= wanted {
+                // If it is allowed now, earlier bookings need the amounts, and their tasks have not started yet.
+                return Some(if at_ms == self.all.now_ms { UNKNOWN } else { at_ms });
+            }
+            for task in ends.next()? {
+                ledger.end(task);
+                at_ms = at_ms.max(task.ends_ms);
+            }
+        }
+    }
+
+    /// Returns the value for [`Booking::claims`].
+    fn claims(&self, booking: &Booking) -> [ResourceQuantities; 2] {
+        if self.changes.ledger.is_empty() {
+            return Default::default();
+        }
+        let all = open_amounts(&booking.tasks.need).times(booking.count.into());
+        let is_firm = booking.tasks.priority != Priority::Low && !booking.is_guaranteed;
+        let mut claims = [all.clone(), if is_firm { all } else { ResourceQuantities::new() }];
+        for task in booking.agents().flat_map(|agent| self.tasks_on(agent)) {
+            let lasts = booking.ask.is_some_and(|ask| self.lasts(ask, task));
+            if task.ends_ms <= booking.at_ms && !lasts || self.may_stop(&booking.rank(), task) {
+                let amounts = open_amounts(&task.detail.resources);
+                if task.detail.top == booking.top {
+                    claims[0] -= &amounts;
+                }
+                if !task.is_low {
+                    claims[1] -= &amounts;
+                }
+            }
+        }
+        // Reservations of the role count for its quota already.
+        for agent in booking.agents().map(|it| self.agent(it)).filter(|it| !it.is_plain) {
+            let reserved = super::outlook::reserved_for(&booking.tasks.role, agent);
+            claims.iter_mut().for_each(|claim| *claim -= &reserved);
+        }
+        claims
+    }
+
+    pub(super) fn new_booking(&self, claim: &Claim<'_>, seats: Vec<Seat>, at_ms: u64) -> Booking {
+        let (request, now_ms) = (self.request(claim.ask), self.all.now_ms);
+        Booking {
+            framework: self.changes.asks[claim.ask].client.framework,
+            serial: request.serial,
+            tasks: Arc::new(request.tasks.clone()),
+            count: seats.iter().map(|(_, tasks)| tasks).sum(),
+            seats: seats.into(),
+            ask: Some(claim.ask),
+            top: request.top.clone(),
+            need: request.amounts,
+            at_ms,
+            promised_ms: at_ms,
+            since_ms: now_ms,
+            checked_ms: now_ms,
+            stopping_ms: 0,
+            passed: 0.0,
+            is_delayed: false,
+            is_guaranteed: claim.rank.is_guaranteed,
+            claims: Default::default(),
+        }
+    }
+
+    /// Ends the bookings whose seats a new one takes.
+    pub(super) fn displace(&mut self, booking: &Booking) {
+        let places = booking.agents().filter_map(|agent| self.changes.booked.get(&agent));
+        for place in places.flatten().copied().collect::<Vec<usize>>() {
+            let other = self.changes.bookings[place].as_ref();
+            if other.is_some_and(|other| booking.rank().outranks(&other.rank())) {
+                self.use_booking(place, u32::MAX);
+            }
+        }
+    }
+
+    /// Adds a booking at the end, or at a position that is vacant.
+    pub(super) fn add_booking(&mut self, mut booking: Booking, place: Option<usize>) {
+        if let Some(ask) = booking.ask {
+            booking.is_guaranteed = self.guaranteed(ask) >= booking.count;
+            let ask = &mut self.changes.asks[ask];
+            (ask.left, ask.booked) = (ask.left - booking.count, ask.booked + booking.count);
+        }
+        booking.claims = self.claims(&booking);
+        let changes = &mut *self.changes;
+        if booking.is_guaranteed {
+            *changes.guaranteed.entry(booking.top.clone()).or_default() += &booking.amounts();
+        }
+        let place = place.unwrap_or_else(|| {
+            changes.bookings.push(None);
+            changes.bookings.len() - 1
+        });
+        booking.agents().for_each(|agent| changes.booked.entry(agent).or_default().push(place));
+        changes.bookings[place] = Some(booking);
+    }
+
+    /// Removes a booking, whose tasks count as waiting again.
+    pub(super) fn take_booking(&mut self, place: usize) -> Option<Booking> {
+        let changes = &mut *self.changes;
+        let booking = changes.bookings[place].take()?;
+        for agent in booking.agents() {
+            changes.booked.entry(agent).or_default().retain(|it| *it != place);
+        }
+        if booking.is_guaranteed {
+            *changes.guaranteed.entry(booking.top.clone()).or_default() -= &booking.amounts();
+        }
+        if let Some(ask) = booking.ask.map(|ask| &mut changes.asks[ask]) {
+            (ask.left, ask.booked) = (ask.left + booking.count, ask.booked - booking.count);
+        }
+        Some(booking)
+    }
+
+    /// Subtracts tasks from a booking, which ends if none is left. They count as waiting again.
+    pub(super) fn use_booking(&mut self, place: usize, tasks: u32) {
+        let Some(mut booking) = self.take_booking(place) else { return };
+        self.note_released(&booking);
+        if tasks < booking.count {
+            booking.reduce(booking.count - tasks);
+            self.add_booking(booking, Some(place));
+        }
+    }
+
+    pub(super) fn note_released(&mut self, booking: &Booking) {
+        let agents: Vec<AgentIndex> = booking.agents().collect();
+        self.changes.released.extend(&agents);
+        self.reopen(&agents);
+    }
+}

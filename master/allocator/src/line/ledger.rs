@@ -1,0 +1,130 @@
+//! Quotas as room: what limits and guarantees leave to a request, after the steps of a walk so far.
+//!
+//! Guarantees require that the tasks that are not preemptible fit the cluster, if each role counts with at least its guarantee.
+
+use std::collections::BTreeMap;
+
+use types::{Quota, ResourceLimits, ResourceName, ResourceQuantities, Role, Scalar};
+
+use super::Task;
+use crate::quotas::{Change, Quotas, Sums, Usage, open_amounts};
+
+/// Copy of the quotas and their sums. Empty if there are no quotas.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Ledger {
+    pub(super) roles: BTreeMap<Role, (Quota, Usage)>,
+    /// Unreserved amounts that are free, or used by preemptible tasks.
+    pub(super) open: ResourceQuantities,
+}
+
+impl Ledger {
+    pub(super) fn new(quotas: &Quotas, sums: &Sums) -> Self {
+        let usage = |role| sums.roles.get(role).cloned().unwrap_or_default();
+        let roles = quotas.iter().map(|(role, quota)| (role.clone(), (quota.clone(), usage(role))));
+        let mut open = sums.free.clone();
+        open += &sums.low;
+        Self { roles: roles.collect(), open }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.roles.is_empty()
+    }
+
+    /// Returns the amounts that a first-level role can get until it has its guarantee. Empty: it has none.
+    pub(super) fn within_guarantee(
+        &self,
+        top: &Role,
+    ) -> impl Iterator<Item = (&ResourceName, Scalar)> {
+        self.roles.get(top).into_iter().flat_map(|(quota, usage)| {
+            quota.guarantees.iter().map(|(name, amount)| (name, amount - usage.consumed.get(name)))
+        })
+    }
+
+    /// Returns whether a first-level role has no guarantee, or uses more than it, apart from tasks that are being stopped.
+    pub(super) fn is_above_guarantee(&self, top: &Role) -> bool {
+        self.roles.get(top).is_none_or(|(quota, usage)| {
+            let used = |name| usage.consumed.get(name) - usage.stopping.get(name);
+            quota.guarantees.is_empty() || quota.guarantees.iter().any(|(name, it)| used(name) > it)
+        })
+    }
+
+    /// Returns the unreserved amounts that a first-level role can get until it reaches its limit.
+    pub(super) fn within_limit(&self, top: &Role) -> ResourceLimits {
+        let own = self.roles.get(top);
+        own.map(|(quota, usage)| reduced(&quota.limits, &usage.consumed)).unwrap_or_default()
+    }
+
+    /// Returns the amounts that the tasks of each role lack for its guarantee, apart from preemptible ones.
+    pub(super) fn lacking(&self) -> impl Iterator<Item = (&Role, ResourceQuantities)> {
+        self.roles.iter().map(|(role, (quota, usage))| {
+            let mut lacks = quota.guarantees.clone();
+            for (name, consumed) in usage.consumed.iter() {
+                lacks.subtract(name, consumed - usage.low.get(name));
+            }
+            (role, lacks)
+        })
+    }
+
+    /// Returns the unreserved amounts that the guarantees of other roles leave to tasks that are not preemptible. They include what
+    /// the role lacks for its own guarantee, even if the guarantees exceed the cluster.
+    pub(super) fn unguaranteed(&self, top: &Role) -> ResourceLimits {
+        let (mut own, mut others) = (ResourceQuantities::new(), ResourceQuantities::new());
+        for (role, lacks) in self.lacking() {
+            *(if role == top { &mut own } else { &mut others }) += &lacks;
+        }
+        let left =
+            |name, kept| own.get(name).min(self.open.get(name)).max(self.open.get(name) - kept);
+        limits(others.iter().map(|(name, kept)| (name, left(name, kept))))
+    }
+
+    /// Counts a new offer.
+    pub(super) fn add(&mut self, task: &Task) {
+        self.count(task, |sum, part| *sum += part, |sum, part| *sum -= part);
+    }
+
+    /// Subtracts a task, as if it had ended.
+    pub(super) fn end(&mut self, task: &Task) {
+        self.count(task, |sum, part| *sum -= part, |sum, part| *sum += part);
+    }
+
+    fn count(&mut self, task: &Task, used: Change, open: Change) {
+        if !self.is_empty() && !task.is_low {
+            open(&mut self.open, &open_amounts(&task.detail.resources));
+        }
+        if let Some((_, usage)) = self.roles.get_mut(&task.detail.top) {
+            used(&mut usage.consumed, &open_amounts(&task.detail.resources));
+            usage.count(task, used);
+        }
+    }
+
+    /// Counts a task as being stopped, or no longer.
+    pub(super) fn set_stopping(&mut self, task: &Task, is_stopping: bool) {
+        if let Some((_, usage)) = self.roles.get_mut(&task.detail.top) {
+            let amounts = open_amounts(&task.detail.resources);
+            if is_stopping { usage.stopping += &amounts } else { usage.stopping -= &amounts }
+        }
+    }
+}
+
+pub(crate) fn limits<'a>(all: impl Iterator<Item = (&'a ResourceName, Scalar)>) -> ResourceLimits {
+    all.fold(ResourceLimits::new(), |all, (name, most)| all.with(name.clone(), most))
+}
+
+/// Returns the lower limit for each name.
+pub(crate) fn stricter(one: ResourceLimits, other: &ResourceLimits) -> ResourceLimits {
+    let lower = other.iter().map(|(name, most)| (name, one.get(name).unwrap_or(most).min(most)));
+    limits(one.iter().chain(lower))
+}
+
+/// Returns what is left of an allowance after some amounts were used.
+pub(super) fn reduced(allowance: &ResourceLimits, used: &ResourceQuantities) -> ResourceLimits {
+    limits(allowance.iter().map(|(name, amount)| (name, amount - used.get(name))))
+}
+
+/// Returns how many tasks an allowance has room for.
+pub(super) fn count(allowance: &ResourceLimits, need: &ResourceQuantities) -> u32 {
+    let tasks = allowance.iter();
+    let tasks =
+        tasks.filter_map(|(name, it)| it.thousandths().checked_div(need.get(name).thousandths()));
+    tasks.min().map_or(u32::MAX, |tasks| u32::try_from(tasks).unwrap_or(u32::MAX))
+}

@@ -1,0 +1,66 @@
+//! The line: one rule for all requests.
+//!
+//! **In fair order, each request takes the earliest room that delays no booking. Room that is free now is offered. Room that
+//! becomes free later is booked.**
+//!
+//! A [`Walk`] applies the rule, and changes nothing but its own [`Changes`]. A round carries out its steps. Explanations and plans
+//! read them, and a remedy is a change with which another walk starts the tasks.
+
+mod amounts;
+mod bookings;
+mod ledger;
+mod order;
+mod outlook;
+mod remedies;
+mod room;
+mod seats;
+mod tasks;
+mod victims;
+mod walk;
+
+use types::Role;
+
+pub(crate) use amounts::{Amounts, is_plain};
+pub(crate) use bookings::{BUDGET_MS, Booking};
+pub(crate) use ledger::{limits, stricter};
+pub use outlook::{AgentCheck, Forecast, Outlook, Plan, QuotaCheck};
+pub use remedies::{Effect, Remedy};
+pub use room::Obstacle;
+pub(crate) use tasks::Task;
+pub use tasks::TaskEntry;
+pub use victims::Stop;
+pub(crate) use walk::{Changes, Memo, Offer, Walk};
+
+/// Time of an event that is not expected at any known time.
+pub(crate) const UNKNOWN: u64 = u64::MAX;
+
+/// State that lasts from one round to the next.
+#[derive(Debug, Default)]
+pub(crate) struct Line {
+    /// Bookings, the oldest first.
+    pub(crate) bookings: Vec<Booking>,
+    /// Stops that the caller has not taken yet.
+    pub(crate) stops: Vec<Stop>,
+    /// True if requests have changed since the last round.
+    pub(crate) is_due: bool,
+    /// When a round is needed even if nothing changes, in milliseconds. `None`: never.
+    pub(crate) wake_ms: Option<u64>,
+    /// Number of tasks and offers that can be stopped.
+    pub(crate) stoppable: usize,
+    /// Amounts of the tasks and offers that are not part of a gang.
+    pub(crate) alone: Amounts,
+    /// Serial number of the last new request.
+    pub(crate) serial: u64,
+    /// Number of agents that searches may still read, and when that is renewed, in milliseconds.
+    pub(crate) budget: (usize, u64),
+    /// When the past shares were updated, in milliseconds.
+    pub(crate) remembered_ms: u64,
+}
+
+/// Returns the first-level role above a role.
+pub fn top_of(role: &Role) -> Role {
+    match role.as_str().split_once('/') {
+        Some((top, _)) => Role::new(top).unwrap_or_default(),
+        None => role.clone(),
+    }
+}

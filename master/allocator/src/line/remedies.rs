@@ -1,0 +1,343 @@
+//! Remedies: changes of a request or of the cluster. Each is tried by a walk, and only named if that walk starts the tasks.
+
+use std::time::Duration;
+
+use types::{AgentId, FrameworkId, MAX_REQUESTS, Priority, Quota, ResourceQuantities, Resources};
+use types::{ResourceName, Role, Scalar, TaskId, TaskRequest};
+
+use super::ledger::{Ledger, limits};
+use super::outlook::Subject;
+use super::{Booking, Obstacle, Outlook, Task, UNKNOWN, Walk, top_of};
+use crate::agents::{Agent, AgentIndex};
+use crate::requests::Request;
+use crate::{AgentEntry, Allocator};
+
+/// Unit of the time limits that are suggested, in milliseconds.
+const MINUTE_MS: u64 = 60_000;
+/// Time that a user is given to apply a time limit, in milliseconds.
+const TYPING_MS: u64 = 20_000;
+/// Smallest part of its need with which a task is advised to try, in percent.
+const SMALLEST_PERCENT: u64 = 10;
+/// Maximum number of agents that are suggested, and tried, for a gang.
+const ADDED_MAX: u32 = 1_000;
+/// Maximum number of constraints that are left out on trial.
+const CONSTRAINTS_MAX: usize = 4;
+
+/// A change that gives a waiting task room, or all tasks of a gang.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Remedy {
+    /// A quota with a higher limit for the first-level role of the request.
+    RaiseLimit(Role, Quota, Effect),
+    /// The end of these tasks.
+    Wait(Vec<(AgentId, FrameworkId, TaskId)>),
+    /// A time limit, with which the tasks end before others need an agent.
+    TimeLimit(Duration, AgentId),
+    /// The high priority. This number of preemptible tasks is stopped for it.
+    Urgent(usize),
+    /// The low priority.
+    Preemptible(Effect),
+    /// A quota with a lower guarantee for another role.
+    LowerGuarantee(Role, Quota, Effect),
+    /// These smaller amounts, with which a task has room on an agent.
+    Smaller(ResourceQuantities, AgentId),
+    /// A gang with this number of tasks.
+    Fewer(u32),
+    /// A framework that may use agents with GPUs.
+    UseGpus,
+    /// The activation of an agent.
+    Activate(AgentId),
+    /// Leaving out the constraint with this index.
+    DropConstraint(usize),
+    /// A number of further agents that meet the constraints, each with these amounts.
+    AddAgents(u32, ResourceQuantities),
+}
+
+/// What a remedy achieves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Effect {
+    /// The tasks start.
+    Starts,
+    /// Quotas no longer exclude the tasks for ever, and they can book room.
+    Books,
+}
+
+/// The search for the remedies of one request. Each change is undone after its walk.
+struct Trial<'a> {
+    all: &'a mut Allocator,
+    subject: Subject,
+    tasks: TaskRequest,
+    outlook: &'a Outlook,
+    found: Vec<Remedy>,
+}
+
+/// Adds remedies to the outlook of a request that gets no room, and the booking that it would get if others could start.
+pub(super) fn add(all: &mut Allocator, subject: Subject, outlook: &mut Outlook) {
+    let tasks = all.request((subject.0.framework, subject.1)).tasks.clone();
+    let mut trial = Trial { all, subject, tasks, outlook, found: Vec::new() };
+    let forecast = trial.walk(true, |_| {}, |walk, ask| walk.forecast(ask));
+    trial.try_quotas();
+    trial.try_requests();
+    trial.try_agents();
+    outlook.remedies = trial.found;
+    outlook.booking = outlook.booking.take().or(forecast);
+}
+
+impl Trial<'_> {
+    /// Reads a walk after `prepare` has changed it.
+    fn walk<T>(
+        &self,
+        is_contested: bool,
+        prepare: impl FnOnce(&mut Walk<'_>),
+        read: impl FnOnce(&Walk<'_>, usize) -> T,
+    ) -> T {
+        let (mut changes, asks) = self.all.begin_with(&[self.subject]);
+        let mut walk = Walk { all: self.all, changes: &mut changes };
+        prepare(&mut walk);
+        walk.run(is_contested);
+        read(&walk, asks[0])
+    }
+
+    /// Returns an agent on which a task starts, and the number of tasks that are stopped. `None`: none starts.
+    fn starts(&self, prepare: impl FnOnce(&mut Walk<'_>)) -> Option<(AgentId, usize)> {
+        let plan = self.walk(false, prepare, |walk, ask| walk.plan(ask));
+        let (agent, _) = plan.now.first().or(plan.later.first())?;
+        Some((agent.clone(), plan.stops.iter().map(|stop| stop.tasks.len()).sum()))
+    }
+
+    /// Calls `read` while the request is replaced by a changed one.
+    fn edited<T>(&mut self, edit: impl FnOnce(&mut TaskRequest), read: fn(&Self) -> T) -> T {
+        let at = (self.subject.0.framework, self.subject.1);
+        let mut entry = self.all.request(at).entry(&self.all.agents);
+        edit(&mut entry.tasks);
+        let mut request = self.all.unlisted(entry, MAX_REQUESTS);
+        request.memo.since_ms = self.all.request(at).memo.since_ms;
+        let before = std::mem::replace(self.all.frameworks.request_mut(at), request);
+        let result = read(self);
+        *self.all.frameworks.request_mut(at) = before;
+        result
+    }
+
+    fn starts_with(&mut self, edit: impl FnOnce(&mut TaskRequest)) -> Option<(AgentId, usize)> {
+        self.edited(edit, |this| this.starts(|_| {}))
+    }
+
+    /// Returns the amounts that the tasks need at once.
+    fn needed(&self) -> ResourceQuantities {
+        let count = if self.tasks.gang { self.tasks.count } else { 1 };
+        ResourceQuantities::from(&self.tasks.need).times(count.into())
+    }
+
+    /// Returns the effect of a quota, or of the present ones if it is `None`.
+    fn effect(&self, quota: Option<(&Role, &Quota)>) -> Option<Effect> {
+        let set = |walk: &mut Walk<'_>| {
+            let roles = &mut walk.changes.ledger.roles;
+            quota.iter().for_each(|it| roles.entry(it.0.clone()).or_default().0 = it.1.clone());
+        };
+        let is_excluded = !self.outlook.quotas.most.allow(&self.needed());
+        let books =
+            || is_excluded && self.walk(true, set, |walk, ask| walk.forecast(ask)).is_some();
+        self.starts(set).map(|_| Effect::Starts).or_else(|| books().then_some(Effect::Books))
+    }
+
+    fn try_quotas(&mut self) {
+        let (top, needed, checked) =
+            (top_of(&self.tasks.role), self.needed(), &self.outlook.quotas);
+        let ledger = Ledger::new(&self.all.quotas, self.all.quotas.sums());
+        if let Some((quota, _)) =
+            ledger.roles.get(&top).filter(|_| !checked.within_limit.allow(&needed))
+        {
+            let wanted = |name| checked.consumed.get(name) + needed.get(name);
+            let raised = limits(quota.limits.iter().map(|(name, it)| (name, it.max(wanted(name)))));
+            let quota = Quota { limits: raised, ..quota.clone() };
+            let effect = self.effect(Some((&top, &quota)));
+            self.found.extend(effect.map(|effect| Remedy::RaiseLimit(top.clone(), quota, effect)));
+        }
+        if self.tasks.priority == Priority::Low {
+            return;
+        }
+        let effect = self.edited(|it| it.priority = Priority::Low, |this| this.effect(None));
+        self.found.extend(effect.map(Remedy::Preemptible));
+        let (mut missing, now) = (checked.owed.clone(), ledger.unguaranteed(&top));
+        let left = if checked.most.allow(&needed) { &now } else { &checked.most };
+        left.iter().for_each(|(name, left)| missing.add(name, needed.get(name) - left));
+        let mut others = ledger.lacking().filter(|(role, _)| **role != top && !missing.is_empty());
+        if let Some((role, _)) = others.find(|(_, lacks)| lacks.contains(&missing)) {
+            let mut quota = ledger.roles[role].0.clone();
+            quota.guarantees -= &missing;
+            let effect = self.effect(Some((role, &quota)));
+            self.found.extend(effect.map(|it| Remedy::LowerGuarantee(role.clone(), quota, it)));
+        }
+    }
+
+    fn try_requests(&mut self) {
+        let outlook = self.outlook;
+        let read = |walk: &Walk<'_>, ask| {
+            (walk.in_the_way(ask), walk.time_limit(ask, outlook), walk.smaller(ask, outlook))
+        };
+        let (in_the_way, limit, smaller) = self.walk(false, |_| {}, read);
+        if let Some(ended) = in_the_way
+            && self.starts(|walk| ended.iter().for_each(|(on, task)| walk.end(*on, task))).is_some()
+        {
+            let names = ended.iter().map(|(agent, task)| {
+                let framework = self.all.frameworks.get(task.client.framework).id.clone();
+                Some((self.all.agents.get(*agent).id.clone(), framework, task.id()?.clone()))
+            });
+            self.found.extend(names.collect::<Option<_>>().map(Remedy::Wait));
+        }
+        if let Some(limit) = limit {
+            let starts = self.starts_with(|tasks| tasks.time_limit = Some(limit));
+            self.found.extend(starts.map(|(agent, _)| Remedy::TimeLimit(limit, agent)));
+        }
+        if self.tasks.priority != Priority::High {
+            let starts = self.starts_with(|tasks| tasks.priority = Priority::High);
+            self.found.extend(starts.map(|(_, stopped)| Remedy::Urgent(stopped)));
+        }
+        if let Some(size) = smaller.filter(|_| !self.tasks.gang) {
+            let less = self.tasks.need.filter(|it| size.get(&it.name).is_zero());
+            let starts = self.starts_with(|tasks| tasks.need = less + resources(&size));
+            self.found.extend(starts.map(|(agent, _)| Remedy::Smaller(size, agent)));
+        }
+        let count = outlook.room_together;
+        if count > 0 && self.starts_with(|tasks| tasks.count = count).is_some() {
+            self.found.push(Remedy::Fewer(count));
+        }
+        let (constraints, is_gang) = (self.tasks.constraints.clone(), self.tasks.gang);
+        let excludes = |place: &usize| {
+            let obstacle = Obstacle::Constraint(Some(*place));
+            let mut agents = outlook.agents.iter();
+            is_gang && constraints[*place].is_of_siblings()
+                || agents.any(|it| it.obstacles.contains(&obstacle))
+        };
+        let is_written = |place: &usize| is_written(&constraints[*place]);
+        for place in
+            (0..constraints.len()).filter(is_written).filter(excludes).take(CONSTRAINTS_MAX)
+        {
+            let starts = self.starts_with(|tasks| _ = tasks.constraints.remove(place));
+            self.found.extend(starts.map(|_| Remedy::DropConstraint(place)));
+        }
+    }
+
+    fn try_agents(&mut self) {
+        let gpus = with_only(self.all, self.outlook, &[Obstacle::Gpus]);
+        if !gpus.is_empty() {
+            self.all.options.gpus_for_gpu_frameworks = false;
+            self.found.extend(self.starts(|walk| walk.reopen(&gpus)).map(|_| Remedy::UseGpus));
+            self.all.options.gpus_for_gpu_frameworks = true;
+        }
+        let inactive = with_only(self.all, self.outlook, &[Obstacle::Inactive]).into_iter();
+        if let Some(agent) = inactive.max_by_key(|it| self.all.agents.get(*it).amounts) {
+            self.all.agents.get_mut(agent).active = true;
+            self.all.prepare_line();
+            let starts = self.starts(|walk| walk.reopen(&[agent]));
+            self.all.agents.get_mut(agent).active = false;
+            self.found
+                .extend(starts.map(|_| Remedy::Activate(self.all.agents.get(agent).id.clone())));
+        }
+        let (tasks, owed) = (&self.tasks, &self.outlook.quotas.owed);
+        let count = if tasks.gang { tasks.count - self.outlook.room_together } else { 1 };
+        if self.found.is_empty() && count <= ADDED_MAX {
+            let (mut amounts, mut total) = (tasks.amounts(), &tasks.need + &resources(owed));
+            amounts += owed;
+            total += &"ports:[1-65535]".parse::<Resources>().unwrap_or_default();
+            let added = (0..count).filter_map(|number| {
+                let id = AgentId::new(format!("trial-{number}")).ok()?;
+                let mut entry = AgentEntry::new(id.clone(), total.clone());
+                entry.traits.hostname = id.to_string();
+                self.all
+                    .agents
+                    .find(&id)
+                    .is_none()
+                    .then(|| self.all.agents.insert(Agent::new(&entry)))
+            });
+            let added: Vec<AgentIndex> = added.collect();
+            added.iter().for_each(|_| self.all.totals.add(&total));
+            self.all.prepare_line();
+            let starts = self.starts(|walk| {
+                walk.changes.added.clone_from(&added);
+                walk.reopen(&added);
+            });
+            added.iter().for_each(|_| self.all.totals.subtract(&total));
+            // In this order, the next agents get the same indices as without the trial.
+            added.into_iter().rev().for_each(|agent| self.all.agents.remove(agent));
+            self.found.extend(starts.map(|_| Remedy::AddAgents(count, amounts)));
+        }
+        self.all.prepare_line();
+    }
+}
+
+/// Returns whether users write such constraints. Schedulers add others, for example because a task needs an image.
+fn is_written(constraint: &types::Constraint) -> bool {
+    let field = constraint.field();
+    !field.starts_with('@') || ["@hostname", "@region", "@zone"].contains(&field)
+}
+
+/// Returns amounts as unreserved resources.
+fn resources(amounts: &ResourceQuantities) -> Resources {
+    amounts.to_string().parse().unwrap_or_default()
+}
+
+/// Returns the agents that only some obstacles keep from a request.
+fn with_only(all: &Allocator, outlook: &Outlook, obstacles: &[Obstacle]) -> Vec<AgentIndex> {
+    let checks = outlook.agents.iter().filter(|check| !check.obstacles.is_empty());
+    let checks = checks.filter(|check| check.obstacles.iter().all(|it| obstacles.contains(it)));
+    checks.filter_map(|check| all.agents.find(&check.agent)).collect()
+}
+
+impl Walk<'_> {
+    /// Frees the room of a task.
+    fn end(&mut self, agent: AgentIndex, task: &Task) {
+        self.changes.ledger.end(task);
+        self.changes.ended.push(task.clone());
+        let (amounts, free, tasks) = self.view_mut(agent);
+        *amounts += task.amounts;
+        *free += &task.detail.resources;
+        tasks.retain(|it| !it.is(task));
+        self.reopen(&[agent]);
+    }
+
+    /// Returns few tasks whose end makes room for a request.
+    fn in_the_way(&self, ask: usize) -> Option<Vec<(AgentIndex, Task)>> {
+        let own = self.bookings().find(|(_, it)| it.ask == Some(ask));
+        let wanted = own.map_or_else(|| self.at_once(ask), |(_, it)| it.count);
+        let among = own.map(|(_, it)| it.agents().collect::<Vec<_>>()).filter(|it| !it.is_empty());
+        let claim = self.claim(ask, own.map(|(place, _)| place));
+        Some(self.victims(&claim, wanted, among, true)?.tasks)
+    }
+
+    /// Returns the longest time limit with which tasks end before others need the agents that have room for them.
+    fn time_limit(&self, ask: usize, outlook: &Outlook) -> Option<Duration> {
+        let (claim, now_ms) = (self.claim(ask, None), self.all.now_ms);
+        let agents = with_only(self.all, outlook, &[Obstacle::Booked, Obstacle::Maintenance]);
+        let needed_ms = |agent: AgentIndex| {
+            let begins_ms = |it: &Booking| if it.at_ms == UNKNOWN { 0 } else { it.promised_ms };
+            let times = self.binding(&claim, agent).map(begins_ms);
+            let down = self.agent(agent).maintenance.filter(|(_, ends_ms)| now_ms < *ends_ms);
+            times.chain(down.map(|(begins_ms, _)| begins_ms)).min()
+        };
+        let times = agents.into_iter().filter_map(needed_ms);
+        let minutes =
+            times.map(|it| it.saturating_sub(now_ms + TYPING_MS) / MINUTE_MS).filter(|it| *it > 0);
+        let minutes = if self.request(ask).tasks.gang { minutes.min() } else { minutes.max() }?;
+        Some(Duration::from_millis(minutes * MINUTE_MS))
+    }
+
+    /// Returns the amounts that a task has to do with to fit on the agent that lacks least. Other amounts are left out.
+    fn smaller(&self, ask: usize, outlook: &Outlook) -> Option<ResourceQuantities> {
+        let Request { tasks, need, .. } = self.request(ask);
+        let allowance = self.allowance(&self.claim(ask, None));
+        let small = [Obstacle::Full, Obstacle::TooSmall, Obstacle::Limit, Obstacle::Guaranteed];
+        let sizes = with_only(self.all, outlook, &small).into_iter().map(|agent| {
+            let free = self.view(agent).1.allocatable_to(&tasks.role).non_revocable();
+            let most = |name: &ResourceName| {
+                free.scalar(name).min(allowance.get(name).unwrap_or(Scalar::MAX))
+            };
+            let lacking = need.iter().filter(|(name, wanted)| most(name) < *wanted);
+            lacking.fold((100, ResourceQuantities::new()), |(percent, size), (name, wanted)| {
+                let here = most(name).thousandths().saturating_mul(100) / wanted.thousandths();
+                (here.min(percent), size.with(name.clone(), most(name)))
+            })
+        });
+        let worthwhile = sizes.filter(|(percent, _)| (SMALLEST_PERCENT..100).contains(percent));
+        worthwhile.max_by_key(|(percent, _)| *percent).map(|(_, size)| size)
+    }
+}

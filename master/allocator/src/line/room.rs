@@ -1,0 +1,274 @@
+//! The test of an agent: how many tasks of a request it has room for, and what keeps them from it.
+
+use std::ops::ControlFlow;
+
+use types::{Priority, ResourceLimits, Resources, Role, Siblings};
+
+use super::bookings::Booking;
+use super::ledger::{Ledger, reduced, stricter};
+use super::{Amounts, Task, UNKNOWN, Walk};
+use crate::Allocator;
+use crate::agents::AgentIndex;
+use crate::quotas::cut;
+
+/// What keeps a task from an agent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    /// The agent is not offered: it is disconnected, deactivated or being drained.
+    Inactive,
+    /// The agent runs all tasks as a user that the framework may not act as.
+    User,
+    /// The agent has GPUs, and is kept for frameworks that use them.
+    Gpus,
+    /// The agent is in another region, and the framework does not accept that.
+    Region,
+    /// The constraint with this index, or the offer constraints of the framework, do not allow the agent.
+    Constraint(Option<usize>),
+    /// The agent would be large enough, but too much of it is reserved for other roles.
+    Reserved,
+    /// The agent is too small, even if nothing runs there.
+    TooSmall,
+    /// Too much of the agent is used or offered.
+    Full,
+    /// The task would delay a booking.
+    Booked,
+    /// The limit of the role is reached.
+    Limit,
+    /// The free resources are guaranteed to other roles.
+    Guaranteed,
+    /// Maintenance of the agent begins before a task would end.
+    Maintenance,
+    /// The framework has declined the agent, and is not offered it again for this number of milliseconds.
+    Declined(u64),
+}
+
+/// The rights of a request against bookings and tasks.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Claim<'a> {
+    /// Position of the request in the walk.
+    pub(super) ask: usize,
+    /// Position of the booking whose tasks are meant. `None`: tasks without a booking.
+    pub(super) own: Option<usize>,
+    pub(super) rank: Rank<'a>,
+    /// When a task ends at the latest if it starts now, or [`UNKNOWN`].
+    pub(super) ends_ms: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rank<'a> {
+    pub(super) serial: u64,
+    pub(super) top: &'a Role,
+    pub(super) priority: Priority,
+    pub(super) is_guaranteed: bool,
+}
+
+impl Rank<'_> {
+    /// Returns whether a request may take the seats of another one. This is a strict order, or two requests would take a booking
+    /// from each other for ever.
+    pub(super) fn outranks(&self, other: &Rank<'_>) -> bool {
+        if self.top != other.top {
+            return self.is_guaranteed && !other.is_guaranteed;
+        }
+        let is_urgent = self.priority == Priority::High && other.priority != Priority::High;
+        is_urgent && self.is_guaranteed >= other.is_guaranteed
+    }
+}
+
+/// Resources of an agent, in as much detail as a request needs.
+#[derive(Debug, Clone)]
+pub(super) struct Space {
+    pub(super) amounts: Amounts,
+    /// `None`: the amounts decide.
+    exact: Option<Resources>,
+}
+
+impl Space {
+    pub(super) fn add(&mut self, task: &Task) {
+        self.amounts += task.amounts;
+        self.exact.iter_mut().for_each(|exact| *exact += &task.detail.resources);
+    }
+
+    pub(super) fn subtract(&mut self, task: &Task) {
+        self.amounts -= task.amounts;
+        self.exact.iter_mut().for_each(|exact| *exact -= &task.detail.resources);
+    }
+
+    fn subtract_seats(&mut self, booking: &Booking, agent: AgentIndex) {
+        let count = booking.on(agent);
+        self.amounts -= booking.need.times(count);
+        if let Some(exact) = &mut self.exact {
+            let (fits, used) = booking.tasks.fit(exact, count);
+            *exact -= &if fits == count { used } else { booking.tasks.need_of(count) };
+        }
+    }
+}
+
+impl<'a> Walk<'a> {
+    /// Reports everything but resources that keeps the tasks of a request from an agent, until `report` breaks. Constraints that
+    /// compare them with each other are left out.
+    pub(super) fn refusals(
+        &self,
+        ask: usize,
+        index: AgentIndex,
+        mut report: impl FnMut(Obstacle) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        let (request, agent, now_ms) = (self.request(ask), self.agent(index), self.all.now_ms);
+        let mut test =
+            |is_met: bool, it| if is_met { ControlFlow::Continue(()) } else { report(it) };
+        if self.changes.added.contains(&index) && self.is_subject(ask) {
+            return ControlFlow::Continue(());
+        }
+        test(agent.active, Obstacle::Inactive)?;
+        if let Some(owner) = self.owner(ask) {
+            test(!self.all.lacks_gpu_capability(owner, agent), Obstacle::Gpus)?;
+            test(!Allocator::lacks_region_capability(owner, agent), Obstacle::Region)?;
+            test(owner.wants(&request.tasks.role, &agent.traits), Obstacle::Constraint(None))?;
+        }
+        let user = agent.traits.only_user.as_ref();
+        test(user.is_none_or(|it| !request.forbidden_users.contains(it)), Obstacle::User)?;
+        for (place, constraint) in request.tasks.constraints.iter().enumerate() {
+            let (alone, mut others) = (Siblings::default(), self.others(ask).iter());
+            let others = others.find(|(of, _)| *of == place).map_or(&alone, |(_, others)| others);
+            let fits =
+                constraint.is_of_siblings() || constraint.fits_agent(agent.properties(), others);
+            test(fits, Obstacle::Constraint(Some(place)))?;
+        }
+        test(!agent.goes_down_within(request.tasks.time_limit, now_ms), Obstacle::Maintenance)?;
+        let declined_ms = request.declined.get(&index).map_or(0, |it| it.until_ms);
+        test(declined_ms <= now_ms, Obstacle::Declined(declined_ms.saturating_sub(now_ms)))
+    }
+
+    pub(super) fn suits(&self, ask: usize, index: AgentIndex) -> bool {
+        self.refusals(ask, index, |_| ControlFlow::Break(())).is_continue()
+    }
+
+    /// Returns the free resources of an agent.
+    pub(super) fn free(&self, ask: usize, index: AgentIndex) -> Space {
+        let (amounts, free, _) = self.view(index);
+        self.space(ask, index, amounts, free)
+    }
+
+    /// Returns all resources of an agent.
+    pub(super) fn whole(&self, ask: usize, index: AgentIndex) -> Space {
+        let agent = self.agent(index);
+        self.space(ask, index, agent.total_amounts, &agent.total)
+    }
+
+    fn space(&self, ask: usize, index: AgentIndex, amounts: Amounts, exact: &Resources) -> Space {
+        let is_plain = self.changes.asks[ask].is_plain && self.agent(index).is_plain;
+        Space { amounts, exact: (!is_plain).then(|| exact.clone()) }
+    }
+
+    /// Returns how many tasks of a request fit into some resources of an agent.
+    pub(super) fn count(&self, ask: usize, space: &Space) -> u32 {
+        let asked = &self.changes.asks[ask];
+        let most = space.amounts.count(&asked.need).min(asked.most_per_agent);
+        match &space.exact {
+            Some(exact) if most > 0 => self.fit(ask, exact, &ResourceLimits::new(), most).0,
+            _ => most,
+        }
+    }
+
+    /// Returns how many tasks fit into resources and an allowance for their unreserved part, at most `most`, and what they use.
+    pub(super) fn fit(
+        &self,
+        ask: usize,
+        free: &Resources,
+        allowance: &ResourceLimits,
+        most: u32,
+    ) -> (u32, Resources) {
+        let tasks = &self.request(ask).tasks;
+        let takes = self.owner(ask).map(|owner| owner.takes).unwrap_or_default();
+        let usable = free.filter(|it| takes.allow(it) && it.is_allocatable_to(&tasks.role));
+        tasks.fit(&cut(&usable, allowance).unwrap_or(usable), most)
+    }
+
+    /// Returns the bookings on an agent that a request must not delay.
+    pub(super) fn binding(&self, of: &Claim<'_>, on: AgentIndex) -> impl Iterator<Item = &Booking> {
+        let places = self.changes.booked.get(&on).into_iter().flatten();
+        places.filter_map(move |place| self.binds(of, *place, Some(on)))
+    }
+
+    /// Returns the bookings to which a request must leave their part of the quotas.
+    pub(super) fn ahead(&self, claim: &Claim<'_>) -> impl Iterator<Item = &Booking> {
+        (0..self.changes.bookings.len()).filter_map(move |place| self.binds(claim, place, None))
+    }
+
+    /// Returns the booking at a position if it binds a request: on an agent, or for quotas if that is `None`.
+    fn binds(&self, claim: &Claim<'_>, at: usize, agent: Option<AgentIndex>) -> Option<&Booking> {
+        let booking = self.booking(Some(at))?;
+        // Where two bookings need the same, the older one does not wait, or both might wait for ever.
+        let own = self.booking(claim.own.filter(|own| *own <= at));
+        let is_own = own.is_some_and(|own| agent.is_none_or(|agent| own.on(agent) > 0));
+        let is_ahead = !is_own && !claim.rank.outranks(&booking.rank());
+        // A service that has lost an instance cannot wait for a job whose start is unknown.
+        let is_exempt =
+            self.request(claim.ask).tasks.spread && booking.at_ms == UNKNOWN && !booking.tasks.gang;
+        (booking.rank().outranks(&claim.rank) || is_ahead && !is_exempt).then_some(booking)
+    }
+
+    /// Returns how many tasks can start on an agent without delaying a booking, if the tasks at the positions `gone` have ended.
+    pub(super) fn room(&self, claim: &Claim<'_>, index: AgentIndex, gone: &[usize]) -> u32 {
+        let (mut free, tasks) = (self.free(claim.ask, index), self.tasks_on(index));
+        gone.iter().for_each(|place| free.add(&tasks[*place]));
+        let mut room = self.count(claim.ask, &free);
+        for booking in self.binding(claim, index).filter(|it| !it.begins_after(claim.ends_ms)) {
+            let mut then = free.clone();
+            for (_, task) in tasks.iter().enumerate().filter(|(place, _)| !gone.contains(place)) {
+                if booking.begins_after(task.ends_ms) || self.may_stop(&booking.rank(), task) {
+                    then.add(task);
+                }
+            }
+            self.binding(claim, index).for_each(|booking| then.subtract_seats(booking, index));
+            room = room.min(self.count(claim.ask, &then));
+        }
+        room
+    }
+
+    /// Returns the booking whose room on an agent preemptible tasks can borrow. It stops them when it needs the room.
+    pub(super) fn lender(&self, claim: &Claim<'_>, index: AgentIndex) -> Option<&Booking> {
+        let mut bookings = self.binding(claim, index);
+        let only = bookings.next().filter(|_| bookings.next().is_none())?;
+        let may_borrow = claim.rank.priority == Priority::Low && claim.own.is_none();
+        let is_ready = only.is_stopping(self.all.now_ms) || only.at_ms <= self.all.now_ms;
+        (may_borrow && !is_ready && only.serial != claim.rank.serial).then_some(only)
+    }
+
+    /// Returns the unreserved amounts that the limit of its role leaves to a request, and those that the guarantees of other roles
+    /// leave to tasks that are not preemptible. Both are reduced by what bookings need.
+    pub(super) fn allowances(&self, claim: &Claim<'_>) -> [ResourceLimits; 2] {
+        let (ledger, top) = (&self.changes.ledger, claim.rank.top);
+        if ledger.is_empty() {
+            return Default::default();
+        }
+        let (mut limit, mut unguaranteed) = (ledger.within_limit(top), ledger.unguaranteed(top));
+        for booking in self.ahead(claim).filter(|it| !it.begins_after(claim.ends_ms)) {
+            if booking.top == *top {
+                limit = reduced(&limit, &booking.claims[0]);
+            }
+            if !claim.rank.is_guaranteed || booking.top == *top {
+                unguaranteed = reduced(&unguaranteed, &booking.claims[1]);
+            }
+        }
+        [limit, unguaranteed]
+    }
+
+    /// Returns the unreserved amounts that quotas leave to a request.
+    pub(super) fn allowance(&self, claim: &Claim<'_>) -> ResourceLimits {
+        let [limit, unguaranteed] = self.allowances(claim);
+        if claim.rank.priority == Priority::Low { limit } else { stricter(limit, &unguaranteed) }
+    }
+
+    /// Returns whether a request may stop a task.
+    pub(super) fn may_stop(&self, rank: &Rank<'_>, task: &Task) -> bool {
+        self.may_stop_with(&self.changes.ledger, rank, task)
+    }
+
+    pub(super) fn may_stop_with(&self, ledger: &Ledger, rank: &Rank<'_>, task: &Task) -> bool {
+        let has_rank = |top: &Role| match top == rank.top {
+            true => rank.priority == Priority::High,
+            false => rank.is_guaranteed && ledger.is_above_guarantee(top),
+        };
+        task.is_stoppable && (task.detail.lender == Some(rank.serial) || has_rank(&task.detail.top))
+    }
+}

@@ -1,0 +1,270 @@
+//! A cluster with a job queue for each role, in which tasks start and stop at once.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use allocator::{
+    Allocation, Allocator, Command, FrameworkEntry, Options, Outlook, RequestEntry, TaskEntry,
+};
+use types::{AgentId, Filters, Priority, Quota, Role, TaskId, TaskRequest};
+
+use crate::helpers::*;
+use crate::requests::{add_with, request};
+
+/// Seconds for which a task runs that does not end in a test.
+pub(crate) const FOR_EVER: u64 = 1_000_000;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Job {
+    pub(crate) tasks: TaskRequest,
+    /// Duration of each task, in seconds.
+    pub(crate) runs: u64,
+    pub(crate) submitted_ms: u64,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Run {
+    pub(crate) job: Job,
+    pub(crate) id: TaskId,
+    pub(crate) agent: AgentId,
+    pub(crate) started_ms: u64,
+}
+
+pub(crate) struct Cluster {
+    pub(crate) allocator: Allocator,
+    pub(crate) now_ms: u64,
+    pub(crate) agents: BTreeMap<AgentId, u64>,
+    pub(crate) quotas: BTreeMap<Role, Quota>,
+    pub(crate) waiting: Vec<Job>,
+    pub(crate) running: Vec<Run>,
+    /// All starts and stops so far.
+    pub(crate) started: Vec<Run>,
+    pub(crate) stopped: Vec<Run>,
+    roles: Vec<Role>,
+}
+
+/// Returns a job with one task.
+pub(crate) fn job(name: &str, of_role: &str, cpus: u64, runs: u64) -> Job {
+    let tasks = TaskRequest { role: role(of_role), ..request(name, &format!("cpus:{cpus}"), 1) };
+    Job { tasks, runs, submitted_ms: 0 }
+}
+
+impl Job {
+    pub(crate) fn with(mut self, change: impl FnOnce(&mut TaskRequest)) -> Self {
+        change(&mut self.tasks);
+        self
+    }
+
+    pub(crate) fn array(self, count: u32) -> Self {
+        self.with(|it| it.count = count)
+    }
+
+    pub(crate) fn gang(self, count: u32) -> Self {
+        self.with(|it| (it.count, it.gang) = (count, true))
+    }
+
+    pub(crate) fn limit(self, seconds: u64) -> Self {
+        self.with(|it| it.time_limit = Some(Duration::from_secs(seconds)))
+    }
+
+    pub(crate) fn low(self) -> Self {
+        self.with(|it| it.priority = Priority::Low)
+    }
+
+    pub(crate) fn urgent(self) -> Self {
+        self.with(|it| it.priority = Priority::High)
+    }
+
+    pub(crate) fn cpus(&self) -> u64 {
+        self.tasks.need.total_cpus().units()
+    }
+}
+
+impl Run {
+    fn ends_ms(&self) -> u64 {
+        let limit = self.job.tasks.time_limit.map_or(u64::MAX, |it| it.as_secs());
+        self.started_ms + self.job.runs.min(limit) * 1_000
+    }
+}
+
+impl Cluster {
+    /// Creates a cluster whose agents have some cpus, and are in the racks `r0` and `r1` in turns.
+    pub(crate) fn new(agents: &[u64]) -> Self {
+        Self::with(agents, Options::default())
+    }
+
+    pub(crate) fn with(agents: &[u64], options: Options) -> Self {
+        let mut cluster = Self {
+            allocator: Allocator::new(options),
+            now_ms: 0,
+            agents: BTreeMap::new(),
+            quotas: BTreeMap::new(),
+            waiting: Vec::new(),
+            running: Vec::new(),
+            started: Vec::new(),
+            stopped: Vec::new(),
+            roles: Vec::new(),
+        };
+        agents.iter().for_each(|cpus| {
+            cluster.add_agent(*cpus, ["rack:r0", "rack:r1"][cluster.agents.len() % 2])
+        });
+        cluster
+    }
+
+    pub(crate) fn add_agent(&mut self, cpus: u64, attributes: &str) {
+        let name = format!("n{}", self.agents.len());
+        add_with(&mut self.allocator, &name, &format!("cpus:{cpus}"), attributes);
+        self.agents.insert(agent(&name), cpus);
+    }
+
+    pub(crate) fn set_quota(&mut self, role: Role, quota: Quota) {
+        self.quotas.insert(role.clone(), quota.clone());
+        self.allocator.set_quotas([(role, quota)]);
+    }
+
+    pub(crate) fn quota(&mut self, of_role: &str, guarantee: u64, limit: Option<u64>) {
+        let limits = limit.map(|it| format!("cpus:{it}").parse().unwrap()).unwrap_or_default();
+        let guarantees = format!("cpus:{guarantee}").parse().unwrap();
+        self.set_quota(role(of_role), Quota { guarantees, limits });
+    }
+
+    /// Connects the queue of a role, or connects it again.
+    pub(crate) fn connect(&mut self, role: &Role) {
+        self.allocator.add_framework(FrameworkEntry::new(framework(role.as_str()), [role.clone()]));
+        self.roles.retain(|it| it != role);
+        self.roles.push(role.clone());
+        self.send();
+    }
+
+    pub(crate) fn submit(&mut self, job: Job) -> &mut Self {
+        if !self.roles.contains(&job.tasks.role) {
+            self.connect(&job.tasks.role);
+        }
+        self.waiting.push(Job { submitted_ms: self.now_ms, ..job });
+        self.settle()
+    }
+
+    fn entry(&self, job: &Job) -> RequestEntry {
+        let mut entry = RequestEntry::from(job.tasks.clone());
+        entry.waited_ms = self.now_ms - job.submitted_ms;
+        for run in self.running.iter().filter(|run| run.job.tasks.name == job.tasks.name) {
+            *entry.running.entry(run.agent.clone()).or_default() += 1;
+        }
+        entry
+    }
+
+    fn send(&mut self) {
+        for role in self.roles.clone() {
+            let own = self.waiting.iter().filter(|job| job.tasks.role == role);
+            let entries = own.map(|job| self.entry(job)).collect();
+            self.allocator
+                .apply(Command::SetRequests(framework(role.as_str()), entries), self.now_ms);
+        }
+    }
+
+    /// Runs rounds until nothing more starts or is stopped.
+    pub(crate) fn settle(&mut self) -> &mut Self {
+        for rounds in 0.. {
+            assert!(rounds < 200, "the rounds do not end");
+            self.send();
+            let is_due = self.allocator.next_expiry_ms().is_some_and(|it| it <= self.now_ms);
+            if !is_due && !self.allocator.has_candidates() && rounds > 0 {
+                break;
+            }
+            let (round, stops) =
+                (self.allocator.allocate(self.now_ms), self.allocator.take_stops());
+            let is_quiet = round.is_empty() && stops.is_empty();
+            round.into_iter().for_each(|offer| self.launch(offer));
+            for (_, id) in stops.into_iter().flat_map(|stop| stop.tasks) {
+                let run = self.end(&id);
+                self.stopped.push(run.clone());
+                match self.waiting.iter_mut().find(|it| it.tasks.name == run.job.tasks.name) {
+                    Some(job) => job.tasks.count += 1,
+                    None => self.waiting.push(run.job.array(1)),
+                }
+            }
+            self.allocator.assert_consistent();
+            if is_quiet {
+                break;
+            }
+        }
+        self
+    }
+
+    fn launch(&mut self, offer: Allocation) {
+        let tasks = offer.request.clone().unwrap();
+        let place = self.waiting.iter().position(|it| it.tasks.name == tasks.request).unwrap();
+        let job = self.waiting[place].clone();
+        for _ in 0..tasks.count {
+            let id = TaskId::new(format!("t{}", self.started.len())).unwrap();
+            let TaskRequest { role, need, priority, time_limit, account, gang, name, .. } =
+                job.tasks.clone();
+            let entry = TaskEntry::new(offer.framework.clone(), id.clone(), role, need);
+            let entry =
+                TaskEntry { priority, time_limit, account, gang: gang.then_some(name), ..entry };
+            self.allocator.apply(Command::AddTask(offer.agent.clone(), entry), self.now_ms);
+            let run =
+                Run { job: job.clone(), id, agent: offer.agent.clone(), started_ms: self.now_ms };
+            self.running.push(run.clone());
+            self.started.push(run);
+        }
+        self.waiting[place].tasks.count -= tasks.count;
+        self.waiting.retain(|job| job.tasks.count > 0);
+        self.allocator.apply(use_all(&offer, tasks.count, Filters::NONE), self.now_ms);
+    }
+
+    pub(crate) fn end(&mut self, id: &TaskId) -> Run {
+        let run = self.running.remove(self.running.iter().position(|it| it.id == *id).unwrap());
+        let TaskRequest { role, need, .. } = run.job.tasks.clone();
+        let (framework, agent) = (framework(role.as_str()), run.agent.clone());
+        let freed = Allocation { framework, role, agent, resources: need, request: None };
+        self.allocator.apply(Command::EndTask(freed, id.clone()), self.now_ms);
+        run
+    }
+
+    /// Advances to the next event, or to a time if that is earlier.
+    pub(crate) fn step(&mut self, until_ms: u64) {
+        let next = self.running.iter().map(Run::ends_ms).chain(self.allocator.next_expiry_ms());
+        self.now_ms = next.min().unwrap_or(until_ms).clamp(self.now_ms + 1, until_ms);
+        let ended = self.running.iter().filter(|run| run.ends_ms() <= self.now_ms);
+        for id in ended.map(|run| run.id.clone()).collect::<Vec<_>>() {
+            self.end(&id);
+        }
+        self.settle();
+    }
+
+    pub(crate) fn run(&mut self, seconds: u64) -> &mut Self {
+        let until_ms = self.now_ms + seconds * 1_000;
+        while self.now_ms < until_ms {
+            self.step(until_ms);
+        }
+        self
+    }
+
+    /// Returns the second in which the first task of a job has started.
+    pub(crate) fn start_of(&self, name: &str) -> Option<u64> {
+        let first = self.started.iter().find(|run| run.job.tasks.name == name);
+        first.map(|run| run.started_ms / 1_000)
+    }
+
+    /// Returns the names of the jobs of all stopped tasks.
+    pub(crate) fn victims(&self) -> Vec<&str> {
+        self.stopped.iter().map(|run| run.job.tasks.name.as_str()).collect()
+    }
+
+    pub(crate) fn used(&self, is_counted: impl Fn(&Run) -> bool) -> u64 {
+        self.running.iter().filter(|run| is_counted(run)).map(|run| run.job.cpus()).sum()
+    }
+
+    /// Returns the outlooks of all waiting jobs, without remedies.
+    pub(crate) fn outlooks(&mut self) -> Vec<Outlook> {
+        let all = self.waiting.iter().map(|it| (framework(it.tasks.role.as_str()), self.entry(it)));
+        self.allocator.outlooks(all.collect(), 0, self.now_ms)
+    }
+
+    pub(crate) fn explain(&mut self, name: &str) -> Outlook {
+        let job = self.waiting.iter().find(|job| job.tasks.name == name).unwrap();
+        let request = (framework(job.tasks.role.as_str()), self.entry(job));
+        self.allocator.outlooks(vec![request], 1, self.now_ms).remove(0)
+    }
+}

@@ -1,0 +1,315 @@
+//! Properties of the line in random clusters. `TEPUI_SEED` repeats one of them, and `TEPUI_SEEDS` sets their number.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use allocator::{Effect, Obstacle, Remedy};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+use types::{AgentId, Priority, ResourceName, Resources, Role};
+
+use crate::cluster::{Cluster, Job, Run, job};
+use crate::helpers::*;
+
+const ROLES: [&str; 3] = ["a", "b", "c"];
+const RULES: [&str; 4] = ["rack:IS:r0", "hostname:UNIQUE", "rack:CLUSTER", "rack:GROUP_BY"];
+/// Longest time limit, in seconds.
+const LONGEST: u64 = 3_000;
+
+/// A random cluster, and the jobs that are submitted to it.
+struct Random {
+    cluster: Cluster,
+    random: StdRng,
+    /// True if there are quotas and urgent jobs, which can take bookings.
+    has_ranks: bool,
+    /// Probability that a job has a time limit.
+    limited: f64,
+    jobs: usize,
+}
+
+fn for_seeds(count: u64, test: impl Fn(u64)) {
+    let number = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
+    let seeds =
+        number("TEPUI_SEED").map_or(0..number("TEPUI_SEEDS").unwrap_or(count), |it| it..it + 1);
+    seeds.inspect(|seed| println!("TEPUI_SEED={seed}")).for_each(test);
+}
+
+impl Random {
+    fn new(seed: u64) -> Self {
+        let mut random = StdRng::seed_from_u64(seed);
+        let agents: Vec<u64> = (0..random.random_range(2..7))
+            .map(|_| *[4, 8, 8].choose(&mut random).unwrap())
+            .collect();
+        let (mut cluster, has_ranks) = (Cluster::new(&agents), seed % 2 == 1);
+        if has_ranks {
+            cluster.quota("a", random.random_range(0..5), None);
+            cluster.quota("b", random.random_range(0..5), random.random_bool(0.5).then_some(12));
+        }
+        ROLES.iter().for_each(|it| cluster.connect(&role(it)));
+        Self { cluster, has_ranks, limited: [1.0, 0.0, 0.7][seed as usize % 3], random, jobs: 0 }
+    }
+
+    fn job(&mut self) -> Job {
+        self.jobs += 1;
+        let (random, name) = (&mut self.random, format!("job {}", self.jobs));
+        let mut job = job(
+            &name,
+            ROLES.choose(random).unwrap(),
+            random.random_range(1..9),
+            10 * random.random_range(1..300),
+        );
+        job = match random.random_range(0..5) {
+            0 => job.gang(random.random_range(2..5)),
+            1 => job.array(random.random_range(2..6)),
+            _ => job,
+        };
+        if random.random_bool(self.limited) {
+            job = job.limit(*[600, LONGEST].choose(random).unwrap());
+        }
+        let urgent = if self.has_ranks { Priority::High } else { Priority::Normal };
+        job.tasks.priority =
+            *[Priority::Low, Priority::Normal, Priority::Normal, urgent].choose(random).unwrap();
+        job.tasks.account =
+            ["ann", "bob"].get(random.random_range(0..3)).map(|it| (*it).to_owned());
+        job.tasks.constraints = RULES
+            .get(random.random_range(0..16))
+            .map(|it| it.parse().unwrap())
+            .into_iter()
+            .collect();
+        job
+    }
+
+    /// Submits jobs at random times, and calls `check` after each event.
+    fn run(&mut self, jobs: usize, mut check: impl FnMut(&mut Cluster)) {
+        for _ in 0..jobs {
+            let job = self.job();
+            check(self.cluster.submit(job));
+            let until_ms =
+                (self.cluster.now_ms / 10_000 + self.random.random_range(1..40)) * 10_000;
+            while self.cluster.now_ms < until_ms {
+                self.cluster.step(until_ms);
+                check(&mut self.cluster);
+            }
+        }
+        // No task ends within the next seconds.
+        self.cluster.run(2);
+    }
+}
+
+fn guarantee(cluster: &Cluster, role: &Role) -> u64 {
+    cluster.quotas.get(role).map_or(0, |it| it.guarantees.get(&ResourceName::CPUS).units())
+}
+
+/// Returns whether all limits hold, and all guarantees can be met, with a further task.
+fn quotas_allow(cluster: &Cluster, more: Option<&Job>) -> bool {
+    let used = |role: &Role, is_counted: fn(&Job) -> bool| {
+        let more = more.filter(|it| it.tasks.role == *role && is_counted(it)).map_or(0, Job::cpus);
+        more + cluster.used(|run| run.job.tasks.role == *role && is_counted(&run.job))
+    };
+    let firm = ROLES.map(role).map(|it| {
+        used(&it, |job| job.tasks.priority != Priority::Low).max(guarantee(cluster, &it))
+    });
+    let mut limits = cluster
+        .quotas
+        .iter()
+        .filter_map(|(role, it)| Some((role, it.limits.get(&ResourceName::CPUS)?)));
+    firm.iter().sum::<u64>() <= cluster.agents.values().sum()
+        && limits.all(|(role, most)| used(role, |_| true) <= most.units())
+}
+
+fn free(cluster: &Cluster, agent: &AgentId) -> u64 {
+    cluster.agents[agent] - cluster.used(|run| run.agent == *agent)
+}
+
+#[test]
+fn booked_tasks_start_in_time_and_all_jobs_end() {
+    for_seeds(60, |seed| {
+        let mut random = Random::new(seed);
+        // Latest start, and the number of starts at the time of the promise.
+        let mut promises: BTreeMap<String, (u64, usize)> = BTreeMap::new();
+        let has_ranks = random.has_ranks;
+        let mut check = |cluster: &mut Cluster| {
+            let starts = |cluster: &Cluster, name: &str| {
+                cluster.started.iter().filter(|it| it.job.tasks.name == name).count()
+            };
+            promises.retain(|name, (_, before)| starts(cluster, name) == *before);
+            for (name, (at_ms, _)) in &promises {
+                assert!(cluster.now_ms <= *at_ms, "{name} was promised room at {at_ms}");
+            }
+            for (outlook, job) in cluster.outlooks().into_iter().zip(&cluster.waiting) {
+                // Small tasks can pass a gang of eight times their size.
+                let is_firm =
+                    !has_ranks && (!job.tasks.gang || job.cpus() * u64::from(job.tasks.count) < 8);
+                let within_ms = outlook
+                    .booking
+                    .filter(|it| it.is_booked && is_firm)
+                    .and_then(|it| it.within_ms);
+                if let Some(within_ms) = within_ms {
+                    let promise = (cluster.now_ms + within_ms, starts(cluster, &job.tasks.name));
+                    let known = promises.entry(job.tasks.name.clone()).or_insert(promise);
+                    *known = promise.min(*known);
+                }
+            }
+        };
+        random.run(30, &mut check);
+        let cluster = &mut random.cluster;
+        while !cluster.running.is_empty() || cluster.allocator.has_bookings() {
+            assert!(cluster.now_ms < 1_000 * LONGEST * 200, "{:?}", cluster.waiting);
+            cluster.step(u64::MAX);
+            check(cluster);
+        }
+        for (outlook, job) in cluster.outlooks().into_iter().zip(&cluster.waiting) {
+            let tasks = if job.tasks.gang { job.tasks.count } else { 1 };
+            let is_excluded = !outlook.quotas.most.allow(&job.tasks.amounts().times(tasks.into()));
+            assert!(outlook.is_too_large || is_excluded, "{job:?} starves");
+        }
+    });
+}
+
+#[test]
+fn rounds_keep_quotas_leave_no_room_and_come_to_rest() {
+    for_seeds(60, |seed| {
+        Random::new(seed).run(30, |cluster| {
+            assert!(quotas_allow(cluster, None));
+            let outlooks = cluster.outlooks();
+            for (job, outlook) in cluster.waiting.iter().zip(&outlooks) {
+                assert_eq!(outlook.plan.now, [], "{job:?} could start");
+                let is_simple = !job.tasks.gang && job.tasks.constraints.is_empty();
+                let fits = |agent| {
+                    is_simple
+                        && free(cluster, agent) >= job.cpus()
+                        && quotas_allow(cluster, Some(job))
+                };
+                for check in outlook.agents.iter().filter(|check| fits(&check.agent)) {
+                    assert_eq!(
+                        check.obstacles,
+                        BTreeSet::from([Obstacle::Booked]),
+                        "{job:?} on {check:?}"
+                    );
+                    let (_, holder) = check.booked_for.as_ref().unwrap();
+                    assert!(cluster.waiting.iter().any(|it| it.tasks.name == *holder));
+                }
+            }
+            assert_eq!(cluster.allocator.allocate_all(cluster.now_ms), []);
+            assert_eq!(cluster.allocator.take_stops(), []);
+        });
+    });
+}
+
+#[test]
+fn plan_is_what_happens_and_stops_only_what_is_necessary() {
+    for_seeds(300, |seed| {
+        let mut random = Random::new(seed);
+        random.run(3 + seed as usize % 12, |_| {});
+        let (job, cluster) = (random.job(), &mut random.cluster);
+        let job = if seed % 4 == 1 { job.urgent() } else { job };
+        let id = framework(job.tasks.role.as_str());
+        let plan = cluster.allocator.plan(id, job.tasks.clone().into(), cluster.now_ms).plan;
+        let (before, stopped) = (cluster.running.clone(), cluster.stopped.len());
+        let seats = |cluster: &Cluster| {
+            let mut seats: BTreeMap<AgentId, u32> = BTreeMap::new();
+            let own = cluster.running.iter().filter(|run| run.job.tasks.name == job.tasks.name);
+            own.for_each(|run| *seats.entry(run.agent.clone()).or_default() += 1);
+            seats
+        };
+        assert_eq!(
+            seats(cluster.submit(job.clone())),
+            plan.now.iter().cloned().collect(),
+            "{job:?}"
+        );
+        cluster.run(1);
+        let victims = &cluster.stopped[stopped..];
+        let planned: BTreeSet<_> =
+            plan.stops.iter().flat_map(|it| &it.tasks).map(|it| &it.1).collect();
+        assert!(
+            planned.iter().all(|id| victims.iter().any(|it| it.id == **id)),
+            "{plan:?} {victims:?}"
+        );
+        let all: u32 = plan.now.iter().chain(&plan.later).map(|(_, tasks)| tasks).sum();
+        assert!(seats(cluster).values().sum::<u32>() >= all, "{job:?} {plan:?}");
+        for victim in victims.iter().filter(|it| planned.contains(&it.id)) {
+            let role = &victim.job.tasks.role;
+            assert_eq!(victim.job.tasks.priority, Priority::Low);
+            let of_role = before.iter().filter(|it| it.job.tasks.role == *role);
+            let is_above = of_role.map(|it| it.job.cpus()).sum::<u64>() > guarantee(cluster, role);
+            assert!(if *role == job.tasks.role {
+                job.tasks.priority == Priority::High
+            } else {
+                is_above
+            });
+            let is_limited = cluster.quotas.get(role).is_some_and(|it| !it.limits.is_empty());
+            let stays = |run: &&Run| {
+                run.agent == victim.agent && (run.id == victim.id || !planned.contains(&run.id))
+            };
+            let used: u64 = before.iter().filter(stays).map(|run| run.job.cpus()).sum();
+            let own = plan.now.iter().chain(&plan.later).filter(|it| it.0 == victim.agent);
+            let needed = own.map(|it| u64::from(it.1) * job.cpus()).sum::<u64>();
+            let is_excused =
+                victim.job.tasks.gang || is_limited || cluster.allocator.has_bookings();
+            assert!(
+                is_excused || used + needed > cluster.agents[&victim.agent],
+                "{victim:?} for {job:?}"
+            );
+        }
+    });
+}
+
+/// Makes a change with the commands that a user has. Returns false if it does not promise a start.
+fn apply(cluster: &mut Cluster, place: usize, remedy: &Remedy) -> bool {
+    let tasks = &mut cluster.waiting[place].tasks;
+    match remedy.clone() {
+        Remedy::RaiseLimit(_, _, Effect::Books) | Remedy::LowerGuarantee(_, _, Effect::Books) => {
+            return false;
+        }
+        Remedy::Preemptible(Effect::Books) => return false,
+        Remedy::RaiseLimit(role, quota, _) | Remedy::LowerGuarantee(role, quota, _) => {
+            cluster.set_quota(role, quota)
+        }
+        Remedy::Wait(ended) => ended.iter().for_each(|(.., id)| _ = cluster.end(id)),
+        Remedy::TimeLimit(limit, _) => tasks.time_limit = Some(limit),
+        Remedy::Urgent(_) => tasks.priority = Priority::High,
+        Remedy::Preemptible(_) => tasks.priority = Priority::Low,
+        Remedy::Smaller(size, _) => tasks.need = size.to_string().parse::<Resources>().unwrap(),
+        Remedy::Fewer(count) => tasks.count = count,
+        Remedy::DropConstraint(place) => _ = tasks.constraints.remove(place),
+        Remedy::AddAgents(..) if !tasks.constraints.is_empty() => return false,
+        Remedy::AddAgents(count, size) => {
+            (0..count).for_each(|_| cluster.add_agent(size.get(&ResourceName::CPUS).units(), ""))
+        }
+        Remedy::UseGpus | Remedy::Activate(_) => panic!("{remedy:?}"),
+    }
+    true
+}
+
+#[test]
+fn each_remedy_starts_a_task() {
+    let kinds = std::cell::RefCell::new(BTreeSet::new());
+    for_seeds(200, |seed| {
+        let busy = || {
+            let mut random = Random::new(seed);
+            random.run(3 + seed as usize % 12, |_| {});
+            random.cluster
+        };
+        let mut cluster = busy();
+        let Some(place) = (seed as usize / 12).checked_rem(cluster.waiting.len()) else {
+            return;
+        };
+        let job = cluster.waiting[place].clone();
+        let remedies = cluster.explain(&job.tasks.name).remedies;
+        let helps = |remedy: &Remedy| {
+            let mut cluster = busy();
+            let before = cluster.started.len();
+            apply(&mut cluster, place, remedy).then(|| {
+                cluster.settle().run(2);
+                cluster.started[before..].iter().any(|run| run.job.tasks.name == job.tasks.name)
+            })
+        };
+        for remedy in &remedies {
+            assert_ne!(helps(remedy), Some(false), "{remedy:?} for {job:?}");
+            kinds.borrow_mut().insert(format!("{remedy:?}").split('(').next().unwrap().to_owned());
+        }
+        let is_named = remedies.iter().any(|it| matches!(it, Remedy::Urgent(_)));
+        assert!(is_named || helps(&Remedy::Urgent(0)) == Some(false), "--urgent helps {job:?}");
+    });
+    assert!(kinds.borrow().len() >= 8 || std::env::var("TEPUI_SEED").is_ok(), "{kinds:?}");
+}

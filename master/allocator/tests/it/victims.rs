@@ -1,0 +1,106 @@
+//! Which tasks are stopped for others.
+
+use allocator::{Command, FrameworkEntry, Remedy};
+
+use crate::cluster::{Cluster, FOR_EVER, job};
+use crate::helpers::*;
+
+#[test]
+fn youngest_task_of_all_agents_is_stopped() {
+    let mut cluster = Cluster::new(&[8; 4]);
+    for name in ["first", "second", "third", "fourth"] {
+        cluster.submit(job(name, "a", 8, FOR_EVER).low()).run(60);
+    }
+    cluster.submit(job("urgent", "a", 8, 600).urgent()).run(9);
+    assert_eq!((cluster.victims(), cluster.start_of("urgent")), (vec!["fourth"], Some(241)));
+}
+
+#[test]
+fn gang_costs_the_work_of_all_its_tasks() {
+    for (cpus, tasks, victims) in [(1, 1, vec!["single"]), (8, 4, vec!["gang"; 4])] {
+        let mut cluster = Cluster::new(&[8; 6]);
+        cluster.submit(job("single", "a", 8, FOR_EVER).low().array(1));
+        cluster.submit(job("firm", "a", 8, FOR_EVER)).run(60);
+        cluster.submit(job("gang", "a", 8, FOR_EVER).low().gang(4));
+        cluster.submit(job("urgent", "a", cpus, 600).urgent().gang(tasks)).run(9);
+        assert_eq!(cluster.victims(), victims);
+    }
+}
+
+#[test]
+fn guarantee_stops_borrowers_but_leaves_them_their_own() {
+    for wanted in [job("back", "a", 8, 600).array(3), job("back", "a", 8, 600).gang(3)] {
+        let mut cluster = Cluster::new(&[8; 6]);
+        cluster.quota("a", 24, None);
+        cluster.quota("b", 16, None);
+        cluster.submit(job("of c", "c", 8, FOR_EVER).low().array(3)).run(300);
+        cluster.submit(job("of b", "b", 8, FOR_EVER).low().array(3)).submit(wanted).run(9);
+        let used = |name: &str| cluster.used(|run| run.job.tasks.name == name);
+        assert_eq!(["back", "of b", "of c"].map(used), [24, 16, 8]);
+    }
+}
+
+#[test]
+fn preemptible_tasks_of_the_same_role_count_as_the_borrowers() {
+    let mut cluster = Cluster::new(&[8; 6]);
+    cluster.quota("a", 24, None);
+    cluster
+        .submit(job("low", "b", 8, FOR_EVER).low().array(3))
+        .submit(job("normal", "b", 8, 600).array(9));
+    assert_eq!((cluster.used(|_| true), cluster.victims().len()), (48, 0));
+}
+
+#[test]
+fn urgent_task_stops_others_to_stay_within_the_limit() {
+    let mut cluster = Cluster::new(&[4, 4]);
+    cluster.quota("a", 0, Some(4));
+    cluster.submit(job("other", "b", 2, FOR_EVER).low()).submit(job("low", "a", 2, FOR_EVER).low());
+    cluster.submit(job("urgent", "a", 3, 600).urgent()).run(9);
+    assert_eq!((cluster.victims(), cluster.start_of("urgent")), (vec!["low"], Some(1)));
+}
+
+#[test]
+fn nothing_is_stopped_unless_a_whole_gang_gets_room() {
+    let mut cluster = Cluster::new(&[4, 4]);
+    cluster.submit(job("firm", "a", 4, 600)).submit(job("low", "a", 4, FOR_EVER).low());
+    cluster.submit(job("gang", "a", 4, 60).urgent().gang(2)).run(599);
+    assert!(cluster.victims().is_empty() && cluster.explain("gang").is_in_vain);
+    assert_eq!(cluster.run(9).start_of("gang"), Some(600));
+}
+
+#[test]
+fn other_task_is_stopped_if_the_first_one_does_not_end() {
+    let mut cluster = Cluster::new(&[4, 4]);
+    cluster
+        .submit(job("low", "a", 4, FOR_EVER).low().array(2))
+        .submit(job("urgent", "a", 4, 60).urgent());
+    let mut stops = |now_ms| {
+        assert_eq!(cluster.allocator.allocate(now_ms), []);
+        cluster.allocator.take_stops().into_iter().map(|stop| stop.agent).collect::<Vec<_>>()
+    };
+    let all = [1_000, 15_999, 16_000].map(&mut stops);
+    assert_eq!(all, [vec![agent("n0")], vec![], vec![agent("n1")]]);
+}
+
+#[test]
+fn unanswered_offer_is_rescinded_for_an_urgent_task() {
+    let mut cluster = Cluster::new(&[4]);
+    cluster.allocator.add_framework(FrameworkEntry::new(framework("silent"), [role("a")]));
+    let offer = cluster.allocator.allocate(0).remove(0);
+    cluster.submit(job("urgent", "a", 4, 60).urgent());
+    cluster.allocator.allocate(1_000);
+    assert_eq!(cluster.allocator.take_stops()[0].offers, [framework("silent")]);
+    cluster.allocator.apply(Command::Recover(offer), 1_000);
+    assert_eq!(lines(&cluster.allocator.allocate(1_000)), ["a gets cpus:4 of n0 for a"]);
+}
+
+#[test]
+fn end_of_a_task_is_no_remedy_while_others_are_ahead() {
+    let mut cluster = Cluster::new(&[8, 8]);
+    cluster
+        .submit(job("array", "a", 8, 600).low().array(500))
+        .submit(job("last", "a", 8, 600).low());
+    let outlook = cluster.explain("last");
+    assert_eq!((outlook.place, outlook.tasks_ahead), (Some(2), 498));
+    assert_eq!(outlook.remedies, [Remedy::Urgent(1)]);
+}
