@@ -82,7 +82,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
     (
         "services",
         Owner,
-        "Apply Deploy ForgetProject Resume SetStopTimeout Recreate Scale Restart RestartAll RollBack Revert Remove AbandonSlot ReattachVolume Undo Abandon",
+        "Apply Deploy ForgetProject Resume SetStopTimeout Recreate Scale Restart RestartAll RollBack Revert Remove AbandonSlot ClaimVolumes ReattachVolume Undo Abandon",
     ),
 ];
 
