@@ -326,7 +326,7 @@ fn planted_faults_are_found() {
     for (planted, expected) in [
         (Planted::IgnoresLeftData, "has taken the place"),
         (Planted::AlwaysDeletes, "has vanished"),
-        (Planted::MixesVolumes, "another volume"),
+        (Planted::MixesVolumes, "refused without a reason"),
     ] {
         let result = Rc::new(RefCell::new(Ok(())));
         let slot = result.clone();
