@@ -7,7 +7,9 @@ mod action;
 mod history;
 mod machines;
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use api::audit::{self, Entry, Identity, Purpose, Rejected};
 use api::authority::{NotAllowed, Requester};
@@ -113,6 +115,21 @@ pub(crate) fn of_registry() -> state::remote::Audit {
     })
 }
 
+/// Records a request with a revoked token, once a minute for each client: programs repeat their requests.
+pub(crate) fn revoked_token_used(who: &str, ip: Option<IpAddr>, path: &str) {
+    static LAST_MINUTES: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
+    let minute = unix_ms() / 60_000;
+    let mut minutes = LAST_MINUTES.lock().unwrap_or_else(PoisonError::into_inner);
+    if minutes.insert(who.to_owned(), minute) == Some(minute) {
+        return;
+    }
+    let by =
+        Identity { name: Some(who.to_owned()), proof: audit::proof::TOKEN.into(), ip, via: None };
+    let action = audit::Action::access("authenticate", format!("{path:.200}"));
+    let refused = Rejected::Refused("the token was revoked".to_owned());
+    audit::record(&Entry::new(by, PROGRAM, action, Err(refused)), Purpose::Access);
+}
+
 impl MasterProcess {
     /// Records that a task has received secrets, or why it has not.
     pub(crate) fn secrets_used(
@@ -129,7 +146,11 @@ impl MasterProcess {
             Some(why) => Err(Rejected::Refused(format!("{of}: {why}"))),
         };
         let action = audit::Action::access("use_secret", names.join(", ")).with(of);
-        let entry = Entry::new(self.requester(ctx).identity(), PROGRAM, action, outcome);
+        // An agent fetches the secrets, but the client of the framework has asked for them.
+        let client = self.cluster.framework(framework).map(|it| &it.requester);
+        let by = client.filter(|it| it.has_token()).map(Requester::identity);
+        let by = by.unwrap_or_else(|| self.requester(ctx).identity());
+        let entry = Entry::new(by, PROGRAM, action, outcome);
         audit::record(&entry, Purpose::Work); // also if another task has used them recently
     }
 }

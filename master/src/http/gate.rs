@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::access::{Jws, Mode, Object, OidcIssuer, Permission, Rules, TokenLifetime};
+use api::access::{Jws, Mode, Object, OidcIssuer, Permission, Rules, TokenEnded, TokenLifetime};
 use api::authentication::{Authentication, Principal, Realm, Token};
 use api::authority::{Grants, Requester};
 use libproc::env::unix_ms;
@@ -61,7 +61,7 @@ fn identify(
     oidc: Option<&OidcIssuer>,
 ) -> Result<bool, ApiError> {
     let rules = grants.rules();
-    if let Some((principal, token)) = by_token(&parts.headers, &rules, oidc)? {
+    if let Some((principal, token)) = by_token(parts, &rules, oidc)? {
         parts.extensions.insert(principal);
         parts.extensions.insert(token);
         return Ok(true);
@@ -76,24 +76,35 @@ fn identify(
 
 /// Returns the name that a token proves. `None`: there is no token.
 fn by_token(
-    headers: &HeaderMap,
+    parts: &Parts,
     rules: &Rules,
     oidc: Option<&OidcIssuer>,
 ) -> Result<Option<(Principal, Token)>, ApiError> {
-    for shown in credentials(headers) {
+    let refuse = |who: &str, ended: TokenEnded| {
+        if ended == TokenEnded::Revoked {
+            let ip = parts.extensions.get().map(|ClientIp(ip)| *ip);
+            crate::audit::revoked_token_used(who, ip, parts.uri.path());
+        }
+        invalid_token(&ended.to_string())
+    };
+    for shown in credentials(&parts.headers) {
         match rules.tokens.client(shown, unix_ms()) {
             Some(Ok((who, lifetime))) => {
                 let groups = Vec::new();
                 return Ok(Some((Principal(who), Token { groups, lifetime })));
             }
-            Some(Err(ended)) => return Err(invalid_token(&ended.to_string())),
+            Some(Err(ended)) => {
+                // The signature has been verified.
+                let who = Jws::of_header(shown).and_then(|token| token.unverified("sub"));
+                return Err(refuse(&who.unwrap_or_default(), ended));
+            }
             None => {}
         }
         match oidc.and_then(|issuer| issuer.identify(shown, unix_ms())) {
             Some(Ok(user)) => {
                 let lifetime = TokenLifetime { issued: Some(user.issued), expires: user.expires };
                 let checked = rules.tokens.check(&user.name, lifetime, unix_ms());
-                checked.map_err(|ended| invalid_token(&ended.to_string()))?;
+                checked.map_err(|ended| refuse(&user.name, ended))?;
                 let groups = user.groups;
                 return Ok(Some((Principal(user.name), Token { groups, lifetime })));
             }
