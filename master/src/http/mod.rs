@@ -110,7 +110,12 @@ fn extensions(api: &mut Endpoints<'_>) {
         targets::serve,
         "All masters, agents and schedulers, for the service discovery of Prometheus",
     )
-    .json("TargetList");
+    .text(
+        "through",
+        "`master`: the leading master forwards all metrics, for a client with an access token",
+    )
+    .json("TargetList")
+    .error(400, "`through` has another value");
     api.get(
         "/master/metrics",
         counters,

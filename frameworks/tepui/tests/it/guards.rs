@@ -91,7 +91,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
 const OPEN_ROUTES: &[(&str, &str)] = &[
     (
         "master",
-        "api/v1/scheduler metrics metrics/targets maintenance/status state state-summary slaves frameworks tasks roles \
+        "api/v1/scheduler metrics metrics/targets masters maintenance/status state state-summary slaves frameworks tasks roles \
          flags version metrics/snapshot health redirect files/debug explain problems openapi console/events console/facts console/ended console/changes console/course \
          console/overview console/tasks console/machines console/masters console/survey console/rights messages /",
     ),

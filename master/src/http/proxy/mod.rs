@@ -31,7 +31,7 @@ pub(super) use upstream::{Failure, Upstream};
 /// Page of agents for sessions with their tasks.
 const SESSION: &str = "session";
 /// Pages of agents that can be read.
-const OF_AGENTS: [&str; 10] = [
+const OF_AGENTS: [&str; 11] = [
     "containers",
     "files/browse",
     "files/download",
@@ -39,6 +39,7 @@ const OF_AGENTS: [&str; 10] = [
     "files/read",
     "metrics",
     "metrics/snapshot",
+    "monitor/metrics",
     "monitor/statistics",
     "processes",
     "state",
@@ -110,6 +111,16 @@ pub(super) fn endpoints(api: &mut Endpoints<'_>) {
         |master, request, ctx| serve(master.proxy_to_scheduler(&request, ctx), ctx),
         "Forwards /schedulers/ID/PATH to a scheduler",
     );
+    api.any(
+        "/masters",
+        |master, request, ctx| serve(master.proxy_to_master(&request, ctx), ctx),
+        "Forwards /masters/ADDRESS/metrics to another master",
+    );
+    api.describe("get", "/masters/{master}/metrics", "Returns the metrics of another master")
+        .needs("master", "Its address, as `ip:port`")
+        .returns("*/*")
+        .error(404, "No master of the cluster has this address")
+        .error(502, SILENT);
     let paths = OF_SCHEDULERS.join("`, `");
     for method in ["get", "post", "put", "patch", "delete"] {
         let operation = api.describe(
@@ -221,6 +232,22 @@ impl MasterProcess {
             upstream: self.upstream(request, agent.pid.upid().address(), ctx)?,
             whom: "agent",
             request: upstream_request(request, &target)?,
+        })
+    }
+
+    /// Checks a request for the metrics of another master, which knows no access tokens while it does not lead.
+    fn proxy_to_master(&self, request: &Request, ctx: &Context<Self>) -> ProxyResult {
+        self.admit_client(request, Realm::MasterReadOnly)?;
+        only(request, &[Method::GET])?;
+        check_page(&self.client(request), "/metrics")?;
+        let (name, page) = below(request, "/masters/")?;
+        let address = name.parse().ok().filter(|it| self.options.masters.contains_key(it));
+        let address = address.filter(|_| page == "metrics");
+        let address = address.ok_or_else(|| super::v0::not_found(request))?;
+        Ok(ProxyRequest {
+            upstream: self.upstream(request, address, ctx)?,
+            whom: "master",
+            request: upstream_request(request, "/metrics")?,
         })
     }
 

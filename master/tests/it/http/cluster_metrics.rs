@@ -128,5 +128,9 @@ fn targets_list_master_agents_and_schedulers_with_ports() {
         ]);
         assert_eq!(page.json(), expected);
         assert_eq!(page.headers["content-type"], "application/json");
+        let forwarded = get(address, "/metrics/targets?through=master").await.json();
+        let path = |index: usize| forwarded[index]["labels"]["__metrics_path__"].as_str().unwrap();
+        assert_eq!([path(0), path(1)], ["/metrics", &format!("/agents/{address}/metrics")]);
+        assert!(path(2).starts_with("/schedulers/"), "{forwarded}");
     });
 }
