@@ -352,7 +352,7 @@ macro_rules! deaf {
 
 deaf!(PretendedAgent to agent::Convert, agent::Registered, agent::Refused, agent::RunGroup, agent::Drain, agent::KillTask,
     agent::AcknowledgeUpdate, agent::TellAgain, agent::SetAccess, agent::SetRoutes, agent::ChangeRoutes, agent::ShutdownFramework,
-    agent::ShutdownExecutor, agent::ToExecutor, agent::LabelVolume,
+    agent::ShutdownExecutor, agent::ToExecutor, agent::LabelVolume, agent::RenewSessions,
     agent::Stop, agent::RegisterExecutor, agent::ExecutorUpdate, agent::ToFramework);
 
 impl Handler<agent::GetEnded> for PretendedAgent {
