@@ -61,7 +61,9 @@ impl MasterProcess {
         ctx: &Context<Self>,
     ) {
         self.rescind(&offers, ctx);
-        let last = steps.len().saturating_sub(1);
+        // A release behind another operation only fails because that one has, whose reason is the useful one.
+        let decisive = steps.iter().rposition(|(it, _)| !matches!(it, Operation::Unreserve { .. }));
+        let last = decisive.unwrap_or(steps.len().saturating_sub(1));
         for (i, (operation, conversion)) in steps.into_iter().enumerate() {
             self.cluster.convert(agent_id, &conversion);
             let pending = PendingOperation {

@@ -122,10 +122,12 @@ impl Executor {
         self.phase() != Phase::Gone && all.any(|resources| volume.is_used_by(resources))
     }
 
-    /// Returns whether its container mounts a named volume.
+    /// Returns whether its container mounts a named volume for a task that has not ended. A client that has seen the end of
+    /// the last task may delete the volume at once.
     pub(super) fn mounts(&self, volume: &Holding) -> bool {
         let mut mounts = self.settings.all().flat_map(|request| &request.named_volumes);
-        self.phase() != Phase::Gone && mounts.any(|it| crate::volumes::is_mounted_by(volume, it))
+        let has_task = self.tasks.values().any(|task| !task.state.is_terminal());
+        has_task && mounts.any(|it| crate::volumes::is_mounted_by(volume, it))
     }
 
     /// Returns the role of its resources, which is that of its tasks.

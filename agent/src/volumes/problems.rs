@@ -34,7 +34,10 @@ impl Volumes {
                 format!("could not delete the files of a volume: {error}. Remove {path} as root");
             add("volume-not-deleted", text);
         }
-        for text in self.missing(holdings) {
+        // The master reports those with a name.
+        let unnamed: Vec<Holding> =
+            holdings.iter().filter(|it| it.label.is_none()).cloned().collect();
+        for text in self.missing(&unnamed) {
             add("volume-missing", text);
         }
         let limited = holdings.iter().filter(|it| it.label.as_ref().is_none_or(|it| it.is_limited));

@@ -96,6 +96,12 @@ impl MasterProcess {
             }
             VolumeChange::Resize(size) => {
                 first.check_ready()?;
+                let used_mib = first.used_bytes.unwrap_or(0).div_ceil(1 << 20);
+                if size.is_zero() || size.units() < used_mib {
+                    return Err(Refusal::Denied(format!(
+                        "the volume {name} cannot have {size} MiB, since its files take {used_mib} MiB: choose a larger size"
+                    )));
+                }
                 operations.extend(self.resource_of(&first).map(|it| space::resize(it, size)));
                 (volumes[0].size, volumes[0].label.is_limited) = (size, true);
             }
