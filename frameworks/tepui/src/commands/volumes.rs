@@ -104,6 +104,8 @@ struct VolumeView {
     starts: Option<u64>,
     /// True if the size follows the files, and does not limit them.
     unlimited: bool,
+    /// User whose tasks may mount the named volume, besides root. `None`: all users, or it has no name.
+    only_user: Option<String>,
     role: String,
     agent_id: String,
     hostname: String,
@@ -362,7 +364,7 @@ impl VolumeView {
             agent_id: volume.agent_id.to_string(),
             hostname: volume.hostname.clone(),
             size_mib: volume.size.as_f64(),
-            user: volume.label.user.clone(),
+            only_user: volume.label.user.clone(),
             task: volume.tasks.first().map(ToString::to_string),
             ..view.unwrap_or(VolumeView { files, ..VolumeView::default() })
         }

@@ -6,10 +6,12 @@ use std::time::Duration;
 use api::access::AccessChange;
 use api::agent::{Attach, Exec, MakeDirectory, WriteFile};
 use api::authority::{AGENT, MASTER, Right};
+use api::claims::{VolumeChange, Wanted, WantedVolume};
 use api::master::{
     ChangeAccess, GetPublicKey, IssueToken, KillTask, ReencryptSecrets, RemoveSecret, SetSecret,
     TeardownFramework,
 };
+use api::master::{ChangeVolume, Claim};
 use api::secrets::Sealed;
 use libproc::{Pid, Upid, Wire};
 use types::{CommandInfo, FrameworkId, TaskId};
@@ -55,6 +57,18 @@ fn changes(tried: &Tried) -> BTreeMap<&'static str, Vec<u8>> {
         &encoded(&open_program).1,
     );
     assert_eq!(status, 200);
+    let (mut wanted, mut volume) = (Wanted::new(types::Role::any()), WantedVolume::new("of-root"));
+    volume.size = Some(types::Scalar::from_units(1));
+    (wanted.user, wanted.volumes) = (Some("root".to_owned()), vec![volume]);
+    let claim = encoded(&Claim { wanted });
+    let (_, claimed) = ask_as(
+        &tried.root,
+        &tried.nodes["master"],
+        "POST /messages/Claim",
+        "application/msgpack",
+        &claim.1,
+    );
+    Claim::answer_from_wire(&claimed).unwrap().unwrap();
     let client = Upid::new("client", "127.0.0.1:9".parse().unwrap()).unwrap();
     BTreeMap::from([
         encoded(&KillTask { task_id: task_id.clone(), framework_id: Some(framework_id.clone()) }),
@@ -69,6 +83,12 @@ fn changes(tried: &Tried) -> BTreeMap<&'static str, Vec<u8>> {
         encoded(&api::master::RemoveUpload {
             role: types::Role::any(),
             digest: types::UploadDigest::new([0; 32]),
+        }),
+        claim,
+        encoded(&ChangeVolume {
+            role: types::Role::any(),
+            name: "of-root".to_owned(),
+            change: VolumeChange::Delete { project: None },
         }),
         encoded(&open_program),
         encoded(&api::master::RemoveProgram {
