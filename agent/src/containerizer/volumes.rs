@@ -14,7 +14,8 @@ use containers::Volume;
 pub(super) fn volumes(requested: &[Volume], sandbox: &Path) -> Result<Vec<Volume>, String> {
     let one = |volume: &Volume| {
         let source = sandbox.join(&volume.source); // an absolute path remains
-        if volume.source.is_relative() {
+        // Once the task has started, the path can be a fetched file, or a link whose target must keep its owner.
+        if volume.source.is_relative() && source.symlink_metadata().is_err() {
             make_for_owner(&source, sandbox).map_err(|error| {
                 format!("the volume {:?} could not be created: {error}", volume.target)
             })?;
@@ -49,5 +50,7 @@ mod tests {
         assert_eq!(found[0], volume("/etc"));
         assert_eq!(found[1].source, sandbox.path().join("data"));
         assert!(found[1].read_only && found[1].source.is_dir());
+        fs::write(sandbox.path().join("fetched"), "").unwrap();
+        assert!(volumes(&[volume("fetched")], sandbox.path()).unwrap()[0].source.is_file());
     }
 }
