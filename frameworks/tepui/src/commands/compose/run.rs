@@ -185,7 +185,8 @@ async fn claim(
     app: &App,
     options: VolumeOptions,
 ) -> Result<Vec<NamedVolume>> {
-    let app = App { instances: 1, dependencies: Vec::new(), ..app.clone() };
+    let (dependencies, start_conditions) = Default::default();
+    let app = App { instances: 1, dependencies, start_conditions, ..app.clone() };
     if let Some(client) = client {
         let json = for_submitter(client, app.to_json().to_string()).await;
         return Ok(client.ask(ClaimVolumes { json, options }).await?);
