@@ -191,7 +191,10 @@ impl Fetcher<'_> {
     /// Moves a file from its temporary name to its final place. Archives are removed after
     /// unpacking.
     fn place_kept(&self, uri: &Uri, number: u64) -> Result<(), FetchError> {
-        eprintln!("fetcher: '{}' is available", uri.value);
+        // Commands send uploads by themselves, so their names mean nothing to the user who reads the output.
+        if !uri.is_upload() {
+            eprintln!("fetcher: '{}' is available", uri.value);
+        }
         let item = Item::of(uri, self.ways.home.as_deref())?;
         let kept = self.sandbox.join(kept_name(number));
         if let Some(archive) = Archive::of(&item.target).filter(|_| uri.extract && !uri.executable)

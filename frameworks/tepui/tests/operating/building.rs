@@ -14,9 +14,10 @@ services:
     volumes: ["./pages:/www/pages:ro", "./start.sh:/start.sh:ro"]
   writer:
     image: site-web
-    command: ["sh", "-c", "echo started >> /data/log; exec sleep 999"]
+    command: ["sh", "-c", "echo started >> /data/log && touch /new/file && exec sleep 999"]
     init: true
-    volumes: ["./data:/data"]
+    user: "1234"
+    volumes: ["./data:/data", "./missing:/new", "./start.sh:/start.sh:ro"]
 "#;
 const DOCKERFILE: &str = r#"FROM scratch
 COPY busybox /bin/

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{self, BufWriter};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
@@ -19,7 +20,7 @@ use crate::{copying, output};
 /// What a volume was filled with.
 #[derive(Debug, Clone, Copy)]
 struct Filled {
-    /// `None`: it was empty.
+    /// `None`: it was created in another way.
     from: Option<UploadDigest>,
     /// True if an app of the project names that upload, so that the masters still have it.
     is_named: bool,
@@ -105,9 +106,11 @@ fn filling_for(
         Ok(mut entries) => entries.next().is_none(),
         Err(error) => error.kind() == io::ErrorKind::NotFound,
     };
-    let content = match is_empty || directory.keeps && has_data {
-        true => None,
-        false => Some(packed(&filling_of(name), &Copied::Path(path.clone()))?),
+    let content = match (is_empty, volume) {
+        (true, None) => Some(packed_empty(&filling_of(name))?),
+        (true, Some(_)) => None,
+        (false, _) if directory.keeps && has_data => None,
+        (false, _) => Some(packed(&filling_of(name), &Copied::Path(path.clone()))?),
     };
     let filled = volume.map(|volume| {
         let from = volume.label.origin.as_ref();
@@ -126,7 +129,7 @@ fn filling_for(
         );
     };
     if volume.is_none() {
-        let how = if content.is_some() { "filled once with its files" } else { "empty at first" };
+        let how = if is_empty { "empty at first" } else { "filled once with its files" };
         output::note(&format!(
             "{shown} becomes the volume {name}, {how}. Services do not write to this machine"
         ));
@@ -163,6 +166,15 @@ fn packed(name: &str, copied: &Copied) -> Result<Content> {
     Ok(content.named(&shown))
 }
 
+/// Returns the archive of an empty directory to which all users of containers can write: nobody can prepare its owner on the
+/// machine of the volume, as they would for Docker.
+fn packed_empty(name: &str) -> Result<Content> {
+    let empty = tempfile::tempdir().with_context(temporary_failed)?;
+    let opened = fs::set_permissions(empty.path(), fs::Permissions::from_mode(0o777));
+    opened.with_context(temporary_failed)?;
+    Ok(packed(name, &Copied::Path(empty.path().to_owned()))?.named("empty directory"))
+}
+
 /// Refuses files that cannot fit into an upload, before they are read.
 fn check_size(top: &Path) -> Result<()> {
     let (mut open, mut size) = (vec![(top.to_owned(), fs::metadata(top))], 0);
@@ -189,7 +201,6 @@ fn check_size(top: &Path) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
     use std::time::SystemTime;
 
     use super::*;
