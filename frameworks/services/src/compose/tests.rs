@@ -246,10 +246,9 @@ fn aliases_and_host_names_are_names_of_the_service() {
 }
 
 #[test]
-fn mounted_directories_need_one_machine_or_small_files() {
+fn directories_are_mounted_if_all_agents_are_local() {
     let text = |mount: &str| format!("services: {{web: {{image: a, volumes: ['{mount}']}}}}");
-    let refused = one(&text("./data:/data")).unwrap_err().to_string();
-    assert!(refused.contains("use a named volume"), "{refused}");
+    assert!(one(&text("./data:/data")).unwrap().directories.is_empty());
     let refused = one(&text("/var/run/docker.sock:/var/run/docker.sock")).unwrap_err().to_string();
     assert!(refused.contains("needs Docker"), "{refused}");
     let files = Memory([(PathBuf::from("/shop/compose.yaml"), text("./data:/data"))].into());

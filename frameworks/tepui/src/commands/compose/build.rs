@@ -29,7 +29,7 @@ const ASK: Duration = Duration::from_secs(3);
 Examples:
   tepui compose build
   tepui compose build --no-cache --pull web
-  tepui compose build --build-arg=VERSION=2 && tepui compose up --no-build
+  tepui compose build --build-arg=VERSION=2   # `up --no-build` runs the result
 ")]
 pub(super) struct Args {
     /// Services whose images are built [default: all]
