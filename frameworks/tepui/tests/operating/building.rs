@@ -10,7 +10,7 @@ services:
   web:
     build: { context: web, args: [GREETING=hello] }
     deploy: { replicas: 3, placement: { max_replicas_per_node: 1 } }
-    ports: ["8001:3000"]
+    ports: ["8017:3000"]
     volumes: ["./pages:/www/pages:ro", "./start.sh:/start.sh:ro"]
   writer:
     image: site-web
@@ -54,7 +54,7 @@ pub(crate) fn check_built_project(teams: &Teams) {
     let compose = |words: &str| terminal.try_sh(&format!("{BUILDER} tepui compose {words}"));
     let succeed = |words: &str| terminal.sh(&format!("{BUILDER} tepui compose {words}"));
     let get = |path: &str| {
-        terminal.sh(&format!("curl --silent --fail --max-time 20 http://n2:8001/{path}"))
+        terminal.sh(&format!("curl --silent --fail --max-time 20 http://n2:8017/{path}"))
     };
     let layers = || teams.operator().sh("tepui uploads").matches(" of site-web").count();
     terminal.sh("chmod +x start.sh");
