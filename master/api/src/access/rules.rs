@@ -461,9 +461,10 @@ fn refusal(
         }
         Some((Lack::Role, _)) | None => {
             let name = names.first().copied().unwrap_or(EVERYONE);
-            let name = match name.contains(' ') {
-                true => format!("'{}'", name.replace('\'', r"'\''")),
-                false => name.to_owned(),
+            let name = if name.contains(' ') {
+                format!("'{}'", name.replace('\'', r"'\''"))
+            } else {
+                name.to_owned()
             };
             let has = of_role.map_or_else(String::new, |grant| format!("{}, and ", grant.text()));
             let (role, reach) = match scope {
